@@ -33,7 +33,7 @@ pub fn checksum_of(
     }
 }
 
-#[inline]
+#[inline(always)]
 pub fn checksum(algorithm: ChecksumAlgorithm, bytes: &[u8]) -> u64 {
     match algorithm {
         ChecksumAlgorithm::Crc32 => crc_fast::crc32_iso_hdlc(bytes).into(),

@@ -13,7 +13,7 @@
 //! | `translate`, `message`, `checksum` | carries them out on a message |
 //! | `stop` | why a message was not translated |
 //! | `constants` | bytes that every message has |
-//! | `shortcut`, `recipe`, `steps` | the same for messages that begin with their kind and length |
+//! | `shortcut`, `recipe`, `steps`, `template` | the same for messages that begin with their kind and length |
 //! | `session`, `questions`, `unframed` | one connection |
 //! | `protocol` | the description as a [`segue_core::Protocol`] |
 //! | `decode`, `remark` | the messages of captures, for people |
@@ -41,6 +41,7 @@ mod shortcut;
 mod show;
 mod steps;
 mod stop;
+mod template;
 mod translate;
 mod unframed;
 mod value;

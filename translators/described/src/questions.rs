@@ -59,7 +59,7 @@ impl Questions {
     }
 
     /// Adds a question. Returns false if answers come in order and too many are missing.
-    #[inline]
+    #[inline(always)]
     pub fn add(&mut self, key: Option<i128>, question: Question) -> bool {
         if !self.has_room(key) {
             return false;
@@ -82,15 +82,20 @@ impl Questions {
     /// Returns the question that an answer belongs to.
     #[inline]
     pub fn get(&self, key: Option<i128>) -> Option<Question> {
-        self.locate(key).map(|(_, question)| question)
+        self.locate(key).map(|(_, question)| *question)
     }
 
     /// Returns the question that an answer belongs to, and its position for [`Self::take_at`].
-    #[inline]
-    pub fn locate(&self, key: Option<i128>) -> Option<(usize, Question)> {
-        let Some(key) = key else { return self.in_order.front().map(|question| (0, *question)) };
-        let at = self.find(bits(key))?;
-        self.named.get(at).map(|named| (at, named.question))
+    #[inline(always)]
+    pub fn locate(&self, key: Option<i128>) -> Option<(usize, &Question)> {
+        let Some(key) = key.map(bits) else { return self.in_order.front().map(|question| (0, question)) };
+        // Most answers are to the oldest question.
+        let oldest = self.named.front()?;
+        if oldest.key == key {
+            return Some((0, &oldest.question));
+        }
+        let at = self.find(key)?;
+        self.named.get(at).map(|named| (at, &named.question))
     }
 
     /// Removes a question that was answered.
@@ -115,7 +120,6 @@ impl Questions {
     }
 
     /// Returns the position of the question that waits with this key.
-    #[inline]
     fn find(&self, key: u64) -> Option<usize> {
         if self.is_unsorted {
             return self.numbers.get(&key).map(|number| (number - self.first) as usize);
@@ -131,6 +135,14 @@ impl Questions {
     /// Leaves the place of a question empty. The first place never is.
     #[inline]
     fn leave(&mut self, at: usize) {
+        if at == 0
+            && self.named.len() == self.waiting
+            && !self.is_unsorted
+            && self.named.pop_front().is_some()
+        {
+            (self.first, self.waiting) = (self.first + 1, self.waiting - 1);
+            return;
+        }
         if let Some(named) = self.named.get_mut(at) {
             named.is_answered = true;
             self.waiting -= 1;

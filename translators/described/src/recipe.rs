@@ -10,7 +10,9 @@ use crate::{
     expression::Operator,
     model::{LossRule, NumberType},
     plan::{Back, Dropped, Expr, Harmless, Number, Op, Outcome, Slot, UNUSED, ValueMap},
+    shortcut,
     steps::{self, Length, Part, REGISTERS_MAX, Register, Step, WORD_BYTES},
+    template::Template,
 };
 
 /// The translation of one kind of message.
@@ -19,6 +21,7 @@ pub struct Recipe {
     /// Names the kind in reports.
     pub name: &'static str,
     steps: Vec<Step>,
+    template: Option<Template>,
     /// Number of bytes by which a message usually grows.
     growth: usize,
 }
@@ -28,7 +31,7 @@ pub type Known = [(Slot, i128)];
 
 impl Recipe {
     /// Returns the recipe for messages that hold these values, if there can be one.
-    pub fn of(body: &[Op], known: &Known, name: &'static str) -> Option<Self> {
+    pub fn of(frame: shortcut::Length, body: &[Op], known: &Known, name: &'static str) -> Option<Self> {
         let mut writer =
             Writer { known, needed: Vec::new(), aliases: Vec::new(), joined: Vec::new(), covered: None };
         writer.find_needed(body);
@@ -48,11 +51,11 @@ impl Recipe {
             steps.remove(0);
         }
         let growth = usize::try_from(steps::growth(&steps)).unwrap_or_default();
-        Some(Self { name, steps, growth })
+        Some(Self { name, template: Template::of(&steps, frame), steps, growth })
     }
 
     /// Writes a whole message as [`steps::write`] does.
-    #[inline]
+    #[inline(always)]
     pub fn write(
         &self,
         input: &[u8],
@@ -61,7 +64,14 @@ impl Recipe {
         begin: usize,
         held_bytes_max: usize,
     ) -> Option<usize> {
-        steps::write(&self.steps, input, bytes, out, begin, self.growth, begin.saturating_add(held_bytes_max))
+        steps::make_room(out, begin, input.len(), bytes, self.growth);
+        if bytes <= steps::LONG_BYTES
+            && let Some(template) = &self.template
+            && let Some(written) = template.write(input, bytes, out.get_mut(begin..)?)
+        {
+            return (written <= held_bytes_max).then_some(begin + written);
+        }
+        steps::write(&self.steps, input, bytes, out, begin, begin.saturating_add(held_bytes_max))
     }
 }
 

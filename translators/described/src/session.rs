@@ -14,7 +14,7 @@ use segue_core::{
 
 use crate::{
     decode::tapped_words,
-    message::{Judged, Memories, Outcome, Scene, judge},
+    message::{Judged, LOOK_BYTES, Memories, Outcome, Scene, judge},
     plan::{Piece, Plan, REQUEST, Slot},
     protocol::Description,
     questions::Questions,
@@ -25,6 +25,8 @@ use crate::{
 
 /// Unchanged bytes up to this number are copied to what else is sent. More keep their own buffer.
 const COPIED_BYTES_MAX: usize = 4 << 10;
+/// Size up to which a message that has a recipe is awaited without a look at its beginning.
+const AWAITED_BYTES_MAX: usize = LOOK_BYTES;
 
 pub struct DescribedSession {
     description: Arc<Description>,
@@ -226,6 +228,7 @@ impl DescribedSession {
         let (mut taken, mut sent) = (own.passing, 0);
         // The end of what recipes have written. They leave room behind it.
         let mut written = None;
+        let mut awaited = 0;
         while let Some(rest) = input.get(taken..)
             && let Some(Head { kind, key, length }) = shortcuts.get(rest)
         {
@@ -255,6 +258,13 @@ impl DescribedSession {
                     out.note(Note::Translated(recipe.name));
                     sent += length;
                 }
+                // The operations would only find that they must wait for the rest.
+                Shortcut::Recipe(_)
+                    if can_rewrite && (rest.len() + 1..=AWAITED_BYTES_MAX).contains(&length) =>
+                {
+                    awaited = length;
+                    break;
+                }
                 _ => break,
             }
             if let Some((at, _)) = asked {
@@ -269,11 +279,12 @@ impl DescribedSession {
             out.buffer(from.other()).truncate(end);
         }
         if taken == 0 {
+            own.needed = own.needed.max(awaited);
             return false;
         }
         input.advance(sent);
         let there = (taken - sent).min(input.len());
-        (own.needed, own.passing) = (0, taken - sent - there);
+        (own.needed, own.passing) = (awaited, taken - sent - there);
         pass(from, there, input, out);
         true
     }

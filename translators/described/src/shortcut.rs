@@ -33,6 +33,10 @@ pub struct Length {
 }
 
 impl Length {
+    pub const fn new(offset: usize, number: NumberType, plus: usize, begin: usize, behind: usize) -> Self {
+        Self { offset, number, plus, begin, behind }
+    }
+
     /// Returns the frame of a message, from the operations that find its end.
     pub fn of(measure: &[Op]) -> Option<Self> {
         let mut bytes = 0;
@@ -66,7 +70,7 @@ impl Length {
         let (offset, number, plus, begin) = found?;
         // A size below zero is left to the operations, which report it.
         let plus = usize::try_from(plus).ok().filter(|_| !number.is_signed)?;
-        Some(Self { offset, number, plus: plus + bytes, begin, behind: bytes - begin })
+        Some(Self::new(offset, number, plus + bytes, begin, bytes - begin))
     }
 
     /// Returns the length of the message, or how many bytes must be there to know it.
@@ -122,6 +126,8 @@ pub struct Kind {
 }
 
 #[derive(Debug, Default)]
+// A tag of its own is faster to read than one that is hidden in a field.
+#[repr(u8)]
 pub enum Shortcut {
     /// The operations of the plan must look at the message.
     #[default]
@@ -250,7 +256,7 @@ impl Kind {
             let known: Vec<(Slot, i128)> = known.iter().copied().chain(request).collect();
             match GuardFinder::find(frame, body, &known) {
                 Some(guards) => Shortcut::Unchanged(guards),
-                None => Recipe::of(body, &known, name).map_or(Shortcut::None, Shortcut::Recipe),
+                None => Recipe::of(frame.0, body, &known, name).map_or(Shortcut::None, Shortcut::Recipe),
             }
         };
         found.request = requests.first().map_or(REQUEST[0], |(slot, _)| *slot);
@@ -266,15 +272,18 @@ impl Kind {
 
     /// Returns the shortcut for a message that answers this question.
     #[inline]
-    pub fn shortcut(&self, question: Option<Question>) -> &Shortcut {
+    pub fn shortcut(&self, question: Option<&Question>) -> &Shortcut {
         if self.needs_question && question.is_none() {
             return &Shortcut::None;
         }
         if self.requests.is_empty() {
             return &self.other;
         }
-        let question = question.unwrap_or_default();
-        let request = if self.request == REQUEST[0] { question.received } else { question.asked };
+        let request =
+            question.map_or(
+                0,
+                |question| if self.request == REQUEST[0] { question.received } else { question.asked },
+            );
         let found = self.requests.iter().position(|value| *value == request);
         found.and_then(|at| self.of_requests.get(at)).unwrap_or(&self.other)
     }

@@ -21,6 +21,8 @@ const LONGER_BYTES: usize = 64;
 const ROOM_BYTES: usize = 128;
 /// Most room that is made at once for short messages.
 const ROOM_BYTES_MAX: usize = 4 << 10;
+/// Size beyond which a message is long.
+pub const LONG_BYTES: usize = 512;
 /// Most memory that is reserved for messages behind the present one.
 const RESERVED_BYTES_MAX: usize = 64 << 10;
 
@@ -84,8 +86,7 @@ pub struct Length {
 }
 
 /// Writes a whole message, which the input begins with, to this place in the output. Behind the place, the output has nothing of
-/// use, before or afterwards. `growth` is what such a message usually grows by.
-/// Returns the end of what was written, or `None` if the operations of the plan must do it. That is
+/// use, before or afterwards. Returns the end of what was written, or `None` if the operations of the plan must do it. That is
 /// the case for a message that stays as it is, too.
 pub fn write(
     steps: &[Step],
@@ -93,19 +94,8 @@ pub fn write(
     bytes: usize,
     out: &mut BytesMut,
     begin: usize,
-    growth: usize,
     output_bytes_max: usize,
 ) -> Option<usize> {
-    if out.len() < begin + bytes.min(ROOM_BYTES) + ROOM_BYTES {
-        out.truncate(begin);
-        // The next messages, which are likely to be of the same kind, need room, too. A buffer that grows with each of them would
-        // be copied several times.
-        let next = input.len().min(RESERVED_BYTES_MAX);
-        let wanted = bytes.max(next + (next / bytes.max(1) * growth).min(next)) + 2 * ROOM_BYTES;
-        // A buffer of the same size as the last one takes its memory.
-        out.reserve(if wanted <= RESERVED_BYTES_MAX { wanted.next_power_of_two() } else { wanted });
-        out.resize(begin + input.len().min(ROOM_BYTES_MAX) + 2 * ROOM_BYTES, 0);
-    }
     let mut run = Run {
         input,
         out,
@@ -117,6 +107,31 @@ pub fn write(
     };
     let end = run.follow(steps, Place { at: 0, end: bytes, to: begin })?;
     (end.at == bytes && run.is_changed && end.to <= output_bytes_max).then_some(end.to)
+}
+
+/// Makes room behind `begin` for a message of `bytes`, with which an input of `input_bytes` begins. `growth` is what such a message
+/// usually grows by.
+#[inline(always)]
+pub fn make_room(out: &mut BytesMut, begin: usize, input_bytes: usize, bytes: usize, growth: usize) {
+    if out.len() < begin + bytes.min(LONG_BYTES) + ROOM_BYTES {
+        out.truncate(begin);
+        extend(out, input_bytes, bytes, growth);
+    }
+}
+
+#[inline(never)]
+fn extend(out: &mut BytesMut, input_bytes: usize, bytes: usize, growth: usize) {
+    if out.capacity() - out.len() < bytes + growth + 2 * ROOM_BYTES {
+        // The next messages, which are likely to be of the same kind, need room, too. A buffer that grows with each of them would
+        // be copied several times.
+        let next = input_bytes.min(RESERVED_BYTES_MAX);
+        let wanted = bytes.max(next + (next / bytes.max(1) * growth).min(next)) + 2 * ROOM_BYTES;
+        // A buffer of the same size as the last one takes its memory.
+        out.reserve(if wanted <= RESERVED_BYTES_MAX { wanted.next_power_of_two() } else { wanted });
+    }
+    // The content of a long message is appended, because filling its room first would take as long as the copy.
+    let room = if bytes <= LONG_BYTES { input_bytes.min(ROOM_BYTES_MAX) } else { 0 } + ROOM_BYTES;
+    out.resize(out.capacity().min(out.len() + room), 0);
 }
 
 struct Run<'a> {
@@ -235,12 +250,12 @@ impl Run<'_> {
                 }
                 Step::List(None, steps) => {
                     while place.at < place.end {
-                        place = self.element(steps, place)?;
+                        place = self.inner(steps, place)?;
                     }
                 }
                 Step::List(Some(count), steps) => {
                     for _ in 0..self.value(*count) {
-                        place = self.element(steps, place)?;
+                        place = self.inner(steps, place)?;
                     }
                 }
                 Step::Part(part) => place = self.part(part, place)?,
@@ -259,25 +274,6 @@ impl Run<'_> {
             }
         }
         Some(place)
-    }
-
-    /// Follows the steps of an element. Many elements are data with their size and a field that only one release has: a call would
-    /// take longer than these two steps.
-    #[inline(always)]
-    fn element(&mut self, steps: &[Step], mut place: Place) -> Option<Place> {
-        match steps {
-            [Step::CopyCounted(number, register, plus), Step::Skip(bytes)] => {
-                self.copy_counted(&mut place, *number, *register, *plus)?;
-                self.skip(&mut place, *bytes)?;
-                Some(place)
-            }
-            [Step::CopyCounted(number, register, plus), Step::Write(word, bytes)] => {
-                self.copy_counted(&mut place, *number, *register, *plus)?;
-                self.put(&mut place, *word, *bytes)?;
-                Some(place)
-            }
-            _ => self.inner(steps, place),
-        }
     }
 
     #[inline(always)]
@@ -484,21 +480,31 @@ impl NumberType {
     /// Returns the number at this place, or `None` if the input ends before it.
     #[inline(always)]
     pub fn load(self, input: &[u8], from: usize) -> Option<u64> {
-        let bytes = usize::from(self.bytes);
-        if from + bytes > input.len() {
-            return None;
+        match input.get(from..).and_then(<[u8]>::first_chunk) {
+            Some(word) => Some(self.of_word(*word)),
+            None => self.load_last(input, from),
         }
+    }
+
+    /// Does the same where less than a word is left.
+    #[cold]
+    fn load_last(self, input: &[u8], from: usize) -> Option<u64> {
+        (from + usize::from(self.bytes) <= input.len()).then(|| self.of_word(word(input, from)))
+    }
+
+    /// Returns the number that a word begins with.
+    #[inline(always)]
+    pub fn of_word(self, word: [u8; WORD_BYTES]) -> u64 {
         let surplus = 64 - 8 * u32::from(self.bytes);
-        let word = word(input, from);
-        Some(match self.is_little {
+        match self.is_little {
             true => u64::from_le_bytes(word) << surplus >> surplus,
             false => u64::from_be_bytes(word) >> surplus,
-        })
+        }
     }
 
     /// Returns a number as its first bytes, or `None` if it does not fit.
     #[inline(always)]
-    fn store(self, value: u64) -> Option<[u8; WORD_BYTES]> {
+    pub fn store(self, value: u64) -> Option<[u8; WORD_BYTES]> {
         let surplus = 64 - 8 * u32::from(self.bytes);
         if value << surplus >> surplus != value {
             return None;
