@@ -1,6 +1,6 @@
 //! Moves bytes from IN through the translator to OUT.
 
-use std::io::Read;
+use std::io::{self, Read};
 
 use bytes::BytesMut;
 use crc_fast::{CrcAlgorithm, Digest};
@@ -97,17 +97,13 @@ struct PartConversion<'a> {
 
 impl PartConversion<'_> {
     fn run(self, mut part: Part) -> Result<(), Failure> {
-        let mut chunk = vec![0; CHUNK_BYTES];
         let (mut input, mut output) = (BytesMut::new(), BytesMut::new());
         let mut losses = Vec::new();
         let mut read_bytes = 0u64;
         let [mut original, mut result] = [(); 2].map(|()| Digest::new(CrcAlgorithm::Crc64Nvme));
         loop {
-            let read = match part.reader.read(&mut chunk) {
-                Ok(read) => chunk.get(..read).unwrap_or_default(),
-                Err(e) if e.kind() == std::io::ErrorKind::Interrupted => continue,
-                Err(e) => return Err(Failure::failed(format_args!("cannot read {}: {e}", part.name))),
-            };
+            let read = read_chunk(&mut part.reader, &mut input);
+            let read = read.map_err(|e| Failure::failed(format_args!("cannot read {}: {e}", part.name)))?;
             if read.is_empty() {
                 break;
             }
@@ -115,23 +111,24 @@ impl PartConversion<'_> {
             if is_first && read.starts_with(b"$") {
                 return Err(Failure::failed(format_args!("{}: {TRANSFER_MARK}", part.name)));
             }
-            input.extend_from_slice(read);
             read_bytes = read_bytes.saturating_add(read.len() as u64);
+            self.progress.inc(read.len() as u64);
+            if !self.rewritten.changed {
+                original.update(read);
+            }
+            let first = if is_first { read.to_vec() } else { Vec::new() };
             let fed = self.work.feed(&mut input, &mut output, &mut losses);
             fed.map_err(|fault| self.work.failure(fault, &part.name))?;
             for loss in losses.drain(..) {
                 self.rewritten.losses.add(&loss);
             }
             // Most files differ in their header already, which saves both checksums.
-            self.rewritten.changed |=
-                is_first && read.iter().zip(&output).any(|(before, after)| before != after);
+            self.rewritten.changed |= first.iter().zip(&output).any(|(before, after)| before != after);
             if !self.rewritten.changed {
-                original.update(read);
                 result.update(&output);
             }
             self.sink.write(&output)?;
             output.clear();
-            self.progress.inc(read.len() as u64);
         }
         let ending = self.work.end_file(&input).map_err(|fault| self.work.failure(fault, &part.name))?;
         if let Ending::CutOff(kept) = ending {
@@ -145,6 +142,20 @@ impl PartConversion<'_> {
         self.rewritten.written_bytes = self.rewritten.written_bytes.saturating_add(self.sink.end_part()?);
         Ok(())
     }
+}
+
+/// Appends the next bytes of a file to the input, and returns them.
+fn read_chunk<'a>(from: &mut dyn Read, input: &'a mut BytesMut) -> io::Result<&'a [u8]> {
+    let before = input.len();
+    input.resize(before + CHUNK_BYTES, 0);
+    let count = loop {
+        match from.read(&mut input[before..]) {
+            Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+            read => break read?,
+        }
+    };
+    input.truncate(before + count);
+    Ok(&input[before..])
 }
 
 impl Work {

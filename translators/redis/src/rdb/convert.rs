@@ -9,13 +9,8 @@ use super::{
     ziplist,
 };
 
-/// Converts a listpack that describes itself.
-pub fn convert(
-    kind: Packed,
-    blob: &[u8],
-    ziplist: &mut ziplist::Writer,
-    out: &mut BytesMut,
-) -> Result<(), Damage> {
+/// Converts a listpack that describes itself. `memory` is used for a ziplist, and kept for the next one.
+pub fn convert(kind: Packed, blob: &[u8], memory: &mut Vec<u8>, out: &mut BytesMut) -> Result<(), Damage> {
     let list = Listpack::parse(blob)?;
     match kind {
         Packed::Hash | Packed::SortedSet => groups(&list, 2)?,
@@ -28,7 +23,7 @@ pub fn convert(
             return Err(Damage("values without their template"));
         }
     };
-    put_ziplist(&list, kind == Packed::SortedSet, ziplist, out)
+    put_ziplist(&list, kind == Packed::SortedSet, memory, out)
 }
 
 /// Returns whether a group of entries, of which each ends with a TTL, has one.
@@ -89,31 +84,35 @@ fn put_set(list: &Listpack<'_>, width: usize, out: &mut BytesMut) -> Result<(), 
 }
 
 /// Writes the elements as a ziplist in a string. In a sorted set, every second element is a score.
+#[inline(never)]
 fn put_ziplist(
     list: &Listpack<'_>,
     has_scores: bool,
-    ziplist: &mut ziplist::Writer,
+    memory: &mut Vec<u8>,
     out: &mut BytesMut,
 ) -> Result<(), Damage> {
-    ziplist.start();
-    let (mut entries, mut is_score) = (list.entries(), false);
+    let mut entries = list.entries();
+    let mut ziplist = ziplist::Writer::new(memory, entries.bytes().len());
+    if !has_scores {
+        ziplist.begin_with_shorts(&mut entries)?;
+    }
+    let mut is_score = false;
     loop {
         while !is_score && let Some(text) = entries.next_short() {
-            ziplist.push_short(text);
+            ziplist.push_short(text)?;
             is_score = has_scores;
         }
-        let Some(entry) = entries.next().transpose()? else { break };
-        if is_score {
-            check_score(entry)?;
-        }
-        match entry {
-            Entry::Integer(value) => ziplist.push_integer(value),
-            Entry::Text(text) => ziplist.push_text(text)?,
+        match entries.next().transpose()? {
+            None => break,
+            Some(Entry::Integer(value)) => ziplist.push_integer(value)?,
+            Some(Entry::Text(text)) if is_score => ziplist.push_text(check_score(text)?)?,
+            Some(Entry::Text(text)) => ziplist.push_text(text)?,
         }
         is_score = has_scores && !is_score;
     }
     put_string(ziplist.finish()?, out);
-    ziplist.shrink(KEPT_BYTES_MAX);
+    memory.truncate(KEPT_BYTES_MAX);
+    memory.shrink_to(KEPT_BYTES_MAX);
     Ok(())
 }
 
@@ -135,12 +134,11 @@ pub fn put_entry(entry: Entry<'_>, out: &mut BytesMut) {
 /// The buffer, with a zero at its end, from which older releases read a text score (`strtod`).
 const SCORE_BUFFER_BYTES: usize = 128;
 
-fn check_score(entry: Entry<'_>) -> Result<(), Damage> {
-    let Entry::Text(text) = entry else { return Ok(()) };
-    let text = std::str::from_utf8(text).ok().filter(|text| text.len() < SCORE_BUFFER_BYTES);
+fn check_score(score: &[u8]) -> Result<&[u8], Damage> {
+    let text = std::str::from_utf8(score).ok().filter(|text| text.len() < SCORE_BUFFER_BYTES);
     let is_number = |score: f64| !score.is_nan();
     if text.and_then(|text| text.parse().ok()).is_some_and(is_number) {
-        Ok(())
+        Ok(score)
     } else {
         Err(Damage("score is not a number"))
     }
@@ -155,7 +153,7 @@ mod tests {
 
     fn converted(kind: Packed, entries: &[Entry<'_>]) -> Result<BytesMut, Damage> {
         let mut out = BytesMut::new();
-        convert(kind, &write(entries), &mut ziplist::Writer::default(), &mut out).map(|()| out)
+        convert(kind, &write(entries), &mut Vec::new(), &mut out).map(|()| out)
     }
 
     /// Converts a listpack to a ziplist, and returns the elements of that.

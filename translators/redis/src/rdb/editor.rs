@@ -160,7 +160,9 @@ impl<'a> Editor<'a> {
 
     fn flush(&mut self) {
         let committed = self.mark.unwrap_or(self.at);
-        self.out.extend_from_slice(self.input.get(self.run..committed).unwrap_or_default());
+        if self.run < committed {
+            self.out.extend_from_slice(self.input.get(self.run..committed).unwrap_or_default());
+        }
         if let Some(mark) = &mut self.mark {
             self.deferred.bytes.extend_from_slice(self.input.get(*mark..self.at).unwrap_or_default());
             *mark = self.at;

@@ -74,6 +74,28 @@ pub struct ShortText<'a> {
 }
 
 impl<'a> Entries<'a> {
+    /// Returns the bytes of the entries that are left.
+    pub const fn bytes(&self) -> &'a [u8] {
+        self.rest
+    }
+
+    /// Takes the next entries as long as they are short texts. `each` gets the place of each one in [`Self::bytes`] as it was
+    /// before, and the length of its text.
+    #[inline(always)]
+    pub fn take_shorts(&mut self, mut each: impl FnMut(usize, u8)) {
+        let Some(mut left) = self.left else { return };
+        let mut at = 0;
+        while let Some(first @ 0x80..=0xbf) = self.rest.get(at)
+            && let next = at + usize::from(*first) - 0x80 + 2
+            && next <= self.rest.len()
+            && left > 0
+        {
+            each(at, first & 0x3f);
+            (at, left) = (next, left - 1);
+        }
+        (self.rest, self.left) = (self.rest.get(at..).unwrap_or_default(), Some(left));
+    }
+
     /// Takes the next entry if it is a short text with enough bytes behind it, as most entries are.
     #[inline]
     pub fn next_short(&mut self) -> Option<ShortText<'a>> {
@@ -124,7 +146,7 @@ impl<'a> Iterator for Entries<'a> {
 }
 
 /// Reads the entry at the front, and returns it with the size of its encoding and data.
-#[inline]
+#[inline(always)]
 fn entry(bytes: &[u8]) -> Result<(Entry<'_>, usize), Damage> {
     let (&first, rest) = bytes.split_first().ok_or(SHORT)?;
     match first {
@@ -134,7 +156,7 @@ fn entry(bytes: &[u8]) -> Result<(Entry<'_>, usize), Damage> {
     }
 }
 
-#[inline]
+#[inline(always)]
 fn longer_entry(first: u8, rest: &[u8]) -> Result<(Entry<'_>, usize), Damage> {
     let low = || rest.first().map(|&low| usize::from(low)).ok_or(SHORT);
     let bits = |mask: u8| usize::from(first & mask);

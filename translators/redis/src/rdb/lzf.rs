@@ -6,6 +6,8 @@
 //! 111ddddd llllllll dddddddd                copy l+9 bytes from d+1 back
 //! ```
 
+use std::hint::select_unpredictable;
+
 use super::encoding::Damage;
 
 /// Most bytes between a copy and its source.
@@ -42,6 +44,12 @@ impl Decoder {
     /// earlier output. After an error, `packed` holds the bytes behind the damage.
     pub fn decode(&mut self, packed: &mut &[u8], out: &mut Vec<u8>) -> Result<(), Damage> {
         while let Some((&byte, rest)) = packed.split_first() {
+            if matches!(self.next, Next::Control)
+                && packed.len() > SPARE_BYTES
+                && self.decode_many(packed, out)
+            {
+                continue;
+            }
             if let Next::Literals(run) = self.next {
                 let (now, later) = packed.split_at(run.min(packed.len()));
                 out.extend_from_slice(now);
@@ -78,6 +86,21 @@ impl Decoder {
         }
     }
 
+    /// Decodes whole instructions at once. Returns false if the next one is not whole, not right, or very long.
+    fn decode_many(&mut self, packed: &mut &[u8], out: &mut Vec<u8>) -> bool {
+        let (before, room) = (out.len(), GROWTH * packed.len().min(WINDOW_BYTES));
+        let end = before + usize::try_from(self.left).map_or(room, |left| left.min(room));
+        out.resize(end, 0);
+        let (mut from, mut to) = decode_short(packed, packed.len(), out, end, (0, before));
+        while let Some((read, written)) = decode_exactly(&packed[from..], out, to) {
+            (from, to) = decode_short(packed, packed.len(), out, end, (from + read, to + written));
+        }
+        out.truncate(to);
+        self.left -= (to - before) as u64;
+        *packed = &packed[from..];
+        from > 0
+    }
+
     fn copy(&mut self, distance: usize, len: usize, out: &mut Vec<u8>) -> Result<(), Damage> {
         let start = out.len().checked_sub(distance).ok_or(Damage("LZF: copy from before the start"))?;
         self.claim(len)?;
@@ -99,72 +122,98 @@ impl Decoder {
     }
 }
 
-/// Decodes input that is complete, much faster than a [`Decoder`]. Returns `None` if it is damaged; a
-/// [`Decoder`] then names the damage. `out` gets exactly the `len` bytes that were declared.
-pub fn decode_whole(packed: &[u8], len: usize, out: &mut Vec<u8>) -> Option<()> {
+/// Decodes the first `packed_len` bytes of the input, faster than a [`Decoder`]. Returns `None` if they are damaged; a [`Decoder`]
+/// then names the damage. `memory` is kept for the next input, which saves filling it again.
+pub fn decode_whole<'a>(
+    input: &[u8],
+    packed_len: usize,
+    len: usize,
+    memory: &'a mut Vec<u8>,
+) -> Option<&'a [u8]> {
     // No memory is reserved for a declared length that the input can't decode to.
-    if len / COPY_BYTES_MAX > packed.len() {
+    if len / COPY_BYTES_MAX > packed_len {
         return None;
     }
-    // Old content is overwritten, unless there is no result.
-    out.resize(len + WIDE_BYTES, 0);
-    let decoded = decode_into(packed, out);
-    out.truncate(len);
-    (decoded? == len).then_some(())
+    if memory.len() < len + SPARE_BYTES {
+        memory.resize(len + SPARE_BYTES, 0);
+    }
+    let packed = input.get(..packed_len)?;
+    // The last turn may go beyond the ends, but only if the input is damaged.
+    let mut end = decode_short(input, packed_len, memory, len, (0, 0));
+    while end.0 < packed_len {
+        let (read, written) = decode_exactly(&packed[end.0..], &mut memory[..len], end.1)?;
+        end = decode_short(input, packed_len, memory, len, (end.0 + read, end.1 + written));
+    }
+    (end == (packed_len, len)).then(|| &memory[..len])
 }
 
-/// Returns the number of bytes that were decoded. Up to [`WIDE_BYTES`] behind them are overwritten too.
-fn decode_into(packed: &[u8], out: &mut [u8]) -> Option<usize> {
-    let (mut from, mut to) = (0, 0);
-    while let Some(&control) = packed.get(from) {
-        from += 1;
-        let control = usize::from(control);
-        if control < 32 {
-            let run = control + 1;
-            if let Some(wide) = packed.get(from..)?.first_chunk::<WIDE_BYTES>() {
-                *out.get_mut(to..)?.first_chunk_mut()? = *wide;
-            } else {
-                out.get_mut(to..to + run)?.copy_from_slice(packed.get(from..from + run)?);
-            }
-            (from, to) = (from + run, to + run);
+/// Decodes instructions that begin before the ends of `input` and `out`, as long as copies of a fixed size can carry them out. Takes
+/// and returns the places in both.
+///
+/// Literals, long copies and short ones follow each other without a pattern, so branches between them would often be mispredicted.
+/// Each turn therefore takes literals, of which there may be none, and then a copy. It reads and writes at most [`SPARE_BYTES`].
+#[inline(never)]
+fn decode_short(
+    input: &[u8],
+    input_end: usize,
+    out: &mut [u8],
+    out_end: usize,
+    (mut from, mut to): (usize, usize),
+) -> (usize, usize) {
+    let from_end = input_end.min(input.len().saturating_sub(SPARE_BYTES));
+    let to_end = out_end.min(out.len().saturating_sub(SPARE_BYTES));
+    while from < from_end && to < to_end {
+        let Some(next) = input[from..].first_chunk::<SPARE_BYTES>() else { break };
+        out[to..to + WIDE_BYTES].copy_from_slice(&next[1..=WIDE_BYTES]);
+        let (has_literals, last) = (next[0] < 32, usize::from(next[0] & 31));
+        let read = select_unpredictable(has_literals, last + 2, 0);
+        (from, to) = (from + read, to + select_unpredictable(has_literals, last + 1, 0));
+        let [control, second, third] = [0, 1, 2].map(|at| usize::from(next[read + at]));
+        if control < 32 || from >= from_end {
             continue;
         }
-        let mut run = (control >> 5) + 2;
-        if control >> 5 == 7 {
-            run += usize::from(*packed.get(from)?);
-            from += 1;
+        let is_long = control >= 7 << 5;
+        let run = (control >> 5) + 2 + select_unpredictable(is_long, second, 0);
+        let distance = ((control & 31) << 8 | select_unpredictable(is_long, third, second)) + 1;
+        if run > WIDE_BYTES || run > distance || distance > to {
+            break;
         }
-        let distance = ((control & 31) << 8 | usize::from(*packed.get(from)?)) + 1;
-        from += 1;
-        copy_back(out, to, distance, run)?;
-        to += run;
+        out.copy_within(to - distance..to - distance + WIDE_BYTES, to);
+        (from, to) = (from + 2 + usize::from(is_long), to + run);
     }
-    Some(to)
+    (from, to)
+}
+
+/// Decodes one instruction of any kind to `to`. Returns the numbers of bytes that it reads and writes.
+#[inline(never)]
+fn decode_exactly(packed: &[u8], out: &mut [u8], to: usize) -> Option<(usize, usize)> {
+    let (read, run, high, low) = match *packed {
+        [control @ 0..32, ref rest @ ..] => {
+            let run = usize::from(control) + 1;
+            out.get_mut(to..to + run)?.copy_from_slice(rest.get(..run)?);
+            return Some((1 + run, run));
+        }
+        [control @ 224..=255, more, low, ..] => (3, usize::from(more) + 9, control & 31, low),
+        [control @ 32..224, low, ..] => (2, usize::from(control >> 5) + 2, control & 31, low),
+        _ => return None,
+    };
+    let distance = usize::from(u16::from_be_bytes([high, low])) + 1;
+    let room = out.get_mut(to.checked_sub(distance)?..to + run)?;
+    let mut done = 0;
+    while done < run {
+        let piece = (run - done).min(distance + done);
+        room.copy_within(..piece, distance + done);
+        done += piece;
+    }
+    Some((read, run))
 }
 
 const COPY_BYTES_MAX: usize = 255 + 9;
 /// Bytes that are copied in place of fewer, because a copy of a fixed size is fast. The excess is overwritten later.
 const WIDE_BYTES: usize = 32;
-
-/// Copies `run` bytes to `to`, from `distance` bytes before it.
-fn copy_back(out: &mut [u8], to: usize, distance: usize, run: usize) -> Option<()> {
-    let start = to.checked_sub(distance)?;
-    let room = out.get_mut(start..)?;
-    if run <= distance.min(WIDE_BYTES) {
-        let wide: [u8; WIDE_BYTES] = *room.first_chunk()?;
-        *room.get_mut(distance..)?.first_chunk_mut()? = wide;
-    } else if distance + run <= room.len() {
-        let mut done = 0;
-        while done < run {
-            let piece = (run - done).min(distance + done);
-            room.copy_within(..piece, distance + done);
-            done += piece;
-        }
-    } else {
-        return None;
-    }
-    Some(())
-}
+const SPARE_BYTES: usize = 2 * WIDE_BYTES;
+/// Bytes of output for which a [`Decoder`] makes room at a time, for each byte of its input. Few inputs decode to more.
+const GROWTH: usize = 3;
 
 #[cfg(test)]
 pub(super) mod tests {
@@ -221,6 +270,16 @@ pub(super) mod tests {
         decoder.finish().map(|()| out)
     }
 
+    /// What follows the input, and what the memory holds, must make no difference.
+    fn whole(packed: &[u8], len: usize) -> Option<Vec<u8>> {
+        let alone = decode_whole(packed, packed.len(), len, &mut Vec::new()).map(<[u8]>::to_vec);
+        for behind in [0, 0x20, 0xe0] {
+            let input = [packed, &[behind; 2 * SPARE_BYTES]].concat();
+            assert_eq!(decode_whole(&input, packed.len(), len, &mut vec![7; 999]), alone.as_deref());
+        }
+        alone
+    }
+
     #[test]
     fn packed_bytes_decode_the_same_in_any_cut() {
         let mut text = b"the quick brown fox ".repeat(700);
@@ -231,9 +290,7 @@ pub(super) mod tests {
         for cut in [1, 2, 3, 7, 100, packed.len()] {
             assert_eq!(unpack(&packed, text.len(), cut).as_ref(), Ok(&text), "cut {cut}");
         }
-        let mut whole = Vec::new();
-        assert_eq!(decode_whole(&packed, text.len(), &mut whole), Some(()));
-        assert!(whole == text);
+        assert!(whole(&packed, text.len()).as_deref() == Some(&text));
     }
 
     #[test]
@@ -247,11 +304,27 @@ pub(super) mod tests {
             let packed: Vec<u8> =
                 (0..round % 40).map(|_| if next() < 128 { next() % 40 } else { next() }).collect();
             let len = usize::from(next());
-            let mut whole = Vec::new();
-            let fast = decode_whole(&packed, len, &mut whole).map(|()| whole);
+            let fast = whole(&packed, len);
             let slow = unpack(&packed, len, 3);
             assert_eq!(slow, unpack(&packed, len, 100), "{packed:?} to {len}");
             assert_eq!(fast, slow.ok(), "{packed:?} to {len}");
+        }
+    }
+
+    /// Random bytes seldom get far enough for instructions to be decoded at once.
+    #[test]
+    fn both_decoders_agree_on_damaged_texts() {
+        let text: Vec<u8> = (0..90u32)
+            .flat_map(|n| format!("{} ", n * n % 37).repeat(1 + n as usize % 4).into_bytes())
+            .collect();
+        let good = pack(&text);
+        for (place, bits) in (0..good.len()).flat_map(|place| [1, 0x10, 0x20, 0xe0].map(|bits| (place, bits)))
+        {
+            let mut packed = good.clone();
+            packed[place] ^= bits;
+            let slow = unpack(&packed, text.len(), 1);
+            assert_eq!(slow, unpack(&packed, text.len(), 100), "{bits:#x} at {place}");
+            assert_eq!(whole(&packed, text.len()), slow.ok(), "{bits:#x} at {place}");
         }
     }
 

@@ -55,7 +55,7 @@ impl Walk {
         let Some((head, size)) = head else { return Ok(false) };
         let usage = self.usage(op);
         if usage == Usage::Opaque
-            && let StringHead::Raw { len } = head
+            && let StringHead::Raw { len } | StringHead::Lzf { packed_len: len, .. } = head
             && let Some(whole) = usize::try_from(len).ok().and_then(|len| len.checked_add(size))
             && whole <= editor.rest().len()
         {
@@ -245,9 +245,9 @@ impl Walk {
             }
             Usage::OnlyEntry => {
                 editor.skip(size);
-                self.ziplist.start();
-                self.ziplist.push_integer(value.into());
-                let put = self.ziplist.finish().map(|list| encoding::put_string(list, editor.writer()));
+                let mut list = ziplist::Writer::new(&mut self.ziplist, size);
+                let list = list.push_integer(value.into()).and_then(|()| list.finish());
+                let put = list.map(|list| encoding::put_string(list, editor.writer()));
                 put.map_err(|damage| self.damage(damage))
             }
         }
@@ -288,7 +288,9 @@ impl Walk {
     fn note(&mut self, bytes: &[u8], lzf: Option<&mut lzf::Decoder>) -> bool {
         let text = &mut self.state.text;
         match lzf {
-            None => text.extend(bytes.iter().take(TEXT_BYTES_MAX.saturating_sub(text.len()))),
+            None => {
+                text.extend_from_slice(&bytes[..bytes.len().min(TEXT_BYTES_MAX.saturating_sub(text.len()))])
+            }
             Some(lzf) => {
                 for byte in bytes {
                     if text.len() >= TEXT_BYTES_MAX
@@ -336,15 +338,17 @@ impl Walk {
             editor.skip(bytes.len());
             return self.convert(kind, bytes, editor, losses).map(|()| true);
         };
-        let mut blob = std::mem::take(&mut self.buffer);
-        let unpacked = usize::try_from(len).ok().and_then(|len| lzf::decode_whole(bytes, len, &mut blob));
-        if unpacked.is_some() {
-            editor.skip(bytes.len());
-            self.convert(kind, &blob, editor, losses)?;
+        let mut memory = std::mem::take(&mut self.unpacked);
+        let blob = usize::try_from(len)
+            .ok()
+            .and_then(|len| lzf::decode_whole(editor.rest(), bytes.len(), len, &mut memory));
+        let Some(blob) = blob else { return Ok(false) };
+        editor.skip(bytes.len());
+        self.convert(kind, blob, editor, losses)?;
+        if memory.len() <= KEPT_BYTES_MAX {
+            self.unpacked = memory;
         }
-        self.buffer = blob;
-        self.drop_buffer();
-        Ok(unpacked.is_some())
+        Ok(true)
     }
 
     fn drop_buffer(&mut self) {

@@ -10,7 +10,6 @@ use super::{
     target::Target,
     templates::Templates,
     versions::{self, Codes},
-    ziplist,
 };
 
 /// Walks over one item after the other, by the tables in [`layout`], and passes the parts that the target
@@ -33,7 +32,9 @@ pub struct Walk {
     pub templates: Templates,
     /// The packed list of [`Self::text`] so far, or the last output of its LZF decoder.
     pub buffer: Vec<u8>,
-    pub ziplist: ziplist::Writer,
+    /// Memory that is used again for each packed list: for its decoded LZF, and for its ziplist.
+    pub unpacked: Vec<u8>,
+    pub ziplist: Vec<u8>,
     pub code: u8,
     /// The start of the item, in bytes from the start of the snapshot.
     start: u64,
@@ -93,7 +94,8 @@ impl Walk {
             state: ItemState::default(),
             templates: Templates::default(),
             buffer: Vec::new(),
-            ziplist: ziplist::Writer::default(),
+            unpacked: Vec::new(),
+            ziplist: Vec::new(),
             code: 0,
             start: 0,
         }

@@ -12,55 +12,77 @@
 
 use super::{
     encoding::Damage,
-    listpack::{SHORT_BYTES, ShortText},
+    listpack::{Entries, SHORT_BYTES, ShortText},
 };
 
 const HEAD_BYTES: usize = 10;
 pub const END: u8 = 0xff;
 const TOO_LARGE: Damage = Damage("ziplist: larger than 4 GiB");
+const NO_ROOM: Damage = Damage("ziplist: more entries than announced");
 
 /// The largest frame of an entry: the length of the previous entry, and the encoding or an integer.
 const FRAME_BYTES_MAX: usize = 5 + 9;
 
-/// Builds one ziplist after the other in the same memory.
-#[derive(Debug, Default)]
-pub struct Writer {
+/// Builds a ziplist. Everything is inlined, so that its fields stay in the processor's registers.
+#[derive(Debug)]
+pub struct Writer<'a> {
     /// The first `len` bytes are the ziplist so far.
-    bytes: Vec<u8>,
+    bytes: &'a mut [u8],
     len: usize,
     /// The start of the last entry.
     last: usize,
     count: u64,
 }
 
-impl Writer {
-    pub fn start(&mut self) {
-        (self.len, self.last, self.count) = (HEAD_BYTES, HEAD_BYTES, 0);
+impl<'a> Writer<'a> {
+    /// Begins a ziplist in this memory, for entries that take `packed_bytes` in a listpack.
+    #[inline(always)]
+    pub fn new(memory: &'a mut Vec<u8>, packed_bytes: usize) -> Self {
+        // The entries that grow most are the integers from 13 to 127, from two bytes to three.
+        let wanted = HEAD_BYTES + packed_bytes + packed_bytes / 2 + FRAME_BYTES_MAX + SHORT_BYTES;
+        if memory.len() < wanted {
+            memory.resize(wanted, 0);
+        }
+        Self { bytes: memory, len: HEAD_BYTES, last: HEAD_BYTES, count: 0 }
     }
 
-    #[inline]
-    pub fn push_short(&mut self, text: ShortText<'_>) {
-        let (size, room) = self.begin_entry(0);
-        if let Some([head, target @ ..]) = room.first_chunk_mut::<{ 1 + SHORT_BYTES }>() {
-            (*head, *target) = (text.len, *text.padded);
-        }
-        self.end_entry(size + 1 + usize::from(text.len));
-    }
-
-    pub fn push_text(&mut self, text: &[u8]) -> Result<(), Damage> {
-        let (head, head_bytes) = text_head(text.len() as u64)?;
-        let (size, room) = self.begin_entry(text.len());
-        if let Some(target) = room.first_chunk_mut() {
-            *target = head;
-        }
-        if let Some(target) = room.get_mut(head_bytes..head_bytes + text.len()) {
-            target.copy_from_slice(text);
-        }
-        self.end_entry(size + head_bytes + text.len());
+    /// Takes the short texts that the entries begin with. They have the same size in both forms, so they are copied at once, and only
+    /// the two bytes between them are written anew. The ziplist must be empty.
+    #[inline(always)]
+    pub fn begin_with_shorts(&mut self, entries: &mut Entries<'_>) -> Result<(), Damage> {
+        let packed = entries.bytes();
+        let room = self.bytes.get_mut(HEAD_BYTES..=HEAD_BYTES + packed.len()).ok_or(NO_ROOM)?;
+        room[1..].copy_from_slice(packed);
+        let (mut last, mut before, mut count) = (0, 0, 0);
+        entries.take_shorts(|at, len| {
+            room[at..at + 2].copy_from_slice(&[before, len]);
+            (last, before, count) = (at, len + 2, count + 1);
+        });
+        (self.last, self.len, self.count) =
+            (HEAD_BYTES + last, HEAD_BYTES + last + usize::from(before), count);
         Ok(())
     }
 
-    pub fn push_integer(&mut self, value: i64) {
+    #[inline(always)]
+    pub fn push_short(&mut self, text: ShortText<'_>) -> Result<(), Damage> {
+        let [head, target @ ..] = self.begin_entry::<{ 1 + SHORT_BYTES }>()?;
+        (*head, *target) = (text.len, *text.padded);
+        self.len += 1 + usize::from(text.len);
+        Ok(())
+    }
+
+    #[inline(always)]
+    pub fn push_text(&mut self, text: &[u8]) -> Result<(), Damage> {
+        let (head, head_bytes) = text_head(text.len() as u64)?;
+        *self.begin_entry()? = head;
+        let start = self.len + head_bytes;
+        self.len = start + text.len();
+        self.bytes.get_mut(start..self.len).ok_or(NO_ROOM)?.copy_from_slice(text);
+        Ok(())
+    }
+
+    #[inline(always)]
+    pub fn push_integer(&mut self, value: i64) -> Result<(), Damage> {
         let [a, b, c, d, e, f, g, h] = value.to_le_bytes();
         let (encoding, data_bytes) = match value {
             0..=12 => (0xf1 + a, 0),
@@ -70,70 +92,40 @@ impl Writer {
             -0x8000_0000..=0x7fff_ffff => (0xd0, 4),
             _ => (0xe0, 8),
         };
-        let (size, room) = self.begin_entry(0);
-        if let Some(target) = room.first_chunk_mut() {
-            *target = [encoding, a, b, c, d, e, f, g, h];
-        }
-        self.end_entry(size + 1 + data_bytes);
+        *self.begin_entry()? = [encoding, a, b, c, d, e, f, g, h];
+        self.len += 1 + data_bytes;
+        Ok(())
     }
 
     /// Returns the finished ziplist.
-    pub fn finish(&mut self) -> Result<&[u8], Damage> {
-        if let Some(end) = self.room(1).first_mut() {
-            *end = END;
-        }
-        let bytes = self.bytes.get_mut(..=self.len).unwrap_or_default();
+    #[inline(always)]
+    pub fn finish(self) -> Result<&'a [u8], Damage> {
+        let bytes = self.bytes.get_mut(..=self.len).ok_or(NO_ROOM)?;
         let total = u32::try_from(bytes.len()).map_err(|_| TOO_LARGE)?;
         let last = u32::try_from(self.last).map_err(|_| TOO_LARGE)?;
         let count = u16::try_from(self.count).unwrap_or(u16::MAX);
-        if let Some(head) = bytes.first_chunk_mut() {
-            *head = list_head(total, last, count);
-        }
+        *bytes.first_chunk_mut().ok_or(NO_ROOM)? = list_head(total, last, count);
+        *bytes.last_mut().ok_or(NO_ROOM)? = END;
         Ok(bytes)
     }
 
-    /// Releases the memory beyond `bytes_max`.
-    pub fn shrink(&mut self, bytes_max: usize) {
-        self.bytes.truncate(bytes_max);
-        self.bytes.shrink_to(bytes_max);
-    }
-
-    /// Returns the place of the next entry, with room for its frame and `text_bytes`.
-    #[inline]
-    fn room(&mut self, text_bytes: usize) -> &mut [u8] {
-        let wanted = self.len + FRAME_BYTES_MAX + SHORT_BYTES + text_bytes;
-        if self.bytes.len() < wanted {
-            self.bytes.resize(wanted.max(2 * self.bytes.len()), 0);
-        }
-        self.bytes.get_mut(self.len..).unwrap_or_default()
-    }
-
-    /// Writes the length of the previous entry. Returns the bytes that this took, and the room behind them.
+    /// Writes the length of the previous entry, and returns the room behind it.
     #[inline(always)]
-    fn begin_entry(&mut self, text_bytes: usize) -> (usize, &mut [u8]) {
+    fn begin_entry<const BYTES: usize>(&mut self) -> Result<&mut [u8; BYTES], Damage> {
         let before = self.len - self.last;
-        // Beyond 4 GiB the total is too large as well, which `finish` reports.
-        let [a, b, c, d] = u32::try_from(before).unwrap_or(u32::MAX).to_le_bytes();
-        let room = self.room(text_bytes);
-        let size = match room.first_chunk_mut::<5>() {
-            Some([small, ..]) if before < 254 => {
-                *small = a;
-                1
-            }
-            Some(large) => {
-                *large = [254, a, b, c, d];
-                5
-            }
-            None => 0,
+        (self.last, self.count) = (self.len, self.count + 1);
+        let room = self.bytes.get_mut(self.len..).ok_or(NO_ROOM)?;
+        let room = if let Ok(small @ ..254) = u8::try_from(before) {
+            let (head, room) = room.split_first_mut().ok_or(NO_ROOM)?;
+            (*head, self.len) = (small, self.len + 1);
+            room
+        } else {
+            let [a, b, c, d] = u32::try_from(before).map_err(|_| TOO_LARGE)?.to_le_bytes();
+            let (head, room) = room.split_first_chunk_mut().ok_or(NO_ROOM)?;
+            (*head, self.len) = ([254, a, b, c, d], self.len + 5);
+            room
         };
-        (size, room.get_mut(size..).unwrap_or_default())
-    }
-
-    #[inline]
-    fn end_entry(&mut self, size: usize) {
-        self.last = self.len;
-        self.len += size;
-        self.count += 1;
+        room.first_chunk_mut().ok_or(NO_ROOM)
     }
 }
 
@@ -226,16 +218,16 @@ pub(super) mod tests {
 
     #[test]
     fn every_encoding_round_trips() {
-        let mut writer = Writer::default();
+        let mut memory = Vec::new();
         for _ in 0..2 {
-            writer.start();
+            let mut writer = Writer::new(&mut memory, 110_000);
             let mut expected = Vec::new();
             for len in [0, 1, 63, 64, 250, 251, 252, 253, 254, 16383, 16384, 70_000, 3] {
                 writer.push_text(&vec![b'x'; len]).unwrap();
                 expected.push(vec![b'x'; len]);
             }
             for value in INTEGERS {
-                writer.push_integer(*value);
+                writer.push_integer(*value).unwrap();
                 expected.push(value.to_string().into_bytes());
             }
             assert_eq!(read(writer.finish().unwrap()), expected);
@@ -246,8 +238,8 @@ pub(super) mod tests {
     fn a_single_entry_gives_the_same_ziplist_in_parts() {
         for len in [0, 63, 64, 16383, 16384, 100_000] {
             let text = vec![b'x'; len];
-            let mut writer = Writer::default();
-            writer.start();
+            let mut memory = Vec::new();
+            let mut writer = Writer::new(&mut memory, len);
             writer.push_text(&text).unwrap();
             let (front, back) = around_single(len as u64).unwrap();
             assert_eq!([&front[..], &text, &back].concat(), writer.finish().unwrap());
@@ -258,11 +250,11 @@ pub(super) mod tests {
 
     #[test]
     fn ziplists_without_entries_and_with_more_than_the_header_can_count() {
-        let mut writer = Writer::default();
-        writer.start();
-        assert_eq!(read(writer.finish().unwrap()), Vec::<Vec<u8>>::new());
-        writer.start();
-        (0..70_000).for_each(|n| writer.push_integer(n));
+        let mut memory = Vec::new();
+        assert_eq!(read(Writer::new(&mut memory, 0).finish().unwrap()), Vec::<Vec<u8>>::new());
+        // These grow most.
+        let mut writer = Writer::new(&mut memory, 2 * 70_000);
+        (0..70_000).for_each(|_| writer.push_integer(13).unwrap());
         assert_eq!(read(writer.finish().unwrap()).len(), 70_000);
     }
 }
