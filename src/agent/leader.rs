@@ -170,6 +170,9 @@ impl Observer {
         if let Some(master) = new_master {
             topology.set_master(&master);
         }
+        if state.format >= format::LEVEL_OFFSETS {
+            topology.level_offsets();
+        }
         let is_due = |period| self.proposed_at.is_none_or(|at| now.duration_since(at) >= period);
         let has_news = differ(&topology, &running.topology)
             || is_due(OFFSETS_PERIOD) && topology.members != running.topology.members;

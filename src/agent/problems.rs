@@ -134,6 +134,7 @@ impl Agent {
     /// store follows now: together with newer ones it would show stores that follow each other.
     pub(super) fn add_findings(&self, nodes: &mut [UpgradeNode]) {
         self.note_changes();
+        let lacks_offsets = self.state().running().is_some_and(|running| running.topology.is_large());
         let mut nodes: BTreeMap<_, _> = nodes.iter_mut().map(|node| (node.id.clone(), node)).collect();
         for raw in self.consensus.reports() {
             let received = ReceivedReport::parse(&raw, REPORT_AGE_MAX).filter(|received| received.is_fresh);
@@ -142,6 +143,11 @@ impl Agent {
                 let is_outdated = self.recent.is_outdated(raw.age, Instant::now());
                 let follows = received.report.follows.filter(|_| !is_outdated);
                 node.follows = follows.map(|follows| follows.to_string());
+                if let Some(store) =
+                    received.report.store.filter(|store| lacks_offsets && store.error.is_none())
+                {
+                    node.behind_bytes = if store.is_master { Some(0) } else { store.behind_bytes };
+                }
                 node.problems = received.report.problems;
                 node.rehearsal = received.report.rehearsal;
             }

@@ -22,7 +22,7 @@ use crate::{
     stores::driver::{ClusterDriver, ClusterLimits, ClusterNode, Driver, Shard, SwitchoverControl},
     upgrade::{
         steps::{Action, Step},
-        topology::Topology,
+        topology::{SMALL_NODES_MAX, Topology},
         transaction::Transaction,
     },
 };
@@ -165,7 +165,7 @@ impl Agent {
         own.into_iter().chain(peers).collect()
     }
 
-    /// Checks on every node that the cluster is ready for this step. Does nothing without shards.
+    /// Checks that the cluster is ready for this step. Does nothing without shards.
     pub(super) async fn check_shards(&self, context: &StepContext, step: Step) -> Result<(), StepError> {
         let StepContext { driver, upgrade, transaction } = context;
         if !transaction.topology.has_shards() {
@@ -184,7 +184,9 @@ impl Agent {
         if matches!(step, Step::Stop | Step::GateAfter) {
             nodes.retain(|(name, _)| *name == self.node || !is_changing(transaction, name));
         }
-        let limits = ClusterLimits { away: all - nodes.len(), lag_bytes_max: upgrade.lag_bytes_max };
+        let limits =
+            ClusterLimits { nodes: all, away: all - nodes.len(), lag_bytes_max: upgrade.lag_bytes_max };
+        let nodes = to_ask(nodes, &self.node, &transaction.topology);
         Ok(cluster(&**driver)?.check(&nodes, limits).await?)
     }
 
@@ -222,6 +224,18 @@ impl Agent {
         let Some(store) = self.store_of(master).filter(|_| *master != self.node) else { return Ok(()) };
         Ok(cluster(&*context.driver)?.replicate(&store).await?)
     }
+}
+
+/// Returns the nodes to ask for their views of the cluster. Each answer lists all nodes, so in a large cluster these are the own
+/// shard, and those whose names follow the own one, up to [`SMALL_NODES_MAX`] together. Every node is thus asked by some.
+fn to_ask(mut nodes: Vec<ClusterNode>, own: &PeerName, topology: &Topology) -> Vec<ClusterNode> {
+    if topology.is_large() {
+        let shard = topology.shard_of(own);
+        nodes.sort_by_cached_key(|(name, _)| (topology.shard_of(name) != shard, name < own, name.clone()));
+        let in_shard = nodes.partition_point(|(name, _)| topology.shard_of(name) == shard);
+        nodes.truncate(in_shard.max(SMALL_NODES_MAX));
+    }
+    nodes
 }
 
 /// Returns whether a node is on its way to another release.

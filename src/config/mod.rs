@@ -32,6 +32,7 @@ pub mod time;
 pub mod upgrade;
 
 use std::{
+    collections::BTreeMap,
     fs::File,
     io::Read,
     net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
@@ -367,24 +368,33 @@ impl Config {
         let is_explicit = self.intercept.is_none() && !self.links.iter().any(|link| link.bus);
         let is_needed = is_explicit && self.upgrade.is_some() && self.node.store.is_some();
         let peers = self.peers.iter().filter(move |_| is_needed);
-        peers.filter(|peer| self.dial_of(peer) == peer.store)
+        // Of several links to a peer, the first one counts.
+        let outbound: BTreeMap<_, _> = self.outbound_links().rev().collect();
+        peers.filter(move |peer| dial_of(peer, outbound.get(&peer.id).copied()) == peer.store)
     }
 
     /// Returns the address from which this node's store is to replicate when the peer is master: the configured one,
     /// else the outbound link to the peer, else the peer's store.
     #[must_use]
     pub fn dial(&self, id: &str) -> Option<StoreAddress> {
-        self.peer(id).map(|peer| self.dial_of(peer))
+        let outbound = self.outbound_links().find(|(peer, _)| ***peer == *id).map(|(_, listen)| listen);
+        self.peer(id).map(|peer| dial_of(peer, outbound))
     }
 
-    fn dial_of(&self, peer: &Peer) -> StoreAddress {
-        let outbound =
-            || self.links.iter().find(|link| !link.bus && link.to == LinkTarget::Peer(peer.id.clone()));
-        match (&peer.dial, outbound()) {
-            (Some(dial), _) => dial.clone(),
-            (None, Some(link)) => reachable(link.listen).into(),
-            (None, None) => peer.store.clone(),
-        }
+    /// Returns the links for replication that lead to a peer: its name, and the address that they listen at.
+    fn outbound_links(&self) -> impl DoubleEndedIterator<Item = (&PeerName, SocketAddr)> {
+        self.links.iter().filter_map(|link| match &link.to {
+            LinkTarget::Peer(peer) if !link.bus => Some((peer, link.listen)),
+            _ => None,
+        })
+    }
+}
+
+fn dial_of(peer: &Peer, outbound: Option<SocketAddr>) -> StoreAddress {
+    match (&peer.dial, outbound) {
+        (Some(dial), _) => dial.clone(),
+        (None, Some(listen)) => reachable(listen).into(),
+        (None, None) => peer.store.clone(),
     }
 }
 

@@ -417,7 +417,9 @@ pub type ClusterNode = (PeerName, StoreAddress);
 /// Conditions under which a cluster is ready for the next change.
 #[derive(Clone, Copy, Debug)]
 pub struct ClusterLimits {
-    /// Number of further nodes, which are not asked because they are being upgraded.
+    /// Number of all nodes, whether they are asked or not.
+    pub nodes: usize,
+    /// Number of those that are not asked because they are being upgraded.
     pub away: usize,
     /// Number of bytes that a replica may have left to acknowledge.
     pub lag_bytes_max: u64,

@@ -162,9 +162,9 @@ fn node_status(record: &NodeRecord, state: &State, cluster: &Cluster<'_>) -> Upg
             Some(view) => view.reachable,
             None => cluster.answering.contains(name),
         },
-        // An offset that can't be compared with the master's is 0.
+        // An offset that can't be compared with the master's is 0. For a large cluster, the admin API takes this from the reports.
         behind_bytes: view
-            .filter(|view| view.offset > 0)
+            .filter(|view| view.offset > 0 && !topology.is_some_and(Topology::is_large))
             .and_then(|view| Some(master?.offset.saturating_sub(view.offset))),
         shard: transaction.and_then(|transaction| transaction.topology.shard_of(name)),
         sidecar: format::split_version(&record.sidecar).0.to_owned(),

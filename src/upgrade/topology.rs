@@ -1,11 +1,17 @@
 //! The nodes of the cluster as last observed.
 
-use std::{cmp::Reverse, collections::BTreeMap};
+use std::{
+    cmp::Reverse,
+    collections::{BTreeMap, BTreeSet},
+};
 
 use segue_core::PeerName;
 use serde::{Deserialize, Serialize};
 
 use super::steps::Timestamp;
+
+/// Most nodes of a cluster that is not large. What costs the square of the nodes is done only up to this number.
+pub const SMALL_NODES_MAX: usize = 20;
 
 /// State of the cluster's nodes, as the leader has observed it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -49,7 +55,7 @@ pub struct NodeView {
     pub reachable: bool,
     /// True if the node had everything that its master had when it was last observed.
     pub in_sync: bool,
-    /// Replication offset, in the master's count.
+    /// Replication offset, in the master's count. In a large cluster, see [`Topology::level_offsets`].
     pub offset: u64,
     /// Number of the node's shard, from 1. Absent if all nodes are one replication set. Every shard has a master of its
     /// own.
@@ -126,6 +132,25 @@ impl Topology {
     #[must_use]
     pub fn has_shards(&self) -> bool {
         self.members.values().any(|member| member.shard.is_some())
+    }
+
+    #[must_use]
+    pub fn is_large(&self) -> bool {
+        self.members.len() > SMALL_NODES_MAX
+    }
+
+    /// Sets the offsets of a large cluster to 1 wherever the master answers, so that clients' writes change nothing that all sidecars
+    /// must store. Such a master hands all its data over, so that any secondary in sync is as good a successor as another. An offset
+    /// of 0 stays, because it marks the last choice.
+    pub fn level_offsets(&mut self) {
+        if !self.is_large() {
+            return;
+        }
+        let is_served = |(shard, master): (_, Option<&PeerName>)| self.answers(master?).then_some(shard);
+        let served: BTreeSet<_> = self.masters().into_iter().filter_map(is_served).collect();
+        for member in self.members.values_mut().filter(|member| served.contains(&member.shard)) {
+            member.offset = member.offset.min(1);
+        }
     }
 
     #[must_use]
@@ -307,6 +332,26 @@ mod tests {
         assert_eq!(elected(&topology, &["a", "b", "c", "m"], ""), Some("a".into()));
         assert_eq!(elected(&topology, &["b", "c"], ""), Some("c".into()));
         assert_eq!(elected(&topology, &["a", "b", "c"], "b"), Some("b".into()));
+    }
+
+    #[test]
+    fn a_large_cluster_keeps_the_offsets_only_of_a_shard_whose_master_is_down() {
+        let mut small = Topology::of_nodes(SMALL_NODES_MAX as u32);
+        small.level_offsets();
+        assert_eq!(small, Topology::of_nodes(SMALL_NODES_MAX as u32));
+        let mut large = Topology::of_shards(7, 3);
+        assert_eq!(large.members.len(), SMALL_NODES_MAX + 1);
+        large.members.get_mut("n1").unwrap().reachable = false;
+        for (name, offset) in [("n15", 11), ("n9", 0)] {
+            large.members.get_mut(name).unwrap().offset = offset;
+        }
+        large.level_offsets();
+        assert_eq!(
+            ["n8", "n15", "n2", "n9", "n16"].map(|name| large.members[name].offset),
+            [10, 11, 1, 0, 1]
+        );
+        let elected = |shard| large.elect(&large.shards()[&Some(shard)], |_| true, |_| false).cloned();
+        assert_eq!([1, 2].map(elected), [Some("n15".into()), Some("n16".into())]);
     }
 
     #[test]

@@ -109,17 +109,18 @@ struct Cost {
 }
 
 const HEADER: &str = "\
-| nodes | rounds | entries | steps, kB | observed, kB | the same a round | state, kB | round, ms | entry, ms | status, ms | leader, s |
-|--:|--:|--:|--:|--:|--:|--:|--:|--:|--:|--:|";
+| nodes | rounds | entries | steps, kB | observed, kB | state, kB | round, ms | entry, ms | status, ms | leader, s |
+|--:|--:|--:|--:|--:|--:|--:|--:|--:|--:|";
 
 impl Cost {
-    /// Returns the counts that must be linear. An observation has the offset of every node, so their sum is not.
-    fn counts(&self) -> [(&'static str, u64); 6] {
+    /// Returns the counts that must be linear.
+    fn counts(&self) -> [(&'static str, u64); 7] {
         [
             ("simulated time", self.time_ms),
             ("rounds", self.rounds),
             ("entries", self.entries),
             ("bytes of entries", self.entry_bytes),
+            ("bytes of observations", self.observed_bytes),
             ("bytes of the largest entry", self.largest_entry_bytes),
             ("bytes of the state", self.state_bytes),
         ]
@@ -128,12 +129,11 @@ impl Cost {
     fn row(&self, nodes: u32) -> String {
         let ms = |time: Duration, count: u64| time.as_secs_f64() * 1000.0 / count as f64;
         format!(
-            "| {nodes} | {} | {} | {} | {} | {:.1} | {} | {:.2} | {:.2} | {:.0} | {:.2} |",
+            "| {nodes} | {} | {} | {} | {} | {} | {:.2} | {:.2} | {:.0} | {:.2} |",
             self.rounds,
             self.entries,
             self.entry_bytes / 1000,
             self.observed_bytes / 1000,
-            self.observed_bytes as f64 / 1000.0 / self.rounds as f64,
             self.state_bytes / 1000,
             ms(self.in_rounds, self.rounds),
             ms(self.in_entries, self.entries),

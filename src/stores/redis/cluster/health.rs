@@ -1,4 +1,4 @@
-//! Checks whether a cluster is ready for the next change of an upgrade. Every node is asked, because each has its own view.
+//! Checks whether a cluster is ready for the next change of an upgrade. Each node that is asked has its own view.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -29,18 +29,15 @@ impl Answer {
     }
 }
 
-/// Returns the reason why the cluster is not ready, if there is one. `answers` has all nodes but those that
-/// may be away.
+/// Returns the reason why the cluster is not ready, if there is one.
 pub fn problem(answers: &BTreeMap<PeerName, Answer>, limits: ClusterLimits) -> Option<String> {
-    let nodes = answers.len() + limits.away;
-    let of_node = |(name, answer): (&PeerName, &Answer)| {
-        problem_at(answer, nodes, limits).map(|why| format!("{name}: {why}"))
-    };
+    let of_node =
+        |(name, answer): (&PeerName, &Answer)| problem_at(answer, limits).map(|why| format!("{name}: {why}"));
     answers.iter().find_map(of_node).or_else(|| disagreement(answers))
 }
 
-fn problem_at(answer: &Answer, nodes: usize, limits: ClusterLimits) -> Option<String> {
-    let known = answer.view.nodes.len();
+fn problem_at(answer: &Answer, limits: ClusterLimits) -> Option<String> {
+    let (known, nodes) = (answer.view.nodes.len(), limits.nodes);
     if known != nodes {
         return Some(format!(
             "it knows {known} nodes of the cluster, and {nodes} have a sidecar in this mesh; give each node a sidecar, and \
@@ -114,7 +111,7 @@ mod tests {
         if away == 0 {
             answers.insert("n2".into(), answer(NODES, "role:slave\r\nmaster_link_status:up\r\n"));
         }
-        problem(&answers, ClusterLimits { away, lag_bytes_max: 10 })
+        problem(&answers, ClusterLimits { nodes: 2, away, lag_bytes_max: 10 })
     }
 
     #[test]
@@ -150,7 +147,7 @@ mod tests {
         };
         let both = |other: Answer| {
             let answers = BTreeMap::from([("n1".into(), answer(INFO, NODES)), ("n2".into(), other)]);
-            problem(&answers, ClusterLimits { away: 0, lag_bytes_max: 10 })
+            problem(&answers, ClusterLimits { nodes: 2, away: 0, lag_bytes_max: 10 })
         };
         assert_eq!(both(answer(INFO, NODES)), None);
         let epoch = both(answer(&INFO.replace(":7", ":8"), NODES));

@@ -149,10 +149,15 @@ async fn read_view(options: &ConnectOptions) -> Result<View, DriverError> {
 
 /// Returns the shards of a view. `names` gives the name of each ID.
 fn shards(view: &View, names: &HashMap<String, PeerName>) -> Vec<Shard> {
+    let mut replicas: HashMap<&str, Vec<_>> = HashMap::new();
+    for node in &view.nodes {
+        if let (Some(master), Some(name)) = (&node.follows, names.get(&node.id)) {
+            replicas.entry(master).or_default().push(name.clone());
+        }
+    }
     let shard = |master: &view::NodeLine| {
-        let follows = |node: &&view::NodeLine| node.follows.as_ref() == Some(&master.id);
-        let replicas = view.nodes.iter().filter(follows).filter_map(|node| names.get(&node.id).cloned());
-        Some(Shard { master: names.get(&master.id)?.clone(), replicas: replicas.collect() })
+        let replicas = replicas.remove(&*master.id).unwrap_or_default();
+        Some(Shard { master: names.get(&master.id)?.clone(), replicas })
     };
     view.masters().into_iter().filter_map(shard).collect()
 }

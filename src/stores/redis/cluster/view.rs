@@ -1,5 +1,7 @@
 //! Parses what a node says about its cluster: `CLUSTER INFO` and `CLUSTER NODES`.
 
+use std::collections::HashMap;
+
 use super::super::info::Info;
 use crate::config::StoreAddress;
 
@@ -9,6 +11,8 @@ const SLOTS: &str = "16384";
 /// The nodes of a cluster, as one of them sees them.
 pub struct View {
     pub nodes: Vec<NodeLine>,
+    /// Positions in `nodes` by ID, because each node is looked up every second.
+    positions: HashMap<String, usize>,
 }
 
 /// A line of `CLUSTER NODES`.
@@ -31,7 +35,9 @@ pub struct NodeLine {
 
 impl View {
     pub fn parse(nodes: &str) -> Self {
-        Self { nodes: nodes.lines().filter_map(NodeLine::parse).collect() }
+        let nodes: Vec<_> = nodes.lines().filter_map(NodeLine::parse).collect();
+        let positions = nodes.iter().enumerate().map(|(at, node)| (node.id.clone(), at)).collect();
+        Self { nodes, positions }
     }
 
     pub fn myself(&self) -> Option<&NodeLine> {
@@ -39,7 +45,7 @@ impl View {
     }
 
     pub fn node(&self, id: &str) -> Option<&NodeLine> {
-        self.nodes.iter().find(|node| node.id == id)
+        self.nodes.get(*self.positions.get(id)?)
     }
 
     /// Returns the masters that have slots, in the order of these.

@@ -1,4 +1,4 @@
-//! Lab for upgrades of a Redis Cluster on loopback: three masters and a replica for each, with a `segue run` beside every
+//! Lab for upgrades of a Redis Cluster on loopback: masters and a replica for each, with a `segue run` beside every
 //! store. The nodes announce the ports of their sidecars, so that replicas connect through them.
 
 use std::{cell::Cell, fs, net::SocketAddr, path::Path, process::Command, time::Duration};
@@ -18,7 +18,6 @@ use tempfile::TempDir;
 use super::super::lab::{SEGUE, SYNC_TIME_MAX, TRANSACTION_TIME_MAX, program, script};
 
 const SHARDS: usize = 3;
-const NODES: usize = 2 * SHARDS;
 const SLOTS: usize = 16_384;
 /// Distance from a store's port to its bus port, which is fixed before 7.0.
 const BUS_OFFSET: u16 = 10_000;
@@ -49,29 +48,36 @@ struct Site {
 impl Lab {
     /// Starts all nodes, and waits until the cluster serves all slots. n1 to n3 are masters, n4 to n6 their replicas.
     pub fn start(from: &str, to: &str, upgrade: &str) -> Result<Self> {
-        Self::start_with(from, to, upgrade, false)
+        Self::start_with(SHARDS, from, to, upgrade, false)
     }
 
     /// Starts a cluster whose nodes announce links for their buses too. Releases before 7.0 need that beside newer ones.
     pub fn start_with_bus_links(from: &str, to: &str, upgrade: &str) -> Result<Self> {
-        Self::start_with(from, to, upgrade, true)
+        Self::start_with(SHARDS, from, to, upgrade, true)
     }
 
-    fn start_with(from: &str, to: &str, upgrade: &str, has_bus_links: bool) -> Result<Self> {
-        let sites = (0..NODES).map(|_| Site::prepare(from, to, has_bus_links)).collect::<Result<Vec<_>>>()?;
+    pub fn start_with(
+        shards: usize,
+        from: &str,
+        to: &str,
+        upgrade: &str,
+        has_bus_links: bool,
+    ) -> Result<Self> {
+        let count = 2 * shards;
+        let sites = (0..count).map(|_| Site::prepare(from, to, has_bus_links)).collect::<Result<Vec<_>>>()?;
         for site in &sites {
             site.run("install", from)?;
             site.run("start", from)?;
         }
         let mut sidecars = Vec::new();
-        for number in 0..NODES {
+        for number in 0..count {
             sidecars.push(Sidecar::start(Path::new(SEGUE), &config(&sites, number, upgrade))?);
         }
         let lab = Self { sidecars, sites, started: Cell::new(0) };
         lab.join()?;
         lab.await_status("all nodes are registered and in sync", |status| {
             let nodes = status["nodes"].as_array().map(Vec::as_slice).unwrap_or_default();
-            nodes.len() == NODES
+            nodes.len() == count
                 && nodes.iter().all(|node| node["release"].is_string() && node["in_sync"] == true)
         })?;
         Ok(lab)
@@ -79,13 +85,14 @@ impl Lab {
 
     /// Makes a cluster of the stores.
     fn join(&self) -> Result<()> {
+        let shards = self.sites.len() / 2;
         let mut ids: Vec<String> = Vec::new();
         for (number, site) in self.sites.iter().enumerate() {
             let up = wait_for(SYNC_TIME_MAX, || Ok(site.cluster(&["MYID"]).ok()))?;
             ids.push(up.with_context(|| format!("n{} does not answer", number + 1))?);
             site.cluster::<()>(&["SET-CONFIG-EPOCH", &(number + 1).to_string()])?;
-            if number < SHARDS {
-                let slots = number * SLOTS / SHARDS..(number + 1) * SLOTS / SHARDS;
+            if number < shards {
+                let slots = number * SLOTS / shards..(number + 1) * SLOTS / shards;
                 let slots: Vec<String> = slots.map(|slot| slot.to_string()).collect();
                 let words = ["ADDSLOTS"].into_iter().chain(slots.iter().map(String::as_str));
                 site.cluster::<()>(&words.collect::<Vec<_>>())?;
@@ -96,8 +103,8 @@ impl Lab {
             let (port, bus) = (self.sites[0].link.to_string(), self.sites[0].bus.to_string());
             site.cluster::<()>(&["MEET", "127.0.0.1", &port, &bus])?;
         }
-        for number in SHARDS..NODES {
-            let follows = || Ok(self.sites[number].cluster::<()>(&["REPLICATE", &ids[number - SHARDS]]).ok());
+        for number in shards..2 * shards {
+            let follows = || Ok(self.sites[number].cluster::<()>(&["REPLICATE", &ids[number - shards]]).ok());
             wait_for(SYNC_TIME_MAX, follows)?
                 .with_context(|| format!("n{} follows no master", number + 1))?;
         }

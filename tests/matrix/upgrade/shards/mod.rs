@@ -3,6 +3,7 @@
 mod lab;
 
 use anyhow::{Result, ensure};
+use segue::upgrade::topology::SMALL_NODES_MAX;
 use segue_bench::shard_writes::Writers;
 use serde_json::json;
 
@@ -76,6 +77,25 @@ fn shards_on_explicit_links_go_back_to_6_0_without_a_lost_write() -> Result<()> 
     lab.assert_all_run("6.0.")?;
     let pause_ms = back["transaction"]["longest_pause_ms"].as_u64();
     ensure!(pause_ms.is_some_and(|ms| ms < 5000), "a role has moved only after a vain try: {pause_ms:?} ms");
+    println!("longest pause of a client: {:?}", writers.assert_nothing_lost()?);
+    Ok(())
+}
+
+/// Gates ask only some of the stores here, and the offsets are no part of the agreed state.
+#[test]
+#[ignore = "too long for every change"]
+fn a_large_cluster_goes_up_and_back_without_a_lost_write() -> Result<()> {
+    let lab = Lab::start_with(SMALL_NODES_MAX / 2 + 1, "redis-7.0", "redis-8.0", "batch = 6", false)?;
+    let writers = Writers::start(lab.stores());
+    start_with_a_migrating_slot(&lab)?;
+    lab.await_phase("upgraded")?;
+    lab.assert_all_run("8.0.")?;
+    lab.await_status("the lag of each node is shown", |status| {
+        status["nodes"].as_array().into_iter().flatten().all(|node| node["behind_bytes"].is_u64())
+    })?;
+    lab.command(2, &["rollback"])?;
+    lab.await_phase("rolled-back")?;
+    lab.assert_all_run("7.0.")?;
     println!("longest pause of a client: {:?}", writers.assert_nothing_lost()?);
     Ok(())
 }
