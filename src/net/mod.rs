@@ -56,19 +56,17 @@ pub fn source_ip(to: SocketAddr) -> io::Result<IpAddr> {
 /// The connection fails, or takes longer than `limit` (`TimedOut`).
 pub async fn dial(address: &str, limit: Duration) -> io::Result<TcpStream> {
     let stream = connect_within(limit, TcpStream::connect(address)).await?;
-    if address.parse().is_ok_and(|address: SocketAddr| address.ip().is_loopback()) {
-        // A peer on this host can't vanish unnoticed, and keepalive costs four system calls.
-        stream.set_nodelay(true)?;
-    } else {
-        set_tcp_options(&stream)?;
-    }
+    prepare_dialed(&stream, address.parse().is_ok_and(|address: SocketAddr| address.ip().is_loopback()))?;
     Ok(stream)
 }
 
-async fn connect_within(
-    limit: Duration,
-    connect: impl Future<Output = io::Result<TcpStream>>,
-) -> io::Result<TcpStream> {
+/// Sets the options of a connection that this process has made.
+fn prepare_dialed(stream: &TcpStream, is_local: bool) -> io::Result<()> {
+    // A peer on this host can't vanish unnoticed, and keepalive costs four system calls.
+    if is_local { stream.set_nodelay(true) } else { set_tcp_options(stream) }
+}
+
+async fn connect_within<T>(limit: Duration, connect: impl Future<Output = io::Result<T>>) -> io::Result<T> {
     let timed_out = async {
         // A connection within this host is there after one turn of the runtime, and a timer costs two system calls.
         tokio::task::yield_now().await;

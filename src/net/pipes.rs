@@ -183,6 +183,15 @@ mod tests {
     }
 
     #[test]
+    fn only_the_first_pipes_are_large() {
+        let pool = PipePool::new(LARGE_PIPES_MAX + 1);
+        let in_use: Vec<_> = std::iter::from_fn(|| pool.acquire()).collect();
+        let bytes =
+            |at: usize| rustix::pipe::fcntl_getpipe_size(&in_use[at].pipe.as_ref().unwrap().into).unwrap();
+        assert_eq!([LARGE_PIPES_MAX - 1, LARGE_PIPES_MAX].map(bytes), [LARGE_PIPE_BYTES, PIPE_BYTES]);
+    }
+
+    #[test]
     fn surplus_pipes_are_closed_when_they_are_returned() {
         let pool = PipePool::new(3);
         let in_use: Vec<_> = (0..3).map_while(|_| pool.acquire()).collect();

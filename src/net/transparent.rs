@@ -12,7 +12,7 @@ use std::{
 use socket2::{Domain, SockRef, Socket, Type};
 use tokio::net::{TcpSocket, TcpStream, lookup_host};
 
-use super::{connect_within, listeners::BACKLOG_CONNECTIONS_MAX, set_tcp_options};
+use super::{connect_within, listeners::BACKLOG_CONNECTIONS_MAX, prepare_dialed};
 
 /// First source port of connections that use a peer's address. The range ends below the ports that Linux gives to the
 /// peer's own connections (`net.ipv4.ip_local_port_range`, from 32768), because the kernel would confuse two
@@ -59,7 +59,7 @@ pub async fn dial_marked(address: &str, mark: u32, limit: Duration) -> io::Resul
         for address in lookup_host(address).await? {
             let socket = marked(address.ip(), mark)?;
             match socket.connect(address).await {
-                Ok(stream) => return Ok(stream),
+                Ok(stream) => return Ok((stream, address.ip().is_loopback())),
                 Err(error) => last_error = error,
             }
         }
@@ -88,7 +88,7 @@ pub async fn dial_as_other_host(
         if to.ip().is_loopback() {
             socket.bind(SocketAddr::new(from, 0))?;
         }
-        socket.connect(to).await
+        Ok((socket.connect(to).await?, to.ip().is_loopback()))
     };
     within(limit, dial).await
 }
@@ -111,7 +111,7 @@ pub async fn dial_from(from: IpAddr, to: SocketAddr, mark: u32, limit: Duration)
             };
             match connected {
                 Err(error) if is_taken(&error) => {}
-                other => return other,
+                other => return Ok((other?, true)),
             }
         }
         Err(io::Error::new(
@@ -122,9 +122,13 @@ pub async fn dial_from(from: IpAddr, to: SocketAddr, mark: u32, limit: Duration)
     within(limit, dial).await
 }
 
-async fn within(limit: Duration, dial: impl Future<Output = io::Result<TcpStream>>) -> io::Result<TcpStream> {
-    let stream = connect_within(limit, dial).await?;
-    set_tcp_options(&stream)?;
+/// `dial` returns with its connection whether the other end is on this host.
+async fn within(
+    limit: Duration,
+    dial: impl Future<Output = io::Result<(TcpStream, bool)>>,
+) -> io::Result<TcpStream> {
+    let (stream, is_local) = connect_within(limit, dial).await?;
+    prepare_dialed(&stream, is_local)?;
     Ok(stream)
 }
 

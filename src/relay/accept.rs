@@ -61,9 +61,9 @@ async fn run(
             () = stop.cancelled() => break,
             accepted = listener.accept() => accepted,
         };
-        let worker = context.listeners.workers.assign();
-        match accepted.and_then(|(dialer, from)| Ok((worker.adopt(dialer)?, from))) {
+        match accepted {
             Ok(dialer) => {
+                let worker = context.listeners.workers.assign();
                 let runtime = worker.runtime().clone();
                 links.spawn_on(handle_connection(context.clone(), kind.clone(), dialer, worker), &runtime);
             }
@@ -93,7 +93,7 @@ fn on_accept_error(context: &RelayContext, kind: &ListenerKind, error: &io::Erro
 async fn handle_connection(
     context: Arc<RelayContext>,
     kind: Arc<ListenerKind>,
-    (dialer, dialer_address): (TcpStream, SocketAddr),
+    (dialer, dialer_address): (std_net::TcpStream, SocketAddr),
     _worker: WorkerGuard,
 ) {
     let admitted = context.admission.admit(&context.config().limits);
@@ -119,9 +119,12 @@ async fn handle_connection(
 async fn establish(
     context: &Arc<RelayContext>,
     kind: &ListenerKind,
-    dialer: TcpStream,
+    dialer: std_net::TcpStream,
     dialer_address: SocketAddr,
 ) -> Option<(Arc<Link>, Box<SessionHost>, Box<[Stream; 2]>)> {
+    // Registered by the link's own thread, which the listener would otherwise wake twice: for the socket, and for the task.
+    let dialer =
+        TcpStream::from_std(dialer).inspect_err(|error| on_accept_error(context, kind, error)).ok()?;
     let route = match kind.route(context, &dialer).await {
         Ok(route) => route,
         Err(error) => {

@@ -18,6 +18,10 @@ use std::{
 };
 
 use bytes::{Buf, Bytes};
+use rustix::{
+    io::Errno,
+    net::{SendFlags, send},
+};
 use segue_core::Side;
 use socket2::SockRef;
 use tokio::{
@@ -263,9 +267,10 @@ impl<'s, 'p> HalfDuplex<'s, 'p> {
             return Poll::Ready(Ok(0));
         }
         self.large_reads = if is_large { self.large_reads.saturating_add(1) } else { 0 };
-        let sent = match self.write.try_write(bytes) {
-            Err(error) if error.kind() == io::ErrorKind::WouldBlock => 0,
-            sent => sent.map_err(|error| self.write_error(error))?,
+        // A receiver nearly always has room, so the runtime is not asked first. It is for what is left over.
+        let sent = match send(self.write.as_ref(), bytes, SendFlags::NOSIGNAL) {
+            Err(Errno::WOULDBLOCK | Errno::INTR) => 0,
+            sent => sent.map_err(|error| self.write_error(error.into()))?,
         };
         if let Some(rest) = bytes.get(sent..).filter(|rest| !rest.is_empty()) {
             self.leftover = Bytes::copy_from_slice(rest);

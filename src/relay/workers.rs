@@ -12,10 +12,7 @@ use std::{
     thread,
 };
 
-use tokio::{
-    net::TcpStream,
-    runtime::{self, Handle},
-};
+use tokio::runtime::{self, Handle};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 /// Threads for links, one for each processor that this process may use. They end when this is dropped.
@@ -67,15 +64,6 @@ impl WorkerGuard {
     pub fn runtime(&self) -> &Handle {
         &self.workers[self.index].runtime
     }
-
-    /// Registers a connection with the runtime of the assigned thread.
-    ///
-    /// # Errors
-    /// The system's own.
-    pub fn adopt(&self, stream: std::net::TcpStream) -> io::Result<TcpStream> {
-        let _runtime = self.runtime().enter();
-        TcpStream::from_std(stream)
-    }
 }
 
 fn current_runtime() -> Option<runtime::Id> {
@@ -90,11 +78,6 @@ impl Drop for WorkerGuard {
 
 #[cfg(test)]
 mod tests {
-    use tokio::{
-        io::{AsyncReadExt, AsyncWriteExt},
-        net::TcpListener,
-    };
-
     use super::*;
 
     #[test]
@@ -108,20 +91,13 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_connection_is_served_by_the_thread_that_it_is_assigned_to() {
+    async fn a_task_runs_on_the_thread_that_it_is_assigned_to() {
         let workers = Workers::start().unwrap();
         let guard = workers.assign();
-        let listener = TcpListener::bind(("127.0.0.1", 0)).await.unwrap();
-        let mut far = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
-        let mut near = guard.adopt(listener.accept().await.unwrap().0.into_std().unwrap()).unwrap();
         let runtime = guard.runtime().clone();
-        let served = runtime.spawn(async move {
-            near.write_all(b"from here").await.unwrap();
-            (current_runtime(), workers.assign().runtime().id())
-        });
-        let (mut got, asked) = ([0; 9], served.await.unwrap());
-        far.read_exact(&mut got).await.unwrap();
-        assert_eq!((&got, asked.0), (b"from here", Some(runtime.id())));
+        let asked =
+            runtime.spawn(async move { (current_runtime(), workers.assign().runtime().id()) }).await.unwrap();
+        assert_eq!(asked.0, Some(runtime.id()));
         // `guard` still counts, so that the second link goes to another thread if there is one.
         let only_one = thread::available_parallelism().unwrap().get() == 1;
         assert_eq!(asked.1 == runtime.id(), only_one);

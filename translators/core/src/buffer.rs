@@ -4,6 +4,8 @@ use bytes::{Bytes, BytesMut};
 
 /// Largest buffer that is kept for the next message. A larger one was needed for a single message.
 const KEPT_BYTES_MAX: usize = 64 << 10;
+/// A large buffer grows by at least its size divided by this.
+const GROWTH_DIVISOR: usize = 8;
 
 /// Returns the memory that a buffer counts for: all of a large one, which may be mostly empty, and the content of a small one.
 #[must_use]
@@ -21,7 +23,7 @@ pub fn take(buffer: &mut BytesMut) -> BytesMut {
 pub fn reserve_sparingly(buffer: &mut BytesMut, bytes: usize) {
     if !buffer.try_reclaim(bytes) {
         let mut grown = Vec::from(std::mem::take(buffer));
-        grown.reserve_exact(bytes.max(grown.len() / 8));
+        grown.reserve_exact(bytes.max(grown.len() / GROWTH_DIVISOR));
         *buffer = Bytes::from(grown).into();
     }
 }
