@@ -26,10 +26,13 @@ pub enum Rival {
     Haproxy,
     Nginx,
     Envoy,
+    /// The least that a proxy can do; see [`super::bare`].
+    Bare,
 }
 
 impl Rival {
-    pub const ALL: [Self; 5] = [Self::Direct, Self::Segue, Self::Haproxy, Self::Nginx, Self::Envoy];
+    pub const ALL: [Self; 6] =
+        [Self::Direct, Self::Segue, Self::Haproxy, Self::Nginx, Self::Envoy, Self::Bare];
 
     #[must_use]
     pub const fn label(self) -> &'static str {
@@ -39,6 +42,7 @@ impl Rival {
             Self::Haproxy => "haproxy",
             Self::Nginx => "nginx",
             Self::Envoy => "envoy",
+            Self::Bare => "bare",
         }
     }
 }
@@ -75,7 +79,7 @@ enum Running {
 }
 
 impl Proxy {
-    /// Starts a proxy that can hold `links_max` connections at the same time.
+    /// Starts a proxy that can hold `links_max` connections at the same time. [`Rival::Bare`] is this program with `--bare`.
     ///
     /// # Errors
     /// The program does not start.
@@ -107,6 +111,13 @@ impl Proxy {
                 let mut command = Programs::envoy()?.command("envoy")?;
                 command.args(["--disable-hot-restart", "--log-level", "error", "--config-yaml"]);
                 command.arg(envoy_config(ports, targets, links_max));
+                (Running::Program(launch(rival, &mut command, folder.path(), ports)?), ports)
+            }
+            Rival::Bare => {
+                let mut command = Command::new(std::env::current_exe()?);
+                command.arg("--bare").args(
+                    [ports.redis, targets.redis, ports.tool, targets.tool].map(|port| port.to_string()),
+                );
                 (Running::Program(launch(rival, &mut command, folder.path(), ports)?), ports)
             }
         };

@@ -117,6 +117,7 @@ impl Metric {
             Self::SyncS(_, SyncTime::Elapsed) => vec![
                 of_pair(Subject::Translated, Subject::Untranslated, Most, 1.05),
                 of_pair(Subject::Translated, Subject::DualChannel, Most, 1.1),
+                of_pair(Subject::TranslatedDual, Subject::DualChannel, Most, 1.1),
             ],
             Self::FramesPerS(..) => vec![of_pair(Subject::Declared, Subject::ByHand, Least, 0.8)],
             Self::BusyPerS
@@ -137,6 +138,8 @@ pub enum Subject {
     /// The same with one connection.
     Untranslated,
     Translated,
+    /// A translated link with a second connection.
+    TranslatedDual,
     /// A reader of snapshots that decodes every value.
     Walk,
     /// A sidecar with this number of translated links.
@@ -154,6 +157,7 @@ impl fmt::Display for Subject {
             Self::DualChannel => "dual-channel",
             Self::Untranslated => "untranslated",
             Self::Translated => "translated",
+            Self::TranslatedDual => "translated dual-channel",
             Self::Walk => "walk",
             Self::Replicas(count) => return write!(f, "replicas={count}"),
             Self::Declared => "declared",

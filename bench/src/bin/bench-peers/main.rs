@@ -27,6 +27,7 @@ use anyhow::{Context, Result};
 use clap::{Parser, ValueEnum};
 use segue_bench::build;
 use segue_bench::progress::Progress;
+use segue_bench::rivals::bare;
 use segue_bench::rivals::programs::{Programs, version};
 use segue_bench::rivals::proxy::{Proxy, Rival, Targets};
 use segue_bench::rivals::usage;
@@ -66,6 +67,9 @@ struct Arguments {
     /// File for a picture of the goals
     #[arg(long)]
     svg: Option<PathBuf>,
+    /// Be the bare proxy for these pairs of ports: each from which, and to which
+    #[arg(long, hide = true, num_args = 2..)]
+    bare: Vec<u16>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -121,6 +125,9 @@ fn main() -> ExitCode {
 }
 
 fn run(arguments: &Arguments) -> Result<()> {
+    if !arguments.bare.is_empty() {
+        return bare::run(arguments.bare.as_chunks().0);
+    }
     let start = Instant::now();
     let progress = Progress::new("bench-peers");
     let files_max = usage::raise_file_limit(2 * (IDLE_LINKS + OTHER_LINKS) + OTHER_FILES)?;
@@ -276,7 +283,8 @@ impl<'a> Bench<'a> {
     /// proxies.
     fn measure(&self, measure: Measure, proxy: &Proxy) -> Result<Vec<Sample>> {
         let size = &self.size;
-        if !self.arguments.wants(measure) {
+        let is_small = matches!(measure, Measure::Ping | Measure::Commands | Measure::SetUp);
+        if !self.arguments.wants(measure) || proxy.rival == Rival::Bare && !is_small {
             return Ok(Vec::new());
         }
         match measure {
@@ -306,9 +314,13 @@ impl<'a> Bench<'a> {
         }
         if self.arguments.wants(Measure::Sync) {
             for compression in [Compression::On, Compression::Off] {
-                for subject in
-                    rotated([Subject::Translated, Subject::Untranslated, Subject::DualChannel], round)
-                {
+                let all = [
+                    Subject::Translated,
+                    Subject::Untranslated,
+                    Subject::DualChannel,
+                    Subject::TranslatedDual,
+                ];
+                for subject in rotated(all, round) {
                     results.add(round, subject, translated.sync(subject, compression)?);
                 }
             }

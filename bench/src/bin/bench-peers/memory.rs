@@ -33,7 +33,7 @@ pub fn replicas(segue: &Path, count: usize) -> Result<Vec<Sample>> {
         .arg(count);
     together.exec(&mut master.client()?)?;
     let replicas = (0..count).map(|_| start_store(OLDER)).collect::<Result<Vec<_>>>()?;
-    let (sidecar, link_port) = start_sidecar(segue, &master, &replicas)?;
+    let (sidecar, link_port) = start_sidecar(segue, &master, &replicas, "")?;
     let unlinked = sample(Moment::Unlinked, sidecar.rss_bytes()?.resident_bytes);
 
     replicas.iter().try_for_each(|replica| replica.replicate_from(link_port))?;

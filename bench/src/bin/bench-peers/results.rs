@@ -21,7 +21,12 @@ pub struct Score {
 
 impl Score {
     pub fn name(&self) -> String {
-        self.against.map_or_else(|| self.metric.to_string(), |against| format!("{} ÷ {against}", self.metric))
+        match (self.against, self.goal.subject) {
+            (None, _) => self.metric.to_string(),
+            // Its metrics have another goal with the same rival.
+            (Some(against), Subject::TranslatedDual) => format!("{}, both {against}", self.metric),
+            (Some(against), _) => format!("{} ÷ {against}", self.metric),
+        }
     }
 
     pub fn is_met(&self) -> bool {
@@ -98,6 +103,11 @@ impl Results {
         }
     }
 
+    /// Returns what the bare proxy reaches against the rival of a score.
+    fn of_bare(&self, score: &Score) -> Option<f64> {
+        self.ratio(score.metric, Subject::Rival(Rival::Bare), score.against?)
+    }
+
     pub fn table(&self) -> String {
         let mut text = String::from("medians over the rounds\n");
         for metric in self.metrics() {
@@ -117,7 +127,14 @@ impl Results {
             let name = score.name();
             let verdict = if score.is_met() { "met" } else { "NOT met" };
             let goal = score.goal.to_string();
-            text += &format!("  {name:<48} {:>8}   {goal:<14} {verdict}\n", number(score.value));
+            let bare = self.of_bare(&score).map(|ratio| format!("   bare proxy: {}", number(ratio)));
+            let line = format!(
+                "  {name:<52} {:>8}   {goal:<14} {verdict:<7}{}",
+                number(score.value),
+                bare.unwrap_or_default()
+            );
+            text += line.trim_end();
+            text += "\n";
         }
         text
     }
@@ -136,8 +153,8 @@ impl Results {
             .iter()
             .map(|score| {
                 let against = score.against.map(|against| against.to_string()).unwrap_or_default();
-                json!({ "metric": score.metric.to_string(), "against": against, "value": score.value,
-                        "goal": score.goal.to_string(), "met": score.is_met() })
+                json!({ "metric": score.metric.to_string(), "subject": score.goal.subject.to_string(), "against": against, "value": score.value,
+                        "goal": score.goal.to_string(), "met": score.is_met(), "bare": self.of_bare(score) })
             })
             .collect();
         json!({ "samples": samples, "goals": goals })
@@ -185,6 +202,16 @@ mod tests {
         }
         let scores: Vec<_> = results.scores().iter().map(|score| (score.against, score.value)).collect();
         assert_eq!(scores, [(Some(NGINX), 1.5), (Some(HAPROXY), 0.5)]);
+    }
+
+    #[test]
+    fn the_bare_proxy_is_shown_beside_a_goal_and_is_no_rival() {
+        let mut results = Results::default();
+        for (subject, rate) in [(SEGUE, 3.0), (NGINX, 2.0), (Subject::Rival(Rival::Bare), 4.0)] {
+            results.add(1, subject, vec![Sample(Metric::SetUpPerS, rate)]);
+        }
+        let goal = &results.json()["goals"][0];
+        assert_eq!((goal["value"].as_f64(), goal["bare"].as_f64()), (Some(1.5), Some(2.0)));
     }
 
     #[test]

@@ -27,11 +27,12 @@ pub fn start_store(release: &str) -> Result<Server> {
     Server::start(&Store::want(release)?, Options::new().arguments(&diskless))
 }
 
-/// Starts the sidecar of a master, and returns it with the port for these replicas.
+/// Starts the sidecar of a master, and returns it with the port for these replicas. `translation` has the keys of that table.
 pub fn start_sidecar<'a>(
     segue: &Path,
     master: &Server,
     replicas: impl IntoIterator<Item = &'a Server>,
+    translation: &str,
 ) -> Result<(Sidecar, u16)> {
     let [link_port, admin, metrics] = port::free_ports()?;
     let mut config = format!(
@@ -43,6 +44,8 @@ store = "{}"
 [[link]]
 listen = "127.0.0.1:{link_port}"
 to = "store"
+[translation]
+{translation}
 [log]
 level = "error"
 [admin]
@@ -65,8 +68,10 @@ pub struct Translated {
     master: Server,
     newer: Server,
     older: Server,
-    sidecar: Sidecar,
-    link_port: u16,
+    /// A sidecar with its port for replicas.
+    sidecar: (Sidecar, u16),
+    /// The same for links that are pinned to the older release, as during an upgrade. The older store itself has no dual channel.
+    pinned: (Sidecar, u16),
 }
 
 impl Translated {
@@ -75,8 +80,10 @@ impl Translated {
         let (master, newer, older) = (start_store(NEWER)?, start_store(NEWER)?, start_store(OLDER)?);
         data::fill_typical(&mut master.client()?, keys)?;
         redis::cmd("SAVE").exec(&mut master.client()?)?;
-        let (sidecar, link_port) = start_sidecar(segue, &master, [&newer, &older])?;
-        Ok(Self { segue: segue.to_owned(), keys, master, newer, older, sidecar, link_port })
+        let sidecar = start_sidecar(segue, &master, [&newer, &older], "")?;
+        let pin = format!("mode = \"{OLDER}\"\nsecond_connection = \"translate\"");
+        let pinned = start_sidecar(segue, &master, [&newer], &pin)?;
+        Ok(Self { segue: segue.to_owned(), keys, master, newer, older, sidecar, pinned })
     }
 
     /// Measures how fast one processor gets through the master's compressed snapshot, by a walk or by `segue convert`.
@@ -108,18 +115,26 @@ impl Translated {
     /// Measures a full sync, and the processor time of each process in it. Afterwards the replica is empty and a master again.
     pub fn sync(&self, subject: Subject, compression: Compression) -> Result<Vec<Sample>> {
         let replica = if subject == Subject::Translated { &self.older } else { &self.newer };
+        let (sidecar, link_port) =
+            if subject == Subject::TranslatedDual { &self.pinned } else { &self.sidecar };
         for (option, is_on) in [
             ("rdbcompression", compression == Compression::On),
-            ("repl-rdb-channel", subject == Subject::DualChannel),
+            ("repl-rdb-channel", matches!(subject, Subject::DualChannel | Subject::TranslatedDual)),
         ] {
             let value = if is_on { "yes" } else { "no" };
             redis::cmd("CONFIG").arg("SET").arg(option).arg(value).exec(&mut self.master.client()?)?;
         }
-        let before = self.cpu_s(replica)?;
-        let mut samples = vec![Sample(Metric::SyncS(compression, SyncTime::Elapsed), self.sync_s(replica)?)];
-        for ((process, before_s), (_, after_s)) in before.into_iter().zip(self.cpu_s(replica)?) {
+        let before = self.cpu_s(sidecar, replica)?;
+        let elapsed_s = self.sync_s(*link_port, replica).with_context(|| sidecar.log_text())?;
+        let mut samples = vec![Sample(Metric::SyncS(compression, SyncTime::Elapsed), elapsed_s)];
+        for ((process, before_s), (_, after_s)) in before.into_iter().zip(self.cpu_s(sidecar, replica)?) {
             samples.push(Sample(Metric::SyncS(compression, process), after_s - before_s));
         }
+        let status = sidecar.status()?;
+        let is_rewritten =
+            status["links"].as_array().into_iter().flatten().any(|link| link["verdict"] == "rewrite");
+        let is_wanted = matches!(subject, Subject::Translated | Subject::TranslatedDual);
+        ensure!(is_rewritten == is_wanted, "the link is not {subject}: {status:#}");
         let mut client = replica.client()?;
         let keys: u32 = redis::cmd("DBSIZE").query(&mut client)?;
         ensure!(keys == self.keys, "the replica has {keys} of {} keys", self.keys);
@@ -128,7 +143,7 @@ impl Translated {
         Ok(samples)
     }
 
-    fn cpu_s(&self, replica: &Server) -> Result<[(SyncTime, f64); 4]> {
+    fn cpu_s(&self, sidecar: &Sidecar, replica: &Server) -> Result<[(SyncTime, f64); 4]> {
         // The time of a child counts only once it has ended.
         let info = wait_for(SYNC_TIME_MAX, || {
             Ok(Some(self.master.info("default")?)
@@ -141,20 +156,20 @@ impl Translated {
         Ok([
             (SyncTime::MastersChild, seconds("used_cpu_user_children")? + seconds("used_cpu_sys_children")?),
             (SyncTime::Master, usage::cpu_s(self.master.pid())?),
-            (SyncTime::Sidecar, usage::cpu_s(self.sidecar.pid())?),
+            (SyncTime::Sidecar, usage::cpu_s(sidecar.pid())?),
             (SyncTime::Replica, usage::cpu_s(replica.pid())?),
         ])
     }
 
     /// Returns the seconds from the master's fork until the replica's link is up. Connecting is not measured, because
     /// Redis 6.0 tries it only once a second.
-    fn sync_s(&self, replica: &Server) -> Result<f64> {
+    fn sync_s(&self, link_port: u16, replica: &Server) -> Result<f64> {
         let (mut master, mut client) = (self.master.client()?, replica.client()?);
         let mut forks =
             || Info::ask(&mut master, "stats").map(|info| info.get("total_forks").map(str::to_owned));
-        let late = || format!("no full sync within {SYNC_TIME_MAX:?}:\n{}", self.sidecar.log_text());
+        let late = || format!("no full sync within {SYNC_TIME_MAX:?}");
         let before = forks()?;
-        replica.replicate_from(self.link_port)?;
+        replica.replicate_from(link_port)?;
         let start =
             wait_for(SYNC_TIME_MAX, || Ok((forks()? != before).then(Instant::now)))?.with_context(late)?;
         let elapsed = wait_for(SYNC_TIME_MAX, || {

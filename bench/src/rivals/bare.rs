@@ -1,0 +1,98 @@
+//! The least that a proxy can do for small messages: it waits, reads and writes. It shows how much of a proxy's time is the kernel's.
+//!
+//! It has a thread for each processor, as Segue has. It is of no use otherwise: it knows no limits, counts nothing, passes no
+//! half-close on, and a receiver that does not read stops its thread.
+
+use std::collections::HashMap;
+use std::net::{TcpListener, TcpStream};
+use std::os::fd::OwnedFd;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::thread;
+
+use anyhow::{Context, Result};
+use rustix::buffer::spare_capacity;
+use rustix::event::epoll::{self, EventData, EventFlags};
+use rustix::io::Errno;
+use rustix::net::{RecvFlags, SendFlags, recv, send, sockopt};
+
+const READ_BYTES: usize = 64 << 10;
+const EVENTS_MAX: usize = 256;
+
+/// The links of one thread. An event has a link's number, and in its lowest bit the end that has sent something.
+struct Worker {
+    events: OwnedFd,
+    links: Mutex<HashMap<u64, [TcpStream; 2]>>,
+}
+
+/// Forwards connections on loopback, from the first port of each pair to the second, until the process is ended.
+///
+/// # Errors
+/// A port is in use, or the system refuses something.
+pub fn run(routes: &[[u16; 2]]) -> Result<()> {
+    let mut listeners = Vec::new();
+    for [from, to] in routes {
+        let listener = TcpListener::bind(("127.0.0.1", *from))
+            .with_context(|| format!("cannot listen on port {from}"))?;
+        // Its connections inherit this.
+        sockopt::set_tcp_nodelay(&listener, true)?;
+        listeners.push((listener, *to));
+    }
+    let worker =
+        |_| Ok(Worker { events: epoll::create(epoll::CreateFlags::CLOEXEC)?, links: Mutex::default() });
+    let workers: Arc<[Worker]> =
+        (0..thread::available_parallelism()?.get()).map(worker).collect::<Result<_>>()?;
+    for (number, (listener, _)) in (0..).zip(&listeners) {
+        epoll::add(&workers[0].events, listener, EventData::new_u64(number), EventFlags::IN)?;
+    }
+    for number in 1..workers.len() {
+        let workers = workers.clone();
+        thread::spawn(move || serve(&workers, number, &[]));
+    }
+    serve(&workers, 0, &listeners)
+}
+
+/// Serves the links of one worker, and accepts those of all. The events of listeners have the numbers below those of all links.
+fn serve(workers: &[Worker], own: usize, listeners: &[(TcpListener, u16)]) -> Result<()> {
+    let (mut events, mut bytes) = (Vec::with_capacity(EVENTS_MAX), vec![0; READ_BYTES]);
+    let mut next_link = listeners.len();
+    loop {
+        match epoll::wait(&workers[own].events, spare_capacity(&mut events), None) {
+            Ok(_) | Err(Errno::INTR) => {}
+            Err(error) => return Err(error.into()),
+        }
+        for number in events.drain(..).map(|event| event.data.u64()) {
+            let Some((listener, to)) = listeners.get(number as usize) else {
+                workers[own].copy(number, &mut bytes);
+                continue;
+            };
+            let ends = [listener.accept()?.0, TcpStream::connect(("127.0.0.1", *to))?];
+            ends[1].set_nodelay(true)?;
+            workers[next_link % workers.len()].add(next_link as u64, ends)?;
+            next_link += 1;
+        }
+    }
+}
+
+impl Worker {
+    fn add(&self, link: u64, ends: [TcpStream; 2]) -> Result<()> {
+        let mut links = self.links.lock().unwrap_or_else(PoisonError::into_inner);
+        for (number, end) in (2 * link..).zip(&ends) {
+            epoll::add(&self.events, end, EventData::new_u64(number), EventFlags::IN)?;
+        }
+        links.insert(link, ends);
+        Ok(())
+    }
+
+    /// Passes on what an end has sent, or closes both.
+    fn copy(&self, event: u64, bytes: &mut [u8]) {
+        let mut links = self.links.lock().unwrap_or_else(PoisonError::into_inner);
+        let (link, from) = (event / 2, usize::from(event % 2 == 1));
+        let Some(ends) = links.get(&link) else { return };
+        match recv(&ends[from], &mut *bytes, RecvFlags::DONTWAIT) {
+            Ok((count @ 1.., _))
+                if send(&ends[1 - from], &bytes[..count], SendFlags::NOSIGNAL) == Ok(count) => {}
+            Err(Errno::WOULDBLOCK) => {}
+            _ => drop(links.remove(&link)),
+        }
+    }
+}
