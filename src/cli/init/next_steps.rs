@@ -212,7 +212,7 @@ impl Plan {
             self.nodes.iter().map(|planned| planned.node.description.sentinels).max().unwrap_or_default();
         if sentinels > 0 {
             let effect = if self.way == Way::Links {
-                "they would take the secondaries off the sidecars, unless they monitor the sidecars' links (config/upgrade.md, \
+                "they would take the secondaries off the sidecars, unless they monitor the sidecars' links (config/master.md, \
                  With Sentinel)"
             } else {
                 "the sidecars will tell them of each new master"
