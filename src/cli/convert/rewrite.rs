@@ -15,7 +15,7 @@ use super::{loss_summary::LossSummary, output::Sink, source::Part};
 use crate::cli::Failure;
 
 /// Bytes that are read at a time: few enough that they and their result stay in the processor's cache.
-const CHUNK_BYTES: usize = 64 << 10;
+const CHUNK_BYTES: usize = 128 << 10;
 
 /// Explains a first line such as `$EOF:…` or `$175`, which precedes a snapshot on a replication link.
 const TRANSFER_MARK: &str = "it begins with the mark of a transfer between stores, and no store loads such a file; \

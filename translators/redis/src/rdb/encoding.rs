@@ -33,6 +33,7 @@ pub enum StringHead {
 const BAD_LENGTH: Damage = Damage("bad length byte");
 
 /// Reads the number at the front and returns it with its size in bytes; `None` if the input ends inside it.
+#[inline]
 pub fn number(bytes: &[u8]) -> Result<Option<(u64, usize)>, Damage> {
     let Some((&first, rest)) = bytes.split_first() else { return Ok(None) };
     Ok(match first {
@@ -46,6 +47,7 @@ pub fn number(bytes: &[u8]) -> Result<Option<(u64, usize)>, Damage> {
 
 /// Reads the head of the string at the front and returns it with its size in bytes; `None` if the input ends
 /// inside it.
+#[inline]
 pub fn string_head(bytes: &[u8]) -> Result<Option<(StringHead, usize)>, Damage> {
     let Some((&first, rest)) = bytes.split_first() else { return Ok(None) };
     let integer = |value: Option<i32>, size| value.map(|value| (StringHead::Integer(value), size));
@@ -59,6 +61,7 @@ pub fn string_head(bytes: &[u8]) -> Result<Option<(StringHead, usize)>, Damage> 
     })
 }
 
+#[inline]
 fn lzf_head(rest: &[u8]) -> Result<Option<(StringHead, usize)>, Damage> {
     let Some((packed_len, first)) = number(rest)? else { return Ok(None) };
     let Some((len, second)) = number(rest.get(first..).unwrap_or_default())? else { return Ok(None) };

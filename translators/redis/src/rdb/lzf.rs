@@ -151,7 +151,7 @@ pub fn decode_whole<'a>(
 /// and returns the places in both.
 ///
 /// Literals, long copies and short ones follow each other without a pattern, so branches between them would often be mispredicted.
-/// Each turn therefore takes literals, of which there may be none, and then a copy. It reads and writes at most [`SPARE_BYTES`].
+/// Each turn therefore takes literals, of which there may be none, and then a copy.
 #[inline(never)]
 fn decode_short(
     input: &[u8],
@@ -211,6 +211,7 @@ fn decode_exactly(packed: &[u8], out: &mut [u8], to: usize) -> Option<(usize, us
 const COPY_BYTES_MAX: usize = 255 + 9;
 /// Bytes that are copied in place of fewer, because a copy of a fixed size is fast. The excess is overwritten later.
 const WIDE_BYTES: usize = 32;
+/// Most bytes that one turn of [`decode_short`] reads or writes.
 const SPARE_BYTES: usize = 2 * WIDE_BYTES;
 /// Bytes of output for which a [`Decoder`] makes room at a time, for each byte of its input. Few inputs decode to more.
 const GROWTH: usize = 3;

@@ -54,12 +54,15 @@ impl Walk {
         let head = encoding::string_head(editor.rest()).map_err(|damage| self.damage(damage))?;
         let Some((head, size)) = head else { return Ok(false) };
         let usage = self.usage(op);
-        if usage == Usage::Opaque
-            && let StringHead::Raw { len } | StringHead::Lzf { packed_len: len, .. } = head
+        if let (Usage::Opaque | Usage::Noted, StringHead::Raw { len })
+        | (Usage::Opaque, StringHead::Lzf { packed_len: len, .. }) = (usage, head)
             && let Some(whole) = usize::try_from(len).ok().and_then(|len| len.checked_add(size))
-            && whole <= editor.rest().len()
+            && let Some(content) = editor.rest().get(size..whole)
         {
             editor.take(whole, pass)?;
+            if usage == Usage::Noted {
+                self.note(content, None);
+            }
             self.advance();
             return Ok(true);
         }
