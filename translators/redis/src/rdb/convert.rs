@@ -5,7 +5,7 @@ use bytes::{BufMut, BytesMut};
 use super::{
     encoding::{Damage, put_integer, put_number, put_string},
     layout::Packed,
-    listpack::{Entry, Listpack},
+    listpack::{Entries, Entry, Listpack},
     ziplist,
 };
 
@@ -93,27 +93,35 @@ fn put_ziplist(
 ) -> Result<(), Damage> {
     let mut entries = list.entries();
     let mut ziplist = ziplist::Writer::new(memory, entries.bytes().len());
-    if !has_scores {
+    if has_scores {
+        while push_next(&mut entries, &mut ziplist)? {
+            match entries.next().transpose()? {
+                Some(Entry::Integer(score)) => ziplist.push_integer(score)?,
+                Some(Entry::Text(score)) => ziplist.push_text(check_score(score)?)?,
+                None => break,
+            }
+        }
+    } else {
         ziplist.begin_with_shorts(&mut entries)?;
-    }
-    let mut is_score = false;
-    loop {
-        while !is_score && let Some(text) = entries.next_short() {
-            ziplist.push_short(text)?;
-            is_score = has_scores;
-        }
-        match entries.next().transpose()? {
-            None => break,
-            Some(Entry::Integer(value)) => ziplist.push_integer(value)?,
-            Some(Entry::Text(text)) if is_score => ziplist.push_text(check_score(text)?)?,
-            Some(Entry::Text(text)) => ziplist.push_text(text)?,
-        }
-        is_score = has_scores && !is_score;
+        while push_next(&mut entries, &mut ziplist)? {}
     }
     put_string(ziplist.finish()?, out);
     memory.truncate(KEPT_BYTES_MAX);
     memory.shrink_to(KEPT_BYTES_MAX);
     Ok(())
+}
+
+/// Moves the next entry to the ziplist. Returns false if there is none.
+#[inline(always)]
+fn push_next(entries: &mut Entries<'_>, ziplist: &mut ziplist::Writer<'_>) -> Result<bool, Damage> {
+    if let Some(text) = entries.next_short() {
+        return ziplist.push_short(text).map(|()| true);
+    }
+    match entries.next().transpose()? {
+        Some(Entry::Integer(value)) => ziplist.push_integer(value).map(|()| true),
+        Some(Entry::Text(text)) => ziplist.push_text(text).map(|()| true),
+        None => Ok(false),
+    }
 }
 
 /// The memory of a larger ziplist is released after use.

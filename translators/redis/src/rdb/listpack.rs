@@ -97,7 +97,7 @@ impl<'a> Entries<'a> {
     }
 
     /// Takes the next entry if it is a short text with enough bytes behind it, as most entries are.
-    #[inline]
+    #[inline(always)]
     pub fn next_short(&mut self) -> Option<ShortText<'a>> {
         let [first @ 0x80..=0xbf, padded @ ..] = self.rest.first_chunk::<{ 1 + SHORT_BYTES }>()? else {
             return None;
@@ -170,19 +170,24 @@ fn longer_entry(first: u8, rest: &[u8]) -> Result<(Entry<'_>, usize), Damage> {
             let len = u32::from_le_bytes(*rest.first_chunk().ok_or(SHORT)?);
             text(rest, 4, usize::try_from(len).map_err(|_| SHORT)?)
         }
-        0xf1 => {
-            rest.first_chunk().map(|le| (Entry::Integer(i64::from(i16::from_le_bytes(*le))), 3)).ok_or(SHORT)
-        }
-        0xf2 => rest
-            .first_chunk()
-            .map(|&[a, b, c]| (Entry::Integer(i64::from(i32::from_le_bytes([0, a, b, c]) >> 8)), 4))
-            .ok_or(SHORT),
-        0xf3 => {
-            rest.first_chunk().map(|le| (Entry::Integer(i64::from(i32::from_le_bytes(*le))), 5)).ok_or(SHORT)
+        // One way for three sizes, because branches between them would often be mispredicted.
+        0xf1..=0xf3 => {
+            let bytes = 1 + usize::from(first & 3);
+            let le = rest.first_chunk().copied().or_else(|| padded(rest, bytes)).ok_or(SHORT)?;
+            let surplus = 32 - 8 * bytes;
+            Ok((Entry::Integer(i64::from(i32::from_le_bytes(le) << surplus >> surplus)), 1 + bytes))
         }
         0xf4 => rest.first_chunk().map(|le| (Entry::Integer(i64::from_le_bytes(*le)), 9)).ok_or(SHORT),
         _ => Err(Damage("listpack: bad encoding")),
     }
+}
+
+/// Returns the first bytes, with zeros behind them.
+#[cold]
+fn padded(rest: &[u8], bytes: usize) -> Option<[u8; 4]> {
+    let mut padded = [0; 4];
+    padded.get_mut(..bytes)?.copy_from_slice(rest.get(..bytes)?);
+    Some(padded)
 }
 
 /// Reads a text of `len` bytes, whose length takes `skip` bytes behind the encoding byte.

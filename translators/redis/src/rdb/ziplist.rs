@@ -84,13 +84,22 @@ impl<'a> Writer<'a> {
     #[inline(always)]
     pub fn push_integer(&mut self, value: i64) -> Result<(), Damage> {
         let [a, b, c, d, e, f, g, h] = value.to_le_bytes();
+        // Numbers of different sizes follow each other without a pattern, so a table is faster than branches.
+        const BY_SIZE: [(u8, usize); 9] = [
+            (0xfe, 1),
+            (0xfe, 1),
+            (0xc0, 2),
+            (0xf0, 3),
+            (0xd0, 4),
+            (0xe0, 8),
+            (0xe0, 8),
+            (0xe0, 8),
+            (0xe0, 8),
+        ];
+        let bits = 1 + i64::BITS - (value ^ value >> 63).leading_zeros();
         let (encoding, data_bytes) = match value {
             0..=12 => (0xf1 + a, 0),
-            -0x80..=0x7f => (0xfe, 1),
-            -0x8000..=0x7fff => (0xc0, 2),
-            -0x80_0000..=0x7f_ffff => (0xf0, 3),
-            -0x8000_0000..=0x7fff_ffff => (0xd0, 4),
-            _ => (0xe0, 8),
+            _ => BY_SIZE[bits.div_ceil(8) as usize],
         };
         *self.begin_entry()? = [encoding, a, b, c, d, e, f, g, h];
         self.len += 1 + data_bytes;
