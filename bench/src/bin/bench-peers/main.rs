@@ -92,7 +92,8 @@ impl Measure {
     const fn turns(self) -> u32 {
         match self {
             Self::Bulk | Self::Ping | Self::Commands | Self::SetUp | Self::Rdb => 5,
-            Self::Busy | Self::Idle | Self::Sync | Self::Stream | Self::Memory | Self::Declared => 1,
+            Self::Sync => 2,
+            Self::Busy | Self::Idle | Self::Stream | Self::Memory | Self::Declared => 1,
         }
     }
 
@@ -148,6 +149,9 @@ fn run(arguments: &Arguments) -> Result<()> {
             declare(turns, round, &mut results).with_context(|| format!("round {round}"))?;
         }
         progress.advance(1);
+    }
+    if let Some(bench) = &bench {
+        bench.measure_memory(&mut results).context("memory")?;
     }
     progress.finish();
     let about = match &bench {
@@ -252,7 +256,7 @@ impl<'a> Bench<'a> {
     }
 
     fn round(&self, round: u32, results: &mut Results) -> Result<()> {
-        for measure in Measure::value_variants() {
+        for measure in Measure::value_variants().iter().filter(|measure| **measure != Measure::Idle) {
             for proxy in (0..measure.turns()).flat_map(|turn| rotated(&self.proxies, round + turn)) {
                 let samples =
                     self.measure(*measure, proxy).with_context(|| format!("{measure:?} {}", proxy.rival))?;
@@ -266,15 +270,21 @@ impl<'a> Bench<'a> {
             let samples = stream.commands(self.size.stream_commands).context("stream")?;
             results.add(round, Subject::Translated, samples);
         }
-        // Memory does not drift with the machine's load.
-        if self.arguments.wants(Measure::Memory) && round == 1 {
+        Ok(())
+    }
+
+    /// Measures memory, which does not drift with the machine's load. It comes last, because thousands of closed connections keep
+    /// their ports for a minute, and new ones are slow to find a free port meanwhile.
+    fn measure_memory(&self, results: &mut Results) -> Result<()> {
+        if self.arguments.wants(Measure::Memory) {
             for count in memory::REPLICAS {
-                results.add(
-                    round,
-                    Subject::Replicas(count),
-                    memory::replicas(&self.segue, count).context("memory")?,
-                );
+                results.add(1, Subject::Replicas(count), memory::replicas(&self.segue, count)?);
             }
+        }
+        for proxy in &self.proxies {
+            let samples =
+                self.measure(Measure::Idle, proxy).with_context(|| format!("Idle {}", proxy.rival))?;
+            results.add(1, Subject::Rival(proxy.rival), samples);
         }
         Ok(())
     }
@@ -320,7 +330,7 @@ impl<'a> Bench<'a> {
                     Subject::DualChannel,
                     Subject::TranslatedDual,
                 ];
-                for subject in rotated(all, round) {
+                for subject in (0..Measure::Sync.turns()).flat_map(|turn| rotated(all, round + 2 * turn)) {
                     results.add(round, subject, translated.sync(subject, compression)?);
                 }
             }
