@@ -61,9 +61,9 @@ pub async fn dial(address: &str, limit: Duration) -> io::Result<TcpStream> {
 }
 
 /// Sets the options of a connection that this process has made.
-fn prepare_dialed(stream: &TcpStream, is_local: bool) -> io::Result<()> {
-    // A peer on this host can't vanish unnoticed, and keepalive costs four system calls.
-    if is_local { stream.set_nodelay(true) } else { set_tcp_options(stream) }
+fn prepare_dialed(stream: &TcpStream, is_loopback: bool) -> io::Result<()> {
+    // A peer on loopback can't vanish unnoticed, and keepalive costs four system calls.
+    if is_loopback { stream.set_nodelay(true) } else { set_tcp_options(stream) }
 }
 
 async fn connect_within<T>(limit: Duration, connect: impl Future<Output = io::Result<T>>) -> io::Result<T> {

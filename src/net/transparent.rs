@@ -111,7 +111,8 @@ pub async fn dial_from(from: IpAddr, to: SocketAddr, mark: u32, limit: Duration)
             };
             match connected {
                 Err(error) if is_taken(&error) => {}
-                other => return Ok((other?, true)),
+                // Without the rules of the interception, the store's packets go to the real `from`, and its end is not seen here.
+                other => return Ok((other?, false)),
             }
         }
         Err(io::Error::new(
@@ -122,13 +123,13 @@ pub async fn dial_from(from: IpAddr, to: SocketAddr, mark: u32, limit: Duration)
     within(limit, dial).await
 }
 
-/// `dial` returns with its connection whether the other end is on this host.
+/// `dial` returns with its connection whether the other end is on loopback.
 async fn within(
     limit: Duration,
     dial: impl Future<Output = io::Result<(TcpStream, bool)>>,
 ) -> io::Result<TcpStream> {
-    let (stream, is_local) = connect_within(limit, dial).await?;
-    prepare_dialed(&stream, is_local)?;
+    let (stream, is_loopback) = connect_within(limit, dial).await?;
+    prepare_dialed(&stream, is_loopback)?;
     Ok(stream)
 }
 
