@@ -427,7 +427,8 @@ mod tests {
                 message.extend(bytes_of(SUM.1, checksum(SUM.0, &message) as usize));
             }
             let Some(template) = Template::of(&steps, Length::new(at, length, begin + behind, begin, behind)) else {
-                return Ok(());
+                // Few fields are too large for a template. The test fails if many cases end here.
+                return Err(TestCaseError::reject("no template"));
             };
             // The session has read the length before.
             let bytes = message.len();
