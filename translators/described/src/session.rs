@@ -25,8 +25,6 @@ use crate::{
 
 /// Unchanged bytes up to this number are copied to what else is sent. More keep their own buffer.
 const COPIED_BYTES_MAX: usize = 4 << 10;
-/// Size up to which a message that has a recipe is awaited without a look at its beginning.
-const AWAITED_BYTES_MAX: usize = LOOK_BYTES;
 
 pub struct DescribedSession {
     description: Arc<Description>,
@@ -259,9 +257,7 @@ impl DescribedSession {
                     sent += length;
                 }
                 // The operations would only find that they must wait for the rest.
-                Shortcut::Recipe(_)
-                    if can_rewrite && (rest.len() + 1..=AWAITED_BYTES_MAX).contains(&length) =>
-                {
+                Shortcut::Recipe(_) if can_rewrite && (rest.len() + 1..=LOOK_BYTES).contains(&length) => {
                     awaited = length;
                     break;
                 }

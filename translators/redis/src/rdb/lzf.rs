@@ -88,7 +88,7 @@ impl Decoder {
 
     /// Decodes whole instructions at once. Returns false if the next one is not whole, not right, or very long.
     fn decode_many(&mut self, packed: &mut &[u8], out: &mut Vec<u8>) -> bool {
-        let (before, room) = (out.len(), GROWTH * packed.len().min(WINDOW_BYTES));
+        let (before, room) = (out.len(), ROOM_BYTES_PER_BYTE * packed.len().min(WINDOW_BYTES));
         let end = before + usize::try_from(self.left).map_or(room, |left| left.min(room));
         out.resize(end, 0);
         let (mut from, mut to) = decode_short(packed, packed.len(), out, end, (0, before));
@@ -214,7 +214,7 @@ const WIDE_BYTES: usize = 32;
 /// Most bytes that one turn of [`decode_short`] reads or writes.
 const SPARE_BYTES: usize = 2 * WIDE_BYTES;
 /// Bytes of output for which a [`Decoder`] makes room at a time, for each byte of its input. Few inputs decode to more.
-const GROWTH: usize = 3;
+const ROOM_BYTES_PER_BYTE: usize = 3;
 
 #[cfg(test)]
 pub(super) mod tests {
