@@ -5,7 +5,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    time::Instant,
+    time::{Duration, Instant},
 };
 
 use segue_core::PeerName;
@@ -16,9 +16,26 @@ use super::{
 };
 use crate::relay::ReplicationStatus;
 
-/// Replicas that were told to reconnect and are not in sync yet, with the time of that. A replica that the config
-/// doesn't know has no name.
-pub type Reconnecting = BTreeMap<Option<PeerName>, Instant>;
+/// Time without a link here after which a replica is not expected back. A store notices the end of its link sooner, and tries
+/// again every second.
+const ABSENT_TIME_MAX: Duration = Duration::from_secs(5);
+
+/// Replicas that were told to reconnect and are not in sync yet. One that has not told its address has no name.
+pub type Reconnecting = BTreeMap<Option<PeerName>, Reconnect>;
+
+#[derive(Clone, Copy)]
+pub struct Reconnect {
+    told_at: Instant,
+    absent_since: Option<Instant>,
+}
+
+impl Reconnect {
+    /// Notes whether the replica has a link here, and returns whether it has had none for [`ABSENT_TIME_MAX`].
+    fn has_left(&mut self, is_linked: bool, now: Instant) -> bool {
+        self.absent_since = if is_linked { None } else { self.absent_since.or(Some(now)) };
+        self.absent_since.is_some_and(|since| now.duration_since(since) >= ABSENT_TIME_MAX)
+    }
+}
 
 impl Agent {
     pub(super) async fn finalize(&self, context: &StepContext) -> Result<(), StepError> {
@@ -26,10 +43,12 @@ impl Agent {
         let strategy = &context.transaction.strategy;
         let replication = self.relay.replication_status();
         let mut reconnecting = self.reconnecting.lock().await;
-        for (replica, since) in reconnecting.clone() {
-            if self.is_reconnected(context, &replication, &replica).await {
+        for (replica, mut reconnect) in reconnecting.clone() {
+            if self.is_reconnected(context, &replication, &replica, &mut reconnect).await {
                 reconnecting.remove(&replica);
-            } else if since.elapsed() >= strategy.gate_time_max {
+            } else if reconnect.told_at.elapsed() < strategy.gate_time_max {
+                reconnecting.insert(replica, reconnect);
+            } else {
                 tracing::warn!(
                     replica = replica.as_deref(),
                     gate_time_max = ?strategy.gate_time_max,
@@ -44,7 +63,7 @@ impl Agent {
             && let Some(replica) = left.pop_first()
         {
             self.relay.reconnect_replica(replica.clone());
-            reconnecting.insert(replica, Instant::now());
+            reconnecting.insert(replica, Reconnect { told_at: Instant::now(), absent_since: None });
         }
         if reconnecting.is_empty() {
             return Ok(());
@@ -55,26 +74,60 @@ impl Agent {
         Err(StepError::NotYet(format!("waits for {} to reconnect{more}", names.join(", "))))
     }
 
-    /// Returns whether a replica's links are up to date and its store is in sync again.
+    /// Returns whether a replica's links are up to date and its store is in sync again. It need not come back here: the master
+    /// may have moved, also to that replica, and one that is no node of the cluster may have ended.
     async fn is_reconnected(
         &self,
         context: &StepContext,
         replication: &ReplicationStatus,
         replica: &Option<PeerName>,
+        reconnect: &mut Reconnect,
     ) -> bool {
         let links: Vec<_> = replication.links.iter().filter(|link| link.replica == *replica).collect();
-        if links.is_empty() || links.iter().any(|link| link.outdated || link.snapshot_under_way) {
+        let has_left = reconnect.has_left(!links.is_empty(), Instant::now());
+        if links.is_empty() && !has_left || links.iter().any(|link| link.outdated || link.snapshot_under_way)
+        {
             return false;
         }
         // The relay doesn't notice a snapshot on a link that it only copies, so the store is asked.
-        let status = match replica {
-            Some(replica) if *replica == self.node => context.driver.status().await,
-            Some(replica) => match self.store_of(replica) {
-                Some(store) => context.driver.status_of(&store).await,
-                None => return true,
-            },
-            None => return true,
+        let status = match replica.as_ref().map(|replica| (replica, self.store_of(replica))) {
+            Some((replica, _)) if *replica == self.node => context.driver.status().await,
+            Some((_, Some(store))) => context.driver.status_of(&store).await,
+            _ => {
+                if has_left {
+                    tracing::warn!(
+                        replica = replica.as_deref(),
+                        "a replica that is no node of the cluster has not reconnected: the upgrade continues"
+                    );
+                }
+                return true;
+            }
         };
-        status.is_ok_and(|status| status.link_up && !status.loading)
+        status.is_ok_and(|status| (status.link_up || status.is_master) && !status.loading)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_replica_has_left_only_after_an_unbroken_time_without_a_link() {
+        let start = Instant::now();
+        let mut reconnect = Reconnect { told_at: start, absent_since: None };
+        let seen = [
+            (0, true),
+            (60, true),
+            (61, false),
+            (65, false),
+            (66, true),
+            (67, false),
+            (71, false),
+            (72, false),
+        ];
+        let left_at = seen.into_iter().find(|(after_s, is_linked)| {
+            reconnect.has_left(*is_linked, start + Duration::from_secs(*after_s))
+        });
+        assert_eq!(left_at, Some((72, false)));
     }
 }

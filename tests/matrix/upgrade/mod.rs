@@ -3,6 +3,7 @@
 mod adopted;
 mod failure_samples;
 mod files;
+mod finalize;
 mod foreign;
 mod hooks;
 pub mod lab;

@@ -14,10 +14,10 @@ use super::{
 };
 
 /// A sidecar that is stopped by SIGSTOP until this value is dropped.
-struct Stopped(Pid);
+pub struct Stopped(Pid);
 
 impl Stopped {
-    fn new(sidecar: &Sidecar) -> Result<Self> {
+    pub fn new(sidecar: &Sidecar) -> Result<Self> {
         let pid = Pid::from_raw(i32::try_from(sidecar.pid())?).context("no pid")?;
         kill_process(pid, Signal::STOP)?;
         Ok(Self(pid))
@@ -32,7 +32,7 @@ impl Drop for Stopped {
 }
 
 /// Waits until a node's own sidecar reports a status that fits, and returns it.
-fn await_at(lab: &Lab, at: usize, what: &str, condition: impl Fn(&Value) -> bool) -> Result<Value> {
+pub fn await_at(lab: &Lab, at: usize, what: &str, condition: impl Fn(&Value) -> bool) -> Result<Value> {
     let mut last = Value::Null;
     let found = wait_for(TRANSACTION_TIME_MAX, || {
         last = lab.status(at).unwrap_or_default();
