@@ -274,7 +274,7 @@ impl Agent {
     ) -> Result<(), StepError> {
         let Some(why) = self.master_hook_obstacle(context).await else { return Ok(()) };
         let step_time_max = context.transaction.strategy.step_time_max;
-        let waited = step_time_max.saturating_sub(self.time_left(run.action).unwrap_or_default());
+        let waited = self.time_waited(run.action, context);
         let is_rollback = matches!(context.transaction.phase, Phase::RollingBack { .. });
         if is_rollback && waited >= ROLLBACK_WAIT_MAX.min(step_time_max / 2) {
             run.output.push(format!("the rollback goes on, although {why}"));

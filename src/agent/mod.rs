@@ -13,7 +13,7 @@
 //! | `report` | polls the store, reports to the leader, and registers changes |
 //! | `problems` | what the sidecars report to each other for `segue upgrade explain` |
 //! | `leader` | turns the reports into a topology and proposes it |
-//! | `follow` | makes this node's store follow the agreed master |
+//! | `follow` | makes this node's store follow the agreed master, and waits for the others to do so |
 //! | `lasting` | measures for how long something has been true |
 //! | `outages` | measures how long clients could not write because a master was down |
 //! | `masterless` | finds a master where the agreed one came back as a secondary |

@@ -113,7 +113,7 @@ impl Agent {
                 let why = "the store has to write its data out before it can stop";
                 return Err(StepError::NotYet(why.to_owned()));
             }
-            Ok(_) if !run.hook_done => {
+            Ok(own) if !run.hook_done => {
                 // Without its store, the manager would have to find out by itself where clients can write.
                 if let Some(manager) = context.driver.managers().iter().find(|m| m.names_own_store) {
                     let who = &manager.description;
@@ -129,6 +129,7 @@ impl Agent {
                 }
                 self.check_shards(context, run.action.step).await?;
                 self.await_master_moved(context, run).await?;
+                self.await_followers(context, run, &own).await?;
             }
             // An error is expected where the store is down already.
             Ok(_) | Err(_) => {}
@@ -430,6 +431,11 @@ impl Agent {
     fn keeps_role(&self, context: &StepContext) -> bool {
         let StepContext { transaction, .. } = context;
         transaction.strategy.master_restart.is_some() && transaction.topology.is_master(&self.node)
+    }
+
+    /// Returns the time since an action that is no gate was requested.
+    pub(super) fn time_waited(&self, action: &Action, context: &StepContext) -> Duration {
+        context.transaction.strategy.step_time_max.saturating_sub(self.time_left(action).unwrap_or_default())
     }
 
     /// Returns whether at least half of an action's time is left.

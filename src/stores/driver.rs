@@ -178,6 +178,8 @@ pub struct StoreStatus {
     pub run_id: Option<String>,
     /// True if operators have excluded the store from becoming master.
     pub is_reserve: bool,
+    /// Number of secondaries that are linked with this store itself, if it tells.
+    pub followers: Option<usize>,
 }
 
 #[cfg(test)]
@@ -196,6 +198,7 @@ impl StoreStatus {
             is_saving: false,
             run_id: None,
             is_reserve: false,
+            followers: None,
         }
     }
 }

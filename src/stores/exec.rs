@@ -160,6 +160,7 @@ impl Driver for ExecDriver {
             is_saving: output.unwritten,
             run_id: output.run,
             is_reserve: false,
+            followers: None,
         })
     }
 

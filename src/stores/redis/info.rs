@@ -90,6 +90,7 @@ impl Info {
             run_id: self.get("run_id").map(str::to_owned),
             // Sentinels never promote such a replica.
             is_reserve: self.get("slave_priority") == Some("0"),
+            followers: self.get("connected_slaves").and_then(|count| count.parse().ok()),
         })
     }
 
