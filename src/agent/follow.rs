@@ -8,12 +8,7 @@ use std::{
 
 use segue_core::PeerName;
 
-use super::{
-    Agent,
-    clock::UpgradeClock,
-    report::STATUS_TIME_MAX,
-    steps::{StepContext, StepError, StepRun},
-};
+use super::{Agent, clock::UpgradeClock};
 use crate::{
     config::StoreAddress,
     stores::driver::{Demoted, Driver, DriverError, StoreStatus},
@@ -25,9 +20,6 @@ use crate::{
 const LATE_TIME_MAX: Duration = Duration::from_secs(600);
 /// Time in which sentinels that have promoted a store name it as master: they do so every 2 s.
 const PROMOTION_NAMED_TIME_MAX: Duration = Duration::from_secs(5);
-/// Time for which a store is not stopped because others don't follow the new master yet. Their sidecars tell them within a second,
-/// and a store before 6.2 connects within another one.
-const FOLLOWERS_WAIT_MAX: Duration = Duration::from_secs(5);
 
 /// Makes this node's store follow the agreed master, unless it does already. `own` is the store's newest status.
 pub async fn follow_agreed(agent: &Agent, own: &StoreStatus) {
@@ -103,16 +95,6 @@ fn may_be_promoted(unagreed_time: Option<Duration>) -> bool {
     unagreed_time.is_some_and(|time| time < PROMOTION_NAMED_TIME_MAX)
 }
 
-/// Returns the number of secondaries that answer and stay up during the current batch. One that is changing its master is not in
-/// sync at the moment, and counts too.
-fn staying_secondaries(transaction: &Transaction) -> usize {
-    let Transaction { topology, nodes, .. } = transaction;
-    let stays = |name: &PeerName| {
-        !topology.is_master(name) && nodes.get(name).is_none_or(|node| node.progress.is_none())
-    };
-    topology.members.iter().filter(|(name, member)| member.reachable && stays(name)).count()
-}
-
 /// The newest transaction as long as its end concerns this node's store.
 #[derive(Default)]
 pub struct SeenEnd {
@@ -155,41 +137,6 @@ impl SeenEnd {
 }
 
 impl Agent {
-    /// Waits until this node's store and the secondaries that stay up follow the master itself. After a move of the role, they follow
-    /// the former master at first. Without it, the new one would have no replica for a moment, and refuse writes if it needs one.
-    pub(super) async fn await_followers(
-        &self,
-        context: &StepContext,
-        run: &mut StepRun<'_>,
-        own: &StoreStatus,
-    ) -> Result<(), StepError> {
-        let StepContext { driver, transaction, .. } = context;
-        let topology = &transaction.topology;
-        let has_moved = topology.master_moves > 0 && !topology.has_shards() && own.followers.is_some();
-        let Some(master) = topology.master().filter(|master| has_moved && **master != self.node) else {
-            return Ok(());
-        };
-        let Some(store) = self.store_of(master) else { return Ok(()) };
-        let Ok(Ok(StoreStatus { followers: Some(followers), .. })) =
-            tokio::time::timeout(STATUS_TIME_MAX, driver.status_of(&store)).await
-        else {
-            return Ok(());
-        };
-        // The master's count can't tell this node's store from another one, so it is expected too.
-        let expected = staying_secondaries(transaction) + 1;
-        if followers >= expected {
-            return Ok(());
-        }
-        let why = format!("only {followers} of {expected} secondaries follow {master} yet");
-        if self.time_waited(run.action, context)
-            < FOLLOWERS_WAIT_MAX.min(transaction.strategy.step_time_max / 4)
-        {
-            return Err(StepError::NotYet(why));
-        }
-        run.output.push(format!("the store is stopped, although {why}"));
-        Ok(())
-    }
-
     /// Makes this node's store follow the node that took the master's role from it, if the store has since been restarted
     /// as a master. Returns true if that was necessary.
     pub(super) async fn yield_role(

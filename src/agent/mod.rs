@@ -13,7 +13,8 @@
 //! | `report` | polls the store, reports to the leader, and registers changes |
 //! | `problems` | what the sidecars report to each other for `segue upgrade explain` |
 //! | `leader` | turns the reports into a topology and proposes it |
-//! | `follow` | makes this node's store follow the agreed master, and waits for the others to do so |
+//! | `follow` | makes this node's store follow the agreed master |
+//! | `followers` | keeps the store running until the secondaries follow a new master |
 //! | `lasting` | measures for how long something has been true |
 //! | `outages` | measures how long clients could not write because a master was down |
 //! | `masterless` | finds a master where the agreed one came back as a secondary |
@@ -36,6 +37,7 @@ pub mod control;
 mod executor;
 mod finalize;
 mod follow;
+mod followers;
 pub mod gates;
 mod lasting;
 mod leader;

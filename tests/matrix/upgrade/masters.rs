@@ -3,11 +3,10 @@
 use std::time::Instant;
 
 use anyhow::{Context, Result, ensure};
-use segue_bench::child::wait_for;
 
 use super::{
     await_condition, await_interrupted_switchover, is_master,
-    lab::{Lab, Plan, TRANSACTION_TIME_MAX},
+    lab::{Lab, Plan},
 };
 use crate::switchover::writers::{Second, Writers};
 
@@ -80,24 +79,6 @@ fn an_old_master_that_restarts_as_a_master_is_made_to_follow_the_new_one() -> Re
     ensure!(
         lost as f64 <= reported,
         "{lost} of {written} acknowledged writes are lost, but the sidecars reported only {reported}"
-    );
-    Ok(())
-}
-
-#[test]
-fn the_former_master_is_stopped_only_when_the_other_replica_has_left_it() -> Result<()> {
-    let lab = Lab::start(&Plan::new("redis-6.0", "redis-8.0"))?;
-    lab.block_hook(0, "stop")?;
-    lab.start_upgrade(0, "redis-8.0")?;
-    wait_for(TRANSACTION_TIME_MAX, || Ok((lab.blocked_hooks(0) > 0).then_some(())))?
-        .context("n1 is not stopped")?;
-    let followers = lab.replication(lab.master()?)?.number("connected_slaves")?;
-    lab.unblock_hook(0, "stop")?;
-    let journal = lab.await_phase("upgraded")?["journal"].to_string();
-    // On a very slow machine, the wait may reach its limit.
-    ensure!(
-        followers == 2 || journal.contains("the store is stopped, although"),
-        "the new master has {followers} of 2 replicas when the former one is stopped: {journal}"
     );
     Ok(())
 }

@@ -4,6 +4,7 @@ mod adopted;
 mod failure_samples;
 mod files;
 mod finalize;
+mod followers;
 mod foreign;
 mod hooks;
 pub mod lab;

@@ -1,0 +1,45 @@
+//! The former master's store runs until the secondaries follow the new one, but not for ever.
+
+use anyhow::{Context, Result, ensure};
+use segue_bench::{child::wait_for, client, command};
+
+use super::lab::{Lab, Plan, TRANSACTION_TIME_MAX};
+
+const GIVEN_UP: &str = "the store is stopped, although only";
+
+/// Starts an upgrade, and waits until the stop hook of the first master has begun.
+fn upgrade_until_stop_of_n1(lab: &Lab) -> Result<()> {
+    lab.block_hook(0, "stop")?;
+    lab.start_upgrade(0, "redis-8.0")?;
+    wait_for(TRANSACTION_TIME_MAX, || Ok((lab.blocked_hooks(0) > 0).then_some(())))?
+        .context("n1 is not stopped")
+}
+
+fn finish(lab: &Lab) -> Result<String> {
+    lab.unblock_hook(0, "stop")?;
+    Ok(lab.await_phase("upgraded")?["journal"].to_string())
+}
+
+#[test]
+fn the_former_master_is_stopped_only_when_both_replicas_follow_the_new_one() -> Result<()> {
+    let lab = Lab::start(&Plan::new("redis-6.0", "redis-8.0"))?;
+    upgrade_until_stop_of_n1(&lab)?;
+    let followers = lab.replication(lab.master()?)?.number("connected_slaves")?;
+    let journal = finish(&lab)?;
+    // On a very slow machine, the wait may reach its limit.
+    ensure!(
+        followers == 2 || journal.contains(GIVEN_UP),
+        "the new master has {followers} replicas: {journal}"
+    );
+    Ok(())
+}
+
+#[test]
+fn a_store_that_can_not_follow_the_new_master_holds_up_the_stop_only_for_a_while() -> Result<()> {
+    let lab = Lab::start(&Plan::new("redis-6.0", "redis-8.0"))?;
+    command!("CONFIG", "SET", "masterauth", "wrong").exec(&mut client::connect(lab.stores[0].port)?)?;
+    upgrade_until_stop_of_n1(&lab)?;
+    let journal = finish(&lab)?;
+    ensure!(journal.contains(GIVEN_UP), "the journal does not name the missing replica: {journal}");
+    Ok(())
+}
