@@ -1,6 +1,6 @@
 //! Checks that clients can use a new master.
 
-use redis::Pipeline;
+use redis::Cmd;
 
 use super::connection::{self, StoreError};
 use crate::stores::driver::{ConnectOptions, DriverError};
@@ -10,12 +10,11 @@ pub const PROBE_KEY: &str = "__segue__:served";
 const PROBE_TIME_MS: u32 = 1000;
 const PROBE_VALUE: &str = "served";
 
-/// Returns the commands that write and read a key, as a client would.
-pub fn probe(key: &str) -> Pipeline {
-    let mut probe = redis::pipe();
-    probe.cmd("SET").arg(key).arg(PROBE_VALUE).arg("PX").arg(PROBE_TIME_MS).ignore();
-    probe.cmd("GET").arg(key);
-    probe
+/// Returns the command that writes a key, as a client would.
+pub fn write(key: &str) -> Cmd {
+    let mut write = redis::cmd("SET");
+    write.arg(key).arg(PROBE_VALUE).arg("PX").arg(PROBE_TIME_MS);
+    write
 }
 
 /// Checks that a client can write a key and read it again.
@@ -25,7 +24,9 @@ pub fn probe(key: &str) -> Pipeline {
 pub async fn check(master: &ConnectOptions, key: &str) -> Result<(), DriverError> {
     let mut client = connection::connect(master).await?;
     let address = &master.address;
-    match client.ask_all::<(Option<String>,)>(&probe(key)).await {
+    let mut probe = redis::pipe();
+    probe.add_command(write(key)).ignore().cmd("GET").arg(key);
+    match client.ask_all::<(Option<String>,)>(&probe).await {
         Ok((Some(read),)) if read == PROBE_VALUE => Ok(()),
         // The sidecar's user needs no keys, and the store has understood the command.
         Err(error) if is_denied(&error) => Ok(()),

@@ -27,7 +27,8 @@ pub async fn check_served(
     slot: u32,
 ) -> Result<(), DriverError> {
     let key = key_in(slot);
-    let address = match own.ask_all::<()>(&served::probe(&key)).await {
+    // One command, because the error of a pipeline does not tell where a redirection leads.
+    let address = match own.ask::<()>(&served::write(&key)).await {
         Err(error) if served::is_denied(&error) => return Ok(()),
         Err(StoreError::Redis(error)) if error.redirect_node().is_some() => led_to(&error, own_options),
         Err(error) => return Err(not_yet(own_options)(error)),

@@ -39,7 +39,10 @@ fn a_cluster_with_shards_goes_up_and_back_and_up_without_a_lost_write() -> Resul
         ensure!(plan.contains(part), "the plan lacks {part:?}:\n{plan}");
     }
     start_with_a_migrating_slot(&lab)?;
-    let upgraded = lab.await_phase("upgraded")?["transaction"].take();
+    let mut status = lab.await_phase("upgraded")?;
+    let journal = status["journal"].to_string();
+    ensure!(journal.contains("move-master is done"), "no move ends by a write at the new master: {journal}");
+    let upgraded = status["transaction"].take();
     lab.assert_all_run("8.0.")?;
     let snapshots = [3, 4, 5].map(|number| lab.snapshot(number));
     ensure!(upgraded["snapshots"] == json!(snapshots), "not each shard has a snapshot: {upgraded:#}");
