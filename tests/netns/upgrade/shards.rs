@@ -1,5 +1,7 @@
 //! Upgrades of a Redis Cluster with three shards of two nodes.
 
+use std::process::Command;
+
 use anyhow::{Context, Result, ensure};
 use segue_bench::{
     child::wait_for,
@@ -124,4 +126,35 @@ fn assert_nothing_lost(
         lab.logs()
     );
     served.assert_no_longer_than_a_failover()
+}
+
+/// A link that is made while the master's sidecar is down may go past it for good. That sidecar then can't tell the replica at which
+/// offset it has everything.
+#[test]
+fn a_rollback_moves_a_master_whose_replica_has_connected_past_its_sidecar() -> Result<()> {
+    let lab = start(plan("redis-6.0", "redis-8.0"))?;
+    let stores = lab.sites().map(|site| site.address()).collect();
+    let writers = lab.clients.enter(|| Ok::<_, anyhow::Error>(Writers::start_confirmed(stores)))?;
+    upgrade(&lab)?;
+    let (replica, master) = (lab.named("n1")?, lab.named("n4")?);
+    // Whether such a link survives the sidecar's return is up to chance. An earlier rule keeps it direct for certain.
+    let nft = |script: &str| master.host.output(Command::new("nft").arg(script));
+    nft(&format!(
+        "add table ip past; add chain ip past in {{ type nat hook prerouting priority -190; }}; \
+         add rule ip past in ip saddr {} tcp dport {STORE_PORT} redirect to :{STORE_PORT}",
+        replica.host.ipv4()
+    ))?;
+    lab.command(&["rollback"])?;
+    let is_past = || {
+        let status = replica.host.enter(|| replica.sidecar().status())?;
+        let mut links = status["links"].as_array().into_iter().flatten();
+        Ok(links.any(|link| link["own_offsets"] == true).then_some(()))
+    };
+    wait_for(SYNC_TIME_MAX, is_past)?
+        .with_context(|| format!("n1 does not translate its link\n{}", lab.logs()))?;
+    nft("delete table ip past")?;
+
+    lab.await_phase("rolled-back")?;
+    lab.assert_all_run("6.0.")?;
+    lab.clients.enter(|| writers.assert_nothing_lost()).map(drop)
 }

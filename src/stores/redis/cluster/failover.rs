@@ -60,7 +60,10 @@ impl Pair<'_> {
         if followed.is_none() || followed != own_view.myself().map(|own| &*own.id) {
             return Err(self.wait("it does not follow this node's store"));
         }
-        let holds_writes = self.must_hold_writes().await?;
+        let own = self.own.info().await.map_err(not_yet(self.own_options))?;
+        let replica = self.replica.info().await.map_err(not_yet(self.replica_options))?;
+        let counts_differently = own.replication_id() != replica.replication_id();
+        let holds_writes = counts_differently && self.must_hold_writes(&own)?;
         if !self.control.still_wanted().await {
             return Err(self.wait("the upgrade no longer wants this store to take over"));
         }
@@ -68,18 +71,28 @@ impl Pair<'_> {
         if has_moved {
             return Ok(());
         }
-        let why = format!("it did not become master within {FAILOVER_TIME_MAX:?} after CLUSTER FAILOVER");
+        let mut why = format!("it did not become master within {FAILOVER_TIME_MAX:?} after CLUSTER FAILOVER");
+        if counts_differently && self.control.secondary_position().is_none() {
+            why += &self.reconnect_replica().await;
+        }
         Err(self.wait(&why))
     }
 
-    /// Returns whether the replica can't find out by itself when it has everything, and the sidecar can.
-    async fn must_hold_writes(&mut self) -> Result<bool, DriverError> {
-        let own = self.own.info().await.map_err(not_yet(self.own_options))?;
-        let replica = self.replica.info().await.map_err(not_yet(self.replica_options))?;
-        if own.replication_id() == replica.replication_id()
-            || self.control.corrects_bus()
-            || self.control.secondary_position().is_none()
-        {
+    /// Ends the replica's link, and returns what the operator is to know about that. A link that was made while this sidecar was
+    /// down is translated by the replica's sidecar alone, which may not get to see the offset in the master's pings.
+    async fn reconnect_replica(&mut self) -> String {
+        let cause = "; its link does not pass the master's sidecar";
+        match self.replica.ask::<()>(redis::cmd("CLIENT").arg(&["KILL", "TYPE", "master"])).await {
+            Ok(()) => format!("{cause}, so it connects again"),
+            Err(error) => {
+                format!("{cause}: run CLIENT KILL TYPE master on it, which the sidecar can't ({error})")
+            }
+        }
+    }
+
+    /// Returns whether a replica that counts differently can't find out by itself when it has everything, and the sidecar can.
+    fn must_hold_writes(&self, own: &Info) -> Result<bool, DriverError> {
+        if self.control.corrects_bus() || self.control.secondary_position().is_none() {
             return Ok(false);
         }
         if own.can_pause_writes_only() {
