@@ -226,6 +226,11 @@ fn a_secondary_that_its_master_has_given_up_does_not_take_over_without_the_lates
             Ok(pending.as_array().is_some_and(Vec::is_empty).then_some(()))
         };
         wait_for(TRANSACTION_TIME_MAX, is_back)?.with_context(|| lab.logs())?;
+        if !Arc::ptr_eq(lab.master()?, &master) {
+            println!("no link is cut: the role had moved before the pause was agreed on");
+            lab.command(&["resume"])?;
+            return lab.await_phase("rolled-back").map(drop);
+        }
         // The secondary itself takes longer to notice.
         redis::cmd("CONFIG").arg(&["SET", "repl-timeout", "600"]).exec(&mut next.connect()?)?;
         let of_master = master.host.ipv4();
@@ -237,7 +242,12 @@ fn a_secondary_that_its_master_has_given_up_does_not_take_over_without_the_lates
         next.host.output(Command::new("nft").arg(cut))?;
         lab.command(&["resume"])?;
         sleep(GIVEN_UP_TIME);
-        ensure!(Arc::ptr_eq(lab.master()?, &master), "the role has moved without the latest writes");
+        // The other secondary has every write, and may take over.
+        let journal = &lab.status()?["journal"];
+        ensure!(
+            !Arc::ptr_eq(lab.master()?, &next),
+            "the role has moved without the latest writes: {journal:#}"
+        );
         next.host.output(Command::new("nft").args(["delete", "table", "inet", "cut"]))?;
         lab.await_phase("rolled-back").map(drop)
     })?;
