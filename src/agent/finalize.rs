@@ -12,6 +12,7 @@ use segue_core::PeerName;
 
 use super::{
     Agent,
+    lasting::Lasting,
     steps::{StepContext, StepError},
 };
 use crate::relay::ReplicationStatus;
@@ -23,17 +24,15 @@ const ABSENT_TIME_MAX: Duration = Duration::from_secs(5);
 /// Replicas that were told to reconnect and are not in sync yet. One that has not told its address has no name.
 pub type Reconnecting = BTreeMap<Option<PeerName>, Reconnect>;
 
-#[derive(Clone, Copy)]
 pub struct Reconnect {
     told_at: Instant,
-    absent_since: Option<Instant>,
+    absent: Lasting,
 }
 
 impl Reconnect {
     /// Notes whether the replica has a link here, and returns whether it has had none for [`ABSENT_TIME_MAX`].
-    fn has_left(&mut self, is_linked: bool, now: Instant) -> bool {
-        self.absent_since = if is_linked { None } else { self.absent_since.or(Some(now)) };
-        self.absent_since.is_some_and(|since| now.duration_since(since) >= ABSENT_TIME_MAX)
+    fn has_left(&self, is_linked: bool, now: Instant) -> bool {
+        self.absent.note_at(!is_linked, now).is_some_and(|time| time >= ABSENT_TIME_MAX)
     }
 }
 
@@ -43,12 +42,11 @@ impl Agent {
         let strategy = &context.transaction.strategy;
         let replication = self.relay.replication_status();
         let mut reconnecting = self.reconnecting.lock().await;
-        for (replica, mut reconnect) in reconnecting.clone() {
-            if self.is_reconnected(context, &replication, &replica, &mut reconnect).await {
+        for replica in reconnecting.keys().cloned().collect::<Vec<_>>() {
+            let reconnect = &reconnecting[&replica];
+            if self.is_reconnected(context, &replication, &replica, reconnect).await {
                 reconnecting.remove(&replica);
-            } else if reconnect.told_at.elapsed() < strategy.gate_time_max {
-                reconnecting.insert(replica, reconnect);
-            } else {
+            } else if reconnect.told_at.elapsed() >= strategy.gate_time_max {
                 tracing::warn!(
                     replica = replica.as_deref(),
                     gate_time_max = ?strategy.gate_time_max,
@@ -63,7 +61,7 @@ impl Agent {
             && let Some(replica) = left.pop_first()
         {
             self.relay.reconnect_replica(replica.clone());
-            reconnecting.insert(replica, Reconnect { told_at: Instant::now(), absent_since: None });
+            reconnecting.insert(replica, Reconnect { told_at: Instant::now(), absent: Lasting::default() });
         }
         if reconnecting.is_empty() {
             return Ok(());
@@ -81,7 +79,7 @@ impl Agent {
         context: &StepContext,
         replication: &ReplicationStatus,
         replica: &Option<PeerName>,
-        reconnect: &mut Reconnect,
+        reconnect: &Reconnect,
     ) -> bool {
         let links: Vec<_> = replication.links.iter().filter(|link| link.replica == *replica).collect();
         let has_left = reconnect.has_left(!links.is_empty(), Instant::now());
@@ -114,7 +112,7 @@ mod tests {
     #[test]
     fn a_replica_has_left_only_after_an_unbroken_time_without_a_link() {
         let start = Instant::now();
-        let mut reconnect = Reconnect { told_at: start, absent_since: None };
+        let reconnect = Reconnect { told_at: start, absent: Lasting::default() };
         let seen = [
             (0, true),
             (60, true),

@@ -57,9 +57,7 @@ impl Agent {
 /// Returns the number of secondaries that answer and stay up during the current batch. One that is changing its master is not in
 /// sync at the moment, and counts too.
 fn staying_secondaries(transaction: &Transaction) -> usize {
-    let Transaction { topology, nodes, .. } = transaction;
-    let stays = |name: &PeerName| {
-        !topology.is_master(name) && nodes.get(name).is_none_or(|node| node.progress.is_none())
-    };
+    let topology = &transaction.topology;
+    let stays = |name: &PeerName| !topology.is_master(name) && !transaction.is_changing(name);
     topology.members.iter().filter(|(name, member)| member.reachable && stays(name)).count()
 }

@@ -102,8 +102,7 @@ fn check_nodes(transaction: &Transaction) -> Option<String> {
             Some(shard) => format!("shard {shard} has no single master"),
         });
     }
-    let is_upgrading = |name| transaction.nodes.get(name).is_some_and(|node| node.progress.is_some());
-    let mut others = transaction.topology.members.iter().filter(|(name, _)| !is_upgrading(*name));
+    let mut others = transaction.topology.members.iter().filter(|(name, _)| !transaction.is_changing(name));
     others.find_map(|(name, member)| match member {
         member if !member.reachable => Some(format!("{name} does not answer")),
         member if !member.in_sync => Some(format!("{name} is not in sync")),

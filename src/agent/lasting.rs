@@ -11,9 +11,14 @@ pub struct Lasting(Mutex<Option<Instant>>);
 impl Lasting {
     /// Notes whether it is true now. Returns for how long it has been, or `None` if it is not.
     pub fn note(&self, is_true: bool) -> Option<Duration> {
+        self.note_at(is_true, Instant::now())
+    }
+
+    /// Does the same with the caller's clock.
+    pub fn note_at(&self, is_true: bool, now: Instant) -> Option<Duration> {
         let mut since = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        *since = is_true.then(|| since.unwrap_or_else(Instant::now));
-        since.map(|since| since.elapsed())
+        *since = is_true.then(|| since.unwrap_or(now));
+        since.map(|since| now.saturating_duration_since(since))
     }
 
     /// Returns whether it was true when it was noted last.

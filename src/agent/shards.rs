@@ -182,7 +182,7 @@ impl Agent {
         }
         let all = nodes.len();
         if matches!(step, Step::Stop | Step::GateAfter) {
-            nodes.retain(|(name, _)| *name == self.node || !is_changing(transaction, name));
+            nodes.retain(|(name, _)| *name == self.node || !transaction.is_changing(name));
         }
         let limits =
             ClusterLimits { nodes: all, away: all - nodes.len(), lag_bytes_max: upgrade.lag_bytes_max };
@@ -236,11 +236,6 @@ fn to_ask(mut nodes: Vec<ClusterNode>, own: &PeerName, topology: &Topology) -> V
         nodes.truncate(in_shard.max(SMALL_NODES_MAX));
     }
     nodes
-}
-
-/// Returns whether a node is on its way to another release.
-fn is_changing(transaction: &Transaction, name: &PeerName) -> bool {
-    transaction.nodes.get(name).is_some_and(|node| node.progress.is_some())
 }
 
 fn cluster(driver: &dyn Driver) -> Result<&dyn ClusterDriver, StepError> {

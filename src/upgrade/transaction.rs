@@ -288,6 +288,11 @@ impl Transaction {
         self.unfinished().any(|action| action.step == Step::MoveMaster)
     }
 
+    /// Returns whether a node is on its way to another release.
+    pub fn is_changing(&self, node: &PeerName) -> bool {
+        self.nodes.get(node).is_some_and(|node| node.progress.is_some())
+    }
+
     /// Returns whether the upgrade has stopped the store of a node, and it has not caught up with its master since.
     pub fn keeps_down(&self, node: &PeerName) -> bool {
         let progress = self.nodes.get(node).and_then(|node| node.progress);
