@@ -1,8 +1,8 @@
 //! Machines that are restarted or lose a connection during an upgrade.
 
-use std::{process::Command, sync::Arc, thread::sleep, time::Duration};
+use std::{fs, process::Command, sync::Arc, thread::sleep, time::Duration};
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use segue_bench::{child::wait_for, sentinel::Sentinel};
 
 use super::{
@@ -19,8 +19,6 @@ use crate::lab::STORE_PORT;
 const MASTER_TIME_MAX: Duration = Duration::from_secs(60);
 /// Longest pause of clients under sentinels. By themselves, these replace a master that calls itself a secondary after 25 s.
 const PAUSE_TIME_MAX: Duration = Duration::from_secs(20);
-/// Steps after which a node on its way back goes on although the upgrade is paused.
-const DISTURBING: [&str; 6] = ["stop", "set-aside", "install", "start", "catch-up", "notify"];
 /// Longer than the stores' `repl-timeout`.
 const GIVEN_UP_TIME: Duration = Duration::from_secs(16);
 
@@ -199,38 +197,34 @@ fn a_secondary_that_its_master_has_given_up_does_not_take_over_without_the_lates
     under_load(&lab, || {
         upgrade(&lab)?;
         let master = lab.master()?.clone();
+        // Secondaries are taken back first. The first of them takes over from the master, because the other one is a reserve.
+        let secondaries = lab.sites().filter(|site| !Arc::ptr_eq(site, &master)).collect::<Vec<_>>();
+        let [next, other] = secondaries[..] else { bail!("there are {} secondaries", secondaries.len()) };
+        let options = other.folder().join("options");
+        fs::write(&options, fs::read_to_string(&options)? + " --replica-priority 0")?;
+        other.block_start()?;
         lab.command(&["rollback"])?;
-        // Secondaries are taken back first. The first of them takes over from the master.
-        let next = wait_for(TRANSACTION_TIME_MAX, || {
-            let old = lab.sites().find(|site| {
-                site.info("server").is_ok_and(|info| {
-                    info.get("redis_version").is_some_and(|version| version.starts_with("6.0"))
-                })
-            });
-            Ok(old
-                .filter(|site| {
-                    site.info("replication").is_ok_and(|info| info.get("master_link_status") == Some("up"))
-                })
-                .cloned())
-        })?;
-        let next = next.with_context(|| lab.logs())?;
-        lab.await_status("the other secondary is on its way back", |status| {
+        lab.await_status("the other secondary is about to start", |status| {
             let pending = &status["transaction"]["pending"][0];
-            let is_disturbed = pending["step"].as_str().is_some_and(|step| DISTURBING.contains(&step));
-            is_disturbed && pending["node"] != crate::lab::node_id(&next.host)
+            pending["step"] == "start" && pending["node"] == crate::lab::node_id(&other.host)
         })?;
         // It goes on to its end, and the role does not move meanwhile.
         lab.command(&["pause"])?;
+        other.unblock_start()?;
+        let version = next.info("server")?.get("redis_version").unwrap_or_default().to_owned();
+        ensure!(version.starts_with("6.0"), "the next master runs {version}");
+        // Until the restarts have been observed, the reserve would be elected by its offset from before.
         let is_back = || {
-            let pending = &lab.status().unwrap_or_default()["transaction"]["pending"];
-            Ok(pending.as_array().is_some_and(Vec::is_empty).then_some(()))
+            let status = lab.status().unwrap_or_default();
+            let in_sync = |site: &Site| {
+                let mut nodes = status["nodes"].as_array().into_iter().flatten();
+                nodes.find(|node| node["id"] == crate::lab::node_id(&site.host) && node["in_sync"] == true)
+            };
+            let is_idle = status["transaction"]["pending"].as_array().is_some_and(Vec::is_empty);
+            let has_no_offset = in_sync(other).is_some_and(|node| node["behind_bytes"].is_null());
+            Ok((is_idle && has_no_offset && in_sync(next).is_some()).then_some(()))
         };
         wait_for(TRANSACTION_TIME_MAX, is_back)?.with_context(|| lab.logs())?;
-        if !Arc::ptr_eq(lab.master()?, &master) {
-            println!("no link is cut: the role had moved before the pause was agreed on");
-            lab.command(&["resume"])?;
-            return lab.await_phase("rolled-back").map(drop);
-        }
         // The secondary itself takes longer to notice.
         redis::cmd("CONFIG").arg(&["SET", "repl-timeout", "600"]).exec(&mut next.connect()?)?;
         let of_master = master.host.ipv4();
@@ -242,10 +236,9 @@ fn a_secondary_that_its_master_has_given_up_does_not_take_over_without_the_lates
         next.host.output(Command::new("nft").arg(cut))?;
         lab.command(&["resume"])?;
         sleep(GIVEN_UP_TIME);
-        // The other secondary has every write, and may take over.
         let journal = &lab.status()?["journal"];
         ensure!(
-            !Arc::ptr_eq(lab.master()?, &next),
+            Arc::ptr_eq(lab.master()?, &master),
             "the role has moved without the latest writes: {journal:#}"
         );
         next.host.output(Command::new("nft").args(["delete", "table", "inet", "cut"]))?;
