@@ -18,6 +18,7 @@ use super::{
     metrics::Metrics,
     pairing::Pairing,
     refusals::Refusals,
+    role_order::RoleOrders,
     settings::Settings,
     stream_state::StreamStates,
     tap::Taps,
@@ -64,6 +65,7 @@ pub struct RelayContext {
 pub struct SessionServices {
     pub stream_states: StreamStates,
     pub pairing: Pairing,
+    pub role_orders: RoleOrders,
     pub refusals: Refusals,
     pub losses: LossReport,
     /// Losses that a translation for another release would cause. The replicas get everything.
@@ -83,6 +85,7 @@ impl RelayContext {
         let sessions = SessionServices {
             stream_states: StreamStates::open(&config.state.dir)?,
             pairing: Pairing::default(),
+            role_orders: RoleOrders::default(),
             refusals: Refusals::default(),
             losses: LossReport::new(),
             shadow_losses: LossReport::new(),

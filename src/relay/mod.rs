@@ -17,6 +17,7 @@
 //! | `admission` | limits on links, buffers, pipes and files |
 //! | `listeners`, `workers` | listening sockets; the threads that links run on |
 //! | `handover` | how a replica follows its master, for the messages by which a cluster moves the role |
+//! | `role_order` | keeps the messages that tell a store's role in order across its links |
 //! | `master_link` | disconnects clients of links with `to = "master"` from a store that has lost the role |
 //! | `pairing` | joins the two links of a dual-channel sync |
 //! | `refusals` | recent refusals, and their back-off |
@@ -50,6 +51,7 @@ mod pin_file;
 mod pump;
 mod refusals;
 mod reload;
+mod role_order;
 mod route;
 mod session_host;
 mod setting;

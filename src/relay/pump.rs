@@ -15,7 +15,7 @@ use std::{
 };
 
 use bytes::{Buf, Bytes, BytesMut};
-use segue_core::{Effect, Effects, Fault, Flow, Note, Session, Side, buffer};
+use segue_core::{Effect, Effects, Fault, Flow, Note, RoleMessage, Session, Side, buffer};
 use tokio::{
     io::AsyncWriteExt,
     task::yield_now,
@@ -27,6 +27,7 @@ use super::{
     copy::{self, Unsent},
     copy_tls,
     link::{EndReason, FLUSH_TIME_MAX, Link},
+    role_order::RECEIVE_TIME_MAX,
     session_host::SessionHost,
 };
 use crate::tls::{
@@ -315,6 +316,7 @@ impl<'a, 's> SessionPump<'a, 's> {
             had_effects = true;
             match effect {
                 Effect::Send(to, bytes) => self.ends[usize::from(to == Side::Listener)].enqueue(bytes),
+                Effect::SendRole(to, message) => Box::pin(self.send_role(to, message)).await,
                 Effect::Save(key, state) => Box::pin(self.host.save(key, state)).await,
                 Effect::Append(key, entry) => self.host.append(&key, &entry),
                 Effect::Forget(key) => self.host.forget(key).await,
@@ -337,6 +339,15 @@ impl<'a, 's> SessionPump<'a, 's> {
             }
         }
         Ok(had_effects)
+    }
+
+    /// Writes a message while no other link writes one of the same sender to the same store.
+    async fn send_role(&mut self, to: Side, message: RoleMessage) {
+        let turn = self.host.role_turn(self.link, to, message).await;
+        let end = &mut self.ends[usize::from(to == Side::Listener)];
+        end.enqueue(turn.message.clone());
+        // What is not written stays in the queue, and the next write meets the same error.
+        let _ = timeout(RECEIVE_TIME_MAX, end.write_queue()).await;
     }
 
     /// Waits until one side can be read or written, or the link is to end.
@@ -468,6 +479,14 @@ impl<'s> End<'s> {
             }
             Written::End => self.write_closed = true,
         }
+    }
+
+    async fn write_queue(&mut self) -> io::Result<()> {
+        while self.writes() {
+            let written = write(&mut self.write, &mut self.queue).await?;
+            self.on_written(written);
+        }
+        Ok(())
     }
 
     async fn flush(&mut self) -> io::Result<()> {

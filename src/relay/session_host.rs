@@ -8,8 +8,8 @@ use std::{
 
 use bytes::Bytes;
 use segue_core::{
-    Answer, Capabilities, End, Grade, Note, PeerName, PeerSettings, Question, Refusal, Release, Side,
-    StreamKey, Verdict,
+    Answer, Capabilities, End, Grade, Note, PeerName, PeerSettings, Question, Refusal, Release, RoleMessage,
+    Side, StreamKey, Verdict,
 };
 
 use super::{
@@ -19,6 +19,7 @@ use super::{
     link::Link,
     notices::{count_for_rollback, count_shadowed, log_loss, log_reader, warn_of_releases},
     refusals::LastRefusal,
+    role_order::{RoleOrder, Turn},
     route::has_peer_at,
     settings::{Settings, TranslationSettings},
     stream_state::Journal,
@@ -54,13 +55,24 @@ pub struct SessionHost {
     main_link: OnceLock<u64>,
     /// Open file of the stream state that was saved last.
     journal: Mutex<Option<(StreamKey, Journal)>>,
+    /// Keeps the order of the messages to the dialer and to the listener alive between two of them.
+    role_orders: Mutex<[Option<RoleOrder>; 2]>,
 }
 
 impl SessionHost {
     pub fn new(context: Arc<RelayContext>, id: u64, configured: config::Link, hides_dialer: bool) -> Self {
         let settings = context.sessions.translation.settings();
         let (main_link, journal) = (OnceLock::new(), Mutex::default());
-        Self { context, id, configured, hides_dialer, settings, main_link, journal }
+        Self {
+            context,
+            id,
+            configured,
+            hides_dialer,
+            settings,
+            main_link,
+            journal,
+            role_orders: Mutex::default(),
+        }
     }
 
     pub async fn answer(&self, link: &Link, question: Question) -> Answer {
@@ -279,6 +291,21 @@ impl SessionHost {
             }
             (None, None) => (ip.to_string().into(), None),
         }
+    }
+
+    /// Waits until a message that tells a role may be written to this side.
+    pub async fn role_turn(&self, link: &Link, to: Side, message: RoleMessage) -> Turn {
+        let index = usize::from(to == Side::Listener);
+        let receiver = link.names()[index].take().unwrap_or_default();
+        let sender = message.bytes.get(message.sender.clone()).unwrap_or_default();
+        let order = self.context.sessions.role_orders.of(receiver.clone(), sender);
+        self.role_orders.lock().unwrap_or_else(PoisonError::into_inner)[index] = Some(order.clone());
+        // A store that has answered on a new connection has also read what was waiting on its others.
+        let turn = order.turn(self.id, message, self.context.directory.is_master(&receiver)).await;
+        if turn.is_renewed {
+            self.on_note(link, Note::Translated("bus-role"));
+        }
+        turn
     }
 
     /// Returns whether the dialer's store, a replica, can learn when it has everything from the listener's.

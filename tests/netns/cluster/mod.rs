@@ -3,6 +3,7 @@
 mod client;
 mod keys;
 mod lab;
+mod late_pings;
 mod releases;
 mod roles;
 mod writers;

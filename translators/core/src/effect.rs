@@ -1,4 +1,4 @@
-use std::sync::Arc;
+use std::{ops::Range, sync::Arc};
 
 use bytes::{Bytes, BytesMut};
 
@@ -11,6 +11,8 @@ use crate::{
 pub enum Effect {
     /// Sends these bytes to this side.
     Send(Side, Bytes),
+    /// Sends a message to this side, in order with those of the same sender on its other links to that store.
+    SendRole(Side, RoleMessage),
     /// Asks for an [`Answer`]. The session waits for it.
     Ask(Question),
     /// Lets another connection from this dialer to this listener join this one by this key, and gives it
@@ -30,6 +32,19 @@ pub enum Effect {
     Splice,
     /// Ends the link once everything sent is on its way. Not a fault: the dialer is expected to reconnect.
     Close,
+}
+
+/// A message of the bus in which a store tells its role.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RoleMessage {
+    pub bytes: Bytes,
+    /// The bytes that identify the sender.
+    pub sender: Range<usize>,
+    /// The bytes that tell the role. In a message that a promotion has overtaken, they are replaced by those of the promotion.
+    pub role: Range<usize>,
+    pub is_master: bool,
+    /// The epoch of the sender's master, or its own if it is one. A promotion raises it.
+    pub epoch: u64,
 }
 
 /// A report of a session for the status, the metrics and the log. Notes keep their order among themselves,

@@ -32,7 +32,7 @@ pub mod tap;
 pub use capabilities::{Capabilities, Capability, Fact, Module, Reply, Untold};
 pub use change::{Change, LossKind, Part};
 pub use effect::{
-    Answer, Content, Effect, Effects, End, Held, Note, PeerName, Question, Shadowed, StreamKey,
+    Answer, Content, Effect, Effects, End, Held, Note, PeerName, Question, RoleMessage, Shadowed, StreamKey,
 };
 pub use fault::{Fault, FaultKind, Refusal};
 pub use limits::Limits;

@@ -6,7 +6,7 @@ use bytes::{Bytes, BytesMut};
 use proptest::prelude::*;
 use segue_core::{
     Answer, Effect, Effects, Fault, Flow, Hints, Limits, LossPolicy, Mode, Note, Protocol, Question, Refusal,
-    Release, SecondConnection, Session, Side,
+    Release, RoleMessage, SecondConnection, Session, Side,
 };
 use segue_redis::Redis;
 
@@ -21,6 +21,8 @@ struct Bus {
     replica_offset: Option<u64>,
     input: [BytesMut; 2],
     sent: [Vec<u8>; 2],
+    /// The pings that were sent in order, each with its receiver.
+    roles: Vec<(Side, RoleMessage)>,
     asked: Vec<Question>,
     notes: Vec<Note>,
     spliced: bool,
@@ -45,6 +47,7 @@ impl Bus {
             replica_offset: None,
             input: Default::default(),
             sent: Default::default(),
+            roles: Vec::new(),
             asked: Vec::new(),
             notes: Vec::new(),
             spliced: false,
@@ -70,6 +73,10 @@ impl Bus {
                     moved = true;
                     match effect {
                         Effect::Send(to, bytes) => self.sent[index(to)].extend_from_slice(&bytes),
+                        Effect::SendRole(to, message) => {
+                            self.sent[index(to)].extend_from_slice(&message.bytes);
+                            self.roles.push((to, message));
+                        }
                         Effect::Splice => self.spliced = true,
                         Effect::Ask(question) => {
                             let [dialer, listener] = self.releases.clone();
@@ -295,6 +302,37 @@ fn only_pings_tell_that_a_master_has_paused() {
     bus.feed(Side::Listener, &announced[..2000]);
     bus.feed(Side::Listener, &announced[2000..]);
     assert!(bus.sent[0] == publish && bus.asked.len() == 1);
+}
+
+#[test]
+fn pings_without_a_shard_are_sent_in_order_to_releases_that_know_shards() {
+    let receivers = |dialer, listener| {
+        let mut bus = Bus::open(dialer, listener, Mode::Auto);
+        for side in Side::BOTH {
+            bus.feed(side, &[message(0, 0, &[], b""), message(5, 0, &[], b"")].concat());
+        }
+        bus.roles.iter().map(|(to, _)| *to).collect::<Vec<_>>()
+    };
+    assert_eq!(receivers("redis-6.0", "redis-8.0.6"), [Side::Listener]);
+    assert_eq!(receivers("redis-7.2", "redis-7.0"), [Side::Dialer]);
+    assert_eq!(receivers("unknown", "redict-7.3"), [Side::Listener]);
+    assert_eq!(receivers("redis-7.2", "valkey-9.1"), []);
+    assert_eq!(receivers("redis-6.0", "redis-7.0"), []);
+}
+
+#[test]
+fn a_ping_tells_its_sender_role_and_epoch() {
+    let mut of_master = message(0, 1, &[], b"");
+    of_master[24..32].copy_from_slice(&10_u64.to_be_bytes());
+    of_master[40..80].fill(b'b');
+    let mut of_replica = of_master.clone();
+    of_replica[2128..2168].fill(b'a');
+    let mut bus = Bus::open("redis-6.0", "redis-8.0.6", Mode::Auto);
+    bus.feed(Side::Dialer, &[of_master, of_replica].concat());
+    let [(_, master), (_, replica)] = &bus.roles[..] else { panic!("{} pings", bus.roles.len()) };
+    assert_eq!((master.is_master, replica.is_master, replica.epoch), (true, false, 10));
+    assert_eq!(replica.bytes[replica.sender.clone()], [b'b'; 40]);
+    assert!(replica.bytes[replica.role.clone()].ends_with(&[b'a'; 40]));
 }
 
 #[test]

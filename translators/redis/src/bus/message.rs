@@ -8,9 +8,12 @@
 //!   10  u16  the sender's port
 //!   12  u16  type: 0 PING, 1 PONG, 2 MEET, 8 MFSTART, …; bit 15: a short header of 16 bytes (Valkey to Valkey)
 //!   14  u16  count of gossip entries
-//!   16       epochs
+//!   16  u64  the cluster's epoch
+//!   24  u64  the epoch of the sender's master, or its own
 //!   32  u64  the sender's replication offset
-//!   40       the sender's name and slots, its master's name
+//!   40  [40] the sender's name
+//!   80       the slots of its master, or its own
+//! 2128  [40] its master's name; zero if it is a master
 //! 2168  [46] the sender's address, if it announces one; else zero
 //! 2214  u16  count of extensions (from 7.0; before, zero)
 //! 2216       ports, flags of the sender
@@ -21,7 +24,7 @@
 //! ```
 
 use bytes::{Bytes, BytesMut};
-use segue_core::FaultKind;
+use segue_core::{FaultKind, RoleMessage};
 
 pub const MAGIC: &[u8] = b"RCmb";
 /// Enough bytes to read a message's length, version and type.
@@ -33,7 +36,11 @@ const VERSION_AT: usize = 8;
 const PORT_AT: usize = 10;
 const TYPE_AT: usize = 12;
 const COUNT_AT: usize = 14;
+const EPOCH_AT: usize = 24;
 const OFFSET_AT: usize = 32;
+const NAME_AT: usize = 40;
+const NAME_BYTES: usize = 40;
+const MASTER_AT: usize = 2128;
 const ADDRESS_AT: usize = 2168;
 const ADDRESS_BYTES: usize = 46;
 const EXTENSIONS_AT: usize = 2214;
@@ -114,8 +121,7 @@ pub enum Extensions {
 /// Returns the offset at which a master has paused its clients for a handover, if the header tells one.
 pub fn paused_at(header: &[u8]) -> Option<u64> {
     let is_paused = header.get(FLAGS_AT).is_some_and(|flags| flags & PAUSED != 0);
-    let offset = header.get(OFFSET_AT..).and_then(|rest| rest.first_chunk());
-    offset.filter(|_| is_paused).map(|bytes| u64::from_be_bytes(*bytes))
+    u64_at(header, OFFSET_AT).filter(|_| is_paused)
 }
 
 /// Writes the offset at which the receiver has everything from its paused master. Without one, the header no
@@ -124,6 +130,17 @@ pub fn set_paused_at(header: &mut [u8], offset: Option<u64>) {
     match offset {
         Some(offset) => put(header, OFFSET_AT, &offset.to_be_bytes()),
         None => clear_flag(header, PAUSED),
+    }
+}
+
+/// Finds the role that a PING, PONG or MEET tells.
+pub fn with_role(bytes: Bytes) -> RoleMessage {
+    RoleMessage {
+        sender: NAME_AT..NAME_AT + NAME_BYTES,
+        role: HEAD_BYTES..MASTER_AT + NAME_BYTES,
+        is_master: bytes.get(MASTER_AT) == Some(&0),
+        epoch: u64_at(&bytes, EPOCH_AT).unwrap_or(0),
+        bytes,
     }
 }
 
@@ -203,6 +220,10 @@ fn clear_flag(message: &mut [u8], flag: u8) {
 
 fn u16_at(message: &[u8], at: usize) -> u16 {
     message.get(at..).and_then(|rest| rest.first_chunk()).map_or(0, |bytes| u16::from_be_bytes(*bytes))
+}
+
+fn u64_at(message: &[u8], at: usize) -> Option<u64> {
+    message.get(at..).and_then(|rest| rest.first_chunk()).map(|bytes| u64::from_be_bytes(*bytes))
 }
 
 fn length_at(message: &[u8], at: usize) -> usize {

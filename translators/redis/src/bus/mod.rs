@@ -11,6 +11,10 @@
 //! the master has not paused yet. Where the master's pings reach the replica by another way, the request is
 //! withheld, and the replica gives up by itself.
 //!
+//! Two nodes have two connections, so a replica's ping can arrive after the news that it has become master. Its receiver then
+//! takes the old master and the new one for replicas of each other. If the ping names no shard, as before 7.2, a Redis that
+//! knows shards follows that circle for ever. The relay keeps such pings in order.
+//!
 //! A link of the bus is never refused because of an unknown release: without these extensions, every release
 //! understands the others.
 
@@ -57,6 +61,8 @@ enum Phase {
     Rewriting {
         /// The extensions that the dialer and the listener understand.
         understood: [Extensions; 2],
+        /// Whether the dialer and the listener must get their pings in order.
+        needs_order: [bool; 2],
         hidden: Option<String>,
     },
     Over,
@@ -123,14 +129,18 @@ impl BusSession {
         };
         // Encrypted messages of one family pass as they are: the stores may understand them.
         let passes = foreign && is_one_family(dialer.as_ref(), listener.as_ref());
-        let understood = [(&listener, &dialer), (&dialer, &listener)]
-            .map(|(from, to)| if passes { Extensions::All } else { understood(from.as_ref(), to.as_ref()) });
+        let directions = [(listener.as_ref(), dialer.as_ref()), (dialer.as_ref(), listener.as_ref())];
+        let understood =
+            directions.map(|(from, to)| if passes { Extensions::All } else { understood(from, to) });
+        let needs_order =
+            directions.map(|(from, to)| to.is_some_and(knows_shards) && !from.is_some_and(knows_shards));
         let is_rewritten = understood != [Extensions::All; 2];
-        let watched = !foreign && self.may_shift(dialer.as_ref(), listener.as_ref());
+        let watched =
+            !foreign && (needs_order.contains(&true) || self.may_shift(dialer.as_ref(), listener.as_ref()));
         let verdict = if is_rewritten { Verdict::Rewrite } else { Verdict::Same };
         out.note(Note::Decided { verdict, target: listener });
         if is_rewritten || hidden.is_some() || watched {
-            self.phase = Phase::Rewriting { understood, hidden };
+            self.phase = Phase::Rewriting { understood, needs_order, hidden };
         } else {
             self.pass_on(out);
         }
@@ -148,7 +158,7 @@ impl BusSession {
     /// Passes on the message at the front, or as much of it as has come. Returns false if there is nothing to
     /// do.
     fn message(&mut self, from: Side, input: &mut BytesMut, out: &mut Effects) -> Result<bool, FaultKind> {
-        let Phase::Rewriting { understood, hidden } = &self.phase else { return Ok(false) };
+        let Phase::Rewriting { understood, needs_order, hidden } = &self.phase else { return Ok(false) };
         let index = usize::from(from == Side::Listener);
         let passing = &mut self.passing[index];
         if *passing > 0 {
@@ -208,7 +218,12 @@ impl BusSession {
         if edited.address_added {
             out.note(Note::Translated("bus-address"));
         }
-        out.send(from.other(), edited.message.unwrap_or(whole));
+        let ping = edited.message.unwrap_or(whole);
+        if needs_order[1 - index] {
+            out.push(Effect::SendRole(from.other(), message::with_role(ping)));
+        } else {
+            out.send(from.other(), ping);
+        }
         Ok(true)
     }
 
@@ -285,6 +300,11 @@ fn understood(from: Option<&Release>, to: Option<&Release>) -> Extensions {
     } else {
         Extensions::Common
     }
+}
+
+/// Returns whether a release names its shard in its pings, and looks for that of a sender that names none.
+fn knows_shards(release: &Release) -> bool {
+    (release.major(), release.minor()) >= (7, 2)
 }
 
 /// Compares the families of the stores: only Valkey has extensions of its own that others would misread.

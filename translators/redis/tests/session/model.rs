@@ -147,6 +147,7 @@ impl Site {
                     session.answer(answer, &mut Effects::new()).unwrap();
                 }
                 Effect::Close => wire.closed = true,
+                Effect::SendRole(..) => panic!("this link is not of the bus"),
                 Effect::Splice => panic!("the link is not rewritten"),
                 Effect::OfferPairing(..) | Effect::SendToPaired(_) => panic!("this link has one connection"),
                 Effect::Send(Side::Listener, bytes) => {
