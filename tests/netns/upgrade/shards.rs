@@ -8,6 +8,7 @@ use segue_bench::{
     client_libraries::{Access, Library},
     shard_writes::Writers,
 };
+use serde_json::Value;
 
 use super::{
     agreement::{AGREE_TIME_MAX, Agreement},
@@ -128,33 +129,45 @@ fn assert_nothing_lost(
     served.assert_no_longer_than_a_failover()
 }
 
-/// A link that is made while the master's sidecar is down may go past it for good. That sidecar then can't tell the replica at which
-/// offset it has everything.
-#[test]
-fn a_rollback_moves_a_master_whose_replica_has_connected_past_its_sidecar() -> Result<()> {
+/// A link that is made while a sidecar is down may go past it for good. That sidecar then can't tell at which offset the replica has
+/// everything. Rolls back while the link of n1 to n4 goes past the sidecar of one of them, at this hook of its host.
+fn assert_rolls_back_with_a_link_past(passed: &str, hook: &str, translating: &str) -> Result<()> {
     let lab = start(plan("redis-6.0", "redis-8.0"))?;
     let stores = lab.sites().map(|site| site.address()).collect();
     let writers = lab.clients.enter(|| Ok::<_, anyhow::Error>(Writers::start_confirmed(stores)))?;
     upgrade(&lab)?;
-    let (replica, master) = (lab.named("n1")?, lab.named("n4")?);
+    let [replica, master] = [lab.named("n1")?, lab.named("n4")?].map(|site| site.host.ipv4());
+    let (passed, translating) = (lab.named(passed)?, lab.named(translating)?);
     // Whether such a link survives the sidecar's return is up to chance. An earlier rule keeps it direct for certain.
-    let nft = |script: &str| master.host.output(Command::new("nft").arg(script));
+    let nft = |script: &str| passed.host.output(Command::new("nft").arg(script));
     nft(&format!(
-        "add table ip past; add chain ip past in {{ type nat hook prerouting priority -190; }}; \
-         add rule ip past in ip saddr {} tcp dport {STORE_PORT} redirect to :{STORE_PORT}",
-        replica.host.ipv4()
+        "add table ip past; add chain ip past direct {{ type nat hook {hook} priority -190; }}; \
+         add rule ip past direct ip saddr {replica} ip daddr {master} tcp dport {STORE_PORT} dnat to {master}"
     ))?;
     lab.command(&["rollback"])?;
     let is_past = || {
-        let status = replica.host.enter(|| replica.sidecar().status())?;
+        let status = translating.host.enter(|| translating.sidecar().status())?;
         let mut links = status["links"].as_array().into_iter().flatten();
-        Ok(links.any(|link| link["own_offsets"] == true).then_some(()))
+        let is_old = |link: &Value| {
+            link["dialer"]["release"]["release"].as_str().is_some_and(|name| name.starts_with("redis-6.0"))
+        };
+        Ok(links.any(|link| link["own_offsets"] == true && is_old(link)).then_some(()))
     };
     wait_for(SYNC_TIME_MAX, is_past)?
-        .with_context(|| format!("n1 does not translate its link\n{}", lab.logs()))?;
+        .with_context(|| format!("the other sidecar does not translate the link\n{}", lab.logs()))?;
     nft("delete table ip past")?;
 
     lab.await_phase("rolled-back")?;
     lab.assert_all_run("6.0.")?;
     lab.clients.enter(|| writers.assert_nothing_lost()).map(drop)
+}
+
+#[test]
+fn a_rollback_moves_a_master_whose_replica_has_connected_past_its_sidecar() -> Result<()> {
+    assert_rolls_back_with_a_link_past("n4", "prerouting", "n1")
+}
+
+#[test]
+fn a_rollback_moves_a_master_whose_replica_has_connected_past_the_replicas_sidecar() -> Result<()> {
+    assert_rolls_back_with_a_link_past("n1", "output", "n4")
 }

@@ -72,16 +72,16 @@ impl Pair<'_> {
             return Ok(());
         }
         let mut why = format!("it did not become master within {FAILOVER_TIME_MAX:?} after CLUSTER FAILOVER");
-        if counts_differently && self.control.secondary_position().is_none() {
+        if counts_differently && !holds_writes {
             why += &self.reconnect_replica().await;
         }
         Err(self.wait(&why))
     }
 
-    /// Ends the replica's link, and returns what the operator is to know about that. A link that was made while this sidecar was
-    /// down is translated by the replica's sidecar alone, which may not get to see the offset in the master's pings.
+    /// Ends the replica's link, and returns what the operator is to know about that. A link that was made while one of the two
+    /// sidecars was down goes past that one, which then can't tell what the offset in the master's pings means.
     async fn reconnect_replica(&mut self) -> String {
-        let cause = "; its link does not pass the master's sidecar";
+        let cause = "; its link may go past a sidecar";
         match self.replica.ask::<()>(redis::cmd("CLIENT").arg(&["KILL", "TYPE", "master"])).await {
             Ok(()) => format!("{cause}, so it connects again"),
             Err(error) => {
