@@ -242,7 +242,7 @@ mod tests {
 
     #[test]
     fn the_config_on_the_page_of_described_protocols_loads() {
-        let page = include_str!("../translators/described/README.md");
+        let page = include_str!("../docs/described.md");
         let example = |kind: &str| {
             let (_, example) = page.split_once(&format!("```{kind}\n")).unwrap();
             example.split("```").next().unwrap()

@@ -80,12 +80,12 @@ fn files_with(suffix: &str, folder: &Path) -> io::Result<Vec<PathBuf>> {
     Ok(found)
 }
 
-/// Returns the rules of the user `segue` of `config/upgrade.md`, section "Permissions", for `ACL SETUSER` or an ACL file.
+/// Returns the rules of the user `segue` of `docs/upgrade.md`, section "Permissions", for `ACL SETUSER` or an ACL file.
 ///
 /// # Errors
 /// The page can't be read, or has no such user.
 pub fn documented_user() -> Result<String> {
-    let page = fs::read_to_string(workspace().join("config/upgrade.md"))?;
+    let page = fs::read_to_string(workspace().join("docs/upgrade.md"))?;
     let lines: Vec<&str> = page.lines().filter_map(|line| line.strip_prefix("ACL SETUSER segue ")).collect();
     ensure!(lines.len() > 1, "the page has no user: {lines:?}");
     Ok(lines.join(" ").replace("PASSWORD", DOCUMENTED_PASSWORD))

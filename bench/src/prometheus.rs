@@ -40,7 +40,7 @@ impl Prometheus {
     pub fn start(sidecars: &[u16]) -> Result<Self> {
         let folder = tempfile::Builder::new().prefix("segue-prometheus-").tempdir()?;
         let (config, log) = (folder.path().join("prometheus.yml"), folder.path().join("log"));
-        let files = workspace().join("config");
+        let files = workspace().join("config/monitoring");
         fs::copy(files.join("prometheus-alerts.yml"), folder.path().join("prometheus-alerts.yml"))?;
         fs::write(&config, for_lab(&fs::read_to_string(files.join("prometheus.yml"))?, sidecars)?)?;
         let address = format!("127.0.0.1:{}", port::free()?);
@@ -119,7 +119,7 @@ fn for_lab(example: &str, sidecars: &[u16]) -> Result<String> {
     }
     ensure!(
         !text.contains("10.0.0.") && text.matches(PERIOD).count() == 2,
-        "config/prometheus.yml has another form than expected:\n{text}"
+        "config/monitoring/prometheus.yml has another form than expected:\n{text}"
     );
     Ok(text)
 }

@@ -269,7 +269,7 @@ fn launch(binary: &Path, folder: &Path, admin: &str, agent: &ureq::Agent) -> Res
 
 /// Returns the variables that the systemd unit sets, so that sidecars are tested and measured as they are shipped.
 fn service_environment() -> impl Iterator<Item = (&'static str, &'static str)> {
-    let lines = include_str!("../../config/segue.service")
+    let lines = include_str!("../../config/systemd/segue.service")
         .lines()
         .filter_map(|line| line.strip_prefix("Environment="));
     lines.flat_map(str::split_whitespace).filter_map(|variable| variable.split_once('='))

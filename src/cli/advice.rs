@@ -194,7 +194,7 @@ mod tests {
         upgrade::transaction::PauseCause,
     };
 
-    const TROUBLESHOOTING: &str = include_str!("../../config/troubleshooting.md");
+    const TROUBLESHOOTING: &str = include_str!("../../docs/troubleshooting.md");
 
     /// Returns the labels in the first column of every table of the page.
     fn explained() -> BTreeSet<&'static str> {
@@ -220,7 +220,7 @@ mod tests {
     fn every_refusal_has_advice_and_an_explanation() {
         for reason in refusal_reasons() {
             assert!(for_refusal(reason).is_some(), "no advice for {reason}");
-            assert!(explained().contains(reason), "config/troubleshooting.md does not explain {reason}");
+            assert!(explained().contains(reason), "docs/troubleshooting.md does not explain {reason}");
         }
         assert_eq!(for_refusal("something-new"), None);
     }
@@ -245,7 +245,7 @@ mod tests {
         assert!(kinds.contains("hash-field-ttl"), "{kinds:?}");
         for kind in kinds {
             assert!(for_loss(kind).is_some(), "no advice for {kind}");
-            assert!(explained().contains(kind), "config/troubleshooting.md does not explain {kind}");
+            assert!(explained().contains(kind), "docs/troubleshooting.md does not explain {kind}");
         }
         assert_eq!(for_loss("something-new"), None);
     }
@@ -255,7 +255,7 @@ mod tests {
         for cause in PauseCause::ALL {
             let label = cause.label();
             assert!(!cause.advice().is_empty(), "no advice for {label}");
-            assert!(explained().contains(label), "config/troubleshooting.md does not explain {label}");
+            assert!(explained().contains(label), "docs/troubleshooting.md does not explain {label}");
         }
     }
 }

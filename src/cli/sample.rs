@@ -27,41 +27,41 @@ pub struct Sample {
 }
 
 macro_rules! samples {
-    ($($name:literal),* $(,)?) => {
-        &[$(Sample { name: $name, text: include_str!(concat!("../../config/", $name)) }),*]
+    ($($directory:literal / $name:literal),* $(,)?) => {
+        &[$(Sample { name: $name, text: include_str!(concat!("../../config/", $directory, "/", $name)) }),*]
     };
 }
 
 pub const SAMPLES: &[Sample] = samples![
-    "check-start.sh",
-    "driver.sh",
-    "etcd.toml",
-    "grafana-dashboard.json",
-    "install-package.sh",
-    "intercept.conf",
-    "intercept.toml",
-    "kubernetes.yaml",
-    "lead-clients.sh",
-    "mesh.toml",
-    "moosefs.py",
-    "prometheus-alerts-days-test.yml",
-    "prometheus-alerts-test.yml",
-    "prometheus-alerts.yml",
-    "prometheus.yml",
-    "run-as-root.sh",
-    "save-snapshot.sh",
-    "segue-hook@.service",
-    "segue-hooks.rules",
-    "segue.service",
-    "segue.socket",
-    "segue.toml",
-    "sentinel-file.sh",
-    "set-aside.sh",
-    "set-up.sh",
-    "start-store.sh",
-    "store-process.sh",
-    "tls.toml",
-    "upgrade.toml",
+    "hooks" / "check-start.sh",
+    "examples" / "driver.sh",
+    "examples" / "etcd.toml",
+    "monitoring" / "grafana-dashboard.json",
+    "hooks" / "install-package.sh",
+    "systemd" / "intercept.conf",
+    "examples" / "intercept.toml",
+    "kubernetes" / "kubernetes.yaml",
+    "hooks" / "lead-clients.sh",
+    "examples" / "mesh.toml",
+    "examples" / "moosefs.py",
+    "monitoring" / "prometheus-alerts-days-test.yml",
+    "monitoring" / "prometheus-alerts-test.yml",
+    "monitoring" / "prometheus-alerts.yml",
+    "monitoring" / "prometheus.yml",
+    "hooks" / "run-as-root.sh",
+    "hooks" / "save-snapshot.sh",
+    "systemd" / "segue-hook@.service",
+    "systemd" / "segue-hooks.rules",
+    "systemd" / "segue.service",
+    "systemd" / "segue.socket",
+    "." / "segue.toml",
+    "hooks" / "sentinel-file.sh",
+    "hooks" / "set-aside.sh",
+    "hooks" / "set-up.sh",
+    "hooks" / "start-store.sh",
+    "hooks" / "store-process.sh",
+    "examples" / "tls.toml",
+    "examples" / "upgrade.toml",
 ];
 
 /// Returns the text of a sample. `None` means that there is no file with this name.
@@ -101,14 +101,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_file_beside_the_pages_is_a_sample() {
+    fn every_file_except_the_packaging_is_a_sample() {
         let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("config");
-        let mut files: Vec<String> = fs::read_dir(folder)
-            .unwrap()
-            .map(Result::unwrap)
-            .filter(|entry| entry.file_type().unwrap().is_file())
-            .map(|entry| entry.file_name().into_string().unwrap())
-            .filter(|name| !name.ends_with(".md"))
+        let entries = |directory: &Path| fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().path());
+        let mut files: Vec<String> = entries(&folder)
+            .filter(|entry| !entry.ends_with("packaging"))
+            .flat_map(|entry| if entry.is_dir() { entries(&entry).collect() } else { vec![entry] })
+            .map(|file| file.file_name().unwrap().to_str().unwrap().to_owned())
             .collect();
         files.sort();
         let samples: Vec<_> = SAMPLES.iter().map(|sample| sample.name).collect();

@@ -1,4 +1,4 @@
-//! Checks config/metrics.md against the metrics that the code registers.
+//! Checks docs/metrics.md against the metrics that the code registers.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -17,7 +17,7 @@ use crate::{
     upgrade::steps::{Generation, Step},
 };
 
-const PAGE: &str = "config/metrics.md";
+const PAGE: &str = "docs/metrics.md";
 /// Names on which dashboards, alerts and scripts rely, a line each: metrics with their types and labels, and the values of
 /// `reason` and `kind`. Lines are only added.
 const NAMES: &str = "tests/compat/metrics.txt";

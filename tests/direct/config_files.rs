@@ -3,14 +3,14 @@
 use std::{collections::BTreeSet, fs, path::Path};
 
 /// An alert on a metric that does not exist would never fire, and nobody would notice. `sidecar::metrics_page` compares
-/// config/metrics.md with the code.
+/// docs/metrics.md with the code.
 #[test]
 fn alerts_and_pages_use_only_metrics_that_exist() {
-    let registered = metrics_in("config/metrics.md");
+    let registered = metrics_in("docs/metrics.md");
     let files = [
-        ("config/prometheus-alerts.yml", 20),
-        ("config/troubleshooting.md", 4),
-        ("config/grafana-dashboard.json", 15),
+        ("config/monitoring/prometheus-alerts.yml", 20),
+        ("docs/troubleshooting.md", 4),
+        ("config/monitoring/grafana-dashboard.json", 15),
     ];
     for (file, metrics_min) in files {
         let used = metrics_in(file);
@@ -20,35 +20,35 @@ fn alerts_and_pages_use_only_metrics_that_exist() {
             registered.contains(name) || registered.contains(histogram)
         };
         let missing: Vec<_> = used.iter().filter(|name| !is_known(name)).collect();
-        assert!(missing.is_empty(), "{file} uses metrics that are not in config/metrics.md: {missing:?}");
+        assert!(missing.is_empty(), "{file} uses metrics that are not in docs/metrics.md: {missing:?}");
     }
 }
 
 /// `monitoring::` in tests/matrix runs these tests of the alerts.
 #[test]
 fn every_alert_has_a_runbook_entry_and_a_test() {
-    let alerts = read("config/prometheus-alerts.yml");
-    let runbook = read("config/troubleshooting.md");
-    let tests = read("config/prometheus-alerts-test.yml") + &read("config/prometheus-alerts-days-test.yml");
+    let alerts = read("config/monitoring/prometheus-alerts.yml");
+    let runbook = read("docs/troubleshooting.md");
+    let tests = read("config/monitoring/prometheus-alerts-test.yml") + &read("config/monitoring/prometheus-alerts-days-test.yml");
     let names: Vec<_> = alerts.lines().filter_map(|line| line.trim().strip_prefix("- alert: ")).collect();
-    assert!(names.len() >= 20, "config/prometheus-alerts.yml has too few alerts: {names:?}");
+    assert!(names.len() >= 20, "config/monitoring/prometheus-alerts.yml has too few alerts: {names:?}");
     for name in &names {
-        let link = format!("runbook: \"config/troubleshooting.md#{}\"\n", name.to_lowercase());
+        let link = format!("runbook: \"docs/troubleshooting.md#{}\"\n", name.to_lowercase());
         assert!(alerts.contains(&link), "{name} lacks the annotation {link}");
         assert!(
             runbook.contains(&format!("\n### {name}\n")),
-            "config/troubleshooting.md has no entry \"### {name}\""
+            "docs/troubleshooting.md has no entry \"### {name}\""
         );
         assert!(
             tests.contains(&format!("alertname: {name}\n        exp_alerts:\n")),
-            "no test in config/prometheus-alerts-test.yml fires {name}"
+            "no test in config/monitoring/prometheus-alerts-test.yml fires {name}"
         );
     }
     let entries = runbook.lines().filter_map(|line| line.strip_prefix("### Segue"));
     assert_eq!(
         entries.count(),
         names.len(),
-        "config/troubleshooting.md has entries for alerts that don't exist"
+        "docs/troubleshooting.md has entries for alerts that don't exist"
     );
 }
 
@@ -60,12 +60,12 @@ fn the_socket_unit_has_the_addresses_of_the_config() {
         let values = text.lines().filter_map(|line| line.strip_prefix(key));
         values.map(|value| value.trim_matches([' ', '=', '"']).to_owned()).collect()
     };
-    let unit = listens("config/segue.socket", "ListenStream");
+    let unit = listens("config/systemd/segue.socket", "ListenStream");
     assert_eq!(unit.len(), 2);
     let config = listens("config/segue.toml", "listen");
     assert!(
         config.is_superset(&unit),
-        "config/segue.socket has addresses that config/segue.toml lacks: {unit:?}, {config:?}"
+        "config/systemd/segue.socket has addresses that config/segue.toml lacks: {unit:?}, {config:?}"
     );
 }
 
@@ -84,8 +84,8 @@ fn the_readme_stays_short() {
 fn the_installed_package_has_the_version_of_this_release() {
     let package = concat!("segue_", env!("CARGO_PKG_VERSION"), "-1_");
     assert!(
-        read("config/operations.md").contains(package),
-        "config/operations.md does not install {package}…"
+        read("docs/operations.md").contains(package),
+        "docs/operations.md does not install {package}…"
     );
 }
 

@@ -1,4 +1,4 @@
-//! Checks the generated tables in translators/redis/README.md against the translator's own tables.
+//! Checks the generated tables in docs/redis.md against the translator's own tables.
 
 use std::{fs, path::Path};
 
@@ -8,7 +8,7 @@ use segue::{
 };
 use segue_redis::rules::commands;
 
-const PAGE: &str = "translators/redis/README.md";
+const PAGE: &str = "docs/redis.md";
 
 #[test]
 fn page_lists_every_rule() {

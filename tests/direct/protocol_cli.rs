@@ -10,7 +10,7 @@ use etherparse::PacketBuilder;
 use serde_json::{Value, json};
 
 const BLOCKD: &str = include_str!("../../translators/described/blockd.ksy");
-const PAGE: &str = include_str!("../../translators/described/README.md");
+const PAGE: &str = include_str!("../../docs/described.md");
 /// What the two ends of a link have sent: a hello, a write and its answer, and more.
 const SENT: [&[u8]; 2] = [
     include_bytes!("../../translators/described/tests/captures/blockd/write-new.dialer.blockd-2.0"),

@@ -1,4 +1,4 @@
-//! `config/run-as-root.sh`, with stand-ins for the commands of systemd.
+//! `config/hooks/run-as-root.sh`, with stand-ins for the commands of systemd.
 
 use std::{fs, path::Path, time::Duration};
 
@@ -24,7 +24,7 @@ fn write(folder: &Path, name: &str, text: &str) {
 async fn run(lines: &str) -> CommandResult {
     let folder = tempfile::tempdir().unwrap();
     let (folder, at) = (folder.path(), folder.path().display());
-    let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("config/run-as-root.sh");
+    let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("config/hooks/run-as-root.sh");
     let script = fs::read_to_string(script).unwrap();
     let script = script.replace("/run/segue-hooks", &format!("{at}/outputs"));
     write(folder, "run-as-root.sh", &script.replace("/etc/segue/hooks/", &format!("{at}/")));

@@ -42,9 +42,9 @@ fn an_open_listener_before_a_protected_store_is_a_warning() -> Result<()> {
     Ok(())
 }
 
-/// Returns the commands of `config/upgrade.md` that create the sidecar's user on a store.
+/// Returns the commands of `docs/upgrade.md` that create the sidecar's user on a store.
 fn documented_user(knows_failover: bool) -> Vec<Cmd> {
-    let page = include_str!("../../config/upgrade.md");
+    let page = include_str!("../../docs/upgrade.md");
     let lines = page.lines().filter(|line| line.starts_with("ACL SETUSER segue "));
     let lines = lines.filter(|line| knows_failover || !line.contains("+failover"));
     let command = |line: &str| {
@@ -54,7 +54,7 @@ fn documented_user(knows_failover: bool) -> Vec<Cmd> {
     lines.map(command).collect()
 }
 
-/// Returns the rights that `segue check --live` misses on a store, for the user of `config/upgrade.md`.
+/// Returns the rights that `segue check --live` misses on a store, for the user of `docs/upgrade.md`.
 fn missing_rights(server: &Server) -> Result<Option<String>> {
     let folder = tempfile::tempdir()?;
     std::fs::write(folder.path().join("password"), "PASSWORD\n")?;

@@ -36,7 +36,7 @@ impl Query {
 
 /// Returns the queries of the dashboard, as Grafana sends them for all clusters.
 fn dashboard() -> Result<Vec<Query>> {
-    let file = workspace().join("config/grafana-dashboard.json");
+    let file = workspace().join("config/monitoring/grafana-dashboard.json");
     let dashboard: Value = serde_json::from_str(&fs::read_to_string(file)?)?;
     let mut queries = Vec::new();
     for panel in dashboard["panels"].as_array().context("the dashboard has no panels")? {
@@ -151,7 +151,7 @@ fn cause_faults(lab: &Lab, master: usize) -> Result<()> {
 
 #[test]
 fn every_alert_fires_in_its_test() -> Result<()> {
-    let config = workspace().join("config");
+    let config = workspace().join("config/monitoring");
     let mut command = Programs::prometheus()?.command("promtool")?;
     let files = ["prometheus-alerts-test.yml", "prometheus-alerts-days-test.yml"];
     let output = command.args(["test", "rules"]).args(files).current_dir(config).output()?;

@@ -30,7 +30,7 @@ use crate::{
 const RETURN_TIME_MAX: Duration = Duration::from_secs(30);
 /// Time for which an obstacle stays, so that the replica makes several attempts.
 const OBSTACLE_TIME: Duration = Duration::from_secs(8);
-const TROUBLESHOOTING: &str = include_str!("../../config/troubleshooting.md");
+const TROUBLESHOOTING: &str = include_str!("../../docs/troubleshooting.md");
 
 /// Reasons that tests provoke, with the module whose test follows the advice.
 const PROVOKED: [(&str, &str); 22] = [

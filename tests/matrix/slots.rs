@@ -79,7 +79,7 @@ fn migrate_slots(releases: [&str; 2]) -> Result<bool> {
     Ok(moved)
 }
 
-/// Moves the slot of the keys as `config/troubleshooting.md` advises for slots that stay.
+/// Moves the slot of the keys as `docs/troubleshooting.md` advises for slots that stay.
 fn move_keys([from, to]: &[Node; 2]) -> Result<()> {
     let ids: [String; 2] = [from.cluster(&["MYID"])?, to.cluster(&["MYID"])?];
     to.cluster::<()>(&["SETSLOT", SLOT, "IMPORTING", &ids[0]])?;

@@ -45,7 +45,7 @@ impl Manifest {
             command.env("PYTHONPATH", &tools).env("PYTHONDONTWRITEBYTECODE", "1");
             command
         };
-        let manifest = workspace().join("config/kubernetes.yaml");
+        let manifest = workspace().join("config/kubernetes/kubernetes.yaml");
         let validate = tools.join("bin/kubernetes-validate");
         run(python().arg(validate).args(["--strict", "-k", OLDEST]).arg(&manifest))?;
         let to_json =

@@ -33,7 +33,7 @@ const SAMPLE_ROUNDS: u64 = 32;
 const START_MS: u64 = 1_800_000_000_000;
 /// Factor by which a count for each node may exceed that of the next smaller cluster. Numbers get more digits, for example.
 const GROWTH_MAX: f64 = 1.15;
-// The limits in config/mesh.md, and that of the commands for an answer.
+// The limits in docs/mesh.md, and that of the commands for an answer.
 const ENTRY_BYTES_MAX: u64 = 256 << 10;
 const STATE_BYTES_MAX: u64 = 1_500_000;
 const ANSWER_BYTES_MAX: u64 = 16 << 20;

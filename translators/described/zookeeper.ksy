@@ -1,5 +1,5 @@
 # The link between a ZooKeeper follower or observer, which dials, and its leader: port 2888 of `server.1=HOST:2888:3888`.
-# README.md beside this file explains the keys that begin with -segue.
+# docs/described.md explains the keys that begin with -segue.
 #
 # In the config of a sidecar, `store` is this address. Only the leader listens there. Without interception, `zoo.cfg` names
 # the sidecar's links in place of the others' port 2888. The port for elections (3888) needs no sidecar.

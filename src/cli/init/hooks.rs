@@ -2,8 +2,8 @@
 //!
 //! | the store runs | its hooks |
 //! |---|---|
-//! | from a Debian package, under systemd | run as root, see `config/run-as-root.sh` |
-//! | from a program in a folder of its release | run as the store's user, see `config/store-process.sh` |
+//! | from a Debian package, under systemd | run as root, see `config/hooks/run-as-root.sh` |
+//! | from a program in a folder of its release | run as the store's user, see `config/hooks/store-process.sh` |
 //! | any other way | are given on the command line |
 
 use std::path::Path;

@@ -51,7 +51,7 @@ const SYSTEM_STATE_DIR: &str = "/var/lib/segue";
 /// Name of the file with the sentinels' password, beside the config.
 const SENTINEL_PASSWORD_FILE: &str = "sentinel.password";
 const WITNESS: &str = "w1";
-/// Scripts that hooks of `config/store-process.sh` need, and those of packages as well.
+/// Scripts that hooks of `config/hooks/store-process.sh` need, and those of packages as well.
 const SCRIPTS: [&str; 4] = ["start-store.sh", "set-aside.sh", "check-start.sh", "save-snapshot.sh"];
 const PACKAGE_SCRIPTS: &[&str] = &["install-package.sh", "run-as-root.sh", "sentinel-file.sh"];
 const PROGRAM_SCRIPTS: &[&str] = &["store-process.sh"];
@@ -185,9 +185,9 @@ struct Plan {
     way: Way,
     access: Access,
     has_shards: bool,
-    /// Whether `config/set-up.sh` starts the sidecars.
+    /// Whether `config/hooks/set-up.sh` starts the sidecars.
     uses_systemd: bool,
-    /// Whether `config/store-process.sh` stops or starts the stores.
+    /// Whether `config/hooks/store-process.sh` stops or starts the stores.
     runs_stores: bool,
 }
 

@@ -204,7 +204,7 @@ impl Plan {
         if self.runs_stores {
             notes.push(
                 "the hooks stop and start the stores' programs themselves. A service manager that runs these would start them again: if \
-                 there is one, name its commands by --hook stop=COMMAND and --hook start=COMMAND (config/upgrade.md, Hooks)"
+                 there is one, name its commands by --hook stop=COMMAND and --hook start=COMMAND (docs/upgrade.md, Hooks)"
                     .to_owned(),
             );
         }
@@ -212,7 +212,7 @@ impl Plan {
             self.nodes.iter().map(|planned| planned.node.description.sentinels).max().unwrap_or_default();
         if sentinels > 0 {
             let effect = if self.way == Way::Links {
-                "they would take the secondaries off the sidecars, unless they monitor the sidecars' links (config/master.md, \
+                "they would take the secondaries off the sidecars, unless they monitor the sidecars' links (docs/master.md, \
                  With Sentinel)"
             } else {
                 "the sidecars will tell them of each new master"

@@ -9,7 +9,7 @@ use crate::{
     tls::{AuthClients, Files, Keys, TlsOptions},
 };
 
-// Names of the copies beside the config. `config/save-snapshot.sh` expects them.
+// Names of the copies beside the config. `config/hooks/save-snapshot.sh` expects them.
 pub const CA_FILE: &str = "store-ca.crt";
 pub const CERTIFICATE_FILE: &str = "store.crt";
 pub const KEY_FILE: &str = "store.key";

@@ -66,7 +66,7 @@ fn check_programs(config: &Config, upgrade: &Upgrade, search_path: Option<&OsStr
     }
     if upgrade.hooks.save_snapshot.is_none() {
         let text = "there is no hook save_snapshot, so nothing keeps a snapshot from before the upgrade";
-        findings.note("hook", node, text, "see config/upgrade.md, A snapshot from before the upgrade");
+        findings.note("hook", node, text, "see docs/upgrade.md, A snapshot from before the upgrade");
     }
     let DriverKind::Exec(commands) = &upgrade.driver else { return };
     let commands = [

@@ -27,7 +27,7 @@ const HANDSHAKE_TIME_MAX: Duration = Duration::from_secs(5);
 const REFUSAL_TIME_MAX: Duration = Duration::from_millis(500);
 
 const CERTIFICATE_REMEDY: &str =
-    "issue certificates for serverAuth and clientAuth, signed by the CA in ca_file; see config/mesh.md";
+    "issue certificates for serverAuth and clientAuth, signed by the CA in ca_file; see docs/mesh.md";
 
 pub async fn check(config: &Config, findings: &mut Findings) {
     let node = &*config.node.id;

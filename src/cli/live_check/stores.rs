@@ -70,7 +70,7 @@ pub async fn check(config: &Config, findings: &mut Findings) -> Result<(), Failu
         return Ok(());
     }
     if let Err(why) = preflight::check_announced(config, &*driver, is_watched).await {
-        findings.failed("sentinels", &config.node.id, why, "see config/master.md, With Sentinel");
+        findings.failed("sentinels", &config.node.id, why, "see docs/master.md, With Sentinel");
     }
     check_ways_to_master(config, is_watched, findings);
     match driver.check_supported().await {
@@ -80,7 +80,7 @@ pub async fn check(config: &Config, findings: &mut Findings) -> Result<(), Failu
         Err(_) => {}
         Ok(notes) => {
             for note in notes {
-                findings.note("driver", &config.node.id, note, "see config/upgrade.md, Permissions");
+                findings.note("driver", &config.node.id, note, "see docs/upgrade.md, Permissions");
             }
         }
     }
@@ -226,7 +226,7 @@ fn check_ways_to_master(config: &Config, is_watched: bool, findings: &mut Findin
         "clients",
         &config.node.id,
         "neither sentinels, nor a hook master_moved, nor a [[link]] with to = \"master\" lead clients to a new master",
-        "see config/master.md, Load balancers, unless yours checks the roles of the stores itself",
+        "see docs/master.md, Load balancers, unless yours checks the roles of the stores itself",
     );
 }
 
@@ -261,7 +261,7 @@ async fn check_survey(
         Some(0) => findings.ok("sentinels", store.node, "no sentinel watches the store"),
         Some(count) => {
             let text = format!("the store is watched by sentinels: {count}");
-            findings.note("sentinels", store.node, text, "see config/master.md, With Sentinel");
+            findings.note("sentinels", store.node, text, "see docs/master.md, With Sentinel");
         }
         None => {}
     }

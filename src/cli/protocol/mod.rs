@@ -381,7 +381,7 @@ mod tests {
 
     #[test]
     fn the_page_of_moosefs_shows_what_becomes_of_each_message() {
-        let page = include_str!("../../../translators/described/moosefs.md");
+        let page = include_str!("../../../docs/moosefs.md");
         let block = page.split("```text\n").nth(1).and_then(|block| block.split("```").next());
         let described = read("moosefs").map_err(|failure| failure.message).unwrap();
         let messages =

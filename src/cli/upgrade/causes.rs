@@ -1,6 +1,6 @@
 //! Causes for which an upgrade does not go on, each with a short code that never changes.
 //!
-//! `config/troubleshooting.md` lists the codes. The reasons that nodes give are texts, which sidecars of all releases write, so
+//! `docs/troubleshooting.md` lists the codes. The reasons that nodes give are texts, which sidecars of all releases write, so
 //! their codes follow from the words in them.
 
 use serde::Serialize;
@@ -108,7 +108,7 @@ mod tests {
 
     /// Returns the codes in the first column of the tables that have such a column.
     fn documented() -> BTreeSet<&'static str> {
-        let page = include_str!("../../../config/troubleshooting.md");
+        let page = include_str!("../../../docs/troubleshooting.md");
         let tables = page.split("\n| code | ").skip(1);
         let rows = tables.flat_map(|table| table.lines().skip(2).take_while(|line| line.starts_with('|')));
         let cells = rows.filter_map(|row| row.strip_prefix("| ")?.split(" | ").next());

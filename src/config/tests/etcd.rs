@@ -4,7 +4,7 @@ use segue_bench::test_ca::TestCa;
 
 use super::*;
 
-const FILE: &str = include_str!("../../../config/etcd.toml");
+const FILE: &str = include_str!("../../../config/examples/etcd.toml");
 
 const LOOPBACK: &str = r#"
 [node]

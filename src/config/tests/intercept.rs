@@ -1,6 +1,6 @@
 use super::*;
 
-const FILE: &str = include_str!("../../../config/intercept.toml");
+const FILE: &str = include_str!("../../../config/examples/intercept.toml");
 
 fn with(from: &str, to: &str) -> String {
     assert!(FILE.contains(from), "the example has no {from:?}");

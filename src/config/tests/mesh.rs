@@ -5,7 +5,7 @@ use tempfile::TempDir;
 
 use super::*;
 
-const FILE: &str = include_str!("../../../config/mesh.toml");
+const FILE: &str = include_str!("../../../config/examples/mesh.toml");
 
 /// A mesh on loopback whose third member is a witness.
 const LOOPBACK: &str = r#"

@@ -6,7 +6,7 @@ use tempfile::TempDir;
 use super::*;
 use crate::tls::AuthClients;
 
-const FILE: &str = include_str!("../../../config/tls.toml");
+const FILE: &str = include_str!("../../../config/examples/tls.toml");
 
 /// Creates a folder with the files that the example names.
 fn folder() -> TempDir {

@@ -10,7 +10,7 @@ use crate::config::{
     upgrade::{DriverKind, Hooks, Upgrade},
 };
 
-const FILE: &str = include_str!("../../../config/upgrade.toml");
+const FILE: &str = include_str!("../../../config/examples/upgrade.toml");
 
 const TABLES: &str = r#"[upgrade]
 first = ["n2"]

@@ -1,4 +1,4 @@
-//! The example of an exec driver, `config/driver.sh`, with real stores.
+//! The example of an exec driver, `config/examples/driver.sh`, with real stores.
 
 use std::sync::Arc;
 
@@ -16,7 +16,7 @@ use crate::cluster::{SYNC_TIME_MAX, await_acknowledged_by};
 fn the_example_exec_driver_moves_the_masters_role() -> Result<()> {
     let site = Site::start(["redis-8.0.6", "redis-8.0.6"], true)?;
     let cli = site.stores[0].store().cli.as_ref().context("no redis-cli")?;
-    let script = workspace().join("config/driver.sh");
+    let script = workspace().join("config/examples/driver.sh");
     let run = |does: &str, words: &[&str]| -> Vec<String> {
         let cli = format!("REDIS_CLI={}", cli.display());
         let command = ["env", &cli, &script.display().to_string(), does].map(str::to_owned);

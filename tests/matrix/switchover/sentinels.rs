@@ -165,7 +165,7 @@ fn sentinels_name_the_new_master_whenever_the_driver_dies() -> Result<()> {
     writers.assert_nothing_lost(site.stores[master].port())
 }
 
-/// The user of `config/upgrade.md`, section "Permissions".
+/// The user of `docs/upgrade.md`, section "Permissions".
 #[test]
 fn the_documented_user_has_all_rights() -> Result<()> {
     let mut site = Site::start(["redis-8.0", "valkey-8.1"], true)?;

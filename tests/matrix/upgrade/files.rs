@@ -51,7 +51,7 @@ fn rewrite_config(lab: &Lab, number: usize) -> Result<String> {
 #[test]
 fn the_example_hooks_keep_the_way_back_open() -> Result<()> {
     let lab = Lab::start(&Plan { tables: BOTH_HOOKS, ..Plan::new("redis-6.0", "redis-8.0") })?;
-    let scripts = workspace().join("config");
+    let scripts = workspace().join("config/hooks");
     let scripts = scripts.display();
     let old = Store::want("redis-6.0")?;
     let (cli, check_rdb) = (old.cli.context("redis-6.0 has no client")?, old.check_rdb);
@@ -110,7 +110,7 @@ fn the_example_check_refuses_a_file_with_which_the_older_release_does_not_start(
     let unknown = unknown.context("8.0 writes nothing that 6.0 does not know")? + 1;
 
     let check = |release: &str| -> Result<(Option<i32>, String)> {
-        let mut check = Command::new(workspace().join("config/check-start.sh"));
+        let mut check = Command::new(workspace().join("config/hooks/check-start.sh"));
         let output = check.arg(release).arg(&config).arg(Store::want(release)?.server).output()?;
         Ok((output.status.code(), String::from_utf8_lossy(&output.stderr).into_owned()))
     };
@@ -136,7 +136,7 @@ fn the_example_start_hook_starts_a_node_of_a_cluster() -> Result<()> {
         folder.path().display()
     );
     fs::write(&config, text)?;
-    let mut hook = Command::new(workspace().join("config/start-store.sh"));
+    let mut hook = Command::new(workspace().join("config/hooks/start-store.sh"));
     hook.args(["redis-8.0", "redis-7.0", "127.0.0.1", "1"]).arg(&config).arg(&store.server).arg(&config);
     let mut running = ChildProcess::spawn(&mut hook)?;
     let info = wait_for(SYNC_TIME_MAX, || {

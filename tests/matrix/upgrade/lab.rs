@@ -467,7 +467,7 @@ fn config(plan: &Plan, sites: &[Site], number: usize) -> Result<String> {
             _ if what == "set_aside" => format!(
                 "[\"env\", \"SEGUE={}\", \"{}\", \"{{data}}\", \"{{release}}\", \"{folder}\"]",
                 plan.programs[number],
-                workspace().join("config/set-aside.sh").display()
+                workspace().join("config/hooks/set-aside.sh").display()
             ),
             _ => format!(
                 "[\"sh\", \"-c\", '{HOOK_COMMAND}', \"{what}\", \"{}\", \"{what}\", \"{folder}\", \"{{release}}\", \

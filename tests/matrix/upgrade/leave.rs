@@ -76,7 +76,7 @@ fn after_an_upgrade_the_stores_leave_their_sidecars_without_a_full_sync() -> Res
     assert_nothing_lost(&lab, writers).map(drop)
 }
 
-/// Sentinels watch the master through its sidecar, as `config/upgrade.md` asks for explicit links. The commands that `leave`
+/// Sentinels watch the master through its sidecar, as `docs/upgrade.md` asks for explicit links. The commands that `leave`
 /// prints make them watch the stores themselves, and without sidecars they still replace a master.
 #[test]
 fn sentinels_still_replace_the_master_after_the_sidecars_have_left() -> Result<()> {

@@ -129,7 +129,7 @@ fn lifecycle(log: &str) -> String {
     log.lines().filter(tells).collect::<Vec<_>>().join("\n")
 }
 
-/// Checks that the stores of the old release started from the files that `config/set-aside.sh` has converted.
+/// Checks that the stores of the old release started from the files that `config/hooks/set-aside.sh` has converted.
 fn assert_rolled_back_with_data(lab: &Lab) -> Result<()> {
     let mut resumed = 0;
     for (number, node) in NODES.iter().enumerate() {

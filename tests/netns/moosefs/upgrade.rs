@@ -116,7 +116,7 @@ fn config(nodes: &[Node<'_>], at: usize, authority: &TestCa) -> Result<String> {
         ];
         format!("{:?}", words.concat())
     };
-    let driver = workspace().join("config/moosefs.py");
+    let driver = workspace().join("config/examples/moosefs.py");
     text += &format!(
         "[upgrade]\norder = \"master-first\"\nrestart_master_within = \"{}s\"\none_way_master = true\n\
          start_as_secondary = true\nsample_keys = 0\ndisk_free_bytes_min = 1000000\ndriver = \"exec\"\n\

@@ -491,7 +491,7 @@ fn config(plan: &Plan, hosts: &[Host], at: usize, site: Option<&Site>, authority
             &site.folder().to_string_lossy(),
             "-",
             "{store_port}",
-            // The arguments of a `client-reconfig-script`, as config/master.md lists them.
+            // The arguments of a `client-reconfig-script`, as docs/master.md lists them.
             "mymaster",
             "leader",
             "start",

@@ -1,5 +1,5 @@
 //! Upgrades of clusters whose clients find the master by a load balancer, a virtual address or a name. The hook `master_moved` leads
-//! them there, by the example `config/lead-clients.sh`.
+//! them there, by the example `config/hooks/lead-clients.sh`.
 
 use std::{
     fs,
@@ -75,7 +75,7 @@ impl Script {
     fn call(&self, arguments: &[&str]) -> Vec<String> {
         let path =
             format!("PATH={}:{}", self.folder.path().display(), std::env::var("PATH").unwrap_or_default());
-        let script = workspace().join("config/lead-clients.sh").display().to_string();
+        let script = workspace().join("config/hooks/lead-clients.sh").display().to_string();
         let arguments = arguments.iter().map(|argument| (*argument).to_owned());
         ["env".to_owned(), path, script].into_iter().chain(arguments).collect()
     }

@@ -1,6 +1,6 @@
 //! Translates protocols that a Kaitai Struct file describes.
 //!
-//! The language is explained in this crate's `README.md`.
+//! The language is explained in `docs/described.md`.
 //!
 //! # Layout
 //!

@@ -301,7 +301,7 @@ fn config(sites: &[Site], number: usize, upgrade: &str) -> String {
             "{what} = [{script:?}, \"{what}\", \"{folder}\", \"{{release}}\", \"{{store_port}}\"]\n"
         );
     }
-    let set_aside = workspace().join("config/set-aside.sh");
+    let set_aside = workspace().join("config/hooks/set-aside.sh");
     text + &format!(
         "set_aside = [\"env\", \"SEGUE={SEGUE}\", {set_aside:?}, \"{{data}}\", \"{{release}}\", \"{folder}\"]\n"
     )

@@ -549,7 +549,7 @@ fn a_decoded_message_has_remarks_on_its_checksum_and_its_rest() {
 /// The examples of the language's page are descriptions too.
 #[test]
 fn the_example_of_the_page_is_correct() {
-    let page = include_str!("../../README.md");
+    let page = include_str!("../../../../docs/described.md");
     let example = page.split("```yaml\n").nth(1).unwrap().split("```").next().unwrap();
     let protocol = Described::read("README.md", example).unwrap_or_else(|mistakes| panic!("{}", mistakes[0]));
     let mut link =

@@ -1,4 +1,4 @@
-# The alert that waits for days, with an evaluation each hour: promtool test rules config/prometheus-alerts-days-test.yml
+# The alert that waits for days, with an evaluation each hour: promtool test rules config/monitoring/prometheus-alerts-days-test.yml
 rule_files: [prometheus-alerts.yml]
 evaluation_interval: 1h
 
@@ -16,4 +16,4 @@ tests:
             exp_annotations:
               summary: "all nodes are upgraded, and their links still use the old release"
               description: "`segue upgrade finalize` switches them. After that there is no way back."
-              runbook: "config/troubleshooting.md#segueupgradenotfinalized"
+              runbook: "docs/troubleshooting.md#segueupgradenotfinalized"

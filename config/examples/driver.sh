@@ -6,7 +6,7 @@
 #   driver.sh switch HOST PORT TO_HOST TO_PORT DIAL_HOST DIAL_PORT PAUSE_MS
 #   driver.sh compare HOST PORT MASTER_HOST MASTER_PORT KEYS
 #
-# Each prints one JSON document, which driver.md, beside this file, describes, or {"not_yet": "why"}.
+# Each prints one JSON document, which docs/driver.md describes, or {"not_yet": "why"}.
 set -eu
 cli=${REDIS_CLI:-redis-cli}
 

@@ -1,5 +1,5 @@
 # Fires every alert of prometheus-alerts.yml but one, which prometheus-alerts-days-test.yml has:
-# promtool test rules config/prometheus-alerts-*test.yml
+# promtool test rules config/monitoring/prometheus-alerts-*test.yml
 rule_files: [prometheus-alerts.yml]
 evaluation_interval: 1m
 
@@ -22,7 +22,7 @@ tests:
             exp_annotations:
               summary: "n1: links are refused (loss)"
               description: "A replica has lost its master. `segue status` names it and the remedy."
-              runbook: "config/troubleshooting.md#seguelinkrefused"
+              runbook: "docs/troubleshooting.md#seguelinkrefused"
       - { eval_time: 25m, alertname: SegueLinkRefused }
       - eval_time: 12m
         alertname: SegueContentLost
@@ -31,7 +31,7 @@ tests:
             exp_annotations:
               summary: "n1: content was left out for an older replica (array)"
               description: "loss = \"degrade\" permits this. `segue losses` names the keys."
-              runbook: "config/troubleshooting.md#seguecontentlost"
+              runbook: "docs/troubleshooting.md#seguecontentlost"
       - { eval_time: 25m, alertname: SegueContentLost }
 
   # Of two clusters, one is paused and has no leader.
@@ -60,7 +60,7 @@ tests:
             exp_annotations:
               summary: "orders: the upgrade is paused and waits for a decision"
               description: "`segue upgrade explain` on any node names the reason and the remedy. The cluster keeps serving clients."
-              runbook: "config/troubleshooting.md#segueupgradepaused"
+              runbook: "docs/troubleshooting.md#segueupgradepaused"
       - { eval_time: 5m, alertname: SegueMeshWithoutLeader }
       - eval_time: 8m
         alertname: SegueMeshWithoutLeader
@@ -69,7 +69,7 @@ tests:
             exp_annotations:
               summary: "orders: no sidecar leads the mesh, so no upgrade can proceed"
               description: "Links are not affected. More than half of the voters must answer. segue_mesh_members{reachable=\"false\"} shows how many sidecars each one misses."
-              runbook: "config/troubleshooting.md#seguemeshwithoutleader"
+              runbook: "docs/troubleshooting.md#seguemeshwithoutleader"
       - { eval_time: 80m, alertname: SegueVersionsDiffer }
 
   # A single cluster, without a label.
@@ -95,7 +95,7 @@ tests:
             exp_annotations:
               summary: "the upgrade is being rolled back"
               description: "By command, or automatically after a failure (on_failure). `segue upgrade status` names the reason."
-              runbook: "config/troubleshooting.md#segueupgradegoesback"
+              runbook: "docs/troubleshooting.md#segueupgradegoesback"
       - { eval_time: 5m, alertname: SegueLinkSilent }
       - eval_time: 12m
         alertname: SegueLinkSilent
@@ -104,7 +104,7 @@ tests:
             exp_annotations:
               summary: "n1: no data passes any of its links"
               description: "A store hangs, or the network drops packets without a reset. See `segue status --watch`."
-              runbook: "config/troubleshooting.md#seguelinksilent"
+              runbook: "docs/troubleshooting.md#seguelinksilent"
       - eval_time: 8m
         alertname: SegueLimitNear
         exp_alerts:
@@ -112,7 +112,7 @@ tests:
             exp_annotations:
               summary: "n1: links_max is used to more than 80 %"
               description: "At the limit, connections are refused or wait. `segue status` shows all limits."
-              runbook: "config/troubleshooting.md#seguelimitnear"
+              runbook: "docs/troubleshooting.md#seguelimitnear"
       - eval_time: 8m
         alertname: SegueDown
         exp_alerts:
@@ -120,7 +120,7 @@ tests:
             exp_annotations:
               summary: "n1: the sidecar does not answer"
               description: "Its links are closed as well. Start it again: replicas reconnect by themselves, by partial resync."
-              runbook: "config/troubleshooting.md#seguedown"
+              runbook: "docs/troubleshooting.md#seguedown"
 
   # A master goes down at 5m, and nobody takes over until 10m. The other cluster has a master whose disk is full.
   - interval: 30s
@@ -149,7 +149,7 @@ tests:
             exp_annotations:
               summary: "users: shard 2: clients can't write: no master accepts writes"
               description: "`segue upgrade explain` on any node shows every store. A master that refuses writes has its reason in the sidecar's log."
-              runbook: "config/troubleshooting.md#seguenowritablemaster"
+              runbook: "docs/troubleshooting.md#seguenowritablemaster"
       - eval_time: 7m
         alertname: SegueNoWritableMaster
         exp_alerts:
@@ -157,12 +157,12 @@ tests:
             exp_annotations:
               summary: "users: shard 2: clients can't write: no master accepts writes"
               description: "`segue upgrade explain` on any node shows every store. A master that refuses writes has its reason in the sidecar's log."
-              runbook: "config/troubleshooting.md#seguenowritablemaster"
+              runbook: "docs/troubleshooting.md#seguenowritablemaster"
           - exp_labels: { severity: critical, cluster: orders }
             exp_annotations:
               summary: "orders: clients can't write: no master accepts writes"
               description: "`segue upgrade explain` on any node shows every store. A master that refuses writes has its reason in the sidecar's log."
-              runbook: "config/troubleshooting.md#seguenowritablemaster"
+              runbook: "docs/troubleshooting.md#seguenowritablemaster"
       - eval_time: 12m
         alertname: SegueNoWritableMaster
         exp_alerts:
@@ -170,7 +170,7 @@ tests:
             exp_annotations:
               summary: "users: shard 2: clients can't write: no master accepts writes"
               description: "`segue upgrade explain` on any node shows every store. A master that refuses writes has its reason in the sidecar's log."
-              runbook: "config/troubleshooting.md#seguenowritablemaster"
+              runbook: "docs/troubleshooting.md#seguenowritablemaster"
 
   # The host of the master is gone with its sidecar. As long as a secondary has a link, another process serves there.
   - interval: 30s
@@ -188,7 +188,7 @@ tests:
             exp_annotations:
               summary: "clients can't write: no master accepts writes"
               description: "`segue upgrade explain` on any node shows every store. A master that refuses writes has its reason in the sidecar's log."
-              runbook: "config/troubleshooting.md#seguenowritablemaster"
+              runbook: "docs/troubleshooting.md#seguenowritablemaster"
 
   # Everything else that can happen to the stores and the links of a node, from 10m on.
   - interval: 1m
@@ -236,7 +236,7 @@ tests:
             exp_annotations:
               summary: "the sentinels of \"cache\" and the stores disagree on who is master"
               description: "Clients that ask the sentinels may write to the wrong store, or can't write. Compare SENTINEL GET-MASTER-ADDR-BY-NAME with the roles of the stores."
-              runbook: "config/troubleshooting.md#seguemanagerdisagrees"
+              runbook: "docs/troubleshooting.md#seguemanagerdisagrees"
       - { eval_time: 9m, alertname: SegueSecondaryUnlinked }
       - eval_time: 20m
         alertname: SegueSecondaryUnlinked
@@ -245,7 +245,7 @@ tests:
             exp_annotations:
               summary: "n1: the store has no link to its master"
               description: "It falls behind, and can't take over. `segue status` names a refused link; otherwise read the store's own log."
-              runbook: "config/troubleshooting.md#seguesecondaryunlinked"
+              runbook: "docs/troubleshooting.md#seguesecondaryunlinked"
       - { eval_time: 9m, alertname: SegueRestartsOften }
       - eval_time: 15m
         alertname: SegueRestartsOften
@@ -254,7 +254,7 @@ tests:
             exp_annotations:
               summary: "n1: the sidecar has restarted 3 times in 15 minutes"
               description: "Each restart closes its links. The end of the log before each start has the reason."
-              runbook: "config/troubleshooting.md#seguerestartsoften"
+              runbook: "docs/troubleshooting.md#seguerestartsoften"
       - { eval_time: 9m, alertname: SegueLinkFault }
       - eval_time: 12m
         alertname: SegueLinkFault
@@ -263,7 +263,7 @@ tests:
             exp_annotations:
               summary: "n1: a link was closed because of unexpected bytes (checksum)"
               description: "Damaged data, a dialer that is not a store, or a defect of Segue. The log names the position."
-              runbook: "config/troubleshooting.md#seguelinkfault"
+              runbook: "docs/troubleshooting.md#seguelinkfault"
       - { eval_time: 9m, alertname: SegueStoreUnreachable }
       - eval_time: 20m
         alertname: SegueStoreUnreachable
@@ -271,7 +271,7 @@ tests:
           - exp_labels: { severity: warning, instance: n1, peer: n2 }
             exp_annotations:
               summary: "n1: the store of n2 can't be reached"
-              runbook: "config/troubleshooting.md#seguestoreunreachable"
+              runbook: "docs/troubleshooting.md#seguestoreunreachable"
       - { eval_time: 9m, alertname: SegueConnectionsNotAccepted }
       - eval_time: 15m
         alertname: SegueConnectionsNotAccepted
@@ -280,7 +280,7 @@ tests:
             exp_annotations:
               summary: "n1: connections at 127.0.0.1:7000 can't be accepted"
               description: "The system has no file or no memory left for them. The log has its error."
-              runbook: "config/troubleshooting.md#segueconnectionsnotaccepted"
+              runbook: "docs/troubleshooting.md#segueconnectionsnotaccepted"
       - { eval_time: 9m, alertname: SegueInterceptionRemoved }
       - eval_time: 12m
         alertname: SegueInterceptionRemoved
@@ -289,7 +289,7 @@ tests:
             exp_annotations:
               summary: "n1: somebody else removed the interception rules"
               description: "They are in place again. Let the firewall keep the tables of others."
-              runbook: "config/troubleshooting.md#segueinterceptionremoved"
+              runbook: "docs/troubleshooting.md#segueinterceptionremoved"
       - { eval_time: 9m, alertname: SegueConfigNotReloaded }
       - eval_time: 12m
         alertname: SegueConfigNotReloaded
@@ -298,7 +298,7 @@ tests:
             exp_annotations:
               summary: "n1: a changed configuration was not applied"
               description: "The previous one stays in use. `segue status` names the reason."
-              runbook: "config/troubleshooting.md#segueconfignotreloaded"
+              runbook: "docs/troubleshooting.md#segueconfignotreloaded"
       - { eval_time: 9m, alertname: SegueCertificatesNotRenewed }
       - eval_time: 12m
         alertname: SegueCertificatesNotRenewed
@@ -307,7 +307,7 @@ tests:
             exp_annotations:
               summary: "n1: changed certificate files are not usable"
               description: "The previous ones stay in use until they expire. The log names the file."
-              runbook: "config/troubleshooting.md#seguecertificatesnotrenewed"
+              runbook: "docs/troubleshooting.md#seguecertificatesnotrenewed"
       - { eval_time: 9m, alertname: SegueCertificateExpires }
       - eval_time: 12m
         alertname: SegueCertificateExpires
@@ -316,7 +316,7 @@ tests:
             exp_annotations:
               summary: "n1: ca_file of [tls] expires in 1d 0h 0m 0s"
               description: "Replace the file; no restart is needed. Once it has expired, no new link over TLS is possible."
-              runbook: "config/troubleshooting.md#seguecertificateexpires"
+              runbook: "docs/troubleshooting.md#seguecertificateexpires"
       - { eval_time: 9m, alertname: SegueMeshCertificateExpires }
       - eval_time: 12m
         alertname: SegueMeshCertificateExpires
@@ -325,7 +325,7 @@ tests:
             exp_annotations:
               summary: "n1: certificate_file of [mesh] expires in 1d 0h 0m 0s"
               description: "Make new ones by `segue init --renew`, and copy them to each node. Once it has expired, this sidecar takes no part in upgrades."
-              runbook: "config/troubleshooting.md#seguemeshcertificateexpires"
+              runbook: "docs/troubleshooting.md#seguemeshcertificateexpires"
       - { eval_time: 9m, alertname: SegueStateNotSaved }
       - eval_time: 12m
         alertname: SegueStateNotSaved
@@ -334,7 +334,7 @@ tests:
             exp_annotations:
               summary: "n1: the state of a link could not be saved (save)"
               description: "Check the disk of [state] dir. Until the state is saved, a restart costs a full resync."
-              runbook: "config/troubleshooting.md#seguestatenotsaved"
+              runbook: "docs/troubleshooting.md#seguestatenotsaved"
       - { eval_time: 9m, alertname: SegueHeldBytesHigh }
       - eval_time: 20m
         alertname: SegueHeldBytesHigh
@@ -343,7 +343,7 @@ tests:
             exp_annotations:
               summary: "n1: 512MiB are buffered"
               description: "A replica reads more slowly than its master writes. The master's own buffer fills next."
-              runbook: "config/troubleshooting.md#segueheldbyteshigh"
+              runbook: "docs/troubleshooting.md#segueheldbyteshigh"
       - { eval_time: 9m, alertname: SegueSecondMaster }
       - eval_time: 12m
         alertname: SegueSecondMaster
@@ -351,8 +351,8 @@ tests:
           - exp_labels: { severity: critical, job: segue, instance: n1 }
             exp_annotations:
               summary: "n1: the store was a second master during an upgrade"
-              description: "Something started or promoted it. It is a secondary again, but what clients wrote to it is lost: see segue_upgrade_second_master_writes_total and the log. config/upgrade.md tells how to prevent it: \"Never let a store start as a master\"."
-              runbook: "config/troubleshooting.md#seguesecondmaster"
+              description: "Something started or promoted it. It is a secondary again, but what clients wrote to it is lost: see segue_upgrade_second_master_writes_total and the log. docs/upgrade.md tells how to prevent it: \"Never let a store start as a master\"."
+              runbook: "docs/troubleshooting.md#seguesecondmaster"
       - { eval_time: 9m, alertname: SegueRollbackWouldLoseContent }
       - eval_time: 15m
         alertname: SegueRollbackWouldLoseContent
@@ -361,7 +361,7 @@ tests:
             exp_annotations:
               summary: "n1: links are no longer pinned to redis-6.0, which the upgrade comes from"
               description: "Clients use content that this release can't hold, so a rollback would lose it, or an operator has set another mode. `segue status` and `segue losses` name the reason."
-              runbook: "config/troubleshooting.md#seguerollbackwouldlosecontent"
+              runbook: "docs/troubleshooting.md#seguerollbackwouldlosecontent"
       - { eval_time: 9m, alertname: SegueMeshMemberOut }
       - eval_time: 15m
         alertname: SegueMeshMemberOut
@@ -370,7 +370,7 @@ tests:
             exp_annotations:
               summary: "n1 takes no part in the mesh"
               description: "Links are not affected. `segue upgrade explain` there names the reason, such as a full disk. It returns by itself."
-              runbook: "config/troubleshooting.md#seguemeshmemberout"
+              runbook: "docs/troubleshooting.md#seguemeshmemberout"
       - { eval_time: 9m, alertname: SegueMeshRefused }
       - eval_time: 20m
         alertname: SegueMeshRefused
@@ -379,7 +379,7 @@ tests:
             exp_annotations:
               summary: "n1: refuses another member of the mesh, or a stranger (tls)"
               description: "A sidecar that is refused takes no part in upgrades. The log names its address."
-              runbook: "config/troubleshooting.md#seguemeshrefused"
+              runbook: "docs/troubleshooting.md#seguemeshrefused"
 
   # A sidecar that lost its [mesh] during an upgrade, and another one that was not updated.
   - interval: 1m
@@ -402,11 +402,11 @@ tests:
             exp_annotations:
               summary: "n1: links stay on redis-6.0 because the sidecar can't learn that an upgrade has ended"
               description: "Its [mesh] was removed during an upgrade. Restore it and restart, or release the links: `segue translate auto`."
-              runbook: "config/troubleshooting.md#segueheldwithoutmesh"
+              runbook: "docs/troubleshooting.md#segueheldwithoutmesh"
       - eval_time: 2h
         alertname: SegueVersionsDiffer
         exp_alerts:
           - exp_labels: { severity: info }
             exp_annotations:
               summary: "the sidecars of this cluster run different versions"
-              runbook: "config/troubleshooting.md#segueversionsdiffer"
+              runbook: "docs/troubleshooting.md#segueversionsdiffer"

@@ -1,7 +1,7 @@
 # Alerts on the metrics of the sidecars. They expect the job name "segue" and, if you have several clusters, a label
 # `cluster` on the targets, as in prometheus.yml. metrics.md explains the metrics. `runbook` names the entry of each alert in
 # troubleshooting.md.
-# Check: promtool check rules FILE; promtool test rules config/prometheus-alerts-*test.yml
+# Check: promtool check rules FILE; promtool test rules config/monitoring/prometheus-alerts-*test.yml
 #
 # To Prometheus, a counter that has just appeared has not increased. "unless … offset" catches its first value.
 groups:
@@ -14,7 +14,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}: the sidecar does not answer"
           description: "Its links are closed as well. Start it again: replicas reconnect by themselves, by partial resync."
-          runbook: "config/troubleshooting.md#seguedown"
+          runbook: "docs/troubleshooting.md#seguedown"
 
       - alert: SegueNoWritableMaster
         # A master whose sidecar is down may serve all the same. Then its secondaries are linked to it.
@@ -29,7 +29,7 @@ groups:
         annotations:
           summary: "{{ with $labels.cluster }}{{ . }}: {{ end }}{{ with $labels.shard }}shard {{ . }}: {{ end }}clients can't write: no master accepts writes"
           description: "`segue upgrade explain` on any node shows every store. A master that refuses writes has its reason in the sidecar's log."
-          runbook: "config/troubleshooting.md#seguenowritablemaster"
+          runbook: "docs/troubleshooting.md#seguenowritablemaster"
 
       - alert: SegueManagerDisagrees
         expr: max by (cluster, manager) (segue_store_manager_disagrees) == 1
@@ -38,7 +38,7 @@ groups:
         annotations:
           summary: "{{ with $labels.cluster }}{{ . }}: {{ end }}the sentinels of \"{{ $labels.manager }}\" and the stores disagree on who is master"
           description: "Clients that ask the sentinels may write to the wrong store, or can't write. Compare SENTINEL GET-MASTER-ADDR-BY-NAME with the roles of the stores."
-          runbook: "config/troubleshooting.md#seguemanagerdisagrees"
+          runbook: "docs/troubleshooting.md#seguemanagerdisagrees"
 
       - alert: SegueSecondaryUnlinked
         expr: segue_store_state{state="unlinked"} == 1
@@ -47,7 +47,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}: the store has no link to its master"
           description: "It falls behind, and can't take over. `segue status` names a refused link; otherwise read the store's own log."
-          runbook: "config/troubleshooting.md#seguesecondaryunlinked"
+          runbook: "docs/troubleshooting.md#seguesecondaryunlinked"
 
       - alert: SegueRestartsOften
         expr: changes(process_start_time_seconds{job="segue"}[15m]) > 2
@@ -55,7 +55,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}: the sidecar has restarted {{ $value }} times in 15 minutes"
           description: "Each restart closes its links. The end of the log before each start has the reason."
-          runbook: "config/troubleshooting.md#seguerestartsoften"
+          runbook: "docs/troubleshooting.md#seguerestartsoften"
 
       - alert: SegueLinkRefused
         expr: >
@@ -65,7 +65,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}: links are refused ({{ $labels.reason }})"
           description: "A replica has lost its master. `segue status` names it and the remedy."
-          runbook: "config/troubleshooting.md#seguelinkrefused"
+          runbook: "docs/troubleshooting.md#seguelinkrefused"
 
       - alert: SegueLinkFault
         expr: >
@@ -75,7 +75,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}: a link was closed because of unexpected bytes ({{ $labels.kind }})"
           description: "Damaged data, a dialer that is not a store, or a defect of Segue. The log names the position."
-          runbook: "config/troubleshooting.md#seguelinkfault"
+          runbook: "docs/troubleshooting.md#seguelinkfault"
 
       - alert: SegueStoreUnreachable
         expr: sum by (instance, peer) (increase(segue_dial_failures_total[5m])) > 0
@@ -83,7 +83,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }}: the store of {{ $labels.peer }} can't be reached"
-          runbook: "config/troubleshooting.md#seguestoreunreachable"
+          runbook: "docs/troubleshooting.md#seguestoreunreachable"
 
       - alert: SegueConnectionsNotAccepted
         expr: sum by (instance, listen) (increase(segue_accept_failures_total[5m])) > 0
@@ -92,7 +92,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}: connections at {{ $labels.listen }} can't be accepted"
           description: "The system has no file or no memory left for them. The log has its error."
-          runbook: "config/troubleshooting.md#segueconnectionsnotaccepted"
+          runbook: "docs/troubleshooting.md#segueconnectionsnotaccepted"
 
       - alert: SegueLimitNear
         expr: segue_limit_used / (segue_limit > 0) > 0.8
@@ -101,7 +101,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}: {{ $labels.limit }} is used to more than 80 %"
           description: "At the limit, connections are refused or wait. `segue status` shows all limits."
-          runbook: "config/troubleshooting.md#seguelimitnear"
+          runbook: "docs/troubleshooting.md#seguelimitnear"
 
       - alert: SegueInterceptionRemoved
         expr: sum by (instance) (increase(segue_intercept_repairs_total[5m])) > 0
@@ -109,7 +109,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}: somebody else removed the interception rules"
           description: "They are in place again. Let the firewall keep the tables of others."
-          runbook: "config/troubleshooting.md#segueinterceptionremoved"
+          runbook: "docs/troubleshooting.md#segueinterceptionremoved"
 
       - alert: SegueConfigNotReloaded
         expr: sum by (instance) (increase(segue_config_reloads_total{outcome="refused"}[5m])) > 0
@@ -117,7 +117,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}: a changed configuration was not applied"
           description: "The previous one stays in use. `segue status` names the reason."
-          runbook: "config/troubleshooting.md#segueconfignotreloaded"
+          runbook: "docs/troubleshooting.md#segueconfignotreloaded"
 
       - alert: SegueCertificatesNotRenewed
         expr: >
@@ -127,7 +127,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}: changed certificate files are not usable"
           description: "The previous ones stay in use until they expire. The log names the file."
-          runbook: "config/troubleshooting.md#seguecertificatesnotrenewed"
+          runbook: "docs/troubleshooting.md#seguecertificatesnotrenewed"
 
       - alert: SegueCertificateExpires
         expr: segue_tls_certificate_expiry_timestamp_seconds - time() < 14 * 24 * 3600
@@ -135,7 +135,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}: {{ $labels.file }} of [tls] expires in {{ $value | humanizeDuration }}"
           description: "Replace the file; no restart is needed. Once it has expired, no new link over TLS is possible."
-          runbook: "config/troubleshooting.md#seguecertificateexpires"
+          runbook: "docs/troubleshooting.md#seguecertificateexpires"
 
       - alert: SegueMeshCertificateExpires
         expr: segue_mesh_certificate_expiry_timestamp_seconds - time() < 14 * 24 * 3600
@@ -143,7 +143,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}: {{ $labels.file }} of [mesh] expires in {{ $value | humanizeDuration }}"
           description: "Make new ones by `segue init --renew`, and copy them to each node. Once it has expired, this sidecar takes no part in upgrades."
-          runbook: "config/troubleshooting.md#seguemeshcertificateexpires"
+          runbook: "docs/troubleshooting.md#seguemeshcertificateexpires"
 
       - alert: SegueContentLost
         expr: >
@@ -153,7 +153,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}: content was left out for an older replica ({{ $labels.kind }})"
           description: "loss = \"degrade\" permits this. `segue losses` names the keys."
-          runbook: "config/troubleshooting.md#seguecontentlost"
+          runbook: "docs/troubleshooting.md#seguecontentlost"
 
       - alert: SegueStateNotSaved
         expr: sum by (instance, step) (increase(segue_state_failures_total[10m])) > 0
@@ -161,7 +161,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}: the state of a link could not be saved ({{ $labels.step }})"
           description: "Check the disk of [state] dir. Until the state is saved, a restart costs a full resync."
-          runbook: "config/troubleshooting.md#seguestatenotsaved"
+          runbook: "docs/troubleshooting.md#seguestatenotsaved"
 
       - alert: SegueLinkSilent
         # A master pings its replicas every few seconds, so a working link is never silent for long.
@@ -173,7 +173,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}: no data passes any of its links"
           description: "A store hangs, or the network drops packets without a reset. See `segue status --watch`."
-          runbook: "config/troubleshooting.md#seguelinksilent"
+          runbook: "docs/troubleshooting.md#seguelinksilent"
 
       - alert: SegueHeldBytesHigh
         # By default, each link may buffer up to 64 MiB (limits.held_bytes_max).
@@ -183,7 +183,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}: {{ $value | humanize1024 }}B are buffered"
           description: "A replica reads more slowly than its master writes. The master's own buffer fills next."
-          runbook: "config/troubleshooting.md#segueheldbyteshigh"
+          runbook: "docs/troubleshooting.md#segueheldbyteshigh"
 
       - alert: SegueUpgradePaused
         expr: max by (cluster) (segue_upgrade_paused) == 1
@@ -192,15 +192,15 @@ groups:
         annotations:
           summary: "{{ with $labels.cluster }}{{ . }}: {{ end }}the upgrade is paused and waits for a decision"
           description: "`segue upgrade explain` on any node names the reason and the remedy. The cluster keeps serving clients."
-          runbook: "config/troubleshooting.md#segueupgradepaused"
+          runbook: "docs/troubleshooting.md#segueupgradepaused"
 
       - alert: SegueSecondMaster
         expr: increase(segue_upgrade_second_masters_total[15m]) > 0
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.instance }}: the store was a second master during an upgrade"
-          description: "Something started or promoted it. It is a secondary again, but what clients wrote to it is lost: see segue_upgrade_second_master_writes_total and the log. config/upgrade.md tells how to prevent it: \"Never let a store start as a master\"."
-          runbook: "config/troubleshooting.md#seguesecondmaster"
+          description: "Something started or promoted it. It is a secondary again, but what clients wrote to it is lost: see segue_upgrade_second_master_writes_total and the log. docs/upgrade.md tells how to prevent it: \"Never let a store start as a master\"."
+          runbook: "docs/troubleshooting.md#seguesecondmaster"
 
       - alert: SegueUpgradeGoesBack
         expr: max by (cluster) (segue_upgrade_transaction{phase="rolling-back"}) == 1
@@ -208,7 +208,7 @@ groups:
         annotations:
           summary: "{{ with $labels.cluster }}{{ . }}: {{ end }}the upgrade is being rolled back"
           description: "By command, or automatically after a failure (on_failure). `segue upgrade status` names the reason."
-          runbook: "config/troubleshooting.md#segueupgradegoesback"
+          runbook: "docs/troubleshooting.md#segueupgradegoesback"
 
       - alert: SegueUpgradeNotFinalized
         expr: max by (cluster) (segue_upgrade_transaction{phase="upgraded"}) == 1
@@ -217,7 +217,7 @@ groups:
         annotations:
           summary: "{{ with $labels.cluster }}{{ . }}: {{ end }}all nodes are upgraded, and their links still use the old release"
           description: "`segue upgrade finalize` switches them. After that there is no way back."
-          runbook: "config/troubleshooting.md#segueupgradenotfinalized"
+          runbook: "docs/troubleshooting.md#segueupgradenotfinalized"
 
       - alert: SegueRollbackWouldLoseContent
         expr: max by (instance, release) (segue_translation_spoken) == 0
@@ -226,7 +226,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}: links are no longer pinned to {{ $labels.release }}, which the upgrade comes from"
           description: "Clients use content that this release can't hold, so a rollback would lose it, or an operator has set another mode. `segue status` and `segue losses` name the reason."
-          runbook: "config/troubleshooting.md#seguerollbackwouldlosecontent"
+          runbook: "docs/troubleshooting.md#seguerollbackwouldlosecontent"
 
       - alert: SegueHeldWithoutMesh
         expr: max by (instance, release) (segue_translation_spoken) == 1 unless on (instance) segue_mesh_leader
@@ -235,7 +235,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}: links stay on {{ $labels.release }} because the sidecar can't learn that an upgrade has ended"
           description: "Its [mesh] was removed during an upgrade. Restore it and restart, or release the links: `segue translate auto`."
-          runbook: "config/troubleshooting.md#segueheldwithoutmesh"
+          runbook: "docs/troubleshooting.md#segueheldwithoutmesh"
 
       - alert: SegueVersionsDiffer
         expr: count by (cluster) (count by (cluster, version) (segue_build_info)) > 1
@@ -243,7 +243,7 @@ groups:
         labels: { severity: info }
         annotations:
           summary: "{{ with $labels.cluster }}{{ . }}: {{ end }}the sidecars of this cluster run different versions"
-          runbook: "config/troubleshooting.md#segueversionsdiffer"
+          runbook: "docs/troubleshooting.md#segueversionsdiffer"
 
       - alert: SegueMeshMemberOut
         expr: segue_mesh_member == 0
@@ -252,7 +252,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} takes no part in the mesh"
           description: "Links are not affected. `segue upgrade explain` there names the reason, such as a full disk. It returns by itself."
-          runbook: "config/troubleshooting.md#seguemeshmemberout"
+          runbook: "docs/troubleshooting.md#seguemeshmemberout"
 
       - alert: SegueMeshWithoutLeader
         expr: sum by (cluster) (segue_mesh_leader) == 0
@@ -261,7 +261,7 @@ groups:
         annotations:
           summary: "{{ with $labels.cluster }}{{ . }}: {{ end }}no sidecar leads the mesh, so no upgrade can proceed"
           description: "Links are not affected. More than half of the voters must answer. segue_mesh_members{reachable=\"false\"} shows how many sidecars each one misses."
-          runbook: "config/troubleshooting.md#seguemeshwithoutleader"
+          runbook: "docs/troubleshooting.md#seguemeshwithoutleader"
 
       - alert: SegueMeshRefused
         expr: sum by (instance, reason) (increase(segue_mesh_refusals_total[5m])) > 0
@@ -270,4 +270,4 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}: refuses another member of the mesh, or a stranger ({{ $labels.reason }})"
           description: "A sidecar that is refused takes no part in upgrades. The log names its address."
-          runbook: "config/troubleshooting.md#seguemeshrefused"
+          runbook: "docs/troubleshooting.md#seguemeshrefused"

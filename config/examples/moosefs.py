@@ -4,7 +4,7 @@
     moosefs.py see HOST PORT MASTER_HOST
     moosefs.py follow|switch|compare …
 
-Each prints one JSON document, which driver.md, beside this file, describes.
+Each prints one JSON document, which docs/driver.md describes.
 """
 
 import json
