@@ -77,7 +77,7 @@ const DEPENDENT: &[&str] = &[
 const DEPENDENT_PERCENT_MAX: usize = 3;
 
 fn sources(folder: &Path) -> Vec<PathBuf> {
-    let found = segue_bench::rust_files(folder).unwrap();
+    let found = segue_lab::rust_files(folder).unwrap();
     assert!(!found.is_empty(), "{} holds no sources", folder.display());
     found
 }

@@ -34,7 +34,7 @@ fn root() -> &'static Path {
 }
 
 fn sources(folder: &Path) -> Vec<PathBuf> {
-    let mut found = segue_bench::rust_files(folder).unwrap();
+    let mut found = segue_lab::rust_files(folder).unwrap();
     // A crate of its own has no floor.
     found.retain(|file| !file.starts_with(root().join("src/compare")));
     assert!(!found.is_empty(), "{} holds no sources", folder.display());

@@ -3,7 +3,7 @@
 use std::{io, net::SocketAddr, sync::Arc, sync::Mutex, time::Duration};
 
 use prometheus::{IntCounterVec, Opts, Registry};
-use segue_bench::port;
+use segue_lab::port;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::{TcpListener, TcpStream},

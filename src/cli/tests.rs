@@ -1,7 +1,7 @@
 use std::net::SocketAddr;
 
 use clap::{CommandFactory, error::ErrorKind};
-use segue_bench::port;
+use segue_lab::port;
 
 use super::*;
 use crate::admin::{
@@ -61,7 +61,7 @@ fn every_command_is_parsed() {
 fn the_commands_in_the_pages_exist() {
     let root = std::path::Path::new(env!("CARGO_MANIFEST_DIR"));
     let mut commands = 0;
-    for page in segue_bench::pages(root).unwrap() {
+    for page in segue_lab::pages(root).unwrap() {
         let text = std::fs::read_to_string(&page).unwrap();
         for line in text.split("```").skip(1).step_by(2).flat_map(str::lines) {
             let line = line.trim().trim_end_matches(" \\");

@@ -127,7 +127,7 @@ fn bind(address: SocketAddr) -> io::Result<TcpListener> {
 mod tests {
     use std::net::{Ipv4Addr, TcpStream};
 
-    use segue_bench::port;
+    use segue_lab::port;
 
     use super::{super::prepare_accepted, *};
 

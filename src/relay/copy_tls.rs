@@ -174,7 +174,7 @@ impl TlsHalfDuplex {
 mod tests {
     use std::time::Duration;
 
-    use segue_bench::test_ca::TestCa;
+    use segue_lab::test_ca::TestCa;
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
     use tokio_util::sync::CancellationToken;
 

@@ -5,7 +5,7 @@ use std::{
 };
 
 use prometheus::{IntCounterVec, Opts};
-use segue_bench::test_ca::{Certificate, TestCa};
+use segue_lab::test_ca::{Certificate, TestCa};
 use tokio::net::{TcpListener, TcpStream};
 
 use super::*;

@@ -5,7 +5,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use segue_bench::workspace;
+use segue_lab::workspace;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use tempfile::TempDir;

@@ -9,7 +9,7 @@ use std::{
     process::Command,
 };
 
-use segue_bench::{child::wait_for, test_ca::TestCa};
+use segue_lab::{child::wait_for, test_ca::TestCa};
 use serde::{Serialize, de::DeserializeOwned};
 use serde_json::{Value, json};
 
@@ -212,7 +212,7 @@ fn samples_are_listed_and_printed_as_json() {
 fn exit_codes_stay_the_same() {
     let code = |words: &[&str]| Command::new(SEGUE).args(words).output().unwrap().status.code();
     assert_eq!(code(&["verdicts", "redis"]), Some(0));
-    let nobody = format!("127.0.0.1:{}", segue_bench::port::free().unwrap());
+    let nobody = format!("127.0.0.1:{}", segue_lab::port::free().unwrap());
     assert_eq!(code(&["status", "--admin", &nobody]), Some(1), "no sidecar answers");
     assert_eq!(code(&["status", "--no-such-flag"]), Some(2), "invalid command line");
     let folder = tempfile::tempdir().unwrap();

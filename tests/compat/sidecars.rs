@@ -2,7 +2,7 @@
 
 use std::{path::Path, process::Command, time::Duration};
 
-use segue_bench::{child::wait_for, port, sidecar::Sidecar};
+use segue_lab::{child::wait_for, port, sidecar::Sidecar};
 use serde_json::Value;
 use tempfile::TempDir;
 

@@ -2,7 +2,7 @@
 
 use std::{fs, path::Path, process::Command};
 
-use segue_bench::{port, sidecar::Sidecar, test_ca::TestCa};
+use segue_lab::{port, sidecar::Sidecar, test_ca::TestCa};
 
 /// Changes the translation. Returns the error message if that is refused.
 fn change(arguments: &[&str]) -> Result<(), String> {

@@ -9,7 +9,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use segue_bench::test_ca::TestCa;
+use segue_lab::test_ca::TestCa;
 
 const CONFIG: &str = r#"[node]
 id = "n1"

@@ -29,7 +29,8 @@ fn alerts_and_pages_use_only_metrics_that_exist() {
 fn every_alert_has_a_runbook_entry_and_a_test() {
     let alerts = read("config/monitoring/prometheus-alerts.yml");
     let runbook = read("docs/troubleshooting.md");
-    let tests = read("config/monitoring/prometheus-alerts-test.yml") + &read("config/monitoring/prometheus-alerts-days-test.yml");
+    let tests = read("config/monitoring/prometheus-alerts-test.yml")
+        + &read("config/monitoring/prometheus-alerts-days-test.yml");
     let names: Vec<_> = alerts.lines().filter_map(|line| line.trim().strip_prefix("- alert: ")).collect();
     assert!(names.len() >= 20, "config/monitoring/prometheus-alerts.yml has too few alerts: {names:?}");
     for name in &names {
@@ -83,17 +84,14 @@ fn the_readme_stays_short() {
 #[test]
 fn the_installed_package_has_the_version_of_this_release() {
     let package = concat!("segue_", env!("CARGO_PKG_VERSION"), "-1_");
-    assert!(
-        read("docs/operations.md").contains(package),
-        "docs/operations.md does not install {package}…"
-    );
+    assert!(read("docs/operations.md").contains(package), "docs/operations.md does not install {package}…");
 }
 
 #[test]
 fn every_link_between_pages_leads_to_a_file_and_a_heading() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
     let mut links = 0;
-    for page in segue_bench::pages(root).unwrap() {
+    for page in segue_lab::pages(root).unwrap() {
         let text = without_code(&fs::read_to_string(&page).unwrap());
         for link in text.split("](").skip(1).filter_map(|rest| rest.split(')').next()) {
             if link.contains("://") {

@@ -8,7 +8,7 @@ use std::{
 };
 
 use fastrand::Rng;
-use segue_bench::workspace;
+use segue_lab::workspace;
 
 const DAMAGES: usize = 300;
 const THREADS: usize = 4;

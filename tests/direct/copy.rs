@@ -9,7 +9,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use segue_bench::{child::wait_for, port, rivals::usage, sidecar::Sidecar};
+use segue_lab::{child::wait_for, port, sidecar::Sidecar, usage};
 use serde_json::Value;
 use socket2::SockRef;
 

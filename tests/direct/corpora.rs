@@ -15,7 +15,7 @@ use segue::{
     registry,
     upgrade::state::{Entry, State},
 };
-use segue_bench::workspace;
+use segue_lab::workspace;
 
 /// Returns the files with the inputs of a target.
 pub fn inputs(target: &str) -> Vec<PathBuf> {

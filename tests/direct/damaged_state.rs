@@ -3,7 +3,7 @@
 use std::{io::Read, net::TcpStream, path::Path, process::Command, time::Duration};
 
 use anyhow::Result;
-use segue_bench::{
+use segue_lab::{
     child::wait_for,
     damage::{DAMAGES, damage_all, damage_file},
     port,

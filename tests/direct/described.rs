@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, fs, net::SocketAddr, path::Path, process::Command, time::Duration};
 
-use segue_bench::{
+use segue_lab::{
     blockd::{Block, Master, Release, Replica, USUAL_PRIORITY},
     child::wait_for,
     port,

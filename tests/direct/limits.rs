@@ -9,7 +9,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use segue_bench::{child::wait_for, rivals::usage, sidecar::Sidecar, test_ca::TestCa};
+use segue_lab::{child::wait_for, sidecar::Sidecar, test_ca::TestCa, usage};
 use socket2::{Domain, SockRef, Socket, Type};
 
 use crate::copy::{Lab, STEP_TIME_MAX};

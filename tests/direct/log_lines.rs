@@ -35,7 +35,7 @@ fn log_lines(code: &str) -> Vec<(&str, &str)> {
 fn every_log_line_of_the_relay_names_its_link() {
     let relay = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/relay");
     let (mut named, mut unnamed) = (0, Vec::new());
-    for file in segue_bench::rust_files(&relay).unwrap() {
+    for file in segue_lab::rust_files(&relay).unwrap() {
         let code = fs::read_to_string(&file).unwrap();
         for (fields, text) in log_lines(&code) {
             let mut names = fields.split(',').filter_map(|field| field.split('=').next());

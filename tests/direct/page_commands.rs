@@ -5,7 +5,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use segue_bench::{cargo::cargo, rust_files, test_areas};
+use segue_lab::{cargo::cargo, rust_files, test_areas};
 use serde_json::Value;
 
 /// Commands of cargo itself, and of the extension for fuzzing.
@@ -18,7 +18,7 @@ fn the_cargo_commands_in_the_pages_name_what_exists() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
     let (aliases, targets) = (aliases(root), targets());
     let mut commands = 0;
-    for page in segue_bench::pages(root).unwrap() {
+    for page in segue_lab::pages(root).unwrap() {
         for command in commands_in(&fs::read_to_string(&page).unwrap()) {
             commands += 1;
             let words: Vec<&str> = command.split_whitespace().filter(|word| !word.starts_with('+')).collect();

@@ -10,7 +10,7 @@ use std::{
     time::Duration,
 };
 
-use segue_bench::{child::wait_for, port, sidecar::Sidecar};
+use segue_lab::{child::wait_for, port, sidecar::Sidecar};
 
 const WAIT_MAX: Duration = Duration::from_secs(60);
 

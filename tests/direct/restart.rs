@@ -9,7 +9,7 @@ use std::{
     time::Duration,
 };
 
-use segue_bench::{
+use segue_lab::{
     child::{ChildProcess, wait_for},
     port,
     sidecar::Sidecar,

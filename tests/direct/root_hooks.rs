@@ -17,7 +17,7 @@ const ESCAPE: &str = "#!/bin/sh\necho \"$2\" | tr ' ' _\n";
 const TIME_MAX: Duration = Duration::from_secs(60);
 
 fn write(folder: &Path, name: &str, text: &str) {
-    segue_bench::child::write_script(&folder.join(name), text).unwrap();
+    segue_lab::child::write_script(&folder.join(name), text).unwrap();
 }
 
 /// Runs a hook with these lines as the sidecar does.

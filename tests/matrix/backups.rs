@@ -9,7 +9,7 @@ use std::{
 };
 
 use anyhow::{Context, Result, ensure};
-use segue_bench::{
+use segue_lab::{
     compare, data,
     server::{Options, Server},
     stores::Store,

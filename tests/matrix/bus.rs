@@ -3,7 +3,7 @@
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
-use segue_bench::test_ca::TestCa;
+use segue_lab::test_ca::TestCa;
 use serde_json::Value;
 
 use crate::nodes::{self, Node};

@@ -2,7 +2,7 @@
 
 use anyhow::{Context, Result, ensure};
 use redis::Connection;
-use segue_bench::{child::wait_for, server::Server};
+use segue_lab::{child::wait_for, server::Server};
 use serde_json::json;
 
 use crate::{

@@ -2,7 +2,7 @@
 
 use anyhow::{Context, Result, ensure};
 use redis::Connection;
-use segue_bench::{
+use segue_lab::{
     child::wait_for,
     command, compare,
     load::{self, Generator},

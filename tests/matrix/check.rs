@@ -4,7 +4,7 @@ use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 use redis::Cmd;
-use segue_bench::{
+use segue_lab::{
     server::{Options, Server},
     stores::Store,
 };

@@ -1,7 +1,7 @@
 //! An older master crashes. Its newer replica is promoted, and the other stores follow it through Segue.
 
 use anyhow::{Context, Result, ensure};
-use segue_bench::{
+use segue_lab::{
     child::wait_for,
     command, compare, data, port,
     server::{Options, Server},

@@ -3,12 +3,12 @@
 use std::process::Stdio;
 
 use anyhow::{Result, ensure};
-use segue_bench::cargo::cargo;
+use segue_lab::cargo::cargo;
 
 /// Runs the demo, and looks at its last line.
 fn assert_nothing_lost(options: &[&str]) -> Result<()> {
     let mut demo = cargo();
-    demo.args(["run", "--quiet", "--package", "segue-bench", "--bin", "demo", "--", "--soak-seconds", "0"]);
+    demo.args(["run", "--quiet", "--example", "demo", "--", "--soak-seconds", "0"]);
     demo.args(["--sidecar", env!("CARGO_BIN_EXE_segue")]).args(options);
     let output = demo.stdin(Stdio::null()).output()?;
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();

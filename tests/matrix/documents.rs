@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Context, Result, ensure};
 use redis::{Value, from_redis_value};
-use segue_bench::{
+use segue_lab::{
     server::{Options, Server},
     stores::{self, Family, Store},
 };

@@ -4,7 +4,7 @@ use std::{thread, time::Duration};
 
 use anyhow::{Context, Result, ensure};
 use rustix::process::{Pid, Signal, kill_process};
-use segue_bench::{
+use segue_lab::{
     child::wait_for,
     command, compare,
     data::{self, Newer},

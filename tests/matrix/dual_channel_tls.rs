@@ -1,7 +1,7 @@
 //! Dual-channel syncs with TLS on both connections, where the replica logs in as a user with a password.
 
 use anyhow::{Context, Result, ensure};
-use segue_bench::{
+use segue_lab::{
     child::wait_for,
     command,
     data::{self, Newer},

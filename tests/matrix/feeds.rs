@@ -3,7 +3,7 @@
 use std::{thread, time::Duration};
 
 use anyhow::{Result, ensure};
-use segue_bench::{
+use segue_lab::{
     data,
     load::{Load, Options},
 };

@@ -11,7 +11,7 @@ use std::{
 use anyhow::{Context, Result, ensure};
 use redis::cmd;
 use rustix::process::{Pid, Signal, kill_process};
-use segue_bench::{
+use segue_lab::{
     child::{ChildProcess, wait_for},
     client::{self, Info},
     port,

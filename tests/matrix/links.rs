@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
-use segue_bench::{
+use segue_lab::{
     child::wait_for,
     client, compare, data, port,
     server::{Options, Server},

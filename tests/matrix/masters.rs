@@ -2,7 +2,7 @@
 
 use std::env;
 
-use segue_bench::stores::{Family, newest};
+use segue_lab::stores::{Family, newest};
 
 /// Masters after which Redis began to replicate otherwise. Without a selection, these are tried and the newest ones, which send the
 /// most that others lack.

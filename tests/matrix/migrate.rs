@@ -4,7 +4,7 @@ use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
 use redis::Connection;
-use segue_bench::{
+use segue_lab::{
     child::wait_for,
     compare,
     data::{self, Newer},

@@ -3,7 +3,7 @@
 use std::{fs, io::Write, net::TcpStream, time::Duration};
 
 use anyhow::{Context, Result, ensure};
-use segue_bench::{child::wait_for, client, prometheus::Prometheus, rivals::programs::Programs, workspace};
+use segue_lab::{child::wait_for, client, programs::Programs, prometheus::Prometheus, workspace};
 use serde_json::Value;
 
 use crate::{

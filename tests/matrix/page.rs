@@ -11,7 +11,7 @@ use std::{
 };
 
 use anyhow::{Context, Result, ensure};
-use segue_bench::{browser::Browser, command, data};
+use segue_lab::{browser::Browser, command, data};
 
 use crate::{
     cluster,

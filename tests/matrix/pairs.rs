@@ -13,7 +13,7 @@ use std::{
 };
 
 use anyhow::{Context, Result, anyhow, ensure};
-use segue_bench::{
+use segue_lab::{
     child::wait_for,
     compare::{self, Difference, What},
     data::{self, LIBRARY, Newer},

@@ -10,7 +10,7 @@ use std::{
 
 use anyhow::{Context, Result, ensure};
 use rustix::process::{Pid, Signal, kill_process, kill_process_group};
-use segue_bench::{
+use segue_lab::{
     child::{wait_for, write_script},
     client, command, port,
     stores::{Store, StoreName},

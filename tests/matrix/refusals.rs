@@ -11,7 +11,7 @@ use std::{
 
 use anyhow::{Context, Result, ensure};
 use redis::Connection;
-use segue_bench::{
+use segue_lab::{
     child::wait_for,
     command,
     data::{self, Newer},

@@ -11,7 +11,7 @@ use std::{
 
 use anyhow::{Context, Result, ensure};
 use rustix::process::{Pid, Signal, kill_process};
-use segue_bench::{
+use segue_lab::{
     child::wait_for,
     command,
     data::{self, Newer},

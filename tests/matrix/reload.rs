@@ -4,7 +4,7 @@ use std::fs;
 
 use anyhow::{Context, Result, ensure};
 use rustix::process::{Pid, Signal, kill_process};
-use segue_bench::{child::wait_for, data};
+use segue_lab::{child::wait_for, data};
 
 use crate::{
     cluster::{Cluster, Plan, SYNC_TIME_MAX},

@@ -1,7 +1,7 @@
 //! Commands that the stores have renamed or disabled.
 
 use anyhow::{Context, Result, ensure};
-use segue_bench::{
+use segue_lab::{
     child::wait_for,
     compare,
     server::{Options, Server},

@@ -3,7 +3,7 @@
 use std::fs;
 
 use anyhow::{Context, Result, ensure};
-use segue_bench::child::wait_for;
+use segue_lab::child::wait_for;
 
 use crate::cluster::{Cluster, Plan, SYNC_TIME_MAX};
 

@@ -8,7 +8,7 @@ use std::{
 };
 
 use anyhow::{Context, Result, ensure};
-use segue_bench::{
+use segue_lab::{
     child::wait_for,
     client, command,
     server::{Options, Server},
@@ -135,7 +135,7 @@ fn assert_tap_hides_values(lab: &Lab) -> Result<()> {
 /// Has a link refused because of a function, which is then left out, and a login of a sidecar.
 fn cause_refusals(lab: &Lab) -> Result<()> {
     let mut master = client::connect(lab.stores[0].port)?;
-    let await_text = |path: fn(&segue_bench::sidecar::Sidecar) -> Result<serde_json::Value>, text: &str| {
+    let await_text = |path: fn(&segue_lab::sidecar::Sidecar) -> Result<serde_json::Value>, text: &str| {
         let found =
             wait_for(SYNC_TIME_MAX, || Ok(path(&lab.sidecars[0])?.to_string().contains(text).then_some(())))?;
         found.with_context(|| format!("{text} does not appear\n{}", lab.sidecars[0].log_text()))
@@ -143,9 +143,9 @@ fn cause_refusals(lab: &Lab) -> Result<()> {
     segue(lab, 0, &["translate", "redis-6.0", "--loss", "refuse"])?;
     let code = format!("#!lua name=mine\nredis.register_function('f', function() return '{FUNCTION}' end)");
     command!("FUNCTION", "LOAD", code).exec(&mut master)?;
-    await_text(segue_bench::sidecar::Sidecar::status, "function-library")?;
+    await_text(segue_lab::sidecar::Sidecar::status, "function-library")?;
     segue(lab, 0, &["translate", "redis-6.0", "--loss", "degrade"])?;
-    await_text(segue_bench::sidecar::Sidecar::losses, "function-library")?;
+    await_text(segue_lab::sidecar::Sidecar::losses, "function-library")?;
     command!("FUNCTION", "FLUSH").exec(&mut master)?;
     segue(lab, 0, &["translate", "auto", "--loss", "refuse"])?;
 

@@ -1,7 +1,7 @@
 //! Migration of whole slots: `CLUSTER MIGRATESLOTS` of Valkey 9 and `CLUSTER MIGRATION` of Redis 8.4.
 
 use anyhow::{Context, Result, ensure};
-use segue_bench::{child::wait_for, command};
+use segue_lab::{child::wait_for, command};
 
 use crate::nodes::{self, Node};
 

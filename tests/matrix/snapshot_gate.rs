@@ -9,7 +9,7 @@ use std::{
 
 use anyhow::{Context, Result};
 use redis::Connection;
-use segue_bench::{child::wait_for, command};
+use segue_lab::{child::wait_for, command};
 use socket2::SockRef;
 
 use crate::cluster::SYNC_TIME_MAX;

@@ -8,7 +8,7 @@ use std::{
 };
 
 use anyhow::{Context, Result, ensure};
-use segue_bench::{child::wait_for, command};
+use segue_lab::{child::wait_for, command};
 use serde_json::Value;
 
 use crate::cluster::{Cluster, Plan, SYNC_TIME_MAX};

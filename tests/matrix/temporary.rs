@@ -3,7 +3,7 @@
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
-use segue_bench::{child::wait_for, command};
+use segue_lab::{child::wait_for, command};
 use serde_json::{Value, json};
 
 use crate::{

@@ -4,7 +4,7 @@ use std::{fs, path::Path};
 
 use anyhow::{Context, Result, bail, ensure};
 use rustix::process::{Pid, Signal, kill_process};
-use segue_bench::{
+use segue_lab::{
     child::wait_for,
     data, port,
     server::{Options, Server},

@@ -3,13 +3,13 @@
 use std::{path::Path, process::Command};
 
 use anyhow::{Context, Result, ensure};
-use segue_bench::{
+use segue_core::Protocol;
+use segue_lab::{
     child::wait_for,
     data,
     server::{Options, Server},
     stores::Store,
 };
-use segue_core::Protocol;
 use segue_redis::Redis;
 use serde_json::json;
 
@@ -54,7 +54,7 @@ fn assert_linked(master: &Store, replica: &Store, end: &str) -> Result<()> {
         .with_context(|| format!("the link stays down\n{}\n{}", sidecar.log_text(), replica.log_text()))?;
     redis::cmd("HSETEX").arg(&["h", "EX", "1000", "FIELDS", "1", "f", "v"]).exec(&mut master.client()?)?;
     await_acknowledged_by(1, &master)?;
-    let comparison = segue_bench::compare::compare(master.port(), replica.port())?;
+    let comparison = segue_lab::compare::compare(master.port(), replica.port())?;
     ensure!(comparison.is_equal() && comparison.keys > 100, "{comparison:#?}");
     let release = sidecar.status()?["links"][0][end]["release"].clone();
     ensure!(

@@ -16,14 +16,14 @@ use segue::{
     relay::{DataLosses, Relay, RelayContext, ReplicationLink},
     stores::redis::RedisProbe,
 };
-use segue_bench::{
+use segue_core::{Protocol, Release, Verdict};
+use segue_lab::{
     child::wait_for,
     compare::compare,
     data, port,
     server::{Options, Server},
     stores::Store,
 };
-use segue_core::{Protocol, Release, Verdict};
 use segue_redis::Redis;
 use tempfile::TempDir;
 use tokio::{runtime::Runtime, task::JoinHandle};

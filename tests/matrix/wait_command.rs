@@ -2,7 +2,7 @@
 
 use anyhow::{Context, Result, ensure};
 use redis::{Cmd, ConnectionLike, Value};
-use segue_bench::{
+use segue_lab::{
     command,
     load::{self, Generator},
 };

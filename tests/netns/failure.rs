@@ -3,7 +3,7 @@
 use std::{io, net::TcpStream, process::Command, thread, time::Duration};
 
 use anyhow::{Context, Result, ensure};
-use segue_bench::{child::wait_for, netns::Host};
+use segue_lab::{child::wait_for, netns::Host};
 
 use crate::lab;
 

@@ -13,7 +13,7 @@ use std::{
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use rustix::{process::Uid, thread::set_thread_uid};
-use segue_bench::{
+use segue_lab::{
     child::{wait_for, write_script},
     netns::Host,
     sidecar::Sidecar,

@@ -8,7 +8,7 @@ use std::{
 };
 
 use anyhow::{Context, Result, ensure};
-use segue_bench::{
+use segue_lab::{
     child::{ChildProcess, wait_for},
     netns::Host,
     sidecar::Sidecar,

@@ -3,7 +3,7 @@
 use std::{fs, net::TcpStream, path::Path, time::Duration};
 
 use anyhow::{Context, Result, ensure};
-use segue_bench::{child::wait_for, netns::Host, sidecar::Sidecar};
+use segue_lab::{child::wait_for, netns::Host, sidecar::Sidecar};
 
 use crate::lab;
 

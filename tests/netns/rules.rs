@@ -3,7 +3,7 @@
 use std::{fs, process::Command};
 
 use anyhow::{Result, ensure};
-use segue_bench::{netns::Host, sidecar::Sidecar};
+use segue_lab::{netns::Host, sidecar::Sidecar};
 
 use crate::lab;
 

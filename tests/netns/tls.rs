@@ -3,7 +3,7 @@
 use std::{fs, os::unix::fs::PermissionsExt};
 
 use anyhow::{Result, ensure};
-use segue_bench::{
+use segue_lab::{
     netns::Host,
     server::{Options, Server},
     stores::Store,

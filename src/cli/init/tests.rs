@@ -1,7 +1,7 @@
 use std::os::unix::fs::MetadataExt as _;
 
 use clap::Parser as _;
-use segue_bench::test_ca::TestCa;
+use segue_lab::test_ca::TestCa;
 
 use super::{cluster::tests::description, *};
 use crate::{

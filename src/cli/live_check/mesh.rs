@@ -173,7 +173,7 @@ async fn dial_etcd(etcd: &Etcd, endpoint: &Endpoint) -> Result<(), String> {
 
 #[cfg(test)]
 mod tests {
-    use segue_bench::test_ca::{Certificate, TestCa};
+    use segue_lab::test_ca::{Certificate, TestCa};
 
     use super::{
         super::{Finding, Outcome},

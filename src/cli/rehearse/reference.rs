@@ -129,7 +129,7 @@ async fn prints_version(program: &str, version: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use segue_bench::child::write_script;
+    use segue_lab::child::write_script;
 
     use super::*;
 

@@ -1,6 +1,6 @@
 use std::{fs, time::Duration};
 
-use segue_bench::test_ca::TestCa;
+use segue_lab::test_ca::TestCa;
 
 use super::*;
 

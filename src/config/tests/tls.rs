@@ -1,6 +1,6 @@
 use std::fs;
 
-use segue_bench::test_ca::TestCa;
+use segue_lab::test_ca::TestCa;
 use tempfile::TempDir;
 
 use super::*;

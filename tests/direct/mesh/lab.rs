@@ -13,7 +13,7 @@ use segue::{
     consensus::{Consensus, ConsensusStatus, ProposeError, StateMachine, raft},
     tls::{self, AuthClients, Files, Keys},
 };
-use segue_bench::{port, test_ca::Certificate};
+use segue_lab::{port, test_ca::Certificate};
 use serde::{Deserialize, Serialize};
 use tempfile::TempDir;
 use tokio::{runtime::Handle, time::timeout};

@@ -11,7 +11,7 @@ use std::{
 
 use lab::{Lab, STEP_TIME_MAX, leader, propose, stop, transfer_leadership, wait_for_notes, wait_for_status};
 use segue::consensus::{ConsensusStatus, ProposeError, raft};
-use segue_bench::{child::wait_for, port, sidecar::Sidecar};
+use segue_lab::{child::wait_for, port, sidecar::Sidecar};
 use serde_json::Value;
 use tokio::runtime::Handle;
 

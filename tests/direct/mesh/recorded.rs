@@ -12,7 +12,7 @@ use std::{
 };
 
 use segue::{consensus::raft, upgrade::state::State};
-use segue_bench::workspace;
+use segue_lab::workspace;
 use tokio::{runtime::Handle, task::block_in_place};
 
 use super::lab::{Lab, STEP_TIME_MAX};

@@ -7,7 +7,7 @@ use std::{
 };
 
 use segue::consensus::{ProposeError, raft};
-use segue_bench::test_ca::TestCa;
+use segue_lab::test_ca::TestCa;
 use tokio::runtime::Handle;
 
 use super::lab::{Lab, Notes, leader, propose, stop, wait_for_notes, wait_for_status};

@@ -13,13 +13,13 @@ use segue::{
     consensus::{etcd, raft::Metrics},
     tls::ClientFiles,
 };
-use segue_bench::{
+use segue_core::PeerName;
+use segue_lab::{
     child::{ChildProcess, wait_for},
     port,
-    rivals::programs::Programs,
+    programs::Programs,
     test_ca::Certificate,
 };
-use segue_core::PeerName;
 use tempfile::TempDir;
 use tokio::runtime::Handle;
 

@@ -20,7 +20,7 @@ use contract::{Joined, PATIENCE, leader, note, stands, until};
 use lab::{Server, login};
 use rustix::process::{Pid, Signal, kill_process};
 use segue::consensus::{Consensus, ProposeError, StateMachine, etcd};
-use segue_bench::{child::wait_for, test_ca::TestCa};
+use segue_lab::{child::wait_for, test_ca::TestCa};
 use serde::{Deserialize, Serialize};
 use tokio::{
     runtime::{Builder, Handle},

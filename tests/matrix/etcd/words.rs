@@ -7,7 +7,7 @@ use std::{
 
 use anyhow::{Context, Result};
 use redis::cmd;
-use segue_bench::{
+use segue_lab::{
     child::wait_for,
     port,
     server::{Options, Server as StoreServer},

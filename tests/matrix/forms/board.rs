@@ -6,7 +6,7 @@ use std::{
 };
 
 use anyhow::{Result, ensure};
-use segue_bench::{forms::Form, server::Server};
+use segue_lab::{forms::Form, server::Server};
 
 /// Results of one master's command forms on one replica.
 #[derive(Debug, Default)]
@@ -61,7 +61,7 @@ impl Board {
             let refused = self.refused.get(form.name).filter(|refused| refused.len() == self.rows.len());
             wrong.extend(
                 refused.map(|refused| {
-                    format!("no master accepts {}, see bench/src/forms: {refused:?}", form.name)
+                    format!("no master accepts {}, see tests/lab/forms: {refused:?}", form.name)
                 }),
             );
         }

@@ -4,13 +4,13 @@ mod board;
 mod links;
 
 use anyhow::Result;
-use segue_bench::{
+use segue_core::{Release, Verdict};
+use segue_lab::{
     forms::{self, Form, Taken},
     progress::Progress,
     server::{Options, Server},
     stores::{self, Family, Store, Version},
 };
-use segue_core::{Release, Verdict};
 use segue_redis::releases::{recognize, verdict};
 
 use board::{Board, Cell};

@@ -8,7 +8,7 @@ use std::{
 
 use anyhow::{Context, Result, ensure};
 use redis::Connection;
-use segue_bench::{
+use segue_lab::{
     child::wait_for,
     command,
     compare::{self, Difference, Options as Compared, What},

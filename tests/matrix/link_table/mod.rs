@@ -10,7 +10,7 @@ use std::env;
 
 use anyhow::{Context, Result, ensure};
 use fastrand::Rng;
-use segue_bench::stores::{self, Store};
+use segue_lab::stores::{self, Store};
 
 use links::{Links, first_line, start};
 use mode::Mode;

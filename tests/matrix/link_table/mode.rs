@@ -3,7 +3,7 @@
 use std::fmt;
 
 use anyhow::Result;
-use segue_bench::stores::{Family, Store, Version};
+use segue_lab::stores::{Family, Store, Version};
 
 use super::modules;
 

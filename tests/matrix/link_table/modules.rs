@@ -4,7 +4,7 @@ use std::env;
 
 use anyhow::{Context, Result, ensure};
 use redis::{Connection, Value};
-use segue_bench::{child::wait_for, command, stores::Store};
+use segue_lab::{child::wait_for, command, stores::Store};
 
 use crate::cluster::SYNC_TIME_MAX;
 

@@ -16,13 +16,13 @@ use std::{
 };
 
 use anyhow::{Error, Result, ensure};
-use segue_bench::{
+use segue_core::Verdict;
+use segue_lab::{
     grammar::{Episode, Step, Word, quoted},
     recorder::Command,
     server::Server,
     stores::{Family, Store, Version},
 };
-use segue_core::Verdict;
 use segue_redis::releases::{recognize, verdict};
 
 use super::trial::{Declared, Found, Loss, Outcome, Played};

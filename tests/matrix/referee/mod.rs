@@ -10,7 +10,7 @@ mod findings;
 mod trial;
 
 use anyhow::{Context, Result, ensure};
-use segue_bench::{
+use segue_lab::{
     grammar::Grammar,
     progress::Progress,
     server::{Options, Server},

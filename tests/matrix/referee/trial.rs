@@ -7,7 +7,7 @@ use std::{
 
 use anyhow::{Context, Result, anyhow, ensure};
 use redis::{Cmd, Connection, ConnectionLike, Value};
-use segue_bench::{
+use segue_lab::{
     child::wait_for,
     compare::{self, Difference, What},
     grammar::{Episode, Word},

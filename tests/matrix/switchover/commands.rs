@@ -7,7 +7,7 @@ use segue::{
     config::exec::ExecCommands,
     stores::{driver::Driver, exec::ExecDriver},
 };
-use segue_bench::{child::wait_for, command, workspace};
+use segue_lab::{child::wait_for, command, workspace};
 
 use super::{Site, Wanted, peers};
 use crate::cluster::{SYNC_TIME_MAX, await_acknowledged_by};

@@ -9,7 +9,7 @@ use std::{
 use anyhow::{Context, Result};
 use segue::stores::driver::{Driver, DriverError};
 
-use segue_bench::{child::wait_for, server::Server};
+use segue_lab::{child::wait_for, server::Server};
 
 use super::{
     RETRY_PERIOD, Site, TRIES_MAX, Wanted, await_written, drivers,

@@ -21,7 +21,8 @@ use segue::{
     },
     tls,
 };
-use segue_bench::{
+use segue_core::Protocol;
+use segue_lab::{
     child::wait_for,
     command, data, port,
     server::{Options, Server},
@@ -29,7 +30,6 @@ use segue_bench::{
     stores::Store,
     test_ca::Certificate,
 };
-use segue_core::Protocol;
 use segue_redis::Redis;
 use tempfile::TempDir;
 use tokio::runtime::{self, Runtime};

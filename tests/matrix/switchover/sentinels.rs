@@ -6,7 +6,7 @@ use segue::{
     config::{Credentials, Secret},
     stores::driver::RoleListener,
 };
-use segue_bench::{
+use segue_lab::{
     sentinel::{self, Sentinel},
     test_ca::TestCa,
 };
@@ -169,13 +169,13 @@ fn sentinels_name_the_new_master_whenever_the_driver_dies() -> Result<()> {
 #[test]
 fn the_documented_user_has_all_rights() -> Result<()> {
     let mut site = Site::start(["redis-8.0", "valkey-8.1"], true)?;
-    let rules = segue_bench::documented_user()?;
+    let rules = segue_lab::documented_user()?;
     for store in &site.stores {
         let rules: Vec<&str> = rules.split(' ').collect();
         redis::cmd("ACL").arg("SETUSER").arg("segue").arg(rules).exec(&mut store.client()?)?;
     }
     let file = site.folders[0].path().join("password");
-    std::fs::write(&file, segue_bench::DOCUMENTED_PASSWORD)?;
+    std::fs::write(&file, segue_lab::DOCUMENTED_PASSWORD)?;
     let login = format!("username = \"segue\"\npassword_file = {file:?}\n");
     site.drivers = drivers_with_login(site.seen_at, &site.folders, &login)?;
     assert_sentinels_follow_on(&site, start_sentinels(&site, "redis-8.0", &vec![String::new(); 3])?)?;

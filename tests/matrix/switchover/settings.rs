@@ -2,7 +2,7 @@
 
 use std::{fs, path::PathBuf, process::Command};
 
-use segue_bench::test_ca::TestCa;
+use segue_lab::test_ca::TestCa;
 
 use super::*;
 

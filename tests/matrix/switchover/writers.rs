@@ -11,7 +11,7 @@ use std::{
 
 use anyhow::{Result, anyhow, ensure};
 use redis::{Connection, RedisResult};
-use segue_bench::{client, command};
+use segue_lab::{client, command};
 
 /// Number of clients that go on to the next store when one refuses a write.
 const ROAMING: usize = 6;

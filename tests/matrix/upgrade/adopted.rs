@@ -2,7 +2,7 @@
 
 use anyhow::{Result, ensure};
 use redis::Connection;
-use segue_bench::{client, command};
+use segue_lab::{client, command};
 
 use super::{
     assert_nothing_lost, await_condition, is_master,

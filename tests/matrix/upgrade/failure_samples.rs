@@ -4,7 +4,7 @@
 use std::{collections::BTreeMap, fs};
 
 use anyhow::{Context, Result, ensure};
-use segue_bench::{child::wait_for, client, earlier, workspace};
+use segue_lab::{child::wait_for, client, earlier, workspace};
 use serde_json::{Value, json};
 
 use super::{

@@ -1,7 +1,7 @@
 //! Replicas that don't come back to the sidecar which has ended their links at finalize.
 
 use anyhow::{Context, Result};
-use segue_bench::{
+use segue_lab::{
     client, command,
     server::{Options, Server},
     stores::Store,

@@ -1,7 +1,7 @@
 //! The former master's store runs until the secondaries follow the new one, but not for ever.
 
 use anyhow::{Context, Result, ensure};
-use segue_bench::{child::wait_for, client, command};
+use segue_lab::{child::wait_for, client, command};
 
 use super::lab::{Lab, Plan, TRANSACTION_TIME_MAX};
 

@@ -3,7 +3,7 @@
 use std::{fs, thread};
 
 use anyhow::{Context, Result, anyhow, ensure};
-use segue_bench::child::wait_for;
+use segue_lab::child::wait_for;
 
 use super::{
     await_condition,

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use segue_bench::{child::wait_for, client};
+use segue_lab::{child::wait_for, client};
 use serde_json::json;
 
 use super::lab::{Lab, NODES, Plan, SYNC_TIME_MAX};

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
 use segue::consensus::etcd::SMALL_MEMBERS_MAX;
-use segue_bench::{client, command, earlier, port, sidecar::Sidecar};
+use segue_lab::{client, command, earlier, port, sidecar::Sidecar};
 
 use super::{
     assert_nothing_lost, await_condition,

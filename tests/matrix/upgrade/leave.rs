@@ -6,7 +6,7 @@ use std::{
 };
 
 use anyhow::{Context, Result, ensure};
-use segue_bench::{
+use segue_lab::{
     client, command, port,
     sentinel::{self, Sentinel},
     stores::Store,

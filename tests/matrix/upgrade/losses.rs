@@ -3,7 +3,7 @@
 use std::fs;
 
 use anyhow::{Context, Result, ensure};
-use segue_bench::{
+use segue_lab::{
     client,
     data::{self, LIBRARY, Newer},
 };

@@ -4,7 +4,7 @@
 use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
-use segue_bench::{child::wait_for, earlier};
+use segue_lab::{child::wait_for, earlier};
 
 use super::{
     assert_nothing_lost,

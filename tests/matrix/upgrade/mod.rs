@@ -28,7 +28,7 @@ use std::{
 };
 
 use anyhow::{Context, Result, bail, ensure};
-use segue_bench::{acked_writes as paced, child::wait_for, client, client::Info, command};
+use segue_lab::{acked_writes as paced, child::wait_for, client, client::Info, command};
 
 use crate::switchover::writers::Writers;
 use lab::{Lab, NODES, Plan, SYNC_TIME_MAX, TRANSACTION_TIME_MAX};

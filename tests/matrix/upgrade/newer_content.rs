@@ -1,7 +1,7 @@
 //! Clients use features of the new release before the upgrade is finalized.
 
 use anyhow::{Result, ensure};
-use segue_bench::{client, command};
+use segue_lab::{client, command};
 use serde_json::Value;
 
 use super::{

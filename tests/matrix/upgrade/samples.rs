@@ -15,7 +15,7 @@ use anyhow::{Context, Result, ensure};
 use base64::{Engine, engine::general_purpose::STANDARD};
 use redb::{Database, ReadableDatabase, ReadableTable, TableDefinition};
 use segue::{consensus::StateMachine, upgrade::state::State};
-use segue_bench::{
+use segue_lab::{
     child::wait_for,
     client, command,
     data::{self, Newer},

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use anyhow::{Context, Result, ensure};
 use rustix::process::{Pid, Signal, kill_process};
-use segue_bench::{child::wait_for, sidecar::Sidecar};
+use segue_lab::{child::wait_for, sidecar::Sidecar};
 use serde_json::Value;
 
 use super::{

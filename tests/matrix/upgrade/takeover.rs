@@ -4,7 +4,7 @@ use std::{fs, time::Duration};
 
 use anyhow::{Context, Result, ensure};
 use rustix::process::{Pid, Signal, kill_process};
-use segue_bench::{child::wait_for, client, client::Info, sidecar::Successor};
+use segue_lab::{child::wait_for, client, client::Info, sidecar::Successor};
 use serde_json::Value;
 
 use super::lab::{Lab, NODES, Plan};

@@ -12,7 +12,7 @@ use std::{
 };
 
 use anyhow::{Context, Result, ensure};
-use segue_bench::{
+use segue_lab::{
     child::{ChildProcess, wait_for},
     port,
     sidecar::Sidecar,

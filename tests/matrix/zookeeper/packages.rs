@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use anyhow::Result;
-use segue_bench::rivals::programs::Programs as Unpacked;
+use segue_lab::programs::Programs as Unpacked;
 
 const JARS: &str = "usr/share/java";
 const JAVA_HOME: &str = "usr/lib/jvm/java-17-openjdk-amd64";
@@ -109,7 +109,7 @@ impl Programs {
 impl Packages {
     /// Returns the folder that the packages are unpacked in.
     fn fetch(&self) -> Result<PathBuf> {
-        let folder = segue_bench::workspace().join("target/peers").join(self.folder);
+        let folder = segue_lab::workspace().join("target/peers").join(self.folder);
         Ok(Unpacked::from_debian(self.suite, &folder, self.names)?.root().to_owned())
     }
 }

@@ -12,7 +12,7 @@ use std::{
 
 use anyhow::{Context, Result, anyhow, ensure};
 use redis::{Connection, ErrorKind, RedisResult, ServerErrorKind};
-use segue_bench::netns::Host;
+use segue_lab::netns::Host;
 
 /// Time limit for an answer. A failover under load takes seconds, and longer on a busy machine.
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(60);

@@ -4,7 +4,7 @@ use std::{collections::BTreeSet, fs, time::Duration};
 
 use anyhow::{Context, Result, ensure};
 use redis::{Connection, FromRedisValue, Value};
-use segue_bench::{
+use segue_lab::{
     child::wait_for,
     netns::{Host, Network},
     server::Server,

@@ -7,7 +7,7 @@ use std::{
 };
 
 use anyhow::{Context, Result, ensure};
-use segue_bench::{child::wait_for, netns::Host};
+use segue_lab::{child::wait_for, netns::Host};
 
 use super::{
     lab::{Cluster, Plan, SETTLE_TIME_MAX},

@@ -10,7 +10,7 @@ mod writers;
 
 use anyhow::{Context, Result, ensure};
 use redis::Connection;
-use segue_bench::child::wait_for;
+use segue_lab::child::wait_for;
 
 use crate::lab::STORE_PORT;
 use client::Load;

@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
-use segue_bench::child::wait_for;
+use segue_lab::child::wait_for;
 
 use super::{
     lab::{Cluster, Plan, SETTLE_TIME_MAX},

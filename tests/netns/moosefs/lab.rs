@@ -9,10 +9,10 @@ use std::{
 };
 
 use anyhow::{Context, Result, ensure};
-use segue_bench::{
+use segue_lab::{
     child::{ChildProcess, wait_for},
     netns::Host,
-    rivals::programs::Programs,
+    programs::Programs,
 };
 use tempfile::{NamedTempFile, TempDir};
 

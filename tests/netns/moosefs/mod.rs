@@ -9,7 +9,7 @@ mod upgrade;
 use std::{fs, io::Write, time::Duration};
 
 use anyhow::{Context, Result, anyhow, ensure};
-use segue_bench::{child::wait_for, netns::Host, rivals::programs::Programs, sidecar::Sidecar};
+use segue_lab::{child::wait_for, netns::Host, programs::Programs, sidecar::Sidecar};
 
 use self::lab::{CHUNKSERVER_PORT, Daemon, MASTER_PORT, Mount, NEW, OLD};
 

@@ -15,9 +15,7 @@ use std::{
 };
 
 use anyhow::{Context, Result, anyhow, ensure};
-use segue_bench::{
-    child::wait_for, rivals::programs::Programs, sidecar::Sidecar, test_ca::TestCa, workspace,
-};
+use segue_lab::{child::wait_for, programs::Programs, sidecar::Sidecar, test_ca::TestCa, workspace};
 
 use super::{
     REGISTERED, Written,
@@ -204,7 +202,7 @@ fn the_only_master_is_upgraded_in_its_place_and_then_the_chunkservers() -> Resul
     let mount = Mount::new(client, &old, master)?;
     let written = Written::write(&mount)?;
     let writers = Writers::start(mount.path("."));
-    let version = segue_bench::rivals::programs::version(new.command("mfsmaster")?.arg("-v"))?;
+    let version = segue_lab::programs::version(new.command("mfsmaster")?.arg("-v"))?;
     let to = format!("moosefs-{}", version.rsplit_once('.').map_or(&*version, |(short, _patch)| short));
     let plan = || first.segue(&["upgrade", "plan", "--to", &to]);
     // The sidecars have to find each other first.

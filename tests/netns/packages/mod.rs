@@ -10,7 +10,7 @@ use std::{
 };
 
 use anyhow::{Context, Result, ensure};
-use segue_bench::{
+use segue_lab::{
     acked_writes::Writers,
     child::{ChildProcess, wait_for},
     netns::Host,

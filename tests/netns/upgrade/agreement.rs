@@ -13,7 +13,7 @@ use std::{
 
 use anyhow::{Context, Result, anyhow, ensure};
 use redis::cmd;
-use segue_bench::sentinel;
+use segue_lab::sentinel;
 
 use super::{lab::Lab, masters::Watched, sentinels::Sentinels};
 use crate::lab::STORE_PORT;

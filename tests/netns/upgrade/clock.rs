@@ -10,7 +10,7 @@ use std::{
 };
 
 use anyhow::{Context, Result, ensure};
-use segue_bench::workspace;
+use segue_lab::workspace;
 use serde_json::Value;
 use tempfile::TempDir;
 

@@ -12,7 +12,7 @@ use std::{
 
 use anyhow::{Context, Result, anyhow, ensure};
 use redis::{Connection, cmd};
-use segue_bench::{netns::Host, sentinel};
+use segue_lab::{netns::Host, sentinel};
 
 use super::lab::Lab;
 

@@ -7,7 +7,7 @@
 use std::{fmt, sync::Arc, thread::sleep, time::Duration};
 
 use anyhow::{Context, Result, ensure};
-use segue_bench::{acked_writes::Writers, child::wait_for, netns::Host};
+use segue_lab::{acked_writes::Writers, child::wait_for, netns::Host};
 
 use super::{
     lab::{Lab, Plan},

@@ -10,7 +10,7 @@ use std::{
 };
 
 use anyhow::{Context, Result, bail, ensure};
-use segue_bench::child::wait_for;
+use segue_lab::child::wait_for;
 use serde_json::Value;
 use tempfile::TempDir;
 

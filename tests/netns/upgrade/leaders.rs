@@ -10,12 +10,12 @@ use std::{
 };
 
 use anyhow::{Context, Result, ensure};
-use segue_bench::{
+use segue_lab::{
     acked_writes::Finder,
     child::{ChildProcess, wait_for},
     dns,
     netns::Host,
-    rivals::programs::Programs,
+    programs::Programs,
     stores::Store,
     workspace,
 };

@@ -4,7 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use anyhow::{Context, Result, ensure};
 use redis::cmd;
-use segue_bench::{
+use segue_lab::{
     child::wait_for,
     client_libraries::{Access, Library, LibraryWriter},
 };

@@ -13,7 +13,7 @@ use std::{
 };
 
 use anyhow::{Context, Result, anyhow, ensure};
-use segue_bench::{
+use segue_lab::{
     child::wait_for,
     sentinel::{GROUP, Sentinel},
     stores::Store,

@@ -12,7 +12,7 @@ use std::{
 
 use anyhow::{Context, Result, anyhow, ensure};
 use redis::Connection;
-use segue_bench::netns::Host;
+use segue_lab::netns::Host;
 
 use super::site::{Site, address};
 use crate::lab::STORE_PORT;

@@ -20,7 +20,7 @@ pub mod site;
 use std::{process::Command, sync::Arc, time::Duration};
 
 use anyhow::{Context, Result, ensure};
-use segue_bench::{
+use segue_lab::{
     acked_writes::{History, Writers},
     child::wait_for,
 };

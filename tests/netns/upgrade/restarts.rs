@@ -3,7 +3,7 @@
 use std::{fs, process::Command, sync::Arc, thread::sleep, time::Duration};
 
 use anyhow::{Context, Result, bail, ensure};
-use segue_bench::{child::wait_for, sentinel::Sentinel};
+use segue_lab::{child::wait_for, sentinel::Sentinel};
 
 use super::{
     confirmed::ConfirmedWriter,

@@ -8,7 +8,7 @@ use std::{
 };
 
 use anyhow::{Context, Result, ensure};
-use segue_bench::{
+use segue_lab::{
     child::wait_for,
     client_libraries::{Access, Library},
     sentinel::{self, Sentinel},
@@ -56,7 +56,7 @@ impl<'a> Sentinels<'a> {
     pub fn start_some(lab: &'a Lab, release: &str, count: usize) -> Result<Self> {
         let store = Store::want(release)?;
         let master = address(&lab.master()?.host, STORE_PORT);
-        let start = |host: &segue_bench::netns::Host| {
+        let start = |host: &segue_lab::netns::Host| {
             let options = sentinel::Options {
                 port: SENTINEL_PORT,
                 bind: Some(host.ipv4().parse()?),

@@ -3,7 +3,7 @@
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
-use segue_bench::{
+use segue_lab::{
     child::wait_for,
     client_libraries::{Access, Library},
     shard_writes::Writers,

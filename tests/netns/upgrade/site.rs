@@ -13,7 +13,7 @@ use std::{
 use anyhow::{Context, Result, bail, ensure};
 use redis::Connection;
 use rustix::process::{Pid, Signal, kill_process};
-use segue_bench::{
+use segue_lab::{
     acked_writes::{Finder, Writers},
     child::wait_for,
     client::{self, Info},
@@ -114,12 +114,12 @@ impl Site {
             options = format!("{options} {CLUSTER_OPTIONS}");
         }
         if plan.documented_user {
-            let rules = segue_bench::documented_user()?;
+            let rules = segue_lab::documented_user()?;
             fs::write(
                 path.join("users.acl"),
                 format!("user default on nopass ~* &* +@all\nuser segue {rules}\n"),
             )?;
-            fs::write(path.join("password"), segue_bench::DOCUMENTED_PASSWORD)?;
+            fs::write(path.join("password"), segue_lab::DOCUMENTED_PASSWORD)?;
             options += " --aclfile users.acl";
         }
         fs::write(path.join("options"), options)?;

@@ -4,7 +4,7 @@
 use std::{cell::Cell, fs, net::SocketAddr, path::Path, process::Command, time::Duration};
 
 use anyhow::{Context, Result, ensure};
-use segue_bench::{
+use segue_lab::{
     child::wait_for,
     client::{self, Info},
     port,

@@ -4,7 +4,7 @@ mod lab;
 
 use anyhow::{Result, ensure};
 use segue::upgrade::topology::SMALL_NODES_MAX;
-use segue_bench::shard_writes::Writers;
+use segue_lab::shard_writes::Writers;
 use serde_json::json;
 
 use lab::Lab;

@@ -8,7 +8,7 @@ use std::{
 };
 
 use anyhow::{Context, Result, ensure};
-use segue_bench::child::wait_for;
+use segue_lab::child::wait_for;
 
 use super::{
     super::{
@@ -211,7 +211,7 @@ impl<'a> Injection<'a> {
 }
 
 fn masters(lab: &Lab) -> BTreeSet<SocketAddr> {
-    let is_master = |info: segue_bench::client::Info| info.get("role") == Some("master");
+    let is_master = |info: segue_lab::client::Info| info.get("role") == Some("master");
     lab.sites()
         .filter(|site| site.info("replication").is_ok_and(is_master))
         .map(|site| site.address())

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use segue_bench::child::wait_for;
+use segue_lab::child::wait_for;
 
 use super::{
     super::{

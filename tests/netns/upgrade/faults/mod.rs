@@ -21,7 +21,7 @@ use std::{
 
 use anyhow::{Context, Result, ensure};
 use fastrand::Rng;
-use segue_bench::{child::wait_for, shard_writes::Writers};
+use segue_lab::{child::wait_for, shard_writes::Writers};
 use serde_json::Value;
 
 use super::{

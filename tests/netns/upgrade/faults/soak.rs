@@ -14,7 +14,7 @@ use std::{
 
 use anyhow::{Context, Result, bail, ensure};
 use fastrand::Rng;
-use segue_bench::child::wait_for;
+use segue_lab::child::wait_for;
 use serde_json::Value;
 
 use super::{

@@ -1,0 +1,198 @@
+//! The figures that are measured, whose they are, and their goals.
+
+use std::fmt;
+
+use crate::{declared::Change, proxy::Rival};
+
+/// A measured number.
+#[derive(Clone, Copy, Debug)]
+pub struct Sample(pub Metric, pub f64);
+
+/// Rows of the results, in their order.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Metric {
+    BulkGbPerS,
+    BulkCpuSPerGb,
+    PingP50Us,
+    PingP99Us,
+    GetP1PerS,
+    GetP64PerS,
+    SetUpPerS,
+    BusyPerS,
+    BusyLinkBytes,
+    IdleLinkBytes,
+    RdbGbPerS,
+    SyncS(Compression, SyncTime),
+    StreamPerS,
+    MemoryMib(Moment),
+    /// Frames of this size.
+    FramesPerS(Change, usize),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Compression {
+    On,
+    Off,
+}
+
+/// The duration of a full sync, or the processor time that one process spends on it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum SyncTime {
+    Elapsed,
+    MastersChild,
+    Master,
+    Sidecar,
+    Replica,
+}
+
+/// Moments at which the memory of a sidecar with translated links is read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Moment {
+    Unlinked,
+    FullSync,
+    LargeCommand,
+    Afterwards,
+}
+
+impl fmt::Display for Metric {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(match self {
+            Self::BulkGbPerS => "bulk, GB/s",
+            Self::BulkCpuSPerGb => "bulk, CPU s/GB",
+            Self::PingP50Us => "ping 64 B p50, us",
+            Self::PingP99Us => "ping 64 B p99, us",
+            Self::GetP1PerS => "GET P1, 1/s",
+            Self::GetP64PerS => "GET P64, 1/s",
+            Self::SetUpPerS => "connections set up, 1/s",
+            Self::BusyPerS => "GET P1 of 1000 clients, 1/s",
+            Self::BusyLinkBytes => "busy connection, bytes",
+            Self::IdleLinkBytes => "idle connection, bytes",
+            Self::RdbGbPerS => "RDB translated on one core, GB/s",
+            Self::SyncS(compression, time) => {
+                let kind = match compression {
+                    Compression::On => "compressed",
+                    Compression::Off => "uncompressed",
+                };
+                let process = match time {
+                    SyncTime::Elapsed => return f.pad(&format!("full sync, {kind}, s")),
+                    SyncTime::MastersChild => "child",
+                    SyncTime::Master => "master",
+                    SyncTime::Sidecar => "sidecar",
+                    SyncTime::Replica => "replica",
+                };
+                return f.pad(&format!("{kind}, CPU s of the {process}"));
+            }
+            Self::StreamPerS => "translated commands P64, 1/s",
+            Self::MemoryMib(Moment::Unlinked) => "memory without links, MiB",
+            Self::MemoryMib(Moment::FullSync) => "peak in a full sync, MiB",
+            Self::MemoryMib(Moment::LargeCommand) => "peak for a large command, MiB",
+            Self::MemoryMib(Moment::Afterwards) => "memory afterwards, MiB",
+            Self::FramesPerS(change, bytes) => {
+                return f.pad(&format!("frames {}, {bytes} B, 1/s", change.label()));
+            }
+        })
+    }
+}
+
+impl Metric {
+    pub fn goals(self) -> Vec<Goal> {
+        use Bound::{Least, Most};
+        let of_proxy = |against, bound, limit| {
+            vec![Goal { subject: Subject::Rival(Rival::Segue), against, bound, limit }]
+        };
+        let of_pair =
+            |subject, other, bound, limit| Goal { subject, against: Against::Subject(other), bound, limit };
+        match self {
+            Self::BulkGbPerS | Self::GetP1PerS | Self::GetP64PerS | Self::SetUpPerS => {
+                of_proxy(Against::BestProxy, Least, 1.1)
+            }
+            Self::BulkCpuSPerGb => of_proxy(Against::BestProxy, Most, 0.65),
+            Self::PingP50Us | Self::PingP99Us => {
+                of_proxy(Against::Subject(Subject::Rival(Rival::Nginx)), Most, 1.0)
+            }
+            Self::IdleLinkBytes => of_proxy(Against::Nothing, Most, 4096.0),
+            Self::RdbGbPerS => vec![of_pair(Subject::Translated, Subject::Walk, Least, 0.85)],
+            Self::SyncS(_, SyncTime::Elapsed) => vec![
+                of_pair(Subject::Translated, Subject::Untranslated, Most, 1.05),
+                of_pair(Subject::Translated, Subject::DualChannel, Most, 1.1),
+                of_pair(Subject::TranslatedDual, Subject::DualChannel, Most, 1.1),
+            ],
+            Self::FramesPerS(..) => vec![of_pair(Subject::Declared, Subject::ByHand, Least, 0.8)],
+            Self::BusyPerS
+            | Self::BusyLinkBytes
+            | Self::SyncS(..)
+            | Self::StreamPerS
+            | Self::MemoryMib(_) => Vec::new(),
+        }
+    }
+}
+
+/// The program, or kind of link, that a sample belongs to.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Subject {
+    Rival(Rival),
+    /// A link through Segue that needs no translation, with a second connection for the snapshot.
+    DualChannel,
+    /// The same with one connection.
+    Untranslated,
+    Translated,
+    /// A translated link with a second connection.
+    TranslatedDual,
+    /// A reader of snapshots that decodes every value.
+    Walk,
+    /// A sidecar with this number of translated links.
+    Replicas(usize),
+    /// A translator made from a description.
+    Declared,
+    /// A translator written by hand.
+    ByHand,
+}
+
+impl fmt::Display for Subject {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Rival(rival) => rival.label(),
+            Self::DualChannel => "dual-channel",
+            Self::Untranslated => "untranslated",
+            Self::Translated => "translated",
+            Self::TranslatedDual => "translated dual-channel",
+            Self::Walk => "walk",
+            Self::Replicas(count) => return write!(f, "replicas={count}"),
+            Self::Declared => "declared",
+            Self::ByHand => "by hand",
+        })
+    }
+}
+
+#[derive(Clone, Copy, Debug)]
+pub struct Goal {
+    pub subject: Subject,
+    pub against: Against,
+    pub bound: Bound,
+    pub limit: f64,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub enum Against {
+    /// The measured number itself is compared with the limit.
+    Nothing,
+    Subject(Subject),
+    /// The other proxy against which the ratio is worst.
+    BestProxy,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub enum Bound {
+    Least,
+    Most,
+}
+
+impl fmt::Display for Goal {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let sign = match self.bound {
+            Bound::Least => "at least",
+            Bound::Most => "at most",
+        };
+        write!(f, "{sign} {}", self.limit)
+    }
+}

@@ -1,0 +1,35 @@
+//! Measures the memory of idle connections.
+
+use std::io::Read;
+
+use anyhow::Result;
+
+use crate::{
+    backend::{self, Service},
+    goals::{Metric, Sample},
+    proxy::Proxy,
+};
+
+const WARM_LINKS: u64 = 100;
+
+/// Measures the memory that the proxy needs for an idle connection. `proxy` must be freshly started, because memory
+/// that it kept from earlier connections would hide the cost.
+pub fn idle(proxy: &Proxy, links: u64) -> Result<Vec<Sample>> {
+    if proxy.pid().is_none() {
+        return Ok(Vec::new());
+    }
+    let open = |count: u64| -> Result<Vec<_>> {
+        (0..count)
+            .map(|_| {
+                let mut stream = backend::connect(proxy.ports.tool, Service::Hold)?;
+                stream.read_exact(&mut [0])?;
+                Ok(stream)
+            })
+            .collect()
+    };
+    let _warm = open(WARM_LINKS)?;
+    let before_bytes = proxy.resident_bytes()?;
+    let _links = open(links)?;
+    let grown_bytes = proxy.resident_bytes()?.saturating_sub(before_bytes);
+    Ok(vec![Sample(Metric::IdleLinkBytes, grown_bytes as f64 / links as f64)])
+}

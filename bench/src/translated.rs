@@ -1,0 +1,187 @@
+//! Measures the cost of translation: the rewriting of a snapshot on one processor, and whole full syncs.
+
+use std::{
+    fs,
+    path::{Path, PathBuf},
+    process::{Command, Stdio},
+    time::{Duration, Instant},
+};
+
+use anyhow::{Context, Result, ensure};
+use segue_lab::{
+    child::wait_for,
+    client::Info,
+    data, port,
+    server::{Options, Server},
+    sidecar::Sidecar,
+    stores::Store,
+    usage::{self, Pinned},
+};
+
+use crate::{
+    goals::{Compression, Metric, Sample, Subject, SyncTime},
+    walk,
+};
+
+pub const SYNC_TIME_MAX: Duration = Duration::from_secs(120);
+pub const NEWER: &str = "redis-8.0";
+pub const OLDER: &str = "redis-6.0";
+
+/// Starts a store that syncs without its disk, whose speed would hide all else.
+pub fn start_store(release: &str) -> Result<Server> {
+    let diskless = ["--repl-diskless-sync", "yes", "--repl-diskless-load", "swapdb"];
+    Server::start(&Store::want(release)?, Options::new().arguments(&diskless))
+}
+
+/// Starts the sidecar of a master, and returns it with the port for these replicas. `translation` has the keys of that table.
+pub fn start_sidecar<'a>(
+    segue: &Path,
+    master: &Server,
+    replicas: impl IntoIterator<Item = &'a Server>,
+    translation: &str,
+) -> Result<(Sidecar, u16)> {
+    let [link_port, admin, metrics] = port::free_ports()?;
+    let mut config = format!(
+        r#"
+[node]
+id = "n1"
+protocol = "redis"
+store = "{}"
+[[link]]
+listen = "127.0.0.1:{link_port}"
+to = "store"
+[translation]
+{translation}
+[log]
+level = "error"
+[admin]
+listen = "127.0.0.1:{admin}"
+[metrics]
+listen = "127.0.0.1:{metrics}"
+"#,
+        master.address()
+    );
+    for (number, replica) in (2..).zip(replicas) {
+        config += &format!("[[peer]]\nid = \"n{number}\"\nstore = \"{}\"\n", replica.address());
+    }
+    Ok((Sidecar::start(segue, &config)?, link_port))
+}
+
+/// A master with data and its sidecar, a replica of the same release and a replica of an older one.
+pub struct Translated {
+    segue: PathBuf,
+    keys: u32,
+    master: Server,
+    newer: Server,
+    older: Server,
+    /// A sidecar with its port for replicas.
+    sidecar: (Sidecar, u16),
+    /// The same for links that are pinned to the older release, as during an upgrade. The older store itself has no dual channel.
+    pinned: (Sidecar, u16),
+}
+
+impl Translated {
+    /// Starts the stores and the sidecar. `keys` is the number of keys for `data::fill_typical`.
+    pub fn start(segue: &Path, keys: u32) -> Result<Self> {
+        let (master, newer, older) = (start_store(NEWER)?, start_store(NEWER)?, start_store(OLDER)?);
+        data::fill_typical(&mut master.client()?, keys)?;
+        redis::cmd("SAVE").exec(&mut master.client()?)?;
+        let sidecar = start_sidecar(segue, &master, [&newer, &older], "")?;
+        let pin = format!("mode = \"{OLDER}\"\nsecond_connection = \"translate\"");
+        let pinned = start_sidecar(segue, &master, [&newer], &pin)?;
+        Ok(Self { segue: segue.to_owned(), keys, master, newer, older, sidecar, pinned })
+    }
+
+    /// Measures how fast one processor gets through the master's compressed snapshot, by a walk or by `segue convert`.
+    pub fn rdb(&self, subject: Subject) -> Result<Vec<Sample>> {
+        let file = self.master.folder().join("dump.rdb");
+        let file_bytes = fs::metadata(&file).context("SAVE left no dump.rdb")?.len();
+        let _pinned = Pinned::new(vec![std::process::id()], 0)?;
+        let start = Instant::now();
+        if subject == Subject::Walk {
+            let keys = walk::walk(fs::File::open(&file)?)?.keys;
+            ensure!(keys == self.keys, "the walk found {keys} of {} keys", self.keys);
+        } else {
+            let mut command = Command::new(&self.segue);
+            let output = command
+                .args(["convert", "--to", OLDER])
+                .arg(&file)
+                .arg("-")
+                .stdout(Stdio::null())
+                .output()?;
+            ensure!(
+                output.status.success(),
+                "segue convert failed: {}",
+                String::from_utf8_lossy(&output.stderr)
+            );
+        }
+        Ok(vec![Sample(Metric::RdbGbPerS, file_bytes as f64 / 1e9 / start.elapsed().as_secs_f64())])
+    }
+
+    /// Measures a full sync, and the processor time of each process in it. Afterwards the replica is empty and a master again.
+    pub fn sync(&self, subject: Subject, compression: Compression) -> Result<Vec<Sample>> {
+        let replica = if subject == Subject::Translated { &self.older } else { &self.newer };
+        let (sidecar, link_port) =
+            if subject == Subject::TranslatedDual { &self.pinned } else { &self.sidecar };
+        for (option, is_on) in [
+            ("rdbcompression", compression == Compression::On),
+            ("repl-rdb-channel", matches!(subject, Subject::DualChannel | Subject::TranslatedDual)),
+        ] {
+            let value = if is_on { "yes" } else { "no" };
+            redis::cmd("CONFIG").arg("SET").arg(option).arg(value).exec(&mut self.master.client()?)?;
+        }
+        let before = self.cpu_s(sidecar, replica)?;
+        let elapsed_s = self.sync_s(*link_port, replica).with_context(|| sidecar.log_text())?;
+        let mut samples = vec![Sample(Metric::SyncS(compression, SyncTime::Elapsed), elapsed_s)];
+        for ((process, before_s), (_, after_s)) in before.into_iter().zip(self.cpu_s(sidecar, replica)?) {
+            samples.push(Sample(Metric::SyncS(compression, process), after_s - before_s));
+        }
+        let status = sidecar.status()?;
+        let is_rewritten =
+            status["links"].as_array().into_iter().flatten().any(|link| link["verdict"] == "rewrite");
+        let is_wanted = matches!(subject, Subject::Translated | Subject::TranslatedDual);
+        ensure!(is_rewritten == is_wanted, "the link is not {subject}: {status:#}");
+        let mut client = replica.client()?;
+        let keys: u32 = redis::cmd("DBSIZE").query(&mut client)?;
+        ensure!(keys == self.keys, "the replica has {keys} of {} keys", self.keys);
+        redis::cmd("REPLICAOF").arg("NO").arg("ONE").exec(&mut client)?;
+        redis::cmd("FLUSHALL").exec(&mut client)?;
+        Ok(samples)
+    }
+
+    fn cpu_s(&self, sidecar: &Sidecar, replica: &Server) -> Result<[(SyncTime, f64); 4]> {
+        // The time of a child counts only once it has ended.
+        let info = wait_for(SYNC_TIME_MAX, || {
+            Ok(Some(self.master.info("default")?)
+                .filter(|info| info.get("rdb_bgsave_in_progress") == Some("0")))
+        })?;
+        let info = info.context("the master's child does not end")?;
+        let seconds = |field| -> Result<f64> {
+            Ok(info.get(field).with_context(|| format!("INFO has no {field}"))?.parse()?)
+        };
+        Ok([
+            (SyncTime::MastersChild, seconds("used_cpu_user_children")? + seconds("used_cpu_sys_children")?),
+            (SyncTime::Master, usage::cpu_s(self.master.pid())?),
+            (SyncTime::Sidecar, usage::cpu_s(sidecar.pid())?),
+            (SyncTime::Replica, usage::cpu_s(replica.pid())?),
+        ])
+    }
+
+    /// Returns the seconds from the master's fork until the replica's link is up. Connecting is not measured, because
+    /// Redis 6.0 tries it only once a second.
+    fn sync_s(&self, link_port: u16, replica: &Server) -> Result<f64> {
+        let (mut master, mut client) = (self.master.client()?, replica.client()?);
+        let mut forks =
+            || Info::ask(&mut master, "stats").map(|info| info.get("total_forks").map(str::to_owned));
+        let late = || format!("no full sync within {SYNC_TIME_MAX:?}");
+        let before = forks()?;
+        replica.replicate_from(link_port)?;
+        let start =
+            wait_for(SYNC_TIME_MAX, || Ok((forks()? != before).then(Instant::now)))?.with_context(late)?;
+        let elapsed = wait_for(SYNC_TIME_MAX, || {
+            let info = Info::ask(&mut client, "replication")?;
+            Ok((info.get("master_link_status") == Some("up")).then(|| start.elapsed()))
+        })?;
+        Ok(elapsed.with_context(late)?.as_secs_f64())
+    }
+}

@@ -1,0 +1,236 @@
+//! `cargo demo`: upgrades a cluster from Redis 6.0 to 8.0, rolls it back and upgrades it again, while three sentinels watch
+//! it and clients write to it.
+//!
+//! Everything is real: the stores, the sidecars built from this tree, the connections on loopback, and clients that
+//! write all the time and remember every acknowledged write. The last line of the standard output is `demo: N writes
+//! acknowledged, L lost, longest pause P ms, D differences`. The exit status is 0 only if L and D are 0 and nothing
+//! else went wrong.
+
+mod cluster;
+mod host;
+mod operator;
+mod refused;
+mod shards;
+
+use std::path::PathBuf;
+use std::process::ExitCode;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, bail};
+use clap::{Parser, Subcommand};
+use segue_lab::acked_writes::{History, Writers};
+use segue_lab::progress::Progress;
+use segue_lab::server::{Options, Server};
+use segue_lab::stores::{self, Store};
+use segue_lab::{build, client, compare, data};
+
+use cluster::Cluster;
+use host::HookArguments;
+use operator::Operator;
+
+const FROM: &str = "redis-6.0";
+const TO: &str = "redis-8.0";
+/// Size of the data set that the cluster starts with; see `data::fill_core`.
+const DATA_SCALE: u32 = 3;
+const LOST_SHOWN_MAX: usize = 10;
+
+/// Upgrades three nodes from Redis 6.0 to 8.0 one by one, rolls them back and upgrades them again, while clients
+/// write
+#[derive(Parser)]
+#[command(name = "cargo demo")]
+struct Arguments {
+    #[command(subcommand)]
+    hook: Option<InternalCommand>,
+    /// Writes a second
+    #[arg(long, default_value_t = 2000, value_parser = clap::value_parser!(u32).range(1..=100_000))]
+    rate: u32,
+    /// Seconds that all nodes run the new release before the upgrade may be finalized
+    #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u64).range(0..=600))]
+    soak_seconds: u64,
+    /// Upgrade a Redis Cluster of three shards, from 7.0 to 8.0, instead of a master with its secondaries
+    #[arg(long)]
+    cluster: bool,
+    /// The segue program to use, instead of the one built from this tree
+    #[arg(long, value_name = "FILE")]
+    sidecar: Option<PathBuf>,
+}
+
+/// Command that the sidecars' hooks run.
+#[derive(Subcommand)]
+enum InternalCommand {
+    #[command(hide = true)]
+    Hook(HookArguments),
+}
+
+fn main() -> ExitCode {
+    let arguments = Arguments::parse();
+    if let Some(InternalCommand::Hook(hook)) = &arguments.hook {
+        return exit_code(host::run(hook), "hook");
+    }
+    match run(&arguments) {
+        Ok(outcome) => {
+            println!("{outcome}");
+            if outcome.is_good() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+        }
+        error => exit_code(error.map(drop), "demo"),
+    }
+}
+
+fn exit_code(result: Result<()>, what: &str) -> ExitCode {
+    match result {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(error) => {
+            eprintln!("{what}: {error:#}");
+            ExitCode::FAILURE
+        }
+    }
+}
+
+/// Result of the demo, printed as its last line.
+struct Outcome {
+    acknowledged: usize,
+    lost: usize,
+    longest_pause: Duration,
+    /// Differences between the stores' data. `None` for a Redis Cluster, whose replicas are not compared.
+    differences: Option<u64>,
+}
+
+impl Outcome {
+    fn is_good(&self) -> bool {
+        self.acknowledged > 0 && self.lost == 0 && self.differences.unwrap_or_default() == 0
+    }
+}
+
+impl std::fmt::Display for Outcome {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(
+            f,
+            "demo: {} writes acknowledged, {} lost, longest pause {} ms",
+            self.acknowledged,
+            self.lost,
+            self.longest_pause.as_millis()
+        )?;
+        self.differences.map_or(Ok(()), |differences| write!(f, ", {differences} differences"))
+    }
+}
+
+fn run(arguments: &Arguments) -> Result<Outcome> {
+    let binary = match &arguments.sidecar {
+        Some(binary) => binary.clone(),
+        None => {
+            show("building the sidecar");
+            build::test_sidecar()?
+        }
+    };
+    if arguments.cluster {
+        return shards::run(&binary, Duration::from_secs(arguments.soak_seconds));
+    }
+    show("fetching Redis 6.0 and 8.0");
+    let [old, new] = fetch([FROM, TO])?;
+
+    let started = Instant::now();
+    show(&format!("without Segue: a replica with {} connects to a master with {}", old.name(), new.name()));
+    let newer = Server::start(&new, Options::new())?;
+    show(&format!("  the replica fails: {}", refused::log_line(&old, &newer)?));
+    drop(newer);
+
+    show(&format!("with Segue: three nodes with {}, each with a sidecar and a sentinel", old.name()));
+    let cluster = Cluster::start(&binary, &[(FROM, &old), (TO, &new)], |master| {
+        let commands = data::fill_core(&mut client::connect(master)?, DATA_SCALE)?;
+        show(&format!("  n1 is the master, filled by {commands} commands"));
+        Ok(())
+    })?;
+    let first = cluster.nodes.first().context("no node")?;
+    let operator = Operator::at(&binary, &first.sidecar, cluster.nodes.len());
+    let writers = Writers::start(cluster.stores(), arguments.rate);
+    let soak = format!("{}s", arguments.soak_seconds);
+    let outcome = upgrade_and_roll_back(&operator, &cluster, &writers, &soak).and_then(|()| {
+        let history = writers.stop()?;
+        compare(&cluster, &history)
+    });
+    match outcome {
+        Ok(outcome) if outcome.is_good() => {
+            show(&format!("finished in {:.0} s", started.elapsed().as_secs_f64()));
+            Ok(outcome)
+        }
+        bad => {
+            eprintln!("demo: failed; data and logs are kept in:");
+            for folder in cluster.keep_folders() {
+                eprintln!("  {}", folder.display());
+            }
+            bad
+        }
+    }
+}
+
+fn fetch([from, to]: [&str; 2]) -> Result<[Store; 2]> {
+    let names = [from.parse()?, to.parse()?];
+    let progress = Progress::new("stores");
+    let stores = stores::fetch(&names, &progress);
+    progress.finish();
+    stores?.try_into().map_err(|_| anyhow::anyhow!("expected two stores"))
+}
+
+fn upgrade_and_roll_back(
+    operator: &Operator,
+    cluster: &Cluster,
+    writers: &Writers,
+    soak: &str,
+) -> Result<()> {
+    let start = ["start", "--to", TO, "--soak", soak];
+    operator.wait_for_release(FROM)?;
+    operator.run_and_show(&["plan", "--to", TO])?;
+    operator.run_and_show(&start)?;
+    operator.wait_for_phase("upgraded", writers)?;
+    check_versions(cluster, "8.0.")?;
+    cluster.check_sentinels()?;
+    operator.run_and_show(&["rollback"])?;
+    operator.wait_for_phase("rolled-back", writers)?;
+    check_versions(cluster, "6.0.")?;
+    cluster.check_sentinels()?;
+    operator.wait_for_release(FROM)?;
+    operator.run_and_show(&start)?;
+    operator.wait_for_phase("upgraded", writers)?;
+    operator.run_and_show(&["finalize"])?;
+    operator.wait_for_phase("done", writers)?;
+    operator.wait_for_release(TO)?;
+    cluster.check_sentinels()?;
+    check_versions(cluster, "8.0.")
+}
+
+/// Checks that every store reports this version.
+fn check_versions(cluster: &Cluster, version: &str) -> Result<()> {
+    for node in &cluster.nodes {
+        let found = node.version()?;
+        if !found.starts_with(version) {
+            bail!("the store on port {} reports version {found} instead of {version}x", node.port);
+        }
+    }
+    Ok(())
+}
+
+/// Looks up every acknowledged write in the master, and compares all data of the secondaries with the master's.
+fn compare(cluster: &Cluster, history: &History) -> Result<Outcome> {
+    cluster.wait_until_caught_up().context("the secondaries have not received all writes")?;
+    let master = cluster.master()?;
+    let lost = history.lost(master.port)?;
+    for write in lost.iter().take(LOST_SHOWN_MAX) {
+        show(&format!("  lost write: {write}"));
+    }
+    let mut differences: u64 = 0;
+    for node in cluster.nodes.iter().filter(|node| node.port != master.port) {
+        let comparison = compare::compare(master.port, node.port)?;
+        show(&format!("  the store on port {} compared with the master: {comparison}", node.port));
+        differences = differences.saturating_add(comparison.differences_total);
+    }
+    Ok(Outcome {
+        acknowledged: history.writes.len(),
+        lost: lost.len(),
+        longest_pause: history.longest_pause,
+        differences: Some(differences),
+    })
+}
+
+fn show(text: &str) {
+    println!("demo: {text}");
+}

@@ -1,0 +1,206 @@
+//! The demo's operator: runs `segue upgrade` and follows the progress.
+
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::thread;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, bail};
+use indicatif::{ProgressBar, ProgressStyle};
+use segue_lab::acked_writes::Writers;
+use segue_lab::child::wait_for;
+use segue_lab::shard_writes;
+use segue_lab::sidecar::Sidecar;
+use serde_json::Value;
+
+use crate::show;
+
+const INTERVAL: Duration = Duration::from_millis(250);
+/// Number of status requests for each printed line, if there is no terminal.
+const INTERVALS_PER_LINE: u32 = 20;
+/// Time limit for an upgrade or a rollback of all nodes.
+const UPGRADE_TIME_MAX: Duration = Duration::from_secs(90);
+/// Longest time for which no sidecar may answer.
+const SILENCE_MAX: Duration = Duration::from_secs(10);
+/// Time limit for all sidecars to know the releases of all nodes.
+const REGISTER_TIME_MAX: Duration = Duration::from_secs(20);
+
+pub struct Operator {
+    binary: PathBuf,
+    config: PathBuf,
+    nodes: usize,
+}
+
+/// Clients that write while the operator works.
+pub trait Load {
+    fn acknowledged(&self) -> u64;
+    fn longest_pause(&self) -> Duration;
+}
+
+impl Load for Writers {
+    fn acknowledged(&self) -> u64 {
+        self.acknowledged()
+    }
+
+    fn longest_pause(&self) -> Duration {
+        self.longest_pause()
+    }
+}
+
+impl Load for shard_writes::Writers {
+    fn acknowledged(&self) -> u64 {
+        self.acknowledged()
+    }
+
+    fn longest_pause(&self) -> Duration {
+        self.longest_pause()
+    }
+}
+
+impl Operator {
+    /// Creates an operator who asks this sidecar, of a cluster with this number of nodes.
+    pub fn at(binary: &Path, sidecar: &Sidecar, nodes: usize) -> Self {
+        Self { binary: binary.to_owned(), config: sidecar.folder().join("segue.toml"), nodes }
+    }
+
+    /// Runs `segue upgrade …` and returns what it prints.
+    pub fn run(&self, words: &[&str]) -> Result<String> {
+        let mut command = Command::new(&self.binary);
+        let output = command.arg("upgrade").args(words).arg("--config").arg(&self.config).output()?;
+        if !output.status.success() {
+            bail!(
+                "segue upgrade {}: {}",
+                words.join(" "),
+                String::from_utf8_lossy(&output.stderr).trim_end()
+            );
+        }
+        Ok(String::from_utf8_lossy(&output.stdout).into_owned())
+    }
+
+    /// Runs `segue upgrade …` and shows the command with its output.
+    pub fn run_and_show(&self, words: &[&str]) -> Result<()> {
+        show(&format!("$ segue upgrade {}", words.join(" ")));
+        for line in self.run(words)?.lines() {
+            println!("demo:   {line}");
+        }
+        Ok(())
+    }
+
+    /// Waits until all nodes are reported to run this release and to be in sync.
+    pub fn wait_for_release(&self, release: &str) -> Result<()> {
+        let mut last = Value::Null;
+        let reached = wait_for(REGISTER_TIME_MAX, || {
+            thread::sleep(INTERVAL);
+            last = serde_json::from_str(&self.run(&["status", "--json"])?)?;
+            let nodes = last.get("nodes").and_then(Value::as_array).cloned().unwrap_or_default();
+            let is_there = |node: &Value| {
+                text(node, "/release").starts_with(release) && node.get("in_sync") == Some(&Value::Bool(true))
+            };
+            Ok((nodes.len() == self.nodes && nodes.iter().all(is_there)).then_some(()))
+        })?;
+        reached.with_context(|| format!("not all nodes run {release} and are in sync: {}", nodes(&last)))
+    }
+
+    /// Shows the progress until the upgrade is in this phase.
+    pub fn wait_for_phase(&self, until: &str, writers: &impl Load) -> Result<()> {
+        let bar = ProgressBar::new_spinner();
+        if let Ok(style) = ProgressStyle::with_template("  {spinner} {wide_msg}") {
+            bar.set_style(style);
+        }
+        let started = Instant::now();
+        let mut answered_at = Instant::now();
+        let mut nodes_before = String::new();
+        let mut rate = Rate { at: Instant::now(), acknowledged: writers.acknowledged() };
+        for interval in 0_u32.. {
+            thread::sleep(INTERVAL);
+            let status: Value = match self.run(&["status", "--json"]) {
+                Ok(text) => serde_json::from_str(&text)?,
+                Err(error) if answered_at.elapsed() > SILENCE_MAX => return Err(error),
+                Err(_) => continue,
+            };
+            answered_at = Instant::now();
+            let phase = text(&status, "/transaction/phase");
+            let nodes = nodes(&status);
+            if nodes != nodes_before {
+                print_line(&bar, &format!("  {:>5.1} s  {nodes}", started.elapsed().as_secs_f64()));
+                nodes_before = nodes;
+            }
+            let now = format!(
+                "{}, longest pause {} ms; {}",
+                rate.describe(writers),
+                writers.longest_pause().as_millis(),
+                pending_steps(&status)
+            );
+            bar.set_message(now.clone());
+            bar.tick();
+            if bar.is_hidden() && interval % INTERVALS_PER_LINE == 0 {
+                println!("demo:           {now}");
+            }
+            if phase == until {
+                break;
+            }
+            let is_paused = !status.pointer("/transaction/paused").is_none_or(Value::is_null);
+            let is_over = status.pointer("/transaction/over") == Some(&Value::Bool(true));
+            if is_paused || is_over || started.elapsed() > UPGRADE_TIME_MAX {
+                bar.finish_and_clear();
+                bail!(
+                    "the upgrade is in phase {phase:?} and did not reach {until:?}\n{}{}",
+                    self.run(&["explain"])?,
+                    self.run(&["status"])?
+                );
+            }
+        }
+        bar.finish_and_clear();
+        show(&format!("  phase {until:?} reached after {:.0} s", started.elapsed().as_secs_f64()));
+        Ok(())
+    }
+}
+
+fn print_line(bar: &ProgressBar, text: &str) {
+    if bar.is_hidden() {
+        println!("demo: {text}");
+    } else {
+        bar.println(format!("demo: {text}"));
+    }
+}
+
+fn text<'a>(value: &'a Value, pointer: &str) -> &'a str {
+    value.pointer(pointer).and_then(Value::as_str).unwrap_or("?")
+}
+
+/// Describes each node: name, role and release.
+fn nodes(status: &Value) -> String {
+    let nodes = status.get("nodes").and_then(Value::as_array).into_iter().flatten();
+    let node = |node: &Value| {
+        let (id, role, release) = (text(node, "/id"), text(node, "/role"), text(node, "/release"));
+        format!("{id} {role} {release}")
+    };
+    nodes.map(node).collect::<Vec<_>>().join(", ")
+}
+
+/// Describes the pending steps and what they wait for.
+fn pending_steps(status: &Value) -> String {
+    let pending = status.pointer("/transaction/pending").and_then(Value::as_array).into_iter().flatten();
+    let one = |pending: &Value| {
+        let waits = pending.get("waits_for").and_then(Value::as_str).map(|why| format!(" ({why})"));
+        format!("{} of {}{}", text(pending, "/step"), text(pending, "/node"), waits.unwrap_or_default())
+    };
+    let all: Vec<_> = pending.map(one).collect();
+    if all.is_empty() { text(status, "/transaction/phase").to_owned() } else { all.join(", ") }
+}
+
+/// Measures how fast the writers are.
+struct Rate {
+    at: Instant,
+    acknowledged: u64,
+}
+
+impl Rate {
+    fn describe(&mut self, writers: &impl Load) -> String {
+        let (acknowledged, took) = (writers.acknowledged(), self.at.elapsed());
+        let written = acknowledged.saturating_sub(std::mem::replace(&mut self.acknowledged, acknowledged));
+        self.at = Instant::now();
+        let per_s = u128::from(written) * 1000 / took.as_millis().max(1);
+        format!("{acknowledged} writes acknowledged, {per_s}/s")
+    }
+}

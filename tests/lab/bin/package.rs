@@ -1,0 +1,10 @@
+//! Makes the Debian package of Segue, and a second one with the debug symbols.
+
+use anyhow::Result;
+use segue_lab::{build, package};
+
+fn main() -> Result<()> {
+    let package = package::make(&build::sidecar()?, "release", &["--dbgsym"])?;
+    println!("{}", package.display());
+    Ok(())
+}

@@ -1,0 +1,46 @@
+//! Builds the sidecar of this tree.
+
+use std::path::PathBuf;
+use std::process::Stdio;
+
+use anyhow::{Context, Result, bail};
+use serde_json::Value;
+
+use crate::cargo::cargo;
+
+/// Builds the optimized sidecar and returns its path.
+///
+/// # Errors
+/// Cargo can't build it.
+pub fn sidecar() -> Result<PathBuf> {
+    build(&["--release"])
+}
+
+/// Builds the sidecar that the tests use and returns its path.
+///
+/// # Errors
+/// Cargo can't build it.
+pub fn test_sidecar() -> Result<PathBuf> {
+    // Selecting an example enables the features of the tests, so nothing is compiled a second time.
+    build(&["--example", "demo"])
+}
+
+fn build(options: &[&str]) -> Result<PathBuf> {
+    let output = cargo()
+        .args(["build", "--bin", "segue"])
+        .args(options)
+        .arg("--message-format=json-render-diagnostics")
+        .stderr(Stdio::inherit())
+        .output()
+        .context("cannot run cargo")?;
+    if !output.status.success() {
+        bail!("cannot build the sidecar: {}", output.status);
+    }
+    // Cargo prints one JSON object a line.
+    let text = String::from_utf8_lossy(&output.stdout);
+    let executable = |line: &str| -> Option<PathBuf> {
+        let message: Value = serde_json::from_str(line).ok()?;
+        Some(PathBuf::from(message.get("executable")?.as_str()?)).filter(|file| file.ends_with("segue"))
+    };
+    text.lines().rev().find_map(executable).context("cargo reported no executable")
+}

@@ -1,0 +1,157 @@
+//! Client libraries that applications use. Each runs in a process of its own and writes all the time.
+//!
+//! The programs beside this file are called with `sentinels GROUP HOST:PORT …` or `cluster - HOST:PORT …`. They write one key
+//! after the other, and repeat a write until it is acknowledged. After SIGTERM they read all keys back, and print how many they
+//! have written, how many are missing, and the longest time between two acknowledged writes, as JSON.
+
+use std::{
+    fs::{self, File},
+    net::SocketAddr,
+    path::{Path, PathBuf},
+    process::{Command, Stdio},
+    time::Duration,
+};
+
+use anyhow::{Context, Result, bail, ensure};
+use serde::Deserialize;
+use tempfile::TempDir;
+
+use crate::{child::ChildProcess, netns::Host, programs::Programs, workspace};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Library {
+    /// Library for Python. Comes from Debian.
+    RedisPy,
+    /// Library for Node.js. Comes from npm, which has to be installed.
+    Ioredis,
+    /// Library for Go, with the packages for sentinels and clusters. Comes from Debian, with the compiler.
+    Redigo,
+}
+
+impl Library {
+    pub const ALL: [Self; 3] = [Self::RedisPy, Self::Ioredis, Self::Redigo];
+
+    /// Returns the command that runs the program, and fetches what it needs.
+    fn command(self, folder: &Path) -> Result<Command> {
+        let sources = workspace().join("tests/lab/client_libraries");
+        match self {
+            Self::RedisPy => {
+                let root = Programs::redis_py()?;
+                let mut command = Command::new("python3");
+                command.env("PYTHONPATH", root.root().join("usr/lib/python3/dist-packages"));
+                command.env("PYTHONDONTWRITEBYTECODE", "1").arg(sources.join("redis_py.py"));
+                Ok(command)
+            }
+            Self::Ioredis => {
+                let modules = install_ioredis()?;
+                let mut command = Command::new("node");
+                command.env("NODE_PATH", modules).arg(sources.join("ioredis.js"));
+                Ok(command)
+            }
+            Self::Redigo => Ok(Command::new(build_redigo(&sources.join("redigo/main.go"), folder)?)),
+        }
+    }
+}
+
+/// The way in which a library finds the master of a key.
+#[derive(Clone, Debug)]
+pub enum Access<'a> {
+    /// The sentinels at these addresses, which know the master by this name.
+    Sentinels(&'a str, Vec<SocketAddr>),
+    /// The nodes of a Redis Cluster.
+    Cluster(Vec<SocketAddr>),
+}
+
+/// A library that writes until [`LibraryWriter::stop`].
+#[derive(Debug)]
+pub struct LibraryWriter {
+    pub library: Library,
+    process: ChildProcess,
+    folder: TempDir,
+}
+
+/// The writes of a library.
+#[derive(Clone, Copy, Debug, Deserialize)]
+pub struct Written {
+    pub written: u64,
+    /// Number of acknowledged writes that could not be read back.
+    pub missing: u64,
+    longest_pause_ms: u64,
+}
+
+impl Written {
+    #[must_use]
+    pub const fn longest_pause(&self) -> Duration {
+        Duration::from_millis(self.longest_pause_ms)
+    }
+}
+
+impl LibraryWriter {
+    /// Starts the program on a host. It is fetched from the caller's network.
+    ///
+    /// # Errors
+    /// The library can't be fetched, or its program does not start.
+    pub fn start(library: Library, access: &Access<'_>, host: &Host) -> Result<Self> {
+        let folder = tempfile::Builder::new().prefix("segue-library-").tempdir()?;
+        let mut command = library.command(folder.path())?;
+        let (way, group, addresses) = match access {
+            Access::Sentinels(group, addresses) => ("sentinels", *group, addresses),
+            Access::Cluster(addresses) => ("cluster", "-", addresses),
+        };
+        command.args([way, group]).args(addresses.iter().map(ToString::to_string)).stdin(Stdio::null());
+        command.stdout(File::create(folder.path().join("out"))?);
+        command.stderr(File::create(folder.path().join("errors"))?);
+        let process = host.enter(|| ChildProcess::spawn(&mut command))?;
+        Ok(Self { library, process, folder })
+    }
+
+    /// Checks that the program still runs.
+    ///
+    /// # Errors
+    /// It has ended by itself. The error has its output.
+    pub fn check_runs(&mut self) -> Result<()> {
+        let Some(status) = self.process.exited()? else { return Ok(()) };
+        let errors = fs::read_to_string(self.folder.path().join("errors")).unwrap_or_default();
+        bail!("{:?} ended with {status}: {errors}", self.library)
+    }
+
+    /// Ends the writes, and returns what the program has found.
+    ///
+    /// # Errors
+    /// The program has failed. The error has its output.
+    pub fn stop(mut self) -> Result<Written> {
+        let status = self.process.terminate()?;
+        let read = |name| fs::read_to_string(self.folder.path().join(name)).unwrap_or_default();
+        let (out, errors) = (read("out"), read("errors"));
+        ensure!(status.success(), "{:?} ended with {status}: {errors}", self.library);
+        serde_json::from_str(&out).with_context(|| format!("{:?} printed {out:?}: {errors}", self.library))
+    }
+}
+
+/// Installs ioredis below `target`, and returns the folder of its modules.
+fn install_ioredis() -> Result<PathBuf> {
+    let folder = workspace().join("target/peers/ioredis");
+    let modules = folder.join("node_modules");
+    fs::create_dir_all(&folder)?;
+    let lock = File::create(folder.join(".lock"))?;
+    lock.lock()?;
+    if !modules.join("ioredis/package.json").is_file() {
+        let mut install = Command::new("npm");
+        install.args(["install", "--silent", "--no-fund", "--no-audit", "--prefix"]).arg(&folder);
+        let output = install.arg("ioredis@5").output().context("ioredis needs npm: install it")?;
+        ensure!(output.status.success(), "npm install: {}", String::from_utf8_lossy(&output.stderr));
+    }
+    Ok(modules)
+}
+
+/// Compiles the program for redigo into a folder, and returns its path.
+fn build_redigo(source: &Path, folder: &Path) -> Result<PathBuf> {
+    let root = Programs::redigo()?.root().to_owned();
+    let program = folder.join("redigo");
+    let mut build = Command::new(root.join("usr/lib/go-1.19/bin/go"));
+    build.env("GOROOT", root.join("usr/lib/go-1.19")).env("GOPATH", root.join("usr/share/gocode"));
+    build.env("GOCACHE", root.join("cache")).env("GO111MODULE", "off").env("CGO_ENABLED", "0");
+    let output = build.args(["build", "-o"]).args([&program, source]).output()?;
+    ensure!(output.status.success(), "go build: {}", String::from_utf8_lossy(&output.stderr));
+    Ok(program)
+}

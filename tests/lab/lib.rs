@@ -1,0 +1,95 @@
+//! The lab that the tests, the benchmarks and the demo share: real servers, local clusters, write loads and comparisons.
+//!
+//! Internal. It runs the sidecar as a process and must not depend on the crates that test with it.
+
+pub mod acked_writes;
+pub mod blockd;
+pub mod browser;
+pub mod build;
+pub mod cargo;
+pub mod child;
+pub mod client;
+pub mod client_libraries;
+pub mod clients;
+mod command;
+pub mod compare;
+pub mod damage;
+pub mod data;
+pub mod dns;
+pub mod earlier;
+pub mod forms;
+pub mod grammar;
+pub mod kaitai;
+pub mod load;
+pub mod netns;
+pub mod package;
+pub mod port;
+pub mod programs;
+pub mod progress;
+pub mod prometheus;
+pub mod recorder;
+pub mod sentinel;
+pub mod server;
+pub mod shard_writes;
+pub mod sidecar;
+pub mod stores;
+pub mod test_areas;
+pub mod test_ca;
+pub mod usage;
+
+use std::{
+    fs, io,
+    path::{Path, PathBuf},
+};
+
+use anyhow::{Result, ensure};
+
+/// Password of the [`documented_user`].
+pub const DOCUMENTED_PASSWORD: &str = "secret";
+
+/// Returns the root folder of the workspace.
+#[must_use]
+pub fn workspace() -> PathBuf {
+    let lab = Path::new(env!("CARGO_MANIFEST_DIR"));
+    lab.ancestors().nth(2).unwrap_or(lab).to_owned()
+}
+
+/// Returns the Rust files below a folder, without those of builds.
+///
+/// # Errors
+/// A folder can't be read.
+pub fn rust_files(folder: &Path) -> io::Result<Vec<PathBuf>> {
+    files_with("rs", folder)
+}
+
+/// Returns the pages of the manual below a folder.
+///
+/// # Errors
+/// A folder can't be read.
+pub fn pages(folder: &Path) -> io::Result<Vec<PathBuf>> {
+    files_with("md", folder)
+}
+
+fn files_with(suffix: &str, folder: &Path) -> io::Result<Vec<PathBuf>> {
+    let mut found = Vec::new();
+    for entry in fs::read_dir(folder)? {
+        let entry = entry?.path();
+        if entry.is_dir() && !entry.ends_with("target") {
+            found.extend(files_with(suffix, &entry)?);
+        } else if entry.extension().is_some_and(|extension| extension == suffix) {
+            found.push(entry);
+        }
+    }
+    Ok(found)
+}
+
+/// Returns the rules of the user `segue` of `docs/upgrade.md`, section "Permissions", for `ACL SETUSER` or an ACL file.
+///
+/// # Errors
+/// The page can't be read, or has no such user.
+pub fn documented_user() -> Result<String> {
+    let page = fs::read_to_string(workspace().join("docs/upgrade.md"))?;
+    let lines: Vec<&str> = page.lines().filter_map(|line| line.strip_prefix("ACL SETUSER segue ")).collect();
+    ensure!(lines.len() > 1, "the page has no user: {lines:?}");
+    Ok(lines.join(" ").replace("PASSWORD", DOCUMENTED_PASSWORD))
+}
