@@ -7,20 +7,17 @@ use std::{
     sync::{Arc, Mutex, PoisonError},
 };
 
+use segue_config::{Config, upgrade::DriverKind};
 use segue_core::{Protocol, Release};
 use segue_described::{Described, Diagnostic};
+use segue_family_redis::{RedisDriver, RedisProbe};
 use segue_passthrough::Passthrough;
 use segue_redis::Redis;
-
-use crate::{
-    config::{Config, upgrade::DriverKind},
-    stores::{
-        directory::{DriverOptions, NodeDirectory},
-        driver::{Driver, Probe},
-        exec::{ExecDriver, ExecProbe},
-        no_driver::NoDriver,
-        redis::{RedisDriver, RedisProbe},
-    },
+use segue_store::{
+    directory::{DriverOptions, NodeDirectory},
+    driver::{Driver, Probe},
+    exec::{ExecDriver, ExecProbe},
+    no_driver::NoDriver,
 };
 
 /// A protocol and how its stores are asked and controlled.
@@ -237,8 +234,9 @@ pub fn nearest_releases(protocol: &dyn Protocol, name: &str) -> String {
 
 #[cfg(test)]
 mod tests {
+    use segue_config::{LinkTarget, ReleaseSetting};
+
     use super::*;
-    use crate::config::{LinkTarget, ReleaseSetting};
 
     #[test]
     fn the_config_on_the_page_of_described_protocols_loads() {

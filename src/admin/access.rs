@@ -3,10 +3,10 @@
 use std::{fmt, net::SocketAddr};
 
 use hyper::{HeaderMap, StatusCode, header::AUTHORIZATION};
+use segue_config::Admin;
 use subtle::ConstantTimeEq;
 
 use super::http::ApiError;
-use crate::config::Admin;
 
 /// The client of a connection.
 pub(super) enum Client {
@@ -65,13 +65,13 @@ fn has_token(headers: &HeaderMap, admin: &Admin) -> bool {
 #[cfg(test)]
 mod tests {
     use hyper::header::HeaderValue;
+    use segue_config::Secret;
 
     use super::*;
-    use crate::config::Secret;
 
     fn may_change(client: &Client, token: Option<&str>, authorization: Option<&str>) -> bool {
         let admin = Admin {
-            listen: crate::config::ADMIN_DEFAULT,
+            listen: segue_config::ADMIN_DEFAULT,
             socket: "/run/segue/admin.sock".into(),
             group: None,
             hosts: Vec::new(),

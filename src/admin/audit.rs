@@ -1,14 +1,12 @@
 //! Who changed what: the translation of this node, and the upgrade of all.
 
 use hyper::StatusCode;
+use segue_api::{AUDIT_SHOWN_MAX, AuditEntry, AuditStatus, TranslationAuditEntry};
+use segue_upgrade::{state::State, status::operator_commands};
 
 use super::{
     backend::AdminBackend,
     http::{Answer, ApiError, json},
-};
-use crate::{
-    api::{AUDIT_SHOWN_MAX, AuditEntry, AuditStatus, TranslationAuditEntry},
-    upgrade::{state::State, status::operator_commands},
 };
 
 /// Stands behind the author of an upgrade that was started by force. The journal has a single text for all of that.

@@ -2,15 +2,13 @@
 
 use std::{io, sync::Arc};
 
-use crate::{
-    agent::control::UpgradeControl,
-    api::{
-        ConfigStatus, LossesStatus, Status, TranslationAuditEntry, TranslationChange, TranslationStatus,
-        upgrade::RehearsalStatus,
-    },
-    config::Admin,
-    relay::{Tap, TapFilter},
+use segue_agent::control::UpgradeControl;
+use segue_api::{
+    ConfigStatus, LossesStatus, Status, TranslationAuditEntry, TranslationChange, TranslationStatus,
+    upgrade::RehearsalStatus,
 };
+use segue_config::Admin;
+use segue_relay::{Tap, TapFilter};
 
 /// Access to the running sidecar. Its functions must not block, except for [`Self::reload_config`] and
 /// [`Self::translation_changes`] and [`Self::rehearsal`], which read files.

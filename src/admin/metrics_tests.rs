@@ -1,7 +1,8 @@
 //! Metrics of an upgrade while it runs.
 
+use segue_agent::{control::UpgradeControl, metrics::UpgradeMetrics};
+
 use super::upgrade_tests::FakeControl;
-use crate::agent::{control::UpgradeControl, metrics::UpgradeMetrics};
 
 fn scrape(metrics: &UpgradeMetrics, control: &FakeControl) -> String {
     prometheus::TextEncoder::new()

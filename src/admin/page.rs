@@ -9,14 +9,11 @@ use hyper::{
     StatusCode,
     header::{CONTENT_SECURITY_POLICY, HeaderValue, REFERRER_POLICY, X_CONTENT_TYPE_OPTIONS},
 };
+use segue_relay::{LOSSES_UNLISTED, refusal_reasons};
 use serde::Serialize;
 
 use super::http::{self, Answer};
-use crate::{
-    cli::advice,
-    registry,
-    relay::{LOSSES_UNLISTED, refusal_reasons},
-};
+use crate::{cli::advice, registry};
 
 /// Lets the page load its own files and call its own sidecar, and nothing else.
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; \

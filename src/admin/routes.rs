@@ -7,6 +7,7 @@ use hyper::{
     header::{ALLOW, HeaderValue},
 };
 use prometheus::{Encoder, TextEncoder};
+use segue_base::net::accept::Place;
 use serde_json::json;
 
 use super::{
@@ -19,7 +20,6 @@ use super::{
     tap, translation,
     upgrade::{self, UpgradeAction},
 };
-use crate::net::accept::Place;
 
 /// Set of routes that a listener serves.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

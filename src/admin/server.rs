@@ -14,6 +14,11 @@ use http_body_util::Either;
 use hyper::{server::conn::http1, service::service_fn};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use rustix::net::sockopt::socket_peercred;
+use segue_base::{
+    accounts,
+    net::accept::{self, Place, Places},
+    tls::{self, Duplex},
+};
 use tokio::{
     net::{TcpListener, TcpStream, UnixListener, UnixStream},
     time::{sleep, timeout},
@@ -24,11 +29,6 @@ use super::{
     access::Client,
     backend::AdminBackend,
     routes::{self, Routes},
-};
-use crate::{
-    accounts,
-    net::accept::{self, Place, Places},
-    tls::{self, Duplex},
 };
 
 /// Maximum number of connections of each listener. A further one takes the place of a silent one.

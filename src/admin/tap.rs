@@ -14,6 +14,7 @@ use hyper::{
     body::{Body, Frame, Incoming},
     header::{CACHE_CONTROL, CONTENT_TYPE, HeaderValue},
 };
+use segue_relay::{Tap, TapFilter};
 use tokio::time::{Interval, MissedTickBehavior, interval};
 
 use super::{
@@ -21,7 +22,6 @@ use super::{
     backend::AdminBackend,
     http::{Answer, ApiError},
 };
-use crate::relay::{Tap, TapFilter};
 
 /// Time between two empty lines, by which both ends notice that the other one is gone.
 const ALIVE_PERIOD: Duration = Duration::from_secs(3);

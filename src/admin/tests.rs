@@ -1,9 +1,21 @@
 //! The admin API and the metrics endpoint over HTTP, with a fake sidecar.
 
-use std::{io, net::SocketAddr, sync::Arc, sync::Mutex, time::Duration};
+use std::{
+    io,
+    net::SocketAddr,
+    sync::{Arc, Mutex},
+    time::Duration,
+};
 
 use prometheus::{IntCounterVec, Opts, Registry};
+use segue_agent::control::UpgradeControl;
+use segue_api::{
+    AuditEntry, AuditStatus, ConfigStatus, LossCount, LossesStatus, NodeStatus, Status,
+    TranslationAuditEntry, TranslationChange, TranslationStatus,
+};
+use segue_config::{ADMIN_DEFAULT, Admin, Secret};
 use segue_lab::port;
+use segue_relay::{Tap, TapFilter};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::{TcpListener, TcpStream},
@@ -13,15 +25,6 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 
 use super::{upgrade_tests::FakeControl, *};
-use crate::{
-    agent::control::UpgradeControl,
-    api::{
-        AuditEntry, AuditStatus, ConfigStatus, LossCount, LossesStatus, NodeStatus, Status,
-        TranslationAuditEntry, TranslationChange, TranslationStatus,
-    },
-    config::{ADMIN_DEFAULT, Admin, Secret},
-    relay::{Tap, TapFilter},
-};
 
 /// A sidecar with a fixed status, which records the changes that it receives.
 #[derive(Default)]

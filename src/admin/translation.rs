@@ -1,13 +1,14 @@
 //! Changes of the translation.
 
 use hyper::StatusCode;
+use segue_api::TranslationChange;
+use segue_config::time::TIME_MAX;
 
 use super::{
     access::Client,
     backend::{AdminBackend, ChangeRefused, ChangeRefusedKind},
     http::{Answer, ApiError, author, json, parse},
 };
-use crate::{api::TranslationChange, config::time::TIME_MAX};
 
 /// Handles `PUT /v1/translation`.
 pub(super) fn change(body: &[u8], client: &Client, sidecar: &dyn AdminBackend) -> Result<Answer, ApiError> {

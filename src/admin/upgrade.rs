@@ -6,7 +6,20 @@ use std::{
 };
 
 use hyper::StatusCode;
+use segue_agent::control::UpgradeControl;
+use segue_api::{
+    INHERIT, TranslationChange,
+    upgrade::{PlanStatus, UpgradeStatus},
+};
+use segue_consensus::ProposeError;
 use segue_core::{LossPolicy, Mode, PeerName, Release, Verdict};
+use segue_relay::ChangeError;
+use segue_upgrade::{
+    plan::Command,
+    request::{RequestError, UpgradeRequest, ValidatedRequest},
+    state::{Entry, EntryResponse, State},
+    status,
+};
 use serde::Deserialize;
 use serde_json::json;
 
@@ -17,22 +30,7 @@ use super::{
     http::{Answer, ApiError, author, json, parse},
     translation::read_change,
 };
-use crate::{
-    agent::control::UpgradeControl,
-    api::{
-        INHERIT, TranslationChange,
-        upgrade::{PlanStatus, UpgradeStatus},
-    },
-    consensus::ProposeError,
-    registry,
-    relay::ChangeError,
-    upgrade::{
-        plan::Command,
-        request::{RequestError, UpgradeRequest, ValidatedRequest},
-        state::{Entry, EntryResponse, State},
-        status,
-    },
-};
+use crate::registry;
 
 /// Time for which a start waits for reports: a store may have come in sync a moment ago.
 const REPORTED_TIME_MAX: Duration = Duration::from_secs(4);

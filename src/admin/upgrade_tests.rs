@@ -6,26 +6,24 @@ use std::sync::{
 };
 
 use async_trait::async_trait;
+use segue_agent::control::UpgradeControl;
+use segue_api::{
+    AuditStatus,
+    upgrade::{NodeRole, PlanStatus, UpgradeStatus},
+};
+use segue_consensus::{ConsensusStatus, MemberStatus, ProposeError, StateMachine};
 use segue_core::PeerName;
+use segue_upgrade::{
+    request::UpgradeRequest,
+    state::{self, Entry, NodeRecord, State},
+    steps::{Outcome, Timestamp},
+    strategy::UpgradeStrategy,
+    topology::{Role, Topology},
+};
 
 use super::{
     Routes,
     tests::{Answer, FakeBackend, FakeServer, start},
-};
-use crate::{
-    agent::control::UpgradeControl,
-    api::{
-        AuditStatus,
-        upgrade::{NodeRole, PlanStatus, UpgradeStatus},
-    },
-    consensus::{ConsensusStatus, MemberStatus, ProposeError, StateMachine},
-    upgrade::{
-        request::UpgradeRequest,
-        state::{self, Entry, NodeRecord, State},
-        steps::{Outcome, Timestamp},
-        strategy::UpgradeStrategy,
-        topology::{Role, Topology},
-    },
 };
 
 /// State of an upgrade of three nodes, without a mesh. Its clock advances by a second each time it is read.

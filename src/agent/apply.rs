@@ -3,12 +3,10 @@
 use std::sync::Arc;
 
 use segue_core::Release;
+use segue_relay::RelayContext;
+use segue_upgrade::{state::State, steps::Step, transaction::Transaction};
 
 use super::{Agent, PERIOD, translation::AgreedTranslation};
-use crate::{
-    relay::RelayContext,
-    upgrade::{state::State, steps::Step, transaction::Transaction},
-};
 
 pub async fn run(agent: Arc<Agent>) {
     let mut states = agent.consensus.state();

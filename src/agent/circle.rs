@@ -11,16 +11,14 @@ use std::{
 };
 
 use segue_core::PeerName;
+use segue_store::driver::{Driver, DriverError, StoreStatus};
+use segue_upgrade::state::State;
 
 use super::{
     Agent,
     lasting::Lasting,
     masterless::{PROMOTED_AFTER, name_own_store, newest_of},
     report::{NodeReport, ReceivedReport},
-};
-use crate::{
-    stores::driver::{Driver, DriverError, StoreStatus},
-    upgrade::state::State,
 };
 
 /// Time for which a store tells the others that it has become master to end a circle. One of them may follow it by way of another
@@ -160,7 +158,7 @@ impl Agent {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::agent::report::StoreReport;
+    use crate::report::StoreReport;
 
     #[test]
     fn a_way_without_an_end_leads_to_a_circle() {

@@ -9,7 +9,7 @@ use std::{
     time::{Instant, SystemTime, UNIX_EPOCH},
 };
 
-use crate::upgrade::{state::State, steps::Timestamp, transaction::Transaction};
+use segue_upgrade::{state::State, steps::Timestamp, transaction::Transaction};
 
 #[derive(Debug, Default)]
 pub struct UpgradeClock {
@@ -62,8 +62,9 @@ pub fn time_of_day() -> Timestamp {
 mod tests {
     use std::time::Duration;
 
+    use segue_upgrade::{strategy::UpgradeStrategy, topology::Topology};
+
     use super::*;
-    use crate::upgrade::{strategy::UpgradeStrategy, topology::Topology};
 
     fn transaction(id: u64, started_at: u64) -> Transaction {
         let releases = ("redis-6.0".parse().unwrap(), "redis-8.0".parse().unwrap());

@@ -3,21 +3,19 @@
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
+use segue_api::upgrade::UpgradeNode;
+use segue_consensus::{ConsensusStatus, ProposeError};
 use segue_core::{PeerName, Release};
+use segue_upgrade::{
+    format,
+    plan::Command,
+    state::{Entry, EntryResponse, NodeRecord, State},
+    steps::Timestamp,
+    strategy::UpgradeStrategy,
+    topology::{NodeView, Role, Topology},
+};
 
 use super::{Agent, clock::time_of_day, managers, shards};
-use crate::{
-    api::upgrade::UpgradeNode,
-    consensus::{ConsensusStatus, ProposeError},
-    upgrade::{
-        format,
-        plan::Command,
-        state::{Entry, EntryResponse, NodeRecord, State},
-        steps::Timestamp,
-        strategy::UpgradeStrategy,
-        topology::{NodeView, Role, Topology},
-    },
-};
 
 // The simulation runs the leader's rounds without an agent.
 pub use super::{

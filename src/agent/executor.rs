@@ -5,14 +5,15 @@ use std::{
     time::{Duration, Instant},
 };
 
-use super::{
-    Agent, PERIOD,
-    steps::{REPORT_TIME, StepContext, StepError, StepRun},
-};
-use crate::upgrade::{
+use segue_upgrade::{
     state::{Entry, State},
     steps::{Action, Outcome, Step},
     transaction::Transaction,
+};
+
+use super::{
+    Agent, PERIOD,
+    steps::{REPORT_TIME, StepContext, StepError, StepRun},
 };
 
 /// Longest pause before another attempt at a failed step, because its cause may take a moment to go away.

@@ -9,13 +9,13 @@ use std::{
 };
 
 use segue_core::PeerName;
+use segue_relay::ReplicationStatus;
 
 use super::{
     Agent,
     lasting::Lasting,
     steps::{StepContext, StepError},
 };
-use crate::relay::ReplicationStatus;
 
 /// Time without a link here after which a replica is not expected back. A store notices the end of its link sooner, and tries
 /// again every second.

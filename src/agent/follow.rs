@@ -6,14 +6,12 @@ use std::{
     time::{Duration, Instant},
 };
 
+use segue_config::StoreAddress;
 use segue_core::PeerName;
+use segue_store::driver::{Demoted, Driver, DriverError, StoreStatus};
+use segue_upgrade::{state::State, transaction::Transaction};
 
 use super::{Agent, clock::UpgradeClock};
-use crate::{
-    config::StoreAddress,
-    stores::driver::{Demoted, Driver, DriverError, StoreStatus},
-    upgrade::{state::State, transaction::Transaction},
-};
 
 /// Time after the end of a transaction, as this process has seen it, in which a secondary is still led to its master. Later, its
 /// operator decides whom it follows.
@@ -186,10 +184,11 @@ impl Agent {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
-    use crate::upgrade::{
+    use segue_upgrade::{
         steps::Timestamp, strategy::UpgradeStrategy, topology::Topology, transaction::Phase,
     };
+
+    use super::*;
 
     fn state(phase: Phase, master_moves: u64, seen_at: Timestamp) -> State {
         let topology = Topology { master_moves, seen_at, ..Topology::of_nodes(3) };

@@ -6,6 +6,8 @@
 use std::time::Duration;
 
 use segue_core::PeerName;
+use segue_store::driver::StoreStatus;
+use segue_upgrade::transaction::Transaction;
 use tokio::time::timeout;
 
 use super::{
@@ -13,7 +15,6 @@ use super::{
     report::STATUS_TIME_MAX,
     steps::{StepContext, StepError, StepRun},
 };
-use crate::{stores::driver::StoreStatus, upgrade::transaction::Transaction};
 
 /// Time after which the store is stopped anyway, because a rollback must go on. The sidecars tell their stores within a second,
 /// and a store before 6.2 connects within another one.

@@ -3,18 +3,16 @@
 use std::{io, path::Path, time::Duration};
 
 use rustix::fs::statvfs;
+use segue_api::RefusalStatus;
+use segue_config::Upgrade;
+use segue_consensus::ConsensusStatus;
 use segue_core::PeerName;
+use segue_store::driver::StoreStatus;
+use segue_upgrade::{steps::Step, topology::Topology, transaction::Transaction};
 
 use super::{
     Agent,
     steps::{StepContext, StepError},
-};
-use crate::{
-    api::RefusalStatus,
-    config::Upgrade,
-    consensus::ConsensusStatus,
-    stores::driver::StoreStatus,
-    upgrade::{steps::Step, topology::Topology, transaction::Transaction},
 };
 
 /// Age up to which a refused link keeps a gate closed. A store tries again every second, so an older refusal is no longer

@@ -1,13 +1,12 @@
-use super::*;
-use crate::{
-    consensus::MemberStatus,
-    upgrade::{
-        plan::Event,
-        steps::{Step, Timestamp},
-        strategy::UpgradeStrategy,
-        topology::{NodeView, Role},
-    },
+use segue_consensus::MemberStatus;
+use segue_upgrade::{
+    plan::Event,
+    steps::{Step, Timestamp},
+    strategy::UpgradeStrategy,
+    topology::{NodeView, Role},
 };
+
+use super::*;
 
 /// Returns a transaction whose master is n1, and in which n2 is next to pass its first gate.
 fn started() -> Transaction {
@@ -16,7 +15,7 @@ fn started() -> Transaction {
         Transaction::begin(1, releases, UpgradeStrategy::default(), Topology::of_nodes(3), Timestamp(0));
     let (mut transaction, actions) = started.unwrap();
     for action in actions {
-        let done = Event::Ended(action.id, crate::upgrade::steps::Outcome::Done);
+        let done = Event::Ended(action.id, segue_upgrade::steps::Outcome::Done);
         transaction.handle(done, Timestamp(0));
     }
     let pending: Vec<_> = transaction.unfinished().map(|action| (&*action.node, action.step)).collect();

@@ -7,6 +7,15 @@ use std::{
 };
 
 use segue_core::PeerName;
+use segue_store::driver::Shard;
+use segue_upgrade::{
+    format,
+    plan::Event,
+    state::{Entry, State},
+    steps::Timestamp,
+    topology::{NodeView, Role, Topology},
+    transaction::Transaction,
+};
 
 use super::{
     Agent, PERIOD, managers,
@@ -14,17 +23,6 @@ use super::{
     outages::Outages,
     report::{IDLE_PERIOD, NodeReport, REPORT_AGE_MAX, ReceivedReport, StoreReport},
     shards,
-};
-use crate::{
-    stores::driver::Shard,
-    upgrade::{
-        format,
-        plan::Event,
-        state::{Entry, State},
-        steps::Timestamp,
-        topology::{NodeView, Role, Topology},
-        transaction::Transaction,
-    },
 };
 
 /// Largest age of a report while no transaction runs. Connected sidecars then report only changes.
@@ -384,14 +382,13 @@ fn unexpected_master(reports: &[ReceivedReport], running: &Transaction) -> Optio
 
 #[cfg(test)]
 mod tests {
-    use super::*;
-    use crate::{
-        consensus::StateMachine,
-        upgrade::{
-            state::{Entry, EntryResponse},
-            strategy::UpgradeStrategy,
-        },
+    use segue_consensus::StateMachine;
+    use segue_upgrade::{
+        state::{Entry, EntryResponse},
+        strategy::UpgradeStrategy,
     };
+
+    use super::*;
 
     const LAG_BYTES_MAX: u64 = 100;
 

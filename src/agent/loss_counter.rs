@@ -6,9 +6,9 @@ use std::{
     sync::{Mutex, MutexGuard, PoisonError},
 };
 
+use segue_base::atomic_file;
+use segue_relay::DataLosses;
 use serde::{Deserialize, Serialize};
-
-use crate::{atomic_file, relay::DataLosses};
 
 /// Files of a counter.
 #[derive(Clone, Copy)]

@@ -2,8 +2,9 @@
 
 use std::collections::BTreeSet;
 
+use segue_upgrade::topology::Topology;
+
 use super::report::ReceivedReport;
-use crate::upgrade::topology::Topology;
 
 /// Marks the nodes on whose hosts a part of a manager was heard. Those that were marked `before` stay so, because a part that is
 /// being upgraded is silent.

@@ -2,7 +2,7 @@
 //! or a name leads clients to it.
 //!
 //! During a switchover, the old master's sidecar holds writes until the hook has ended, for at most
-//! [`PROMOTED_TIME_MAX`](crate::stores::driver::PROMOTED_TIME_MAX). The hook also runs if somebody else has promoted the
+//! [`PROMOTED_TIME_MAX`](segue_store::driver::PROMOTED_TIME_MAX). The hook also runs if somebody else has promoted the
 //! store, and again after a restart of the sidecar if it is not known to have ended.
 //!
 //! Until the hook has succeeded, clients may be led to the old master. So the upgrade stops no store of the cluster meanwhile.
@@ -16,23 +16,20 @@ use std::{
 };
 
 use async_trait::async_trait;
+use segue_api::upgrade::NodeProblem;
+use segue_base::{atomic_file, net, process};
+use segue_config::{
+    StoreAddress,
+    hook::{Hook, Placeholder},
+};
+use segue_store::driver::{RoleListener, StoreStatus};
+use segue_upgrade::transaction::Phase;
 use serde::{Deserialize, Serialize};
 use tokio::sync::Mutex;
 
 use super::{
     Agent, PERIOD,
     steps::{StepContext, StepError, StepRun},
-};
-use crate::{
-    api::upgrade::NodeProblem,
-    atomic_file,
-    config::{
-        StoreAddress,
-        hook::{Hook, Placeholder},
-    },
-    net, process,
-    stores::driver::{RoleListener, StoreStatus},
-    upgrade::transaction::Phase,
 };
 
 const FILE: &str = "master-moved.json";

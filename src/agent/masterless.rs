@@ -12,18 +12,16 @@ use std::{
 };
 
 use async_trait::async_trait;
+use segue_api::upgrade::NodeProblem;
 use segue_core::PeerName;
+use segue_store::driver::{Driver, DriverError, Manager, StoreStatus, Switchover, SwitchoverControl};
+use segue_upgrade::{state::Entry, transaction::Transaction};
 use tokio::time::timeout;
 
 use super::{
     Agent,
     lasting::Lasting,
     report::{ReceivedReport, STATUS_TIME_MAX, StoreReport},
-};
-use crate::{
-    api::upgrade::NodeProblem,
-    stores::driver::{Driver, DriverError, Manager, StoreStatus, Switchover, SwitchoverControl},
-    upgrade::{state::Entry, transaction::Transaction},
 };
 
 /// Time without a master after which the leader agrees with the others on the store that has the newest data.
@@ -206,11 +204,10 @@ impl SwitchoverControl for Appointment<'_> {
 
 #[cfg(test)]
 mod tests {
+    use segue_upgrade::{steps::Timestamp, strategy::UpgradeStrategy, topology::Topology};
+
     use super::*;
-    use crate::{
-        agent::report::NodeReport,
-        upgrade::{steps::Timestamp, strategy::UpgradeStrategy, topology::Topology},
-    };
+    use crate::report::NodeReport;
 
     fn report(node: &str, replication_id: &str, offset: u64) -> ReceivedReport {
         let store =

@@ -7,16 +7,13 @@ use prometheus::{
     proto::MetricFamily,
 };
 use segue_core::PeerName;
+use segue_store::driver::Manager;
+use segue_upgrade::{state::State, steps::Generation, transaction::Phase};
 
 use super::report::StoreReport;
-use crate::{
-    stores::driver::Manager,
-    upgrade::{state::State, steps::Generation, transaction::Phase},
-};
 
 /// Returns the values of the label in `segue_store_state{state}`.
-#[cfg(test)]
-pub(crate) fn store_states() -> impl Iterator<Item = &'static str> {
+pub fn store_states() -> impl Iterator<Item = &'static str> {
     StoreState::ALL.into_iter().map(StoreState::label)
 }
 
@@ -103,7 +100,7 @@ impl Metrics {
     }
 
     /// Returns all metrics that the agent's tasks set, also those without a sample.
-    pub(crate) fn collectors(&self) -> Vec<Box<dyn Collector>> {
+    pub fn collectors(&self) -> Vec<Box<dyn Collector>> {
         vec![
             Box::new(self.store_state.clone()),
             Box::new(self.manager_disagrees.clone()),
@@ -195,7 +192,7 @@ impl UpgradeMetrics {
     }
 
     /// Returns all metrics of the agreed state, also those without a sample.
-    pub(crate) fn collectors(&self) -> Vec<Box<dyn Collector>> {
+    pub fn collectors(&self) -> Vec<Box<dyn Collector>> {
         vec![
             Box::new(self.transaction.clone()),
             Box::new(self.paused.clone()),

@@ -2,13 +2,13 @@
 
 use std::path::{Path, PathBuf};
 
+use segue_base::atomic_file;
 use serde::{Deserialize, Serialize};
 
 use super::{
     Agent,
     steps::{StepContext, StepError, StepRun},
 };
-use crate::atomic_file;
 
 const FILE: &str = "upgrade-before.json";
 /// Number of users whose lost rights a reason names, so that it stays readable.
@@ -19,7 +19,7 @@ pub struct OldStore {
     transaction: u64,
     /// The configuration files, as the store named them.
     pub files: Vec<PathBuf>,
-    /// See [`Driver::rights`](crate::stores::driver::Driver::rights).
+    /// See [`Driver::rights`](segue_store::driver::Driver::rights).
     rights: Vec<String>,
 }
 

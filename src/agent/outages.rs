@@ -7,9 +7,9 @@ use std::{
 };
 
 use segue_core::PeerName;
+use segue_upgrade::topology::Topology;
 
 use super::report::{ReceivedReport, StoreReport};
-use crate::upgrade::topology::Topology;
 
 /// Age from which on a report counts as missing. They come every second.
 const MISSING_AFTER: Duration = Duration::from_secs(3);
@@ -112,7 +112,7 @@ fn seen(master: &ReceivedReport) -> Seen {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::agent::report::NodeReport;
+    use crate::report::NodeReport;
 
     fn report(node: &str, is_master: bool, error: Option<&str>, age_s: u64) -> ReceivedReport {
         let store = StoreReport { is_master, error: error.map(str::to_owned), ..StoreReport::default() };

@@ -2,25 +2,23 @@
 
 use std::{env, ffi::OsStr, os::unix::fs::PermissionsExt, path::Path};
 
+use segue_config::{
+    Config, ReleaseSetting,
+    hook::{Hook, Placeholder},
+    intercept::InterceptMode,
+};
 use segue_core::PeerName;
+use segue_store::driver::Driver;
+use segue_upgrade::{
+    format,
+    state::Entry,
+    steps::{Generation, Step},
+    transaction::{SavedSnapshot, Transaction},
+};
 
 use super::{
     Agent, is_release,
     steps::{StepContext, StepError, StepRun},
-};
-use crate::{
-    config::{
-        Config, ReleaseSetting,
-        hook::{Hook, Placeholder},
-        intercept::InterceptMode,
-    },
-    stores::driver::Driver,
-    upgrade::{
-        format,
-        state::Entry,
-        steps::{Generation, Step},
-        transaction::{SavedSnapshot, Transaction},
-    },
 };
 
 /// Number of times that this node's store, or a link to another one, may fail to answer before the step fails. One failure ends the

@@ -7,16 +7,14 @@ use std::{
     time::{Duration, Instant},
 };
 
+use segue_api::upgrade::{NodeProblem, PROBLEMS_MAX, UpgradeNode};
+use segue_config::{Config, LinkTarget, StoreAddress};
+use segue_consensus::ConsensusStatus;
 use segue_core::PeerName;
+use segue_store::driver::StoreStatus;
+use segue_upgrade::state::State;
 
 use super::{Agent, PERIOD, report::ReceivedReport};
-use crate::{
-    api::upgrade::{NodeProblem, PROBLEMS_MAX, UpgradeNode},
-    config::{Config, LinkTarget, StoreAddress},
-    consensus::ConsensusStatus,
-    stores::driver::StoreStatus,
-    upgrade::state::State,
-};
 
 /// Age up to which a refused link is reported. A replica whose link was refused tries again within a minute.
 const REFUSAL_AGE_MAX: Duration = Duration::from_secs(60);
@@ -170,14 +168,12 @@ fn node_at(config: &Config, address: &StoreAddress) -> Option<PeerName> {
 mod tests {
     use std::path::Path;
 
+    use segue_consensus::StateMachine;
     use segue_core::Protocol;
     use segue_redis::Redis;
+    use segue_upgrade::state::{Entry, NodeRecord};
 
     use super::*;
-    use crate::{
-        consensus::StateMachine,
-        upgrade::state::{Entry, NodeRecord},
-    };
 
     #[test]
     fn reports_from_before_a_move_and_elections_are_no_problems() {

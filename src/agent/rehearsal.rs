@@ -6,7 +6,8 @@ use std::{
     path::Path,
 };
 
-use crate::{api::upgrade::RehearsalStatus, atomic_file};
+use segue_api::upgrade::RehearsalStatus;
+use segue_base::atomic_file;
 
 const FILE: &str = "rehearsal.json";
 

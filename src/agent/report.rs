@@ -7,21 +7,19 @@ use std::{
 };
 
 use bytes::Bytes;
+use segue_api::upgrade::{NodeProblem, RehearsalStatus};
+use segue_config::{Config, StoreAddress};
+use segue_consensus as consensus;
 use segue_core::PeerName;
+use segue_store::driver::{Driver, Manager, StoreStatus};
+use segue_upgrade::{
+    format,
+    state::{Entry, EntryResponse, NodeRecord, State},
+};
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 
 use super::{Agent, PERIOD, follow, loss_counter::Count, rehearsal};
-use crate::{
-    api::upgrade::{NodeProblem, RehearsalStatus},
-    config::{Config, StoreAddress},
-    consensus,
-    stores::driver::{Driver, Manager, StoreStatus},
-    upgrade::{
-        format,
-        state::{Entry, EntryResponse, NodeRecord, State},
-    },
-};
 
 /// Shortest time between two entries that only tell whether the node is in sync, because a node near the limit would
 /// otherwise cause an entry every second.

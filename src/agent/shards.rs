@@ -10,21 +10,19 @@ use std::{
 
 use arc_swap::ArcSwap;
 use async_trait::async_trait;
+use segue_config::StoreAddress;
 use segue_core::{PeerName, StreamPosition};
+use segue_store::driver::{ClusterDriver, ClusterLimits, ClusterNode, Driver, Shard, SwitchoverControl};
+use segue_upgrade::{
+    steps::{Action, Step},
+    topology::{SMALL_NODES_MAX, Topology},
+    transaction::Transaction,
+};
 
 use super::{
     Agent,
     report::{REPORT_AGE_MAX, ReceivedReport, StoreReport},
     steps::{StepContext, StepError, StepRun},
-};
-use crate::{
-    config::StoreAddress,
-    stores::driver::{ClusterDriver, ClusterLimits, ClusterNode, Driver, Shard, SwitchoverControl},
-    upgrade::{
-        steps::{Action, Step},
-        topology::{SMALL_NODES_MAX, Topology},
-        transaction::Transaction,
-    },
 };
 
 /// Number of times that a step may ask the cluster in vain to move a role. Elections of two shards can collide once or twice.

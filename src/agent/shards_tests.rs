@@ -1,7 +1,7 @@
 use std::time::Duration;
 
 use super::*;
-use crate::agent::report::NodeReport;
+use crate::report::NodeReport;
 
 fn shard(master: &str, replica: &str) -> Shard {
     Shard { master: master.into(), replicas: vec![replica.into()] }

@@ -4,15 +4,13 @@
 //! files that the store names: a newer store writes them by `CONFIG REWRITE`, and a sentinel calls that at each failover.
 
 use segue_core::Release;
+use segue_store::{config_file, driver::StoreStatus};
+use segue_upgrade::steps::Generation;
 
 use super::{
     Agent, is_release,
     old_store::OldStore,
     steps::{StepContext, StepError, StepRun, release_of},
-};
-use crate::{
-    stores::{config_file, driver::StoreStatus},
-    upgrade::steps::Generation,
 };
 
 impl Agent {

@@ -9,21 +9,19 @@ use std::{
     time::{Duration, Instant},
 };
 
+use segue_base::process;
+use segue_config::{
+    StoreAddress, Upgrade,
+    hook::{Hook, Placeholder},
+};
 use segue_core::{Protocol, Release, Verdict};
+use segue_store::driver::{Driver, DriverError, StoreStatus};
+use segue_upgrade::{
+    steps::{Action, Generation},
+    transaction::Transaction,
+};
 
 use super::{Agent, is_release, report::behind_bytes};
-use crate::{
-    config::{
-        StoreAddress, Upgrade,
-        hook::{Hook, Placeholder},
-    },
-    process,
-    stores::driver::{Driver, DriverError, StoreStatus},
-    upgrade::{
-        steps::{Action, Generation},
-        transaction::Transaction,
-    },
-};
 
 /// Time between a hook's limit and the deadline of its step, so that the hook's output can still be reported.
 pub(super) const REPORT_TIME: Duration = Duration::from_secs(3);
@@ -472,9 +470,9 @@ pub const fn release_of(transaction: &Transaction, generation: Generation) -> &R
 #[cfg(test)]
 mod tests {
     use segue_redis::Redis;
+    use segue_upgrade::{steps::Timestamp, strategy::UpgradeStrategy, topology::Topology};
 
     use super::*;
-    use crate::upgrade::{steps::Timestamp, strategy::UpgradeStrategy, topology::Topology};
 
     #[test]
     fn data_that_the_other_release_can_read_is_kept() {

@@ -6,16 +6,14 @@ use std::{
 };
 
 use async_trait::async_trait;
+use segue_config::StoreAddress;
 use segue_core::{PeerName, StreamPosition};
+use segue_store::driver::{StoreStatus, Switchover, SwitchoverControl};
+use segue_upgrade::{format, state::Entry, steps::Action, transaction::Transaction};
 
 use super::{
     Agent,
     steps::{StepContext, StepError, StepRun},
-};
-use crate::{
-    config::StoreAddress,
-    stores::driver::{StoreStatus, Switchover, SwitchoverControl},
-    upgrade::{format, state::Entry, steps::Action, transaction::Transaction},
 };
 
 impl Agent {

@@ -8,10 +8,11 @@ use std::{
     sync::{Mutex, PoisonError},
 };
 
+use segue_base::atomic_file;
 use segue_core::PeerName;
+use segue_store::driver::StoreStatus;
+use segue_upgrade::transaction::Transaction;
 use serde::{Deserialize, Serialize};
-
-use crate::{atomic_file, stores::driver::StoreStatus, upgrade::transaction::Transaction};
 
 const FILE: &str = "upgrade-given.json";
 
@@ -83,8 +84,9 @@ impl SwitchoverRecord {
 
 #[cfg(test)]
 mod tests {
+    use segue_upgrade::{steps::Timestamp, strategy::UpgradeStrategy, topology::Topology};
+
     use super::*;
-    use crate::upgrade::{steps::Timestamp, strategy::UpgradeStrategy, topology::Topology};
 
     fn running() -> Transaction {
         let releases = ("redis-6.0".parse().unwrap(), "redis-8.0".parse().unwrap());

@@ -5,12 +5,11 @@
 
 use std::time::Duration;
 
+use segue_api::{SettingEnd, TranslationAuditEntry, TranslationChange};
+use segue_base::boot_time;
+use segue_upgrade::state::{Entry, State};
+
 use super::Agent;
-use crate::{
-    api::{SettingEnd, TranslationAuditEntry, TranslationChange},
-    boot_time,
-    upgrade::state::{Entry, State},
-};
 
 /// End of the author's name in the records of a node about a change of all nodes.
 const FOR_ALL: &str = " (for all nodes)";

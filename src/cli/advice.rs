@@ -186,13 +186,11 @@ mod tests {
     use std::collections::BTreeSet;
 
     use segue_core::{Grade, Loss, Refusal};
+    use segue_relay::{LOSSES_UNLISTED, refusal_reasons};
+    use segue_upgrade::transaction::PauseCause;
 
     use super::*;
-    use crate::{
-        registry,
-        relay::{LOSSES_UNLISTED, refusal_reasons},
-        upgrade::transaction::PauseCause,
-    };
+    use crate::registry;
 
     const TROUBLESHOOTING: &str = include_str!("../../docs/troubleshooting.md");
 

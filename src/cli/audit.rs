@@ -2,6 +2,7 @@
 
 use std::time::{Duration, UNIX_EPOCH};
 
+use segue_api::{AuditEntry, AuditStatus};
 use serde_json::Value;
 
 use super::{
@@ -9,7 +10,6 @@ use super::{
     status::{now_unix_s, typed},
     table::{Align, escape_control, table},
 };
-use crate::api::{AuditEntry, AuditStatus};
 
 /// End of the year 9999. The formatter refuses later times, which only a damaged record has.
 const TIME_MAX_S: u64 = 253_402_300_799;

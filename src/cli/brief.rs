@@ -3,7 +3,7 @@
 use super::table::{WIDTH_MAX, escape_control, wrap};
 
 /// Largest number of nodes that are all listed without `--details`.
-pub(super) const LISTED_MAX: usize = crate::upgrade::topology::SMALL_NODES_MAX;
+pub(super) const LISTED_MAX: usize = segue_upgrade::topology::SMALL_NODES_MAX;
 /// Largest number of nodes or links that a summary names in one place.
 pub(super) const NAMED_MAX: usize = 8;
 /// Length at which a summary cuts a message off. A reason may name every node.

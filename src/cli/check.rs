@@ -8,15 +8,13 @@ use std::{
     sync::Arc,
 };
 
+use segue_base::tls::TlsOptions;
+use segue_config::{Config, KnownProtocol, LinkTarget, ReleaseSetting, StoreAddress};
 use segue_core::{Protocol, Release};
+use segue_store::driver::{ConnectOptions, Probe};
 
 use super::{Failure, print};
-use crate::{
-    config::{Config, KnownProtocol, LinkTarget, ReleaseSetting, StoreAddress},
-    registry,
-    stores::driver::{ConnectOptions, Probe},
-    tls::TlsOptions,
-};
+use crate::registry;
 
 /// Checks a config file and prints a summary of it. Warnings go to stderr, or into the JSON.
 ///
@@ -214,9 +212,9 @@ mod tests {
     use async_trait::async_trait;
     use segue_core::Capabilities;
     use segue_redis::Redis;
+    use segue_store::driver::{DriverError, ServerVersion};
 
     use super::*;
-    use crate::stores::driver::{DriverError, ServerVersion};
 
     /// A store of a release that no table has, with `protected-mode` and no password.
     struct Unknown;

@@ -17,6 +17,8 @@ use hyper::{
     header::{AUTHORIZATION, CONTENT_TYPE, HOST},
 };
 use hyper_util::rt::TokioIo;
+use segue_base::tls::{Duplex, Keys, handshake};
+use segue_config::{AdminClient, Secret, StoreAddress};
 use serde_json::Value;
 use tokio::{
     net::{TcpStream, UnixStream},
@@ -24,10 +26,6 @@ use tokio::{
 };
 
 use super::Failure;
-use crate::{
-    config::{AdminClient, Secret, StoreAddress},
-    tls::{Duplex, Keys, handshake},
-};
 
 const CONNECT_TIME_MAX: Duration = Duration::from_secs(3);
 const RESPONSE_TIME_MAX: Duration = Duration::from_secs(10);

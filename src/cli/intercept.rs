@@ -3,17 +3,16 @@
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
+use segue_config::{Config, FailMode, KnownProtocol};
+use segue_intercept as intercept;
+use segue_intercept::{
+    InterceptError, Plan, guard,
+    verify::{Outcome, Proof},
+    watch,
+};
 use serde_json::{Value, json};
 
 use super::{ConfigArgs, Exit, Failure, print};
-use crate::{
-    config::{Config, FailMode, KnownProtocol},
-    intercept::{
-        self, InterceptError, Plan, guard,
-        verify::{Outcome, Proof},
-        watch,
-    },
-};
 
 #[derive(Clone, Debug, Args)]
 pub struct InterceptArgs {

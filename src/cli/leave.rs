@@ -13,7 +13,12 @@ mod check;
 use std::{cell::RefCell, collections::BTreeSet, net::SocketAddr, path::Path, time::Duration};
 
 use clap::Args;
+use segue_api::{LinkStatus, Status, upgrade::UpgradeStatus};
+use segue_config::{Config, KnownProtocol, LinkTarget, StoreAddress};
 use segue_core::{Protocol, Release, Verdict};
+use segue_intercept as intercept;
+use segue_intercept::{Plan, watch};
+use segue_store::driver::{Driver, StoreStatus};
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 
@@ -25,13 +30,7 @@ use super::{
     store_access,
     table::escape_control,
 };
-use crate::{
-    api::{LinkStatus, Status, upgrade::UpgradeStatus},
-    config::{Config, KnownProtocol, LinkTarget, StoreAddress},
-    intercept::{self, Plan, watch},
-    registry,
-    stores::driver::{Driver, StoreStatus},
-};
+use crate::registry;
 
 /// Time for a replica to begin to follow its master directly. A full sync that has begun may take any time.
 const LINK_TIME_MAX: Duration = Duration::from_secs(30);

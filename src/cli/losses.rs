@@ -1,10 +1,11 @@
 //! `segue losses`.
 
+use segue_api::LossesStatus;
+
 use super::{
     Failure, LossesArgs, client, print, render,
     status::{now_unix_s, typed},
 };
-use crate::api::LossesStatus;
 
 /// Prints the content that was left out since the sidecar started.
 ///

@@ -65,12 +65,10 @@ use std::{
 };
 
 use clap::{Args, Parser, Subcommand, ValueEnum};
+use segue_api::INHERIT;
+use segue_config::{Config, ConfigError, Secret, time::time};
 use segue_core::{LossPolicy, Mode, Release};
 
-use crate::{
-    api::INHERIT,
-    config::{Config, ConfigError, Secret, time::time},
-};
 pub use client::AdminAddress;
 use client::Sidecar;
 pub use terminal::Terminal;
@@ -448,7 +446,7 @@ impl AdminArgs {
             })
         });
         let address =
-            self.admin.clone().unwrap_or_else(|| AdminAddress::Tcp(crate::config::ADMIN_DEFAULT.into()));
+            self.admin.clone().unwrap_or_else(|| AdminAddress::Tcp(segue_config::ADMIN_DEFAULT.into()));
         Ok(Sidecar::at(address, token.transpose()?))
     }
 }

@@ -6,15 +6,15 @@ use std::{
 };
 
 use indicatif::BinaryBytes;
+use segue_api::{
+    CertificateStatus, EndStatus, KnownRelease, LimitStatus, LinkStatus, LossesStatus, NodeStatus,
+    PeerTranslation, PinStatus, RefusalStatus, SettingEnd, Status, TranslationStatus,
+};
 
 use super::{
     advice,
     brief::{LISTED_MAX, NAMED_MAX, fit},
     table::{Align, escape_control, table},
-};
-use crate::api::{
-    CertificateStatus, EndStatus, KnownRelease, LimitStatus, LinkStatus, LossesStatus, NodeStatus,
-    PeerTranslation, PinStatus, RefusalStatus, SettingEnd, Status, TranslationStatus,
 };
 
 /// Number of the newest losses that are listed one by one.

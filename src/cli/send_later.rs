@@ -8,6 +8,7 @@ use std::{
     time::Duration,
 };
 
+use segue_base::tls::{AuthClients, Duplex, Files, Keys, TlsOptions, handshake};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::TcpStream,
@@ -17,7 +18,6 @@ use tokio::{
 };
 
 use super::{Failure, SendLaterArgs};
-use crate::tls::{AuthClients, Duplex, Files, Keys, TlsOptions, handshake};
 
 /// Time limit for the TLS handshake with the store, and for its last answers.
 const STORE_TIME_MAX: Duration = Duration::from_secs(5);

@@ -5,6 +5,7 @@ use std::{
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
+use segue_api::Status;
 use serde_json::Value;
 
 use super::{
@@ -12,7 +13,6 @@ use super::{
     client::{self, Sidecar},
     print, print_more, render,
 };
-use crate::api::Status;
 
 const REFRESH: Duration = Duration::from_secs(1);
 

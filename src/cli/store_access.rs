@@ -3,14 +3,12 @@
 use std::sync::Arc;
 
 use prometheus::{IntCounterVec, Opts};
+use segue_base::tls::ReloadingKeys;
+use segue_config::Config;
+use segue_store::{directory::NodeDirectory, driver::Driver};
 
 use super::Failure;
-use crate::{
-    config::Config,
-    registry,
-    stores::{directory::NodeDirectory, driver::Driver},
-    tls::ReloadingKeys,
-};
+use crate::registry;
 
 /// Returns the driver of the node's store, or `None` for a witness. It logs in as the sidecar does.
 pub(super) fn driver(config: &Config) -> Result<Option<Arc<dyn Driver>>, Failure> {

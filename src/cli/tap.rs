@@ -6,9 +6,9 @@ use std::{
 };
 
 use clap::Args;
+use segue_api::tap::{TapLine, TappedMessage};
 
 use super::{AdminArgs, Failure, client, print_more, table::escape_control};
-use crate::api::tap::{TapLine, TappedMessage};
 
 /// Latest time that can be written with four digits for the year, in milliseconds.
 const TIME_MAX_MS: u64 = 253_402_300_799_999;
@@ -115,8 +115,9 @@ fn render(line: &TapLine) -> String {
 
 #[cfg(test)]
 mod tests {
+    use segue_api::tap::TappedLoss;
+
     use super::*;
-    use crate::api::tap::TappedLoss;
 
     #[test]
     fn a_message_is_shown_with_all_that_was_sent_in_its_place() {

@@ -1,9 +1,9 @@
 //! `segue translate`.
 
+use segue_api::{TranslationChange, TranslationStatus};
 use segue_core::LossPolicy;
 
 use super::{Failure, TranslateArgs, client, print, render, status::typed};
-use crate::api::{TranslationChange, TranslationStatus};
 
 /// Changes the translation mode of a sidecar, or of all. `user` is recorded as the author.
 ///

@@ -5,6 +5,8 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use segue_base::tls::{AuthClients, Keys};
+
 use super::{
     ADMIN_DEFAULT, Secret,
     check::secret,
@@ -13,7 +15,6 @@ use super::{
     raw::{LISTEN_EXPECTED, listen_address, non_empty},
     tls::{self, RawTls},
 };
-use crate::tls::{AuthClients, Keys};
 
 /// File name of the socket in the state folder that is used if the table names none.
 const SOCKET_DEFAULT: &str = "admin.sock";

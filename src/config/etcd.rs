@@ -2,6 +2,7 @@
 
 use std::{fmt, path::Path, str::FromStr, time::Duration};
 
+use segue_base::tls::{ClientFiles, KeysError};
 use segue_core::PeerName;
 
 use super::{
@@ -12,7 +13,6 @@ use super::{
     problem::Problems,
     raw::{RawStore, non_empty},
 };
-use crate::tls::{ClientFiles, KeysError};
 
 /// Largest number of endpoints.
 pub const ENDPOINTS_MAX: usize = 16;

@@ -2,6 +2,7 @@
 
 use std::{net::SocketAddr, path::Path, time::Duration};
 
+use segue_base::tls::{AuthClients, Keys};
 use segue_core::PeerName;
 
 use super::{
@@ -11,7 +12,6 @@ use super::{
     raw::{LISTEN_EXPECTED, RawStore, listen_address},
     tls::{self, RawTls},
 };
-use crate::tls::{AuthClients, Keys};
 
 /// Largest number of sidecars in a mesh. Every member greets every other one each second, so that their requests grow with
 /// the square of this number. Larger clusters can use an etcd.

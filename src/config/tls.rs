@@ -2,11 +2,12 @@
 
 use std::{path::Path, time::SystemTime};
 
+use segue_base::tls::{AuthClients, Files, Keys, KeysError, TlsOptions};
+
 use super::{
     document::{Located, Section},
     problem::Problems,
 };
-use crate::tls::{AuthClients, Files, Keys, KeysError, TlsOptions};
 
 pub(super) struct RawTls {
     certificate_file: Option<Located<String>>,

@@ -110,7 +110,7 @@ impl Metrics {
     }
 
     /// Returns all metrics of the mesh, also those without a sample.
-    pub(crate) fn collectors(&self) -> Vec<Box<dyn Collector>> {
+    pub fn collectors(&self) -> Vec<Box<dyn Collector>> {
         vec![
             Box::new(self.member.clone()),
             Box::new(self.leader.clone()),

@@ -148,13 +148,11 @@ fn run(
 
 #[cfg(test)]
 mod tests {
+    use segue_config::StoreProcess;
     use serde_json::json;
 
     use super::*;
-    use crate::{
-        config::StoreProcess,
-        intercept::plan::{Action, Family, Match, Rule},
-    };
+    use crate::plan::{Action, Family, Match, Rule};
 
     fn plan(cgroup: &str) -> Plan {
         let store = StoreProcess::Cgroup(cgroup.to_owned());

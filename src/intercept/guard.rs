@@ -16,12 +16,12 @@ use std::{
 };
 
 use prometheus::IntCounter;
+use segue_config::{Config, FailMode};
 
 use super::{
     InterceptError, Plan, remove,
     watch::{self, Event, REPAIRED, Watch},
 };
-use crate::config::{Config, FailMode};
 
 const LOCK_FILE: &str = "intercept.lock";
 /// Time in which the kernel has closed all files of a process that has ended.

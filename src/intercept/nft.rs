@@ -2,8 +2,9 @@
 
 use std::fmt::{self, Write};
 
+use segue_config::{Direction, InterceptMode, StoreProcess};
+
 use super::plan::{Action, Family, Match, Plan, Rule};
-use crate::config::{Direction, InterceptMode, StoreProcess};
 
 /// Priority of the routing rule: after `local`, which has 0, and before `main`, which has 32766.
 const ROUTE_PRIORITY: u32 = 110;

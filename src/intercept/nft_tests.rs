@@ -2,8 +2,9 @@
 
 use std::path::Path;
 
+use segue_config::{Config, KnownProtocol};
+
 use super::*;
-use crate::config::{Config, KnownProtocol};
 
 fn plan(intercept: &str) -> Plan {
     plan_with("open", intercept)

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use crate::config::{Cidr, Config, FailMode, InterceptMode, StoreProcess};
+use segue_config::{Cidr, Config, FailMode, InterceptMode, StoreProcess};
 
 /// Rules of one sidecar, in the order in which the kernel tries them.
 #[derive(Clone, Debug, PartialEq, Eq)]

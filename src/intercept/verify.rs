@@ -18,6 +18,8 @@ use std::{
 };
 
 use rustix::{process::Uid, thread::set_thread_uid};
+use segue_base::accounts::uid;
+use segue_config::{Cidr, Config, Peer, StoreProcess};
 use socket2::{Domain, Socket, Type};
 
 use super::{
@@ -26,10 +28,6 @@ use super::{
     guard,
     plan::{Action, Family, Match, Rule},
     probe_host::{HOST_4, HOST_6, ProbeHost},
-};
-use crate::{
-    accounts::uid,
-    config::{Cidr, Config, Peer, StoreProcess},
 };
 
 /// Time limit for a connection to reach its rule. It does not have to succeed.

@@ -78,7 +78,7 @@ fn record_wanted(state_dir: &Path, wanted: Option<&Plan>) -> Result<(), Intercep
     let file = state_dir.join(WANTED_FILE);
     let result = match wanted {
         Some(plan) => fs::create_dir_all(state_dir).and_then(|()| fs::write(&file, plan.ruleset())),
-        None => crate::atomic_file::remove(&file),
+        None => segue_base::atomic_file::remove(&file),
     };
     result.map_err(|error| InterceptError::Io(file.display().to_string(), error))
 }

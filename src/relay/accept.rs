@@ -7,6 +7,12 @@ use std::{
     time::{Duration, Instant},
 };
 
+use segue_base::{
+    net::Acceptor,
+    tls::{Stream, TlsError},
+};
+use segue_config as config;
+use segue_config::LinkTarget;
 use segue_core::{FaultKind, Hints, Refusal, Session, Side};
 use tokio::net::TcpStream;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
@@ -21,11 +27,6 @@ use super::{
     session_host::SessionHost,
     upgrade_pin::exceed_pin,
     workers::WorkerGuard,
-};
-use crate::{
-    config::{self, LinkTarget},
-    net::Acceptor,
-    tls::{Stream, TlsError},
 };
 
 /// Pause of a listener after a failed accept, which mostly means that no file descriptors are left.

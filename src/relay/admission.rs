@@ -8,13 +8,11 @@ use std::{
     time::{Duration, Instant},
 };
 
-use crate::{
-    config,
-    net::{
-        pipes::{PIPE_FILES, PipePool},
-        rlimit,
-    },
+use segue_base::net::{
+    pipes::{PIPE_FILES, PipePool},
+    rlimit,
 };
+use segue_config as config;
 
 /// Time limit for the use of an [`OverdraftPermit`]. A link that exceeds it ends.
 pub const OVERDRAFT_TIME_MAX: Duration = Duration::from_secs(10);

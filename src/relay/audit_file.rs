@@ -1,12 +1,12 @@
 //! The file that records who changed the translation, when and why.
 
 use std::{
-    fs, io,
-    io::{Read, Seek, SeekFrom, Write},
+    fs,
+    io::{self, Read, Seek, SeekFrom, Write},
     path::{Path, PathBuf},
 };
 
-use crate::api::TranslationAuditEntry;
+use segue_api::TranslationAuditEntry;
 
 const FILE: &str = "translation-changes.jsonl";
 /// Beyond this size the file is renamed to `….1`, in place of the one before.

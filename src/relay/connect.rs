@@ -2,6 +2,10 @@
 
 use std::{io, time::Duration};
 
+use segue_base::{
+    net,
+    tls::{Stream, TlsError, handshake},
+};
 use segue_core::Side;
 use tokio::{
     net::TcpStream,
@@ -9,10 +13,6 @@ use tokio::{
 };
 
 use super::{context::RelayContext, route::Route};
-use crate::{
-    net,
-    tls::{Stream, TlsError, handshake},
-};
 
 /// Pause before a listener that was not there is dialed again.
 const REFUSED_PAUSE: Duration = Duration::from_millis(100);

@@ -7,7 +7,16 @@ use std::{
 };
 
 use arc_swap::ArcSwap;
+use segue_api::{ConfigStatus, RefusalStatus};
+use segue_base::{
+    log_throttle::LogThrottle,
+    net::Listeners,
+    tls::{self, TlsError},
+};
+use segue_config as config;
+use segue_config::Config;
 use segue_core::{PeerName, Protocol, Side, Verdict};
+use segue_store::{directory::NodeDirectory, driver::Probe, master_finder::MasterFinder};
 use tokio_util::sync::CancellationToken;
 
 use super::{
@@ -23,14 +32,6 @@ use super::{
     stream_state::StreamStates,
     tap::Taps,
     translation::Translation,
-};
-use crate::{
-    api::{ConfigStatus, RefusalStatus},
-    config::{self, Config},
-    log_throttle::LogThrottle,
-    net::Listeners,
-    stores::{directory::NodeDirectory, driver::Probe, master_finder::MasterFinder},
-    tls::{self, TlsError},
 };
 
 #[derive(Debug, thiserror::Error)]

@@ -22,6 +22,7 @@ use rustix::{
     io::Errno,
     net::{SendFlags, send},
 };
+use segue_base::net::pipes::{PipePool, PooledPipe};
 use segue_core::Side;
 use socket2::SockRef;
 use tokio::{
@@ -38,7 +39,6 @@ use super::{
     admission::PRESSURE_READ_BYTES,
     link::{EndReason, FLUSH_TIME_MAX, Link},
 };
-use crate::net::pipes::{PipePool, PooledPipe};
 
 /// Size of the buffer that the connections of a thread share.
 const SHARED_BYTES: usize = 64 << 10;
@@ -324,7 +324,7 @@ mod tests {
     use tokio_util::sync::CancellationToken;
 
     use super::*;
-    use crate::relay::admission::BufferBudget;
+    use crate::admission::BufferBudget;
 
     /// Keeps an idle connection below 4 KiB, together with the overhead of the heap, the registrations of two sockets and
     /// the rest of the link's task.

@@ -14,6 +14,10 @@ use std::{
 };
 
 use bytes::{Buf, Bytes};
+use segue_base::tls::{
+    Stream,
+    stream::{Duplex, RECORD_BYTES_MAX, poll_read_record},
+};
 use segue_core::Side;
 use tokio::{io::ReadBuf, net::TcpStream, task::yield_now, time::timeout};
 
@@ -21,10 +25,6 @@ use super::{
     admission::PRESSURE_READ_BYTES,
     copy::{self, CopyError, Unsent},
     link::{EndReason, FLUSH_TIME_MAX, Link},
-};
-use crate::tls::{
-    Stream,
-    stream::{Duplex, RECORD_BYTES_MAX, poll_read_record},
 };
 
 /// Number of reads of one direction after which other connections have their turn.
@@ -171,21 +171,23 @@ impl TlsHalfDuplex {
 }
 
 #[cfg(test)]
+#[path = "../base/tls/fixtures.rs"]
+mod fixtures;
+
+#[cfg(test)]
 mod tests {
     use std::time::Duration;
 
+    use segue_base::tls::{AuthClients, Keys};
     use segue_lab::test_ca::TestCa;
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
     use tokio_util::sync::CancellationToken;
 
-    use super::*;
-    use crate::{
-        relay::admission::BufferBudget,
-        tls::{
-            AuthClients, Keys,
-            tests::{keys, linked, pair},
-        },
+    use super::{
+        fixtures::{keys, linked, pair},
+        *,
     };
+    use crate::admission::BufferBudget;
 
     const BULK_BYTES: usize = 8 << 20;
 

@@ -83,7 +83,7 @@ mod tests {
     use tokio_util::sync::CancellationToken;
 
     use super::*;
-    use crate::relay::admission::BufferBudget;
+    use crate::admission::BufferBudget;
 
     const MASTER: &str = "n1";
     const REPLICA: &str = "n2";

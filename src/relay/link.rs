@@ -11,15 +11,13 @@ use std::{
     time::{Duration, Instant},
 };
 
+use segue_api::{EndStatus, LinkStatus};
+use segue_base::tls::{TlsError, stream::Version};
 use segue_core::{Capability, Fault, PeerName, Release, Side, StreamPosition, Verdict};
+use segue_store::directory::ResolvedRelease;
 use tokio_util::sync::CancellationToken;
 
 use super::admission::BufferBudget;
-use crate::{
-    api::{EndStatus, LinkStatus},
-    stores::directory::ResolvedRelease,
-    tls::{TlsError, stream::Version},
-};
 
 /// Time limit for sending the last bytes of an ending link.
 pub const FLUSH_TIME_MAX: Duration = Duration::from_secs(1);

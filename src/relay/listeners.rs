@@ -7,11 +7,11 @@ use std::{
     sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
 
+use segue_base::net::Listeners;
 use tokio::runtime::Handle;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use super::workers::Workers;
-use crate::net::Listeners;
 
 /// The listening sockets, the tasks that accept on them, and the threads that links run on.
 pub struct ListenerSet {

@@ -8,9 +8,8 @@ use std::{
     sync::{Mutex, MutexGuard, PoisonError},
 };
 
+use segue_api::{LOSSES_KEPT_MAX, LossCount, LossStatus, LossesStatus};
 use segue_core::{Grade, Loss, PeerName, Release};
-
-use crate::api::{LOSSES_KEPT_MAX, LossCount, LossStatus, LossesStatus};
 
 /// Largest number of separate counts; further combinations are counted as [`OTHER`]. Kinds are few and peers come from
 /// the config, so only a defect leads there.

@@ -2,10 +2,10 @@
 
 use std::{sync::Arc, time::Duration};
 
+use segue_config::LinkTarget;
 use tokio_util::sync::CancellationToken;
 
 use super::context::RelayContext;
-use crate::config::LinkTarget;
 
 /// Time after which clients are disconnected from a store that is no longer master.
 const CHECK_PERIOD: Duration = Duration::from_millis(100);

@@ -172,7 +172,7 @@ impl Metrics {
     }
 
     /// Returns all metrics of the relay, also those without a sample.
-    pub(crate) fn collectors(&self) -> Vec<Box<dyn Collector>> {
+    pub fn collectors(&self) -> Vec<Box<dyn Collector>> {
         vec![
             Box::new(self.build.clone()),
             Box::new(self.links.clone()),

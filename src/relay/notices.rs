@@ -1,14 +1,12 @@
 //! Tells the operator what is unusual about the stores at the ends of a link, and what a shadow translation finds.
 
-use segue_core::Shadowed;
-
-use segue_core::{Grade, Loss};
+use segue_core::{Grade, Loss, Shadowed};
+use segue_store::directory::ResolvedRelease;
 
 use super::{
     context::{RelayContext, unix_now_s},
     link::{EndInfo, Link},
 };
-use crate::stores::directory::ResolvedRelease;
 
 /// Names a reader to which the sidecar passes everything unchanged, as its release is unknown.
 pub fn log_reader(context: &RelayContext, link: &Link) {

@@ -7,10 +7,10 @@ use std::{
     sync::{Mutex, PoisonError},
 };
 
+use segue_api::PinStatus;
+use segue_base::atomic_file;
 use segue_core::{Mode, Release};
 use serde::{Deserialize, Serialize};
-
-use crate::{api::PinStatus, atomic_file};
 
 const PIN_FILE: &str = "spoken.json";
 

@@ -15,6 +15,10 @@ use std::{
 };
 
 use bytes::{Buf, Bytes, BytesMut};
+use segue_base::tls::{
+    Stream, TlsError, begins_tls,
+    stream::{ReadHalf, WriteHalf},
+};
 use segue_core::{Effect, Effects, Fault, Flow, Note, RoleMessage, Session, Side, buffer};
 use tokio::{
     io::AsyncWriteExt,
@@ -29,10 +33,6 @@ use super::{
     link::{EndReason, FLUSH_TIME_MAX, Link},
     role_order::RECEIVE_TIME_MAX,
     session_host::SessionHost,
-};
-use crate::tls::{
-    Stream, TlsError, begins_tls,
-    stream::{ReadHalf, WriteHalf},
 };
 
 /// Most bytes read at once.

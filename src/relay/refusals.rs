@@ -11,9 +11,8 @@ use std::{
     time::{Duration, Instant},
 };
 
+use segue_api::{REFUSALS_KEPT_MAX, RefusalStatus};
 use segue_core::{Capabilities, Held, PeerName, Refusal, Release};
-
-use crate::api::{REFUSALS_KEPT_MAX, RefusalStatus};
 
 /// First backoff of a refused peer. Each further attempt that is refused doubles it.
 const BACKOFF_MIN: Duration = Duration::from_secs(2);

@@ -6,6 +6,9 @@ use std::{
     sync::Arc,
 };
 
+use segue_api::{ConfigStatus, TranslationChange};
+use segue_config as config;
+use segue_config::{Config, LinkTarget};
 use segue_core::PeerName;
 
 use super::{
@@ -14,10 +17,6 @@ use super::{
     drain::drain,
     link::Link,
     toggle::set_translation,
-};
-use crate::{
-    api::{ConfigStatus, TranslationChange},
-    config::{self, Config, LinkTarget},
 };
 
 /// Reasons to refuse a config. Nothing has changed then.

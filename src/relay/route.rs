@@ -7,15 +7,14 @@ use std::{
     time::Duration,
 };
 
+use segue_base::net::{self, orig_dst, transparent};
+use segue_config as config;
+use segue_config::{Config, Direction, Intercept, InterceptMode, LinkTarget, StoreAddress};
 use segue_core::PeerName;
+use segue_store::directory::NodeDirectory;
 use tokio::net::{TcpStream, lookup_host};
 
 use super::context::RelayContext;
-use crate::{
-    config::{self, Config, Direction, Intercept, InterceptMode, LinkTarget, StoreAddress},
-    net::{self, orig_dst, transparent},
-    stores::directory::NodeDirectory,
-};
 
 /// Time limit for looking up the host name of a peer's store.
 const LOOKUP_TIME_MAX: Duration = Duration::from_secs(1);

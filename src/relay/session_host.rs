@@ -7,10 +7,14 @@ use std::{
 };
 
 use bytes::Bytes;
+use segue_api::ReleaseSource;
+use segue_config as config;
+use segue_config::LinkTarget;
 use segue_core::{
     Answer, Capabilities, End, Grade, Note, PeerName, PeerSettings, Question, Refusal, Release, RoleMessage,
     Side, StreamKey, Verdict,
 };
+use segue_store::directory::ResolvedRelease;
 
 use super::{
     admission::Limit,
@@ -24,11 +28,6 @@ use super::{
     settings::{Settings, TranslationSettings},
     stream_state::Journal,
     upgrade_pin::check_pin,
-};
-use crate::{
-    api::ReleaseSource,
-    config::{self, LinkTarget},
-    stores::directory::ResolvedRelease,
 };
 
 /// Time limit for an earlier link of the same replica to save its state and end.

@@ -4,13 +4,13 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
+use segue_api::{INHERIT, SettingEnd, TranslationChange};
 use segue_core::{LossPolicy, Mode, PeerName, Protocol};
 
 use super::{
     setting::{Setting, Term},
     temporary_file::{SavedSetting, SettingName},
 };
-use crate::api::{INHERIT, SettingEnd, TranslationChange};
 
 /// The settings in force for a link.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -6,6 +6,10 @@ use std::{
 };
 
 use prometheus::proto::MetricFamily;
+use segue_api::{
+    CertificateStatus, ConfigStatus, LimitStatus, LinkStatus, NodeStatus, Status, TranslationStatus,
+};
+use segue_base::{net::rlimit, tls::Validity};
 use segue_core::{PeerName, Release, Verdict};
 
 use super::{
@@ -13,11 +17,6 @@ use super::{
     context::RelayContext,
     link::Link,
     upgrade_pin::{is_outdated, unpinnable},
-};
-use crate::{
-    api::{CertificateStatus, ConfigStatus, LimitStatus, LinkStatus, NodeStatus, Status, TranslationStatus},
-    net::rlimit,
-    tls::Validity,
 };
 
 /// The links as the gates of an upgrade see them.

@@ -11,8 +11,8 @@
 
 use std::{
     collections::HashMap,
-    fs, io,
-    io::Write,
+    fs,
+    io::{self, Write},
     path::{Path, PathBuf},
     sync::{Mutex, MutexGuard, PoisonError},
     time::SystemTime,
@@ -20,9 +20,8 @@ use std::{
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use crc_fast::CrcAlgorithm::Crc64Nvme;
+use segue_base::atomic_file;
 use segue_core::StreamKey;
-
-use crate::atomic_file;
 
 const MAGIC: &[u8; 8] = b"SEGUEST2";
 const FRAME_HEAD_BYTES: usize = 12;

@@ -10,11 +10,10 @@ use std::{
     time::{SystemTime, UNIX_EPOCH},
 };
 
+use segue_api::tap::{self, TapLine, TappedLoss};
 use segue_core::{PeerName, TappedMessage, TappedWord};
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
-
-use crate::api::tap::{self, TapLine, TappedLoss};
 
 /// Most operators who can watch at the same time.
 const TAPS_MAX: usize = 4;

@@ -6,10 +6,10 @@ use std::{
     time::Duration,
 };
 
+use segue_base::{atomic_file, boot_time};
 use serde::{Deserialize, Serialize};
 
 use super::setting::Term;
-use crate::{atomic_file, boot_time};
 
 const FILE: &str = "translation-temporary.json";
 

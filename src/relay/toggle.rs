@@ -2,6 +2,8 @@
 
 use std::{sync::Arc, time::Duration};
 
+use segue_api::{TranslationChange, TranslationStatus};
+use segue_base::boot_time;
 use segue_core::{LossPolicy, Mode, PeerName, Verdict};
 use tokio_util::sync::CancellationToken;
 
@@ -11,10 +13,6 @@ use super::{
     setting::Term,
     settings::{ChangedSettings, Settings},
     status,
-};
-use crate::{
-    api::{TranslationChange, TranslationStatus},
-    boot_time,
 };
 
 /// Time between two checks whether a temporary setting is over.

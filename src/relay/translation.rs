@@ -11,6 +11,11 @@ use std::{
     time::Duration,
 };
 
+use segue_api::{
+    CHANGES_KEPT_MAX, PeerTranslation, TranslationAuditEntry, TranslationChange, TranslationStatus,
+};
+use segue_base::boot_time;
+use segue_config as config;
 use segue_core::{LossPolicy, Mode, PeerName, Release};
 
 use super::{
@@ -19,10 +24,6 @@ use super::{
     setting::Term,
     settings::{ChangedSettings, Ended, Settings, TranslationSettings},
     temporary_file::TemporaryFile,
-};
-use crate::{
-    api::{CHANGES_KEPT_MAX, PeerTranslation, TranslationAuditEntry, TranslationChange, TranslationStatus},
-    boot_time, config,
 };
 
 /// An operator's settings and an upgrade's pin.

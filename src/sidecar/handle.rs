@@ -11,19 +11,20 @@ use std::{
 
 use arc_swap::ArcSwap;
 use prometheus::proto::MetricFamily;
+use segue_agent as agent;
+use segue_agent::{control::UpgradeControl, loss_counter::LossCounters, metrics::UpgradeMetrics, rehearsal};
+use segue_api::{
+    AUDIT_SHOWN_MAX, CertificateStatus, ConfigStatus, LossesStatus, Status, TranslationAuditEntry,
+    TranslationChange, TranslationStatus, upgrade::RehearsalStatus,
+};
+use segue_config::{Admin, Config, KnownProtocol};
+use segue_consensus::raft;
+use segue_relay::{ChangeError, RelayContext, Tap, TapFilter};
 
 use super::{SetLogLevel, metrics::ProcessMetrics};
 use crate::{
     admin::{self, ChangeRefused, ChangeRefusedKind, UpgradeUnavailable},
-    agent::{self, control::UpgradeControl, loss_counter::LossCounters, metrics::UpgradeMetrics, rehearsal},
-    api::{
-        AUDIT_SHOWN_MAX, CertificateStatus, ConfigStatus, LossesStatus, Status, TranslationAuditEntry,
-        TranslationChange, TranslationStatus, upgrade::RehearsalStatus,
-    },
-    config::{Admin, Config, KnownProtocol},
-    consensus::raft,
     registry,
-    relay::{ChangeError, RelayContext, Tap, TapFilter},
 };
 
 pub struct SidecarHandle {

@@ -12,19 +12,17 @@ use std::{
 };
 
 use rustix::fs::{FlockOperation, flock};
+use segue_agent as agent;
+use segue_agent::{Agent, AgentOptions, loss_counter::LossCounters};
+use segue_base::{log_throttle::LogThrottle, net::Acceptor};
+use segue_config::{Etcd, Mesh};
+use segue_consensus::{Consensus, etcd, raft};
+use segue_upgrade::state::State;
 use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 
 use super::handle::SidecarHandle;
-use crate::{
-    agent::{self, Agent, AgentOptions, loss_counter::LossCounters},
-    config::{Etcd, Mesh},
-    consensus::{Consensus, etcd, raft},
-    log_throttle::LogThrottle,
-    net::Acceptor,
-    registry,
-    upgrade::state::State,
-};
+use crate::registry;
 
 /// Folder of the mesh's log, in the state folder.
 const FOLDER: &str = "mesh";

@@ -7,15 +7,15 @@ use std::{
 };
 
 use prometheus::{core::Collector, proto::MetricType};
+use segue_agent as agent;
+use segue_agent::metrics::{UpgradeMetrics, store_states};
+use segue_consensus::raft;
 use segue_core::{FaultKind, Grade, Side};
+use segue_relay as relay;
+use segue_upgrade::steps::{Generation, Step};
 
 use super::metrics::ProcessMetrics;
-use crate::{
-    agent::{self, metrics::UpgradeMetrics, metrics::store_states},
-    consensus::raft,
-    registry, relay,
-    upgrade::steps::{Generation, Step},
-};
+use crate::registry;
 
 const PAGE: &str = "docs/metrics.md";
 /// Names on which dashboards, alerts and scripts rely, a line each: metrics with their types and labels, and the values of

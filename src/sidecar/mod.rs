@@ -37,14 +37,16 @@ use std::{
 };
 
 use arc_swap::ArcSwap;
-use control::Control;
-use handle::{MeshState, SidecarHandle};
-use mesh::{MeshBackend, MeshSupervisor};
-use metrics::ProcessMetrics;
-use signals::{SignalEvent, Signals};
-pub use successor::Program;
-pub use systemd::Notifier;
-use takeover::{ControlSocket, Takeover};
+use segue_agent as agent;
+use segue_agent::metrics::UpgradeMetrics;
+use segue_base::{
+    accounts,
+    net::{Listeners, unix},
+};
+use segue_config::{Admin, Config};
+use segue_consensus::raft;
+use segue_intercept::guard;
+use segue_relay::Relay;
 use tokio::{
     runtime,
     sync::{mpsc, oneshot},
@@ -53,18 +55,18 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 
 use crate::{
-    accounts,
     admin::Routes,
-    agent,
-    agent::metrics::UpgradeMetrics,
     cli::Failure,
-    config::{Admin, Config},
-    consensus::raft,
-    intercept::guard,
-    net::{Listeners, unix},
     registry::{self, StoreFamily},
-    relay::Relay,
 };
+use control::Control;
+use handle::{MeshState, SidecarHandle};
+use mesh::{MeshBackend, MeshSupervisor};
+use metrics::ProcessMetrics;
+use signals::{SignalEvent, Signals};
+pub use successor::Program;
+pub use systemd::Notifier;
+use takeover::{ControlSocket, Takeover};
 
 /// Time limit for the remaining tasks after all links have ended.
 const END_TIME_MAX: Duration = Duration::from_secs(1);

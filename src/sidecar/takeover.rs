@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! successor → running    SEGUEHO1             request: 8 bytes, the protocol and its version
-//! running → successor    listening sockets    in the format of crate::net::inherit
+//! running → successor    listening sockets    in the format of segue_base::net::inherit
 //! successor → running    R                    ready: the successor accepts connections
 //! running → successor    D                    draining: the service manager knows the new process
 //! ```
@@ -20,11 +20,11 @@ use std::{
 };
 
 use rustix::{net::sockopt::socket_peercred, process::geteuid};
+use segue_base::net::{Listeners, inherit, unix};
 use tokio::{net::UnixListener, sync::mpsc};
 use tokio_util::sync::CancellationToken;
 
 use super::systemd::Notifier;
-use crate::net::{Listeners, inherit, unix};
 
 const SOCKET: &str = "control.sock";
 const REQUEST: &[u8; 8] = b"SEGUEHO1";

@@ -1,6 +1,6 @@
 use std::time::Duration;
 
-use crate::upgrade::{
+use crate::{
     plan::{Command, Event, Rejected},
     steps::{Action, Outcome, Step, Timestamp},
     strategy::UpgradeStrategy,

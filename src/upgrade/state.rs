@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
+use segue_api::{TranslationAuditEntry, TranslationChange, agreement::StateMachine};
 use segue_core::{PeerName, Release};
 use serde::{Deserialize, Serialize};
 
@@ -15,10 +16,6 @@ use super::{
     strategy::UpgradeStrategy,
     topology::{Topology, TopologyChanges},
     transaction::{Pending, Phase, SavedSnapshot, Transaction, by_name},
-};
-use crate::{
-    api::{TranslationAuditEntry, TranslationChange},
-    consensus::StateMachine,
 };
 
 /// Largest number of lines in the journal. The oldest are dropped first.

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use segue_api::{TranslationChange, agreement::StateMachine};
+use segue_consensus::raft::ENTRY_BYTES_MAX;
 use segue_core::PeerName;
 
 use super::{
@@ -16,10 +18,6 @@ use super::{
     },
     COMMANDS_KEPT_MAX, Entry, EntryResponse, HISTORY_MAX, JOURNAL_BYTES_MAX, JOURNAL_LINE_BYTES_MAX,
     JOURNAL_LINES_MAX, NodeRecord, STEPS_MAX, State,
-};
-use crate::{
-    api::TranslationChange,
-    consensus::{StateMachine, raft::ENTRY_BYTES_MAX},
 };
 
 const AT: Timestamp = Timestamp(1000);

@@ -5,6 +5,14 @@ use std::{
     time::Duration,
 };
 
+use segue_api::{
+    agreement::{ConsensusStatus, MemberStatus},
+    upgrade::{
+        JOURNAL_SHOWN_MAX, JournalLine, MeshMemberStatus, MeshStatus, NodeProgressStatus, NodeRole,
+        PastTransactionStatus, PauseStatus, PendingStatus, PlanStatus, PlannedShard, PlannedStep, StepState,
+        StepStatus, TransactionStatus, UpgradeNode, UpgradeStatus,
+    },
+};
 use segue_core::PeerName;
 
 use super::{
@@ -14,14 +22,6 @@ use super::{
     steps::{Action, Generation, Step, Timestamp},
     topology::{Role, Topology},
     transaction::{NodeProgress, NodeState, Pause, Pending, Phase, Transaction},
-};
-use crate::{
-    api::upgrade::{
-        JOURNAL_SHOWN_MAX, JournalLine, MeshMemberStatus, MeshStatus, NodeProgressStatus, NodeRole,
-        PastTransactionStatus, PauseStatus, PendingStatus, PlanStatus, PlannedShard, PlannedStep, StepState,
-        StepStatus, TransactionStatus, UpgradeNode, UpgradeStatus,
-    },
-    consensus::{ConsensusStatus, MemberStatus},
 };
 
 /// Returns the upgrade as `node` knows it.

@@ -249,7 +249,7 @@ impl Topology {
     }
 }
 
-#[cfg(test)]
+#[cfg(any(test, feature = "fixtures"))]
 impl Topology {
     /// Returns a topology of `count` nodes, all in sync. The master is n1.
     #[must_use]

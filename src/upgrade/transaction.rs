@@ -299,7 +299,7 @@ impl Transaction {
         progress.and_then(|progress| progress.next()).is_some_and(Step::begins_without_store)
     }
 
-    #[cfg(test)]
+    #[cfg(any(test, feature = "fixtures"))]
     pub fn keep_down(&mut self, node: &PeerName) {
         let steps = Step::sequence(Generation::New);
         let done = steps.iter().position(|step| *step == Step::Install).unwrap();

@@ -124,7 +124,7 @@ pub const AREAS: &[Area] = &[
     },
     Area {
         name: "upgrade",
-        covers: "src/upgrade, src/agent, src/stores: steps, switchovers, rollback",
+        covers: "src/upgrade, src/agent, src/store: steps, switchovers, rollback",
         runs: &[
             TestRun::quick("--lib --test sim", &["upgrade::", "agent::", "stores::", "every_seed"]),
             TestRun::matrix(&[
@@ -156,7 +156,7 @@ pub const AREAS: &[Area] = &[
     },
     Area {
         name: "intercept",
-        covers: "src/intercept, src/net: nftables, original addresses",
+        covers: "src/intercept, src/base/net: nftables, original addresses",
         runs: &[
             TestRun::quick("--lib", &["intercept::", "net::"]),
             TestRun::netns(&[
@@ -175,7 +175,7 @@ pub const AREAS: &[Area] = &[
     },
     Area {
         name: "tls",
-        covers: "src/tls: certificates, handshakes",
+        covers: "src/base/tls: certificates, handshakes",
         runs: &[TestRun::quick("--lib", &["tls::"]), TestRun::matrix(&["tls::"]), TestRun::netns(&["tls::"])],
     },
     Area {
@@ -194,7 +194,7 @@ pub const AREAS: &[Area] = &[
     },
     Area {
         name: "lab",
-        covers: "bench/, src/compare/: fetching stores, load, comparison, the demo",
+        covers: "bench/, src/families/redis/full-compare/: fetching stores, load, comparison, the demo",
         runs: &[
             TestRun::quick("-p segue-bench -p segue-compare", &[]),
             TestRun { targets: "--test load --test compare --test stores", names: &[] },

@@ -7,12 +7,11 @@ use std::{
     time::Duration,
 };
 
-use crate::{
-    cli::Failure,
-    config::{Credentials, StoreAddress, mesh::MEMBERS_MAX},
-    stores::driver::{ConnectOptions, DriverError, Probe, StoreDescription},
-    tls::Keys,
-};
+use segue_base::tls::Keys;
+use segue_config::{Credentials, StoreAddress, mesh::MEMBERS_MAX};
+use segue_store::driver::{ConnectOptions, DriverError, Probe, StoreDescription};
+
+use crate::cli::Failure;
 
 /// Time limit for each step of a conversation with a store.
 const STORE_TIME_MAX: Duration = Duration::from_secs(3);
@@ -151,9 +150,9 @@ pub mod tests {
 
     use async_trait::async_trait;
     use segue_core::Capabilities;
+    use segue_store::driver::ServerVersion;
 
     use super::*;
-    use crate::stores::driver::ServerVersion;
 
     /// Returns what a store of 7.0 from a Debian package says.
     pub fn description(run_id: &str, neighbours: &[&str]) -> StoreDescription {

@@ -5,6 +5,7 @@ use std::{
     net::{IpAddr, Ipv4Addr, SocketAddr},
 };
 
+use segue_config::StoreAddress;
 use toml::Value;
 
 use super::{
@@ -12,7 +13,6 @@ use super::{
     hooks::{Hook, PASSWORD_FILE},
     keys, tls,
 };
-use crate::config::StoreAddress;
 
 /// Ports of a sidecar.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

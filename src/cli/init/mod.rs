@@ -28,13 +28,11 @@ use std::{
 };
 
 use clap::Args;
+use segue_base::tls::Keys;
+use segue_config::{Config, Credentials, KnownProtocol, Secret, StoreAddress};
 
 use super::{Exit, Failure, print, sample};
-use crate::{
-    config::{Config, Credentials, KnownProtocol, Secret, StoreAddress},
-    registry,
-    tls::Keys,
-};
+use crate::registry;
 use cluster::Node;
 use config::{Content, Member, Ports, Way};
 use hooks::{Hook, Hooks, Login, PASSWORD_FILE, SYSTEM_FOLDER, Starter};
@@ -420,7 +418,7 @@ fn renew(out: &Path, as_json: bool) -> Result<(), Failure> {
 
 fn replace(file: &Path, text: &str, mode: u32) -> io::Result<()> {
     let new = file.with_extension("new");
-    crate::atomic_file::remove(&new)?;
+    segue_base::atomic_file::remove(&new)?;
     write_new(&new, text, mode)?;
     fs::rename(new, file)
 }

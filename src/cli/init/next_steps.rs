@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeMap, fmt::Write as _, path::Path};
 
+use segue_base::tls::Files;
 use serde_json::{Value, json};
 
 use super::{
@@ -11,10 +12,7 @@ use super::{
     keys::CERTIFICATE_DAYS,
     tls,
 };
-use crate::{
-    cli::table::{Align, table},
-    tls::Files,
-};
+use crate::cli::table::{Align, table};
 
 impl Plan {
     /// Returns what was written, for scripts.

@@ -1,14 +1,12 @@
 use std::os::unix::fs::MetadataExt as _;
 
 use clap::Parser as _;
+use segue_config::intercept::{InterceptMode, StoreProcess};
 use segue_lab::test_ca::TestCa;
+use segue_store::driver::StoreDescription;
 
 use super::{cluster::tests::description, *};
-use crate::{
-    cli::{Cli, Command},
-    config::intercept::{InterceptMode, StoreProcess},
-    stores::driver::StoreDescription,
-};
+use crate::cli::{Cli, Command};
 
 fn arguments(line: &str) -> InitArgs {
     let Command::Init(args) = Cli::try_parse_from(line.split(' ')).unwrap().command else { panic!("{line}") };

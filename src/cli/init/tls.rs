@@ -3,11 +3,9 @@
 use std::{fs, path::PathBuf, sync::Arc};
 
 use clap::Args;
+use segue_base::tls::{AuthClients, Files, Keys, TlsOptions};
 
-use crate::{
-    cli::{Exit, Failure},
-    tls::{AuthClients, Files, Keys, TlsOptions},
-};
+use crate::cli::{Exit, Failure};
 
 // Names of the copies beside the config. `config/hooks/save-snapshot.sh` expects them.
 pub const CA_FILE: &str = "store-ca.crt";

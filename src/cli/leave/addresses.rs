@@ -3,15 +3,12 @@
 
 use std::net::{IpAddr, SocketAddr};
 
+use segue_base::net;
+use segue_config::{Config, Link, StoreAddress};
+use segue_family_redis::same_address;
+use segue_store::driver::{Driver, Manager};
+
 use super::super::{Failure, table::escape_control};
-use crate::{
-    config::{Config, Link, StoreAddress},
-    net,
-    stores::{
-        driver::{Driver, Manager},
-        redis::same_address,
-    },
-};
 
 /// Checks that this node's store and those who watch it name the stores themselves.
 ///

@@ -1,14 +1,13 @@
 //! `segue leave --check`: tells whether this node still needs its sidecar. Packages ask before they are removed.
 
+use segue_config::Config;
+use segue_intercept::watch;
+
 use super::{LeaveArgs, Output, check_dependents, check_no_upgrade, check_releases};
-use crate::{
-    cli::{
-        Failure,
-        client::{self, Sidecar},
-        store_access,
-    },
-    config::Config,
-    intercept::watch,
+use crate::cli::{
+    Failure,
+    client::{self, Sidecar},
+    store_access,
 };
 
 /// Changes nothing.

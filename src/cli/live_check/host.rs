@@ -2,11 +2,10 @@
 
 use std::{ffi::OsStr, path::Path};
 
+use segue_agent::{gates::full_disk, preflight};
+use segue_config::{Config, ReleaseSetting, Upgrade, upgrade::DriverKind};
+
 use super::Findings;
-use crate::{
-    agent::{gates::full_disk, preflight},
-    config::{Config, ReleaseSetting, Upgrade, upgrade::DriverKind},
-};
 
 pub fn check(config: &Config, search_path: Option<&OsStr>, findings: &mut Findings) {
     let node = &*config.node.id;

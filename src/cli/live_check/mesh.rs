@@ -6,6 +6,12 @@ use std::{
     time::{Duration, SystemTime},
 };
 
+use segue_api::upgrade::{NodeProblem, UpgradeStatus};
+use segue_base::{
+    net,
+    tls::{ClientFiles, Keys, TlsError, handshake, names},
+};
+use segue_config::{Config, Endpoint, Etcd, Mesh, MeshMember};
 use tokio::{
     io::AsyncReadExt,
     net::{TcpListener, TcpStream},
@@ -13,13 +19,7 @@ use tokio::{
 };
 
 use super::Findings;
-use crate::{
-    api::upgrade::{NodeProblem, UpgradeStatus},
-    cli::client::{self, Sidecar},
-    config::{Config, Endpoint, Etcd, Mesh, MeshMember},
-    net,
-    tls::{ClientFiles, Keys, TlsError, handshake, names},
-};
+use crate::cli::client::{self, Sidecar};
 
 const DIAL_TIME_MAX: Duration = Duration::from_secs(3);
 const HANDSHAKE_TIME_MAX: Duration = Duration::from_secs(5);
@@ -173,13 +173,13 @@ async fn dial_etcd(etcd: &Etcd, endpoint: &Endpoint) -> Result<(), String> {
 
 #[cfg(test)]
 mod tests {
+    use segue_base::tls::{AuthClients, Files, TlsOptions};
     use segue_lab::test_ca::{Certificate, TestCa};
 
     use super::{
         super::{Finding, Outcome},
         *,
     };
-    use crate::tls::{AuthClients, Files, TlsOptions};
 
     fn keys(files: Certificate) -> Keys {
         let Certificate { certificate, key, ca } = files;

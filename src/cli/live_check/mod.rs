@@ -12,13 +12,13 @@ mod stores;
 
 use std::{ffi::OsStr, fmt::Display, path::Path};
 
+use segue_config::{Config, KnownProtocol};
 use serde::Serialize;
 
 use super::{
     Exit, Failure, print,
     table::{Align, escape_control, table},
 };
-use crate::config::{Config, KnownProtocol};
 
 /// Result of a check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]

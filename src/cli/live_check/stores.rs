@@ -2,15 +2,18 @@
 
 use std::{collections::HashMap, time::Duration};
 
+use segue_agent::preflight;
+use segue_base::net;
+use segue_config::{Config, Credentials, LinkTarget, Peer, StoreAddress};
 use segue_core::PeerName;
+use segue_store::driver::{
+    ClusterDriver, ClusterLimits, ClusterNode, Driver, DriverError, StoreStatus, Survey,
+};
 
 use super::Findings;
 use crate::{
-    agent::preflight,
     cli::{Failure, store_access},
-    config::{Config, Credentials, LinkTarget, Peer, StoreAddress},
-    net, registry,
-    stores::driver::{ClusterDriver, ClusterLimits, ClusterNode, Driver, DriverError, StoreStatus, Survey},
+    registry,
 };
 
 /// Difference between two clocks from which on it is reported: it confuses whoever compares the logs of two hosts, and

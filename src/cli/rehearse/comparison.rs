@@ -6,11 +6,14 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
+use segue_api::{LossStatus, LossesStatus};
 use segue_core::{Grade, Limits};
+use segue_family_redis::rehearsal::{self, Key};
 use segue_redis::{
     rdb::{Payload, Target, rewrite_payload},
     releases::payload_target,
 };
+use segue_store::driver::ConnectOptions;
 use tokio::time::{Instant, sleep};
 
 use super::{
@@ -22,14 +25,7 @@ use super::{
     stage::Stage,
     tell,
 };
-use crate::{
-    api::{LossStatus, LossesStatus},
-    cli::{Failure, table::escape_control},
-    stores::{
-        driver::ConnectOptions,
-        redis::rehearsal::{self, Key},
-    },
-};
+use crate::cli::{Failure, table::escape_control};
 
 /// Time for which the scratch store receives writes between the two comparisons.
 const FOLLOW_TIME: Duration = Duration::from_secs(5);

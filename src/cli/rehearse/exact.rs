@@ -12,10 +12,12 @@ use std::{
 
 use segue_compare::{Comparer, Comparison, Cursor, DIFFERENCES_KEPT_MAX, Options, Which};
 use segue_core::{Grade, Limits, Loss};
+use segue_family_redis::rehearsal::{self, Dumped, Key, Position, Reader};
 use segue_redis::{
     rdb::{Payload, Target, rewrite_payload},
     releases::payload_target,
 };
+use segue_store::driver::ConnectOptions;
 use tokio::{
     task::spawn_blocking,
     time::{Instant, sleep, timeout},
@@ -31,13 +33,7 @@ use super::{
     stage::Stage,
     tell,
 };
-use crate::{
-    cli::Failure,
-    stores::{
-        driver::ConnectOptions,
-        redis::rehearsal::{self, Dumped, Key, Position, Reader},
-    },
-};
+use crate::cli::Failure;
 
 /// Number of times that newly written keys are compared, and the time of writes before each.
 const SAMPLES: usize = 2;

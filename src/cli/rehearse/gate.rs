@@ -13,6 +13,12 @@ use std::{
 };
 
 use bytes::BytesMut;
+use segue_base::{
+    net,
+    tls::{Stream, handshake},
+};
+use segue_config::StoreAddress;
+use segue_store::driver::ConnectOptions;
 use tokio::{
     io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _},
     net::{TcpListener, TcpStream},
@@ -21,13 +27,6 @@ use tokio::{
     time::sleep,
 };
 use tokio_util::task::AbortOnDropHandle;
-
-use crate::{
-    config::StoreAddress,
-    net,
-    stores::driver::ConnectOptions,
-    tls::{Stream, handshake},
-};
 
 /// Bytes that a closed gate keeps. Then it opens by itself.
 const HELD_BYTES_MAX: usize = 64 << 20;

@@ -7,17 +7,15 @@ use std::{
 };
 
 use indicatif::BinaryBytes;
+use segue_config::Config;
 use segue_core::{Release, Verdict};
+use segue_family_redis::rehearsal::{self, Load};
+use segue_store::driver::ConnectOptions;
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::{
     cli::{Exit, Failure, store_access},
-    config::Config,
     registry,
-    stores::{
-        driver::ConnectOptions,
-        redis::rehearsal::{self, Load},
-    },
 };
 
 /// Protocol of the stores that a scratch store can follow.

@@ -41,6 +41,8 @@ use std::{
 };
 
 use clap::Args;
+use segue_agent::rehearsal;
+use segue_config::{Config, KnownProtocol};
 use segue_core::Release;
 
 use self::{
@@ -51,13 +53,9 @@ use self::{
     stage::{Stage, free_ports},
 };
 use super::{ConfigArgs, Exit, Failure, command_words, print, upgrade::shutdown_signal};
-use crate::{
-    agent::rehearsal,
-    config::{Config, KnownProtocol},
-};
 
 /// Largest value of `--keys`.
-const KEYS_MAX: u64 = crate::stores::redis::rehearsal::KEYS_MAX as u64;
+const KEYS_MAX: u64 = segue_family_redis::rehearsal::KEYS_MAX as u64;
 
 #[derive(Clone, Debug, Args)]
 #[command(after_help = "\

@@ -5,6 +5,8 @@
 
 use std::{process::Stdio, time::Duration};
 
+use segue_config::Config;
+use segue_family_redis::rehearsal;
 use tokio::{process::Command, time::timeout};
 
 use super::{
@@ -15,7 +17,7 @@ use super::{
     stage::Stage,
     tell,
 };
-use crate::{cli::Failure, config::Config, stores::redis::rehearsal};
+use crate::cli::Failure;
 
 const NAME: &str = "the reference store";
 const OPTION: &str = "--reference";

@@ -3,7 +3,9 @@
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use indicatif::BinaryBytes;
+use segue_api::{LossesStatus, upgrade::RehearsalStatus};
 use segue_core::{Grade, Release};
+use segue_family_redis::rehearsal::KEYS_MAX;
 use serde::Serialize;
 
 use super::{
@@ -11,14 +13,10 @@ use super::{
     live::{Live, LoadWatch},
     scratch::Scratch,
 };
-use crate::{
-    api::{LossesStatus, upgrade::RehearsalStatus},
-    cli::{
-        Failure,
-        render::seconds,
-        table::{Align, escape_control, table},
-    },
-    stores::redis::rehearsal::KEYS_MAX,
+use crate::cli::{
+    Failure,
+    render::seconds,
+    table::{Align, escape_control, table},
 };
 
 /// Number of differing keys that the text names. JSON has all.
@@ -218,7 +216,7 @@ fn losses(compared: &Compared) -> Vec<LossCount> {
     let mut losing = exact.as_ref().map(|exact| exact.losing.clone());
     let mut losses: Vec<LossCount> = Vec::new();
     for counted in counts {
-        let is_example = |loss: &&crate::api::LossStatus| loss.kind == counted.kind && loss.key.is_some();
+        let is_example = |loss: &&segue_api::LossStatus| loss.kind == counted.kind && loss.key.is_some();
         let example = recent.iter().find(is_example).and_then(|loss| loss.key.clone());
         let keys = losing.as_mut().map(|losing| {
             let mut keys = 0;

@@ -2,17 +2,15 @@
 
 use std::{net::Ipv4Addr, path::Path, time::Duration};
 
+use segue_config::{Config, Credentials, Secret};
 use segue_core::Release;
+use segue_family_redis::rehearsal;
 use segue_redis::capabilities::DATABASES;
+use segue_store::driver::ConnectOptions;
 use tokio::time::{Instant, sleep};
 
 use super::{command_words, stage::Stage};
-use crate::{
-    cli::Failure,
-    config::{Config, Credentials, Secret},
-    registry,
-    stores::{driver::ConnectOptions, redis::rehearsal},
-};
+use crate::{cli::Failure, registry};
 
 /// Option that names the command of the older release.
 pub const OPTION: &str = "--scratch";

@@ -6,18 +6,16 @@ use std::{
     time::Duration,
 };
 
+use segue_api::{LossesStatus, Status};
+use segue_config::{Config, Credentials, ReleaseSetting, StoreAddress};
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
 use super::{RehearseArgs, scratch::Scratch, stage::Stage};
-use crate::{
-    api::{LossesStatus, Status},
-    cli::{
-        Failure,
-        client::{self, AdminAddress},
-        status::typed,
-    },
-    config::{Config, Credentials, ReleaseSetting, StoreAddress},
+use crate::cli::{
+    Failure,
+    client::{self, AdminAddress},
+    status::typed,
 };
 
 const START_TIME_MAX: Duration = Duration::from_secs(60);

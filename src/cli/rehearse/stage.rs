@@ -9,17 +9,16 @@ use std::{
     time::Duration,
 };
 
+use segue_base::process::ProcessGroup;
+use segue_family_redis::rehearsal;
+use segue_store::driver::ConnectOptions;
 use tempfile::TempDir;
 use tokio::{
     process::{Child, Command},
     time::{Instant, sleep},
 };
 
-use crate::{
-    cli::{Failure, table::escape_control},
-    process::ProcessGroup,
-    stores::{driver::ConnectOptions, redis::rehearsal},
-};
+use crate::cli::{Failure, table::escape_control};
 
 /// Part of a program's output that an error shows: the last lines, from the last bytes.
 const SHOWN_LINES_MAX: usize = 8;

@@ -1,7 +1,8 @@
-use super::*;
-use crate::api::{
+use segue_api::{
     ConfigStatus, LossCount, LossStatus, NodeStatus, PinStatus, ReleaseSource, TranslationStatus,
 };
+
+use super::*;
 
 const NOW_UNIX_S: u64 = 1_800_000_000;
 

@@ -3,17 +3,15 @@
 use std::time::Duration;
 
 use clap::{Args, Subcommand, ValueEnum};
+use segue_config::time::time;
 use segue_core::Release;
+use segue_upgrade::{
+    request::{FinalizeOverride, StrategyOverride, UpgradeRequest},
+    strategy::{OnFailure, Order},
+};
 
 use super::super::AdminArgs;
-use crate::{
-    config::time::time,
-    registry,
-    upgrade::{
-        request::{FinalizeOverride, StrategyOverride, UpgradeRequest},
-        strategy::{OnFailure, Order},
-    },
-};
+use crate::registry;
 
 #[derive(Clone, Debug, Args)]
 #[command(after_help = "\

@@ -3,9 +3,8 @@
 //! `docs/troubleshooting.md` lists the codes. The reasons that nodes give are texts, which sidecars of all releases write, so
 //! their codes follow from the words in them.
 
+use segue_api::upgrade::NodeProblem;
 use serde::Serialize;
-
-use crate::api::upgrade::NodeProblem;
 
 pub(super) const MESH_OUT: &str = "mesh-out";
 pub(super) const MESH_MAJORITY: &str = "mesh-majority";

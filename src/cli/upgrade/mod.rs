@@ -21,15 +21,8 @@ mod view;
 mod wait;
 mod watch;
 
+use segue_api::upgrade::{PlanStatus, UpgradeStatus};
 use serde_json::{Value, json};
-
-pub use arguments::{
-    ActionArgs, LongActionArgs, RequestArgs, RollbackArgs, ShowArgs, StartArgs, UpgradeArgs, UpgradeCommand,
-    WaitArgs,
-};
-use view::View;
-use wait::{Goal, Waiting};
-pub(super) use watch::shutdown_signal;
 
 use super::{
     Exit, Failure, Terminal,
@@ -37,7 +30,13 @@ use super::{
     print,
     status::typed,
 };
-use crate::api::upgrade::{PlanStatus, UpgradeStatus};
+pub use arguments::{
+    ActionArgs, LongActionArgs, RequestArgs, RollbackArgs, ShowArgs, StartArgs, UpgradeArgs, UpgradeCommand,
+    WaitArgs,
+};
+use view::View;
+use wait::{Goal, Waiting};
+pub(super) use watch::shutdown_signal;
 
 /// Runs a command. `user` is recorded as its author. `terminal` describes stdout, in case it is a terminal.
 ///

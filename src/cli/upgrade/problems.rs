@@ -2,11 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use segue_api::upgrade::{NodeProblem, UpgradeNode};
+
 use super::{
     super::{advice, table::escape_control},
     causes::Cause,
 };
-use crate::api::upgrade::{NodeProblem, UpgradeNode};
 
 /// Returns every reported problem with its remedy.
 pub(super) fn reported(nodes: &[UpgradeNode]) -> Vec<Cause> {

@@ -3,6 +3,11 @@
 use std::time::{Duration, UNIX_EPOCH};
 
 use indicatif::BinaryBytes;
+use segue_api::upgrade::{
+    JournalLine, NodeProblem, NodeProgressStatus, NodeRole, PendingStatus, PlanStatus, PlannedShard,
+    RehearsalStatus, StepState, TransactionStatus, UpgradeNode, UpgradeStatus,
+};
+use segue_upgrade::steps::{Generation, Step};
 
 use super::{
     super::{
@@ -11,13 +16,6 @@ use super::{
     },
     causes::{self, Cause},
     problems,
-};
-use crate::{
-    api::upgrade::{
-        JournalLine, NodeProblem, NodeProgressStatus, NodeRole, PendingStatus, PlanStatus, PlannedShard,
-        RehearsalStatus, StepState, TransactionStatus, UpgradeNode, UpgradeStatus,
-    },
-    upgrade::steps::{Generation, Step},
 };
 
 /// Number of the newest journal lines that are shown.

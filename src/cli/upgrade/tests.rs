@@ -1,27 +1,25 @@
 use clap::Parser;
+use segue_agent::control::UpgradeControl;
+use segue_api::upgrade::{NodeProblem, RehearsalStatus};
+use segue_upgrade::{
+    plan::Command as PlanCommand,
+    request::{FinalizeOverride, StrategyOverride, UpgradeRequest},
+    state::Entry,
+    status,
+    steps::Timestamp,
+    strategy::{Order, UpgradeStrategy},
+    topology::Topology,
+    transaction::Transaction,
+};
 
 use super::{
     super::{Cli, Command, Exit, tests::DUMB},
     *,
 };
-use crate::{
-    admin::{
-        Routes,
-        tests::{FakeBackend, FakeServer, start as start_server},
-        upgrade_tests::FakeControl,
-    },
-    agent::control::UpgradeControl,
-    api::upgrade::{NodeProblem, RehearsalStatus},
-    upgrade::{
-        plan::Command as PlanCommand,
-        request::{FinalizeOverride, StrategyOverride, UpgradeRequest},
-        state::Entry,
-        status,
-        steps::Timestamp,
-        strategy::{Order, UpgradeStrategy},
-        topology::Topology,
-        transaction::Transaction,
-    },
+use crate::admin::{
+    Routes,
+    tests::{FakeBackend, FakeServer, start as start_server},
+    upgrade_tests::FakeControl,
 };
 
 /// Returns the status right after the preflight checks, when the upgrade waits at the gate of the first node.

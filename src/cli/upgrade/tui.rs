@@ -14,13 +14,13 @@ use ratatui::{
     text::Line,
     widgets::{Block, Gauge, Paragraph, Row, Table, Wrap},
 };
+use segue_api::upgrade::{JournalLine, StepState, TransactionStatus, UpgradeNode, UpgradeStatus};
 
 use super::{
     super::table::escape_control,
     render,
     view::{self, View, is_under_way},
 };
-use crate::api::upgrade::{JournalLine, StepState, TransactionStatus, UpgradeNode, UpgradeStatus};
 
 /// Interval at which the keyboard is read.
 const KEYS_INTERVAL: Duration = Duration::from_millis(100);
@@ -234,9 +234,9 @@ fn gauge(transaction: &TransactionStatus, is_paused: bool, paint: Paint) -> Gaug
 #[cfg(test)]
 mod tests {
     use ratatui::{Terminal, backend::TestBackend};
+    use segue_api::upgrade::PauseStatus;
 
     use super::{super::tests::upgrading, *};
-    use crate::api::upgrade::PauseStatus;
 
     const PAINT: Paint = Paint { colors: true };
 

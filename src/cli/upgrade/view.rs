@@ -2,6 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use segue_api::upgrade::{NodeProblem, NodeRole, PlanStatus, PlannedStep, UpgradeNode, UpgradeStatus};
+use segue_upgrade::steps::Step;
+
 use super::{
     super::{
         brief::{LISTED_MAX, cut, fit, names},
@@ -9,10 +12,6 @@ use super::{
     },
     causes::{self, Cause},
     render,
-};
-use crate::{
-    api::upgrade::{NodeProblem, NodeRole, PlanStatus, PlannedStep, UpgradeNode, UpgradeStatus},
-    upgrade::steps::Step,
 };
 
 /// Largest number of messages of one kind in a summary.

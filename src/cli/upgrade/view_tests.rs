@@ -1,11 +1,10 @@
-use super::{super::tests::upgrading, *};
-use crate::{
-    api::upgrade::MeshMemberStatus,
-    upgrade::{
-        state::State, status, steps::Timestamp, strategy::UpgradeStrategy, topology::Topology,
-        transaction::Transaction,
-    },
+use segue_api::upgrade::MeshMemberStatus;
+use segue_upgrade::{
+    state::State, status, steps::Timestamp, strategy::UpgradeStrategy, topology::Topology,
+    transaction::Transaction,
 };
+
+use super::{super::tests::upgrading, *};
 
 const BRIEF: View = View { details: false };
 const DETAILS: View = View { details: true };

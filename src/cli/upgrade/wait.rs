@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use segue_api::upgrade::{TransactionStatus, UpgradeStatus};
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::{
@@ -9,7 +10,6 @@ use super::{
     WaitArgs,
     watch::{EventLines, REFRESH, fetch},
 };
-use crate::api::upgrade::{TransactionStatus, UpgradeStatus};
 
 /// Phases that a command leads to.
 #[derive(Clone, Copy, Debug)]

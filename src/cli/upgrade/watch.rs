@@ -6,6 +6,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use segue_api::upgrade::{JournalLine, UpgradeStatus};
 use serde_json::{Value, json};
 use tokio::signal::unix::{SignalKind, signal};
 
@@ -20,7 +21,6 @@ use super::{
     tui::Screen,
     view::View,
 };
-use crate::api::upgrade::{JournalLine, UpgradeStatus};
 
 pub(super) const REFRESH: Duration = Duration::from_secs(1);
 /// Time limit for the last refresh to show all nodes in sync, which they report shortly after the upgrade has ended.

@@ -139,7 +139,7 @@ fn relative_paths_start_at_the_folder_of_the_file() {
 /// Loads the shipped file as it is, and with every commented key enabled.
 #[test]
 fn the_shipped_example_loads() {
-    let shipped = Path::new(env!("CARGO_MANIFEST_DIR")).join("config/segue.toml");
+    let shipped = segue_lab::workspace().join("config/segue.toml");
     let releases = ["redis-6.0".parse().unwrap()];
     let redis = [KnownProtocol { name: "redis", releases: &releases, bus_port_offset: Some(10_000) }];
     let plain = Config::load(&shipped, &redis).unwrap();

@@ -1,5 +1,5 @@
 use super::*;
-use crate::config::problem::ConfigErrorKind;
+use crate::problem::ConfigErrorKind;
 
 #[test]
 fn a_syntax_error_is_reported_with_its_line() {

@@ -1,10 +1,10 @@
 use std::fs;
 
+use segue_base::tls::AuthClients;
 use segue_lab::test_ca::TestCa;
 use tempfile::TempDir;
 
 use super::*;
-use crate::tls::AuthClients;
 
 const FILE: &str = include_str!("../../../config/examples/tls.toml");
 

@@ -4,7 +4,7 @@ use super::{
     mesh::{folder_with_keys, parse_in},
     *,
 };
-use crate::config::{
+use crate::{
     hook::Placeholder,
     strategy::UpgradeStrategy,
     upgrade::{DriverKind, Hooks, Upgrade},

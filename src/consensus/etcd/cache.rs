@@ -7,6 +7,8 @@ use std::{
 };
 
 use bytes::Bytes;
+use segue_base::log_throttle::LogThrottle;
+use segue_config::Etcd;
 use segue_core::PeerName;
 use tokio::{
     sync::{Notify, watch},
@@ -18,11 +20,7 @@ use super::{
     keys::{Key, Keys},
     messages::{Event, EventKind, KeyValue},
 };
-use crate::{
-    config::Etcd,
-    consensus::{ConsensusStatus, MemberStatus, ProposeError, RawReport, raft::Metrics},
-    log_throttle::LogThrottle,
-};
+use crate::{ConsensusStatus, MemberStatus, ProposeError, RawReport, raft::Metrics};
 
 /// Time for which a sidecar uses a report that it has fetched, and whose changes it does not receive.
 const FETCHED_AGE_MAX: Duration = Duration::from_secs(5);

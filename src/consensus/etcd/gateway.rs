@@ -16,6 +16,11 @@ use hyper::{
     header::{AUTHORIZATION, CONTENT_TYPE, HOST},
 };
 use hyper_util::rt::TokioIo;
+use segue_base::{
+    net,
+    tls::{ClientFiles, KeysError, Stream, handshake},
+};
+use segue_config::{Credentials, Endpoint, Etcd};
 use serde::{Serialize, de::DeserializeOwned};
 use tokio::{
     sync::watch,
@@ -26,12 +31,7 @@ use tokio_rustls::rustls::ClientConfig;
 use super::messages::{
     AuthenticateRequest, AuthenticateResponse, RangeRequest, RangeResponse, RpcStatus, StreamItem,
 };
-use crate::{
-    config::{Credentials, Endpoint, Etcd},
-    consensus::{ProposeError, raft::Metrics},
-    net,
-    tls::{ClientFiles, KeysError, Stream, handshake},
-};
+use crate::{ProposeError, raft::Metrics};
 
 /// Time limit for opening a connection. It is short because the next endpoint is tried after it.
 const DIAL_TIME_MAX: Duration = Duration::from_secs(1);

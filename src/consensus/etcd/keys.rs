@@ -1,7 +1,8 @@
 //! Keys of a cluster in etcd. Their names sort such that one range has those that are read or watched together.
 
+use segue_config::Etcd;
+
 use super::messages::{Base64Bytes, RangeRequest};
-use crate::config::Etcd;
 
 #[derive(Clone)]
 pub(super) struct Keys {

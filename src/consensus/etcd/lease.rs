@@ -3,6 +3,7 @@
 use std::{convert::Infallible, path::PathBuf, sync::Arc, time::Duration};
 
 use bytes::Bytes;
+use segue_base::{atomic_file, log_throttle::LogThrottle};
 use segue_core::PeerName;
 use tokio::{
     sync::watch,
@@ -20,7 +21,6 @@ use super::{
     },
     namesake::Namesake,
 };
-use crate::{atomic_file, log_throttle::LogThrottle};
 
 /// Shortest interval between two reports, because etcd stores each until it is compacted.
 const REPORT_INTERVAL: Duration = Duration::from_millis(500);

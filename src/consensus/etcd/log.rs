@@ -17,7 +17,7 @@ use super::{
     replica::{SnapshotHead, VersionedState, read},
     watcher::{WatchError, Watcher},
 };
-use crate::consensus::StateMachine;
+use crate::StateMachine;
 
 /// Largest entry, and largest part of a snapshot, in bytes. With a full batch before it, an entry fits into a request to etcd.
 pub(super) const VALUE_BYTES_MAX: usize = 1 << 20;

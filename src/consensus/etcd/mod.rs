@@ -45,6 +45,8 @@ use std::{
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use segue_base::{log_throttle::LogThrottle, tls::KeysError};
+use segue_config::Etcd;
 use segue_core::PeerName;
 use tokio::{
     runtime::Handle,
@@ -55,7 +57,6 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 
 use super::{Consensus, ConsensusStatus, ProposeError, RawReport, StateMachine, outcome, raft::Metrics};
-use crate::{config::Etcd, log_throttle::LogThrottle, tls::KeysError};
 use cache::KeyCache;
 use gateway::Gateway;
 use lease::LeaseKeeper;

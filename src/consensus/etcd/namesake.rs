@@ -10,7 +10,7 @@ use serde_json::Value;
 use tokio::time::Instant;
 
 use super::messages::KeyValue;
-use crate::consensus::ProposeError;
+use crate::ProposeError;
 
 /// Time for which the key of a living namesake has to be free until this sidecar takes it. A host is restarted in less.
 const FREE_TIME_MIN: Duration = Duration::from_secs(600);

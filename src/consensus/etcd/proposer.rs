@@ -17,7 +17,7 @@ use super::{
     messages::{Compare, Int64Text, PutRequest, RangeRequest, RequestOp, TxnRequest, TxnResponse},
     replica::{LOG_MARK, Replica, SnapshotHead, VersionedState},
 };
-use crate::consensus::{ProposeError, StateMachine};
+use crate::{ProposeError, StateMachine};
 
 /// Largest state, in bytes of its JSON. By default, etcd accepts requests of up to 1.5 MiB
 /// (`--max-request-bytes`), and the rest of that is for the other parts of the request.

@@ -11,7 +11,7 @@ use super::{
     keys::{Key, Keys},
     messages::{Event, EventKind, KeyValue},
 };
-use crate::consensus::{ProposeError, StateMachine, unreadable};
+use crate::{ProposeError, StateMachine, unreadable};
 
 /// Value of the key `state` while the state is kept as a log. A sidecar that knows no log can't read it, and so changes nothing.
 pub(super) const LOG_MARK: &str = r#""kept as a snapshot and a log""#;

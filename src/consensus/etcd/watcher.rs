@@ -2,6 +2,7 @@
 
 use std::{convert::Infallible, sync::Arc, time::Duration};
 
+use segue_base::log_throttle::LogThrottle;
 use tokio::{sync::watch, time::sleep};
 
 use super::{
@@ -12,7 +13,7 @@ use super::{
     messages::{CountRequest, Event, EventKind, RangeRequest, RangeResponse, WatchRequest, WatchResponse},
     replica::{Replica, Unreadable, VersionedState},
 };
-use crate::{consensus::StateMachine, log_throttle::LogThrottle};
+use crate::StateMachine;
 
 /// Longest pause between two whole states that a sidecar of a large cluster receives unless they are urgent, for each member.
 /// The etcd then sends some 200 states a second at most, however many sidecars register.

@@ -16,6 +16,11 @@ use hyper::{
     client::conn::http1::{self, SendRequest},
 };
 use hyper_util::rt::TokioIo;
+use segue_base::{
+    net,
+    tls::{self, ReloadingKeys, Stream, TlsError},
+};
+use segue_config::StoreAddress;
 use serde::{Serialize, de::DeserializeOwned};
 use tokio::time::timeout;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
@@ -24,11 +29,6 @@ use super::{
     Metrics,
     messages::{BODY_BYTES_MAX, DIAL_TIME_MAX, HANDSHAKE_TIME_MAX, MESH_HEADER, NODE_HEADER},
     types::Id,
-};
-use crate::{
-    config::StoreAddress,
-    net,
-    tls::{self, ReloadingKeys, Stream, TlsError},
 };
 
 /// Largest number of idle connections to a member. Log entries, greetings and proposals are sent at the same time, each

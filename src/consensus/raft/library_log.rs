@@ -5,10 +5,9 @@
 
 use std::{fmt, time::Instant};
 
+use segue_base::log_throttle::LogThrottle;
 use tracing::{Event, Level, Metadata, Subscriber, field::Field};
 use tracing_subscriber::layer::{Context, Layer};
-
-use crate::log_throttle::LogThrottle;
 
 /// Start of the targets of the library's lines.
 const LIBRARY: &str = "openraft";

@@ -10,6 +10,7 @@ use std::{
 };
 
 use openraft::{Config, SnapshotPolicy};
+use segue_base::{log_throttle::LogThrottle, tls::ReloadingKeys};
 use tokio::{
     sync::{Semaphore, watch},
     time::timeout,
@@ -20,8 +21,7 @@ use super::{
     super::{ConsensusStatus, StateMachine},
     MeshError, Metrics, RaftOptions,
     client::Client,
-    liveness,
-    liveness::Liveness,
+    liveness::{self, Liveness},
     log_storage::LogStorage,
     membership,
     messages::CHUNK_BYTES_MAX,
@@ -32,7 +32,6 @@ use super::{
     status,
     types::{Id, LogId, Raft, RaftMetrics},
 };
-use crate::{log_throttle::LogThrottle, tls::ReloadingKeys};
 
 /// Number of log entries after which a new snapshot is taken. It limits the log on disk, and the entries that a start
 /// has to apply again.

@@ -7,6 +7,7 @@ use std::{
 };
 
 use openraft::ChangeMembers;
+use segue_base::log_throttle::LogThrottle;
 use tokio::time::{MissedTickBehavior, interval, timeout};
 
 use super::{
@@ -15,7 +16,6 @@ use super::{
     messages::Hello,
     types::{Id, Node, RaftMetrics},
 };
-use crate::log_throttle::LogThrottle;
 
 /// Largest number of entries that a new voter may lag. It receives them from the log, without a snapshot, and so does
 /// not delay the next agreement.

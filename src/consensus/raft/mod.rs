@@ -35,17 +35,17 @@ use std::{net::TcpListener, path::PathBuf, sync::Arc};
 
 use async_trait::async_trait;
 use bytes::Bytes;
-pub use library_log::LibraryLog;
-pub use log_storage::LogStorageError;
-use member::Member;
-pub use messages::{BODY_BYTES_MAX, ENTRY_BYTES_MAX, REPORT_BYTES_MAX};
-pub use roster::VOTERS_MAX;
+use segue_config::{Config, Mesh};
 use segue_core::PeerName;
 use tokio::{runtime::Handle, sync::watch};
 
 pub use super::metrics::Metrics;
 use super::{Consensus, ConsensusStatus, ProposeError, RawReport, StateMachine};
-use crate::config::{Config, Mesh};
+pub use library_log::LibraryLog;
+pub use log_storage::LogStorageError;
+use member::Member;
+pub use messages::{BODY_BYTES_MAX, ENTRY_BYTES_MAX, REPORT_BYTES_MAX};
+pub use roster::VOTERS_MAX;
 
 /// Folder of the log, in `state.dir`.
 const FOLDER: &str = "mesh";

@@ -2,8 +2,9 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
+use segue_config::Mesh;
+
 use super::types::{Id, IdTooLong};
-use crate::config::Mesh;
 
 /// Largest number of voters. Five tolerate the loss of two, and more would delay each agreement. The other members
 /// receive the log without a vote.
@@ -68,8 +69,9 @@ impl Timing {
 
 #[cfg(test)]
 mod tests {
+    use segue_config::MeshMember;
+
     use super::*;
-    use crate::config::MeshMember;
 
     #[test]
     fn witnesses_vote_first_and_at_most_five_members_vote() {

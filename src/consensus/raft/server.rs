@@ -21,6 +21,14 @@ use openraft::{
     error::RaftError,
     raft::{AppendEntriesRequest, AppendEntriesResponse, InstallSnapshotRequest},
 };
+use segue_base::{
+    net::{
+        self,
+        accept::{Place, Places},
+    },
+    tls::{self, Stream, TlsError},
+};
+use segue_config::mesh::MEMBERS_MAX;
 use serde::{Serialize, de::DeserializeOwned};
 use tokio::{
     net::{TcpListener, TcpStream},
@@ -41,13 +49,6 @@ use super::{
         SNAPSHOT_BYTES_MAX, VOTE,
     },
     types::{Id, Types},
-};
-use crate::{
-    config::mesh::MEMBERS_MAX,
-    net,
-    net::accept::{Place, Places},
-    tls,
-    tls::{Stream, TlsError},
 };
 
 /// Largest number of connections: as many as the members of the largest mesh keep open. A further one takes the place of a

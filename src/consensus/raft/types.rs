@@ -126,7 +126,7 @@ mod tests {
     /// Types of the raft library are on the disks of members and in their messages too.
     #[test]
     fn the_log_of_format_1_is_unchanged() {
-        let log = include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/compat/format-1/log.jsonl"));
+        let log = include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/compat/format-1/log.jsonl"));
         for line in log.lines() {
             let entry: Entry = serde_json::from_str(line).unwrap();
             assert_eq!(serde_json::to_string(&entry).unwrap(), line);

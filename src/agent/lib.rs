@@ -1,0 +1,287 @@
+//! Carries out the agreed upgrade on this node, and observes the cluster while this node leads.
+//!
+//! | module | holds |
+//! |---|---|
+//! | here | [`Agent`]: what its tasks share, its start and its end |
+//! | `clock` | the time by which the upgrade waits and its steps end |
+//! | `executor` | claims, runs and reports the steps that are pending for this node |
+//! | `steps` | steps that run a hook, and those that wait until the store is in sync |
+//! | [`preflight`], [`gates`], `switchover`, `finalize` | the other steps |
+//! | `start_check` | checks that a release would start, before the store is stopped for it |
+//! | `old_store` | remembers the old store's files and the rights of its users |
+//! | `switchover_record` | remembers to which node the master's role may have moved |
+//! | `report` | polls the store, reports to the leader, and registers changes |
+//! | `problems` | what the sidecars report to each other for `segue upgrade explain` |
+//! | `leader` | turns the reports into a topology and proposes it |
+//! | `follow` | makes this node's store follow the agreed master |
+//! | `followers` | keeps the store running until the secondaries follow a new master |
+//! | `lasting` | measures for how long something has been true |
+//! | `outages` | measures how long clients could not write because a master was down |
+//! | `masterless` | finds a master where the agreed one came back as a secondary |
+//! | `circle` | does so after the upgrade, if the stores follow each other |
+//! | `master_moved` | runs the operator's hook when this node's store has become master, and waits for that of another node |
+//! | `apply`, `translation` | apply the agreed release and translation to the relay |
+//! | `shards` | the shards of a cluster, and the steps that are different there |
+//! | [`rehearsal`] | the result of the last rehearsal on this node |
+//! | [`control`] | the upgrade as the admin API uses it |
+//! | [`loss_counter`] | counts losses since the transaction began, across restarts |
+//! | [`metrics`] | metrics of the store and of the upgrade |
+//!
+//! Nothing is done before it is agreed on, and every step can be repeated. A sidecar that starts finds its pending step
+//! in the agreed state and continues with it.
+//!
+//! Internal crate. It may depend on every crate of the core except `ops`, but on no server family.
+
+mod apply;
+mod circle;
+mod clock;
+pub mod control;
+mod executor;
+mod finalize;
+mod follow;
+mod followers;
+pub mod gates;
+mod lasting;
+mod leader;
+pub mod loss_counter;
+mod managers;
+mod master_moved;
+mod masterless;
+pub mod metrics;
+mod old_store;
+mod outages;
+pub mod preflight;
+mod problems;
+pub mod rehearsal;
+mod report;
+mod shards;
+mod start_check;
+mod steps;
+mod switchover;
+mod switchover_record;
+mod translation;
+
+use std::{
+    ffi::OsString,
+    sync::{
+        Arc, Mutex as StdMutex, PoisonError,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
+    time::{Duration, Instant},
+};
+
+use segue_base::log_throttle::LogThrottle;
+use segue_config::{Config, StoreAddress};
+use segue_consensus::{Consensus, ProposeError};
+use segue_core::{PeerName, Release};
+use segue_relay::RelayContext;
+use segue_store::driver::{Driver, StoreStatus};
+use segue_upgrade::{
+    state::{Entry, EntryResponse, State},
+    steps::{Action, Timestamp},
+};
+use tokio::{
+    sync::{Mutex, Notify, watch},
+    task::JoinSet,
+};
+use tokio_util::sync::CancellationToken;
+
+use circle::KnownCircle;
+use clock::UpgradeClock;
+use finalize::Reconnecting;
+use follow::SeenEnd;
+use lasting::Lasting;
+use loss_counter::LossCounters;
+use master_moved::NewMasterRecord;
+use masterless::Masterless;
+pub use metrics::Metrics;
+use problems::RecentChanges;
+use report::NodeReport;
+use shards::KnownShards;
+use switchover_record::SwitchoverRecord;
+
+/// Time between two polls of this node's store, and between two checks of the agreed state.
+const PERIOD: Duration = Duration::from_secs(1);
+
+/// Everything that an [`Agent`] needs from the rest of the sidecar.
+pub struct AgentOptions {
+    pub relay: Arc<RelayContext>,
+    pub consensus: Arc<dyn Consensus<State>>,
+    /// `None` for a witness.
+    pub driver: Option<Arc<dyn Driver>>,
+    /// `PATH`, where the programs of hooks are looked up.
+    pub search_path: Option<OsString>,
+    pub losses: Arc<LossCounters>,
+    pub metrics: Metrics,
+}
+
+pub struct Agent {
+    node: PeerName,
+    relay: Arc<RelayContext>,
+    consensus: Arc<dyn Consensus<State>>,
+    driver: Option<Arc<dyn Driver>>,
+    search_path: Option<OsString>,
+    losses: Arc<LossCounters>,
+    reconnecting: Mutex<Reconnecting>,
+    switchovers: SwitchoverRecord,
+    shards: KnownShards,
+    metrics: Metrics,
+    /// Newest report of this node.
+    own_report: watch::Sender<Option<Arc<NodeReport>>>,
+    /// Held while this node's store is told to follow a master, so that its lost writes are counted once.
+    following: Mutex<()>,
+    /// Wakes the task that polls this node's store.
+    poll_now: Notify,
+    /// True once the agreed state that is known here is no older than this process.
+    is_current: AtomicBool,
+    /// Time at which the last hook of a step has ended in this process.
+    hook_ended_at: StdMutex<Option<Instant>>,
+    /// True if this node's store was found to be a master beside the agreed one since its start hook ran.
+    was_second_master: AtomicBool,
+    masterless: Masterless,
+    circle: KnownCircle,
+    seen_end: SeenEnd,
+    unagreed_master: Lasting,
+    recent: RecentChanges,
+    clock: UpgradeClock,
+    new_master: NewMasterRecord,
+    log_throttle: LogThrottle,
+}
+
+impl Agent {
+    #[must_use]
+    pub fn new(options: AgentOptions) -> Arc<Self> {
+        let AgentOptions { relay, consensus, driver, search_path, losses, metrics } = options;
+        let config = relay.config();
+        Arc::new(Self {
+            node: config.node.id.clone(),
+            losses,
+            reconnecting: Mutex::default(),
+            switchovers: SwitchoverRecord::open(&config.state.dir),
+            shards: KnownShards::default(),
+            metrics,
+            relay,
+            consensus,
+            driver,
+            search_path,
+            own_report: watch::Sender::new(None),
+            following: Mutex::default(),
+            poll_now: Notify::new(),
+            is_current: AtomicBool::new(false),
+            hook_ended_at: StdMutex::default(),
+            was_second_master: AtomicBool::new(false),
+            masterless: Masterless::default(),
+            circle: KnownCircle::default(),
+            seen_end: SeenEnd::default(),
+            unagreed_master: Lasting::default(),
+            recent: RecentChanges::default(),
+            clock: UpgradeClock::default(),
+            new_master: NewMasterRecord::open(&config.state.dir),
+            log_throttle: LogThrottle::default(),
+        })
+    }
+
+    /// Runs all tasks until `stop`. A hook that is running then is killed, and the next process runs it again.
+    pub async fn run(self: Arc<Self>, stop: CancellationToken) {
+        let mut tasks = JoinSet::new();
+        tasks.spawn(until(stop.clone(), report::report_loop(self.clone())));
+        tasks.spawn(until(stop.clone(), report::watch_store(self.clone())));
+        tasks.spawn(until(stop.clone(), report::register_loop(self.clone())));
+        tasks.spawn(until(stop.clone(), report::fetch_loop(self.clone())));
+        tasks.spawn(until(stop.clone(), leader::run(self.clone())));
+        tasks.spawn(until(stop.clone(), apply::run(self.clone())));
+        tasks.spawn(until(stop.clone(), master_moved::run(self.clone())));
+        if let Some(driver) = self.driver.clone() {
+            let agent = self.clone();
+            tasks.spawn(until(stop.clone(), async move { driver.watch_managers(&*agent).await }));
+        }
+        tasks.spawn(until(stop, executor::run(self.clone())));
+        while let Some(ended) = tasks.join_next().await {
+            if let Err(error) = ended {
+                tracing::error!(%error, "an upgrade task failed");
+            }
+        }
+        self.metrics.forget_store();
+        // Saves the losses since the last poll.
+        self.count_losses(&self.state());
+    }
+
+    fn config(&self) -> Arc<Config> {
+        self.relay.config()
+    }
+
+    /// Returns the agreed state as far as it is known here.
+    fn state(&self) -> Arc<State> {
+        self.consensus.state().borrow().clone()
+    }
+
+    /// Returns the time by which the upgrade waits; see [`UpgradeClock`].
+    fn now(&self) -> Timestamp {
+        self.clock.now(&self.state())
+    }
+
+    /// Returns the time until an action's deadline, or `None` once it has passed.
+    fn time_left(&self, action: &Action) -> Option<Duration> {
+        let left_ms = action.deadline.0.checked_sub(self.now().0)?;
+        (left_ms > 0).then(|| Duration::from_millis(left_ms))
+    }
+
+    fn hook_ended_at(&self) -> Option<Instant> {
+        *self.hook_ended_at.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn lag_bytes_max(&self) -> u64 {
+        self.config().upgrade.as_ref().map_or(u64::MAX, |upgrade| upgrade.lag_bytes_max)
+    }
+
+    async fn propose(&self, entry: Entry) -> Result<EntryResponse, ProposeError> {
+        let response = self.consensus.propose(entry).await;
+        if let Err(error) = &response
+            && let Some(unsaid) = self.log_allowed("not agreed")
+        {
+            tracing::warn!(%error, unsaid, "the sidecars did not agree on an entry of the upgrade; trying again");
+        }
+        response
+    }
+
+    /// Claims an action, and returns true if all sidecars agree that it is still to be done. A node that was cut off
+    /// can therefore not act on an outdated plan.
+    async fn claim(&self, action: &Action) -> bool {
+        self.propose(Entry::Claim { at: self.now(), id: action.id }).await == Ok(EntryResponse::Done)
+    }
+
+    /// Returns whether the agreed state that is known here is no older than this process.
+    fn is_current(&self) -> bool {
+        self.is_current.load(Relaxed)
+    }
+
+    /// Returns `None` if a line of this kind was logged lately, else the number of lines suppressed since then.
+    fn log_allowed(&self, kind: &str) -> Option<u64> {
+        self.log_throttle.allow(kind, std::time::Instant::now())
+    }
+
+    /// Returns the release that a store reports. A version that the protocol doesn't know is named as reported.
+    fn release_of(&self, status: &StoreStatus) -> Option<Release> {
+        let recognized = self.relay.protocol().recognize(&status.store, &status.version);
+        recognized.or_else(|| format!("{}-{}", status.store, status.version).parse().ok())
+    }
+
+    /// Returns the address at which this sidecar reaches the store of a peer.
+    fn store_of(&self, node: &PeerName) -> Option<StoreAddress> {
+        self.config().peer(node).map(|peer| peer.store.clone())
+    }
+
+    /// Returns the address from which this node's store replicates while a peer is master.
+    fn dial(&self, node: &PeerName) -> Option<StoreAddress> {
+        self.config().dial(node)
+    }
+}
+
+/// Returns whether a release is the expected one. A name without a patch level stands for all patches.
+fn is_release(release: &Release, expected: &Release) -> bool {
+    release == expected || release.short() == *expected || *release == expected.short()
+}
+
+async fn until(stop: CancellationToken, task: impl Future<Output = ()>) {
+    stop.run_until_cancelled(task).await;
+}

@@ -1,0 +1,14 @@
+//! Sockets, TLS, atomic files and child processes.
+//!
+//! Internal crate. It may depend on no other crate of Segue.
+
+#[cfg(test)]
+extern crate self as segue_base;
+
+pub mod accounts;
+pub mod atomic_file;
+pub mod boot_time;
+pub mod log_throttle;
+pub mod net;
+pub mod process;
+pub mod tls;

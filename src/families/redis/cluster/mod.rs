@@ -1,0 +1,178 @@
+//! Controls a store as a node of a Redis Cluster or Valkey Cluster.
+//!
+//! The nodes elect their masters themselves. A planned move is such an election too, to which `CLUSTER FAILOVER` invites
+//! a replica: its master then holds all writes until the replica has them.
+
+mod client;
+mod failover;
+mod health;
+mod view;
+
+use std::{
+    collections::{BTreeMap, HashMap},
+    sync::{
+        Arc, Mutex, PoisonError,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
+    time::Duration,
+};
+
+use async_trait::async_trait;
+use segue_config::StoreAddress;
+use segue_core::PeerName;
+use segue_store::{
+    directory::NodeDirectory,
+    driver::{
+        ClusterDriver, ClusterLimits, ClusterNode, ConnectOptions, DriverError, Shard, SwitchoverControl,
+    },
+};
+use tokio::time::timeout;
+
+use super::connection::{Connection, connect, not_yet};
+use health::Answer;
+pub use view::{View, unserved};
+
+/// Time limit for a node's first answer to the question for its ID.
+const ID_TIME_MAX: Duration = Duration::from_millis(200);
+
+/// Controls this node's store as a node of its cluster, if it is one.
+pub struct RedisCluster {
+    directory: Arc<NodeDirectory>,
+    /// True if this node's store was a node of a cluster when its status was last read.
+    is_node: AtomicBool,
+    /// IDs of the stores that have answered. They stay the same over restarts.
+    ids: Mutex<HashMap<StoreAddress, String>>,
+}
+
+#[async_trait]
+impl ClusterDriver for RedisCluster {
+    async fn shards(&self, nodes: &[ClusterNode]) -> Result<Vec<Shard>, DriverError> {
+        if !self.is_node.load(Relaxed) {
+            return Ok(Vec::new());
+        }
+        let view = read_view(&self.directory.own_options().await?).await?;
+        let mut names = HashMap::new();
+        for (name, store) in nodes {
+            // One that doesn't answer must not delay the others.
+            if let Ok(Some(id)) = timeout(ID_TIME_MAX, self.id_in(&view, store)).await {
+                names.insert(id, name.clone());
+            }
+        }
+        Ok(shards(&view, &names))
+    }
+
+    async fn check(&self, nodes: &[ClusterNode], limits: ClusterLimits) -> Result<(), DriverError> {
+        let mut answers = BTreeMap::new();
+        for (name, store) in nodes {
+            let options = self.directory.connect_options(store).await;
+            let answer = async {
+                let mut store = connect(&options).await?;
+                Answer::ask(&mut store).await.map_err(not_yet(&options))
+            };
+            let answer = answer
+                .await
+                .map_err(|error| DriverError::NotYet(format!("{name} does not answer: {error}")))?;
+            answers.insert(name.clone(), answer);
+        }
+        health::problem(&answers, limits).map_or(Ok(()), |why| Err(DriverError::NotYet(why)))
+    }
+
+    async fn replicate(&self, master: &StoreAddress) -> Result<(), DriverError> {
+        let options = self.directory.own_options().await?;
+        let view = read_view(&options).await?;
+        let wait = |why: &str| Err(DriverError::NotYet(format!("{}: {why}", options.address)));
+        let Some(myself) = view.myself() else { return wait("CLUSTER NODES does not name the store itself") };
+        if view.nodes.len() == 1 {
+            return wait(
+                "it knows no other node of the cluster: its nodes.conf has to stay in place when the store is installed; \
+                 invite it again by CLUSTER MEET",
+            );
+        }
+        let followed = myself.follows.as_ref().and_then(|followed| view.node(followed));
+        // The cluster may have given it another master than the upgrade knows.
+        if followed.is_some_and(|followed| followed.first_slot.is_some()) {
+            return Ok(());
+        }
+        if myself.is_master && myself.first_slot.is_some() {
+            return wait("it is a master still, until it learns from the others which node took its slots");
+        }
+        let Some(id) = self.id_in(&view, master).await else {
+            return wait(&format!("it does not know {master} as a node of its cluster yet"));
+        };
+        tracing::info!(%master, "this node's store is told to replicate the master of its shard");
+        let mut own = connect(&options).await?;
+        own.ask::<()>(redis::cmd("CLUSTER").arg("REPLICATE").arg(id)).await.map_err(not_yet(&options))?;
+        wait("it was told to replicate its shard's master")
+    }
+
+    async fn fail_over(
+        &self,
+        to: &StoreAddress,
+        control: &(dyn SwitchoverControl + '_),
+    ) -> Result<(), DriverError> {
+        let own = self.directory.own_options().await?;
+        let replica = self.directory.connect_options(to).await;
+        failover::fail_over([&own, &replica], control).await
+    }
+}
+
+impl RedisCluster {
+    pub fn new(directory: Arc<NodeDirectory>) -> Self {
+        Self { directory, is_node: AtomicBool::new(false), ids: Mutex::default() }
+    }
+
+    /// Remembers whether this node's store is a node of a cluster, so that other stores are not asked about one.
+    pub fn record_mode(&self, is_node: bool) {
+        self.is_node.store(is_node, Relaxed);
+    }
+
+    /// Returns the ID of a store in the cluster, if the view knows it.
+    async fn id_in(&self, view: &View, store: &StoreAddress) -> Option<String> {
+        let known = self.ids.lock().unwrap_or_else(PoisonError::into_inner).get(store).cloned();
+        if let Some(id) = known.filter(|id| view.node(id).is_some()) {
+            return Some(id);
+        }
+        let mut connection = Connection::open(&self.directory.connect_options(store).await).await.ok()?;
+        let id: String = connection.ask(redis::cmd("CLUSTER").arg("MYID")).await.ok()?;
+        self.ids.lock().unwrap_or_else(PoisonError::into_inner).insert(store.clone(), id.clone());
+        view.node(&id).map(|node| node.id.clone())
+    }
+}
+
+async fn read_view(options: &ConnectOptions) -> Result<View, DriverError> {
+    let mut store = connect(options).await?;
+    let nodes: String = store.ask(redis::cmd("CLUSTER").arg("NODES")).await.map_err(not_yet(options))?;
+    Ok(View::parse(&nodes))
+}
+
+/// Returns the shards of a view. `names` gives the name of each ID.
+fn shards(view: &View, names: &HashMap<String, PeerName>) -> Vec<Shard> {
+    let mut replicas: HashMap<&str, Vec<_>> = HashMap::new();
+    for node in &view.nodes {
+        if let (Some(master), Some(name)) = (&node.follows, names.get(&node.id)) {
+            replicas.entry(master).or_default().push(name.clone());
+        }
+    }
+    let shard = |master: &view::NodeLine| {
+        let replicas = replicas.remove(&*master.id).unwrap_or_default();
+        Some(Shard { master: names.get(&master.id)?.clone(), replicas })
+    };
+    view.masters().into_iter().filter_map(shard).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn shards_are_ordered_by_their_slots() {
+        let names = [("07c3", "n1"), ("67ed", "n2"), ("292f", "n3")];
+        let names = names.map(|(id, name)| (id.to_owned(), name.into())).into();
+        let shard = |master: &str, replicas: &[&str]| Shard {
+            master: master.into(),
+            replicas: replicas.iter().map(|name| (*name).into()).collect(),
+        };
+        let found = shards(&View::parse(view::tests::NODES), &names);
+        assert_eq!(found, [shard("n2", &["n3"]), shard("n1", &[])]);
+    }
+}

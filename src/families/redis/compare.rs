@@ -1,0 +1,361 @@
+//! Compares a sample of the keys of two stores, with commands that every release knows.
+//!
+//! Compared are the type, whether the key expires, the length and, up to a size, the whole value. Not compared are the
+//! time at which a key expires, the expiry of its parts, and what a stream keeps in addition to its entries.
+
+use std::{collections::BTreeSet, time::Duration};
+
+use redis::{Cmd, RedisResult, Value, from_redis_value};
+use segue_store::driver::{ConnectOptions, DriverError};
+
+use super::{
+    connection::{Connection, StoreError, connect, not_yet},
+    probe::next,
+};
+
+/// Largest number of keys that are compared, even if more are asked for.
+pub const KEYS_MAX: usize = 10_000;
+/// Largest value that is compared as a whole, by the memory that it takes. Of a larger one, only type and length are.
+const VALUE_BYTES_MAX: u64 = 1 << 20;
+/// Number of rounds in which a key has to differ before it is reported. It may differ only because its newest write has
+/// not been replicated yet, or because it changes all the time.
+const ROUNDS_MAX: u32 = 6;
+const ROUND_PERIOD: Duration = Duration::from_millis(250);
+/// Number of keys that are read at a time. Clients of the store wait meanwhile.
+const READ_MAX: usize = 32;
+/// Number of keys that a store lists at a time.
+const LISTED_MAX: usize = 1000;
+/// Error of a store that has fewer databases than the other one.
+const NO_DATABASE: &str = "DB index is out of range";
+
+/// A key in a database.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Key {
+    pub db: u64,
+    pub name: Vec<u8>,
+}
+
+/// Result of a comparison.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Comparison {
+    /// Number of compared keys.
+    pub keys: usize,
+    /// Number of keys that differ as expected.
+    pub expected: usize,
+    /// The other keys that differ.
+    pub differing: Vec<Key>,
+}
+
+/// Decides by a master's value whether the other store has to differ there. Receives the answer to `TYPE`, and that to `DUMP`
+/// unless the value is too large.
+pub type IsExpected<'a> = &'a (dyn Fn(&str, Option<&[u8]>) -> bool + Sync);
+
+#[derive(Debug, PartialEq)]
+struct Summary {
+    kind: String,
+    expires: bool,
+    length: u64,
+}
+
+/// A key's value as one store has it.
+struct StoredValue {
+    summary: Summary,
+    /// Absent if the value is too large, or of a type that no command reads.
+    content: Option<Vec<Vec<u8>>>,
+    /// Memory that the value takes, if the store tells.
+    bytes: Option<u64>,
+}
+
+/// Returns the names of the sampled keys that differ.
+pub async fn compare(
+    own: &ConnectOptions,
+    master: &ConnectOptions,
+    keys: usize,
+) -> Result<Vec<String>, DriverError> {
+    let compared = compare_unless(own, master, keys, None).await?;
+    Ok(compared.differing.iter().map(Key::display_name).collect())
+}
+
+/// Compares like [`compare`], and tells apart the keys that have to differ.
+pub async fn compare_unless(
+    own: &ConnectOptions,
+    master: &ConnectOptions,
+    keys: usize,
+    is_expected: Option<IsExpected<'_>>,
+) -> Result<Comparison, DriverError> {
+    let (mut own_connection, mut master_connection) = (connect(own).await?, connect(master).await?);
+    for (store, connection) in [(own, &mut own_connection), (master, &mut master_connection)] {
+        let info = connection.info().await.map_err(not_yet(store))?;
+        // A replica of a cluster sends clients to its master, unless they ask for this.
+        if info.is_of_cluster() && !info.is_master() {
+            connection.ask::<()>(&redis::cmd("READONLY")).await.map_err(not_yet(store))?;
+        }
+    }
+    let half = keys.min(KEYS_MAX).div_ceil(2);
+    // Both stores are sampled, so that a key that only one of them has can be found.
+    let mut sampled = sample(&mut own_connection, half).await.map_err(not_yet(own))?;
+    sampled.append(&mut sample(&mut master_connection, half).await.map_err(not_yet(master))?);
+    let mut compared = Comparison { keys: sampled.len(), ..Comparison::default() };
+    let mut differing: Vec<Key> = sampled.into_iter().map(|(db, name)| Key { db, name }).collect();
+    for round in 1..=ROUNDS_MAX {
+        let mut still_differing = Vec::new();
+        for keys in differing.chunks(READ_MAX) {
+            let before = read(&mut master_connection, keys).await.map_err(not_yet(master))?;
+            let own_values = read(&mut own_connection, keys).await.map_err(not_yet(own))?;
+            let (mut unequal, mut values) = (Vec::new(), Vec::new());
+            for (key, (own, before)) in keys.iter().zip(own_values.into_iter().zip(before)) {
+                if !own.equals(&before) {
+                    unequal.push(key.clone());
+                    values.push((own, before));
+                }
+            }
+            if unequal.is_empty() {
+                continue;
+            }
+            let after = read(&mut master_connection, &unequal).await.map_err(not_yet(master))?;
+            for (key, ((own, before), after)) in unequal.into_iter().zip(values.into_iter().zip(after)) {
+                let is_stable = before.equals(&after);
+                // In the last round, a key that the master has just changed is not reported: the difference proves nothing.
+                if own.equals(&after) || (!is_stable && round == ROUNDS_MAX) {
+                    continue;
+                }
+                if let Some(is_expected) = is_expected {
+                    let value = dump(&mut master_connection, &key, &after).await.map_err(not_yet(master))?;
+                    if is_expected(&after.summary.kind, value.as_deref()) {
+                        compared.expected += 1;
+                        continue;
+                    }
+                }
+                still_differing.push(key);
+            }
+        }
+        differing = still_differing;
+        if differing.is_empty() {
+            break;
+        }
+        tokio::time::sleep(ROUND_PERIOD).await;
+    }
+    Ok(Comparison { differing, ..compared })
+}
+
+/// Returns a value in the store's own form, unless it is too large.
+async fn dump(store: &mut Connection, key: &Key, value: &StoredValue) -> Result<Option<Vec<u8>>, StoreError> {
+    if value.bytes.is_some_and(|bytes| bytes > VALUE_BYTES_MAX) {
+        return Ok(None);
+    }
+    let mut dump = redis::pipe();
+    dump.cmd("SELECT").arg(key.db).ignore().cmd("DUMP").arg(&key.name);
+    Ok(unless_refused::<(Option<Vec<u8>>,)>(store.ask_all(&dump).await)?.and_then(|(value,)| value))
+}
+
+/// Returns random keys of every database, in proportion to its size. Of a database that is small enough, these are all.
+async fn sample(store: &mut Connection, keys: usize) -> Result<BTreeSet<(u64, Vec<u8>)>, StoreError> {
+    let databases = store.info().await?.databases();
+    let total: u64 = databases.iter().map(|(_, size)| *size).fold(0, u64::saturating_add).max(1);
+    let mut sampled = BTreeSet::new();
+    for (db, size) in databases {
+        let share = (keys as u64).saturating_mul(size).div_ceil(total).min(size);
+        if share == size
+            && let Some(names) = list(store, db).await?
+        {
+            sampled.extend(names.into_iter().map(|name| (db, name)));
+            continue;
+        }
+        let mut random = redis::pipe();
+        random.cmd("SELECT").arg(db).ignore();
+        for _ in 0..share {
+            random.cmd("RANDOMKEY");
+        }
+        let names: Vec<Option<Vec<u8>>> = store.ask_all(&random).await?;
+        sampled.extend(names.into_iter().flatten().map(|name| (db, name)));
+    }
+    Ok(sampled)
+}
+
+/// Returns the keys of a database that had at most [`KEYS_MAX`] of them, or `None` if the store does not let the user list them.
+async fn list(store: &mut Connection, db: u64) -> Result<Option<Vec<Vec<u8>>>, StoreError> {
+    let (mut names, mut cursor) = (Vec::new(), 0_u64);
+    loop {
+        let mut next = redis::pipe();
+        next.cmd("SELECT").arg(db).ignore().cmd("SCAN").arg(cursor).arg("COUNT").arg(LISTED_MAX);
+        let Some(((following, more),)) =
+            unless_refused::<((u64, Vec<Vec<u8>>),)>(store.ask_all(&next).await)?
+        else {
+            return Ok(None);
+        };
+        names.extend(more);
+        cursor = following;
+        if cursor == 0 || names.len() >= KEYS_MAX {
+            return Ok(Some(names));
+        }
+    }
+}
+
+/// Reads keys, and returns a value for each of them.
+async fn read(store: &mut Connection, keys: &[Key]) -> Result<Vec<StoredValue>, StoreError> {
+    let mut describe = redis::pipe();
+    describe.ignore_errors();
+    for Key { db, name } in keys {
+        describe.cmd("SELECT").arg(db).cmd("TYPE").arg(name).cmd("PTTL").arg(name);
+        describe.cmd("MEMORY").arg("USAGE").arg(name);
+    }
+    let answers: Vec<RedisResult<Value>> = store.ask_all(&describe).await?;
+    let (mut answers, mut values) = (answers.into_iter(), Vec::with_capacity(keys.len()));
+    let (mut group, mut group_bytes) = (Vec::new(), 0_u64);
+    for key in keys {
+        let described = [(); 4].map(|()| answers.next().unwrap_or(Ok(Value::Nil)));
+        let value = StoredValue::described(described)?;
+        let bytes = value.readable_bytes().unwrap_or(0);
+        // One answer has at most the size of the largest value, so that it comes in time.
+        if group_bytes.saturating_add(bytes) > VALUE_BYTES_MAX {
+            values.append(&mut read_contents(store, std::mem::take(&mut group)).await?);
+            group_bytes = 0;
+        }
+        group_bytes = group_bytes.saturating_add(bytes);
+        group.push((key, value));
+    }
+    values.append(&mut read_contents(store, group).await?);
+    Ok(values)
+}
+
+/// Adds length and content to described values.
+async fn read_contents(
+    store: &mut Connection,
+    group: Vec<(&Key, StoredValue)>,
+) -> Result<Vec<StoredValue>, StoreError> {
+    let mut questions = redis::pipe();
+    questions.ignore_errors();
+    for (key, value) in &group {
+        let Some((length, content)) = reading_commands(&value.summary.kind, &key.name) else { continue };
+        questions.cmd("SELECT").arg(key.db).add_command(length);
+        if value.readable_bytes().is_some() {
+            questions.add_command(content);
+        }
+    }
+    let answers: Vec<RedisResult<Value>> =
+        if questions.is_empty() { Vec::new() } else { store.ask_all(&questions).await? };
+    let mut answers = answers.into_iter();
+    let mut values = Vec::with_capacity(group.len());
+    for (key, mut value) in group {
+        if reading_commands(&value.summary.kind, &key.name).is_some() {
+            next::<Value>(&mut answers)?;
+            // The store refuses these commands if the key has got another type in the meantime.
+            value.summary.length = next(&mut answers).unwrap_or(0);
+            if value.readable_bytes().is_some() {
+                let content = answers.next().and_then(Result::ok);
+                value.content = content.map(|content| normalize(&value.summary.kind, content));
+            }
+        }
+        values.push(value);
+    }
+    Ok(values)
+}
+
+/// Returns the commands that read the length and the content of a value, if there are some for its type.
+fn reading_commands(kind: &str, name: &[u8]) -> Option<(Cmd, Cmd)> {
+    let command = |command: &str| redis::cmd(command).arg(name).take();
+    let (length, content) = match kind {
+        "string" => ("STRLEN", command("GET")),
+        "list" => ("LLEN", command("LRANGE").arg(0).arg(-1).take()),
+        "set" => ("SCARD", command("SMEMBERS")),
+        "hash" => ("HLEN", command("HGETALL")),
+        "zset" => ("ZCARD", command("ZRANGE").arg(0).arg(-1).arg("WITHSCORES").take()),
+        "stream" => ("XLEN", command("XRANGE").arg("-").arg("+").take()),
+        _ => return None,
+    };
+    Some((command(length), content))
+}
+
+/// Returns `None` if the store has answered with an error.
+fn unless_refused<T>(answer: Result<T, StoreError>) -> Result<Option<T>, StoreError> {
+    match answer {
+        Ok(value) => Ok(Some(value)),
+        Err(StoreError::Redis(error)) if error.code().is_some() => Ok(None),
+        Err(error) => Err(error),
+    }
+}
+
+/// Returns the parts of a value in a form that does not depend on the release. Releases order sets and hashes
+/// differently, and write scores differently.
+fn normalize(kind: &str, value: Value) -> Vec<Vec<u8>> {
+    let mut parts = Vec::new();
+    flatten(value, &mut parts);
+    let item_parts = match kind {
+        "set" => 1,
+        "hash" | "zset" => 2,
+        _ => return parts,
+    };
+    let mut items: Vec<Vec<Vec<u8>>> = parts.chunks(item_parts).map(<[_]>::to_vec).collect();
+    if kind == "zset" {
+        items.iter_mut().filter_map(|item| item.get_mut(1)).for_each(normalize_score);
+    }
+    items.sort();
+    items.concat()
+}
+
+fn normalize_score(score: &mut Vec<u8>) {
+    let number = std::str::from_utf8(score).ok().and_then(|text| text.parse::<f64>().ok());
+    if let Some(number) = number {
+        *score = number.to_string().into_bytes();
+    }
+}
+
+fn flatten(value: Value, parts: &mut Vec<Vec<u8>>) {
+    match value {
+        Value::Array(values) => values.into_iter().for_each(|value| flatten(value, parts)),
+        value => parts.push(from_redis_value(value).unwrap_or_default()),
+    }
+}
+
+impl StoredValue {
+    /// Creates a value without content from the answers to `SELECT`, `TYPE`, `PTTL` and `MEMORY USAGE`.
+    fn described([selected, kind, ttl_ms, bytes]: [RedisResult<Value>; 4]) -> RedisResult<Self> {
+        let (kind, ttl_ms, bytes) = match selected {
+            Err(error) if error.to_string().contains(NO_DATABASE) => ("none".to_owned(), -2, None),
+            selected => {
+                selected?;
+                (from_redis_value(kind?)?, from_redis_value::<i64>(ttl_ms?)?, from_redis_value(bytes?)?)
+            }
+        };
+        Ok(Self { summary: Summary { kind, expires: ttl_ms >= 0, length: 0 }, content: None, bytes })
+    }
+
+    /// Returns the size of a value that is to be read as a whole.
+    fn readable_bytes(&self) -> Option<u64> {
+        self.bytes.filter(|bytes| *bytes <= VALUE_BYTES_MAX)
+    }
+
+    fn equals(&self, other: &Self) -> bool {
+        let contents = self.content.as_ref().zip(other.content.as_ref());
+        self.summary == other.summary && contents.is_none_or(|(one, other)| one == other)
+    }
+}
+
+impl Key {
+    /// Returns the name for an operator.
+    #[must_use]
+    pub fn display_name(&self) -> String {
+        let name = String::from_utf8_lossy(&self.name);
+        if self.db == 0 { name.into_owned() } else { format!("{name} (database {})", self.db) }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn bulk(text: &str) -> Value {
+        Value::BulkString(text.as_bytes().to_vec())
+    }
+
+    #[test]
+    fn neither_the_order_of_a_set_nor_the_notation_of_a_score_matters() {
+        let members = |one: [&str; 4]| normalize("zset", Value::Array(one.map(bulk).to_vec()));
+        assert_eq!(members(["a", "0.10000000000000001", "b", "2"]), members(["b", "2", "a", "0.1"]));
+        assert_ne!(members(["a", "1", "b", "2"]), members(["a", "2", "b", "1"]));
+        let fields = |one: [&str; 4]| normalize("hash", Value::Array(one.map(bulk).to_vec()));
+        assert_eq!(fields(["f", "1", "g", "2"]), fields(["g", "2", "f", "1"]));
+        let list = |one: [&str; 2]| normalize("list", Value::Array(one.map(bulk).to_vec()));
+        assert_ne!(list(["a", "b"]), list(["b", "a"]));
+    }
+}

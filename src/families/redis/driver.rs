@@ -1,0 +1,362 @@
+//! The driver of Redis, Valkey and Redict.
+
+use std::{
+    path::PathBuf,
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use async_trait::async_trait;
+use redis::{FromRedisValue, RedisResult, Value};
+use segue_base::log_throttle::LogThrottle;
+use segue_config::{Credentials, StoreAddress};
+use segue_store::{
+    directory::{DriverOptions, NodeDirectory},
+    driver::{
+        ClusterDriver, ConnectOptions, Demoted, Driver, DriverError, Manager, Moved, RoleListener,
+        StoreStatus, Survey, Switchover, SwitchoverControl,
+    },
+};
+use tokio::sync::Mutex;
+
+use super::{
+    acl,
+    cluster::RedisCluster,
+    compare,
+    connection::{Connection, StoreError, connect, not_yet, same_address},
+    foreign_orders::ForeignOrders,
+    info::Info,
+    role_notice,
+    sentinels::{OldPriority, SentinelWatch},
+    settings::TemporarySettings,
+    survey,
+    switchover::{self, PauseBackoff, Tools},
+    write_refusal,
+};
+
+/// Pause before the sidecar watches this node's store again, after that has closed the connection.
+const WATCH_RETRY_PERIOD: Duration = Duration::from_secs(1);
+
+/// Settings that replace a store's own address, for its master and for the nodes of its cluster.
+const ANNOUNCEMENTS: [&str; 6] = [
+    "replica-announce-ip",
+    "replica-announce-port",
+    "cluster-announce-ip",
+    "cluster-announce-port",
+    "cluster-announce-tls-port",
+    "cluster-announce-bus-port",
+];
+
+/// Information that the driver waits for on a connection of its own.
+enum Watch<'a> {
+    Sentinels,
+    Promotions(&'a (dyn RoleListener + 'a)),
+    ForeignOrders,
+}
+
+/// Controls a store with the credentials that the config gives for it. Their ACL has to allow `INFO`, `COMMAND`,
+/// `CLIENT`, `REPLICAOF`, `CONFIG`, `MULTI`, `EXEC` and, to compare keys, reading.
+pub struct RedisDriver {
+    directory: Arc<NodeDirectory>,
+    /// Lasts longer than one switchover, because each failed attempt extends the pause of the next one.
+    backoff: PauseBackoff,
+    sentinels: SentinelWatch,
+    cluster: RedisCluster,
+    foreign_orders: ForeignOrders,
+    tools: Tools,
+    /// Held during a switchover, whose settings must not be restored by another task.
+    switching: Mutex<()>,
+}
+
+impl RedisDriver {
+    #[must_use]
+    pub fn new(options: DriverOptions) -> Self {
+        let DriverOptions { directory, state_dir, program } = options;
+        Self {
+            cluster: RedisCluster::new(directory.clone()),
+            directory,
+            backoff: PauseBackoff::default(),
+            sentinels: SentinelWatch::default(),
+            foreign_orders: ForeignOrders::default(),
+            tools: Tools { settings: TemporarySettings::new(state_dir), program },
+            switching: Mutex::default(),
+        }
+    }
+
+    /// Restores settings that an earlier process may have left behind.
+    async fn restore_settings(&self) {
+        let _switching = self.switching.lock().await;
+        let Ok(options) = self.directory.own_options().await else { return };
+        if let Err(error) = switchover::restore_settings(&options, &self.tools).await {
+            tracing::warn!(%error, "settings that an interrupted switchover has changed are not restored yet");
+        }
+        let dir = self.tools.settings.dir();
+        if let Some(store) = OldPriority::left_at(dir)
+            && let Ok(mut connection) = Connection::open(&self.directory.connect_options(&store).await).await
+        {
+            OldPriority::of(dir, &store).restore(&mut connection).await;
+        }
+    }
+
+    /// Watches this node's store, and begins again whenever the connection has ended.
+    async fn repeat(&self, watch: Watch<'_>) {
+        let log_throttle = LogThrottle::default();
+        loop {
+            let watched = match (self.directory.own_options().await, &watch) {
+                (Ok(options), Watch::Sentinels) => self.sentinels.listen(&options).await,
+                (Ok(options), Watch::Promotions(listener)) => role_notice::listen(&options, *listener).await,
+                (Ok(options), Watch::ForeignOrders) => self.foreign_orders.watch(&options).await,
+                (Err(_), _) => Ok(()),
+            };
+            if let Err(error) = watched
+                && let Some(unsaid) = log_throttle.allow("watch", Instant::now())
+            {
+                let sought = match watch {
+                    Watch::Sentinels => "sentinels",
+                    Watch::Promotions(_) => "promotions by other sidecars",
+                    Watch::ForeignOrders => "`REPLICAOF` of others",
+                };
+                tracing::info!(%error, unsaid, "cannot watch this node's store for {sought}");
+            }
+            tokio::time::sleep(WATCH_RETRY_PERIOD).await;
+        }
+    }
+}
+
+#[async_trait]
+impl Driver for RedisDriver {
+    async fn status(&self) -> Result<StoreStatus, DriverError> {
+        let options = self.directory.own_options().await?;
+        let info = read_info(&options).await?;
+        self.cluster.record_mode(info.is_of_cluster());
+        status(&info, &options)
+    }
+
+    async fn write_refusal(&self) -> Result<Option<String>, DriverError> {
+        let options = self.directory.own_options().await?;
+        write_refusal::reason(&mut connect(&options).await?).await.map_err(not_yet(&options))
+    }
+
+    async fn check_supported(&self) -> Result<Vec<String>, DriverError> {
+        let options = self.directory.own_options().await?;
+        let mut own = connect(&options).await?;
+        let info = own.info().await.map_err(not_yet(&options))?;
+        if info.is_of_cluster() {
+            return Err(DriverError::Failed(format!(
+                "{} is a node of a cluster, and its shards were not known when the upgrade began: start it again once \
+                 `segue upgrade plan` lists them",
+                options.address
+            )));
+        }
+        if !info.can_pause_writes_only() {
+            check_transactions(&mut own, &options).await?;
+        }
+        if let Some(why) = self.foreign_orders.reason() {
+            return Err(DriverError::Failed(format!("{}: {why}", options.address)));
+        }
+        let mut notes = self.sentinels.check(&mut own, &info, &options).await?;
+        let missing = survey::missing_to_hold_writes(&options, &info).await.map_err(not_yet(&options))?;
+        if !missing.is_empty() {
+            notes.push(format!(
+                "{}: the sidecar's user lacks {}, so clients may wait longer when the master's role moves: {}",
+                options.address,
+                missing.join(" "),
+                survey::grant(&options, &missing)
+            ));
+        }
+        Ok(notes)
+    }
+
+    async fn survey(&self, store: &StoreAddress, compares_keys: bool) -> Result<Survey, DriverError> {
+        survey::survey(&self.directory.connect_options(store).await, compares_keys).await
+    }
+
+    async fn settings_files(&self) -> Result<Vec<PathBuf>, DriverError> {
+        acl::settings_files(&self.directory.own_options().await?).await
+    }
+
+    async fn rights(&self) -> Result<Vec<String>, DriverError> {
+        acl::rights(&self.directory.own_options().await?).await
+    }
+
+    async fn lost_rights(&self, before: &[String]) -> Result<Vec<String>, DriverError> {
+        acl::lost_rights(&self.directory.own_options().await?, before).await
+    }
+
+    async fn announced(&self) -> Result<Vec<(&'static str, String)>, DriverError> {
+        let mut own = connect(&self.directory.own_options().await?).await?;
+        let mut announced = Vec::new();
+        for name in ANNOUNCEMENTS {
+            announced.extend(own.announced(name).await.map(|value| (name, value)));
+        }
+        Ok(announced)
+    }
+
+    async fn status_of(&self, store: &StoreAddress) -> Result<StoreStatus, DriverError> {
+        let options = self.directory.connect_options(store).await;
+        status(&read_info(&options).await?, &options)
+    }
+
+    async fn follow(&self, master: &StoreAddress) -> Result<Option<Demoted>, DriverError> {
+        let options = self.directory.own_options().await?;
+        let mut own = connect(&options).await?;
+        let info = own.info().await.map_err(not_yet(&options))?;
+        if let Some(followed) = info.follows()
+            && !info.is_master()
+            && same_address(&followed, master).await
+        {
+            return Ok(None);
+        }
+        if info.is_set("loading") {
+            return Err(DriverError::NotYet(format!("{}: the store is loading its data", options.address)));
+        }
+        self.foreign_orders.count_own();
+        // The commands are counted after the demotion, so that no write is missed.
+        let mut follow = redis::pipe();
+        follow.add_command(switchover::replicaof(master)).ignore().cmd("INFO").arg("commandstats");
+        let (command_stats,): (String,) = own
+            .ask_all(&follow)
+            .await
+            .map_err(|error| DriverError::Failed(format!("{}: {error}", options.address)))?;
+        if !info.is_master() {
+            return Ok(None);
+        }
+        let writes = count_writes(&mut own, &command_stats.into()).await;
+        let writes = writes.inspect_err(|error| {
+            tracing::warn!(store = %options.address, %error, "the writes of a demoted master can't be counted");
+        });
+        Ok(Some(Demoted { writes: writes.ok() }))
+    }
+
+    async fn switch_over(
+        &self,
+        switchover: &Switchover,
+        control: &(dyn SwitchoverControl + '_),
+    ) -> Result<Moved, DriverError> {
+        let own = self.directory.own_options().await?;
+        let secondary = self.directory.connect_options(&switchover.to).await;
+        let _switching = self.switching.lock().await;
+        let _orders = self.foreign_orders.begin_switchover();
+        let peers = self.directory.names().into_iter().filter_map(|name| self.directory.store_of(&name));
+        let others: Vec<_> = peers.filter(|store| *store != switchover.to).collect();
+        let (stores, backoff, sentinels) = ([&own, &secondary], &self.backoff, &self.sentinels);
+        switchover::switch_over(stores, &others, switchover, control, backoff, sentinels, &self.tools).await
+    }
+
+    fn promotion_command(&self) -> Option<&'static str> {
+        Some("REPLICAOF NO ONE")
+    }
+
+    async fn promote(&self) -> Result<(), DriverError> {
+        self.foreign_orders.count_own();
+        switchover::promote(&self.directory.own_options().await?, &self.tools).await
+    }
+
+    async fn has_followed_since(&self, replication_id: &str) -> bool {
+        let Ok(options) = self.directory.own_options().await else { return true };
+        // If it is unknown, a hook that runs in vain is better than one that is left out.
+        read_info(&options).await.map_or(true, |info| info.has_followed_since(replication_id))
+    }
+
+    fn managers(&self) -> Vec<Manager> {
+        self.sentinels.managers()
+    }
+
+    fn set_manager_login(&self, login: Option<&Credentials>) {
+        self.sentinels.set_login(login);
+    }
+
+    async fn find_managers(&self) -> Result<Vec<Manager>, DriverError> {
+        self.sentinels.find(&self.directory.own_options().await?).await
+    }
+
+    fn silent_manager(&self, since: Option<Instant>) -> Option<String> {
+        self.sentinels.silent(since)
+    }
+
+    fn hosts_manager(&self) -> bool {
+        self.sentinels.are_on_own_host()
+    }
+
+    fn needed_manager(&self) -> Option<String> {
+        self.sentinels.needed()
+    }
+
+    async fn watch_managers(&self, listener: &(dyn RoleListener + '_)) {
+        tokio::join!(
+            self.restore_settings(),
+            self.repeat(Watch::Sentinels),
+            self.repeat(Watch::Promotions(listener)),
+            self.repeat(Watch::ForeignOrders)
+        );
+    }
+
+    fn foreign_orders(&self) -> Option<String> {
+        self.foreign_orders.repeated()
+    }
+
+    fn cluster(&self) -> Option<&dyn ClusterDriver> {
+        Some(&self.cluster)
+    }
+
+    async fn wait_until_down(&self) {
+        let Ok(options) = self.directory.own_options().await else { return std::future::pending().await };
+        if let Ok(connection) = Connection::open(&options).await {
+            connection.closed().await;
+        }
+    }
+
+    async fn compare(&self, master: &StoreAddress, keys: usize) -> Result<Vec<String>, DriverError> {
+        let (own, master) =
+            (self.directory.own_options().await?, self.directory.connect_options(master).await);
+        compare::compare(&own, &master, keys).await
+    }
+}
+
+/// Checks that the sidecar's user may run a transaction, by which older stores are paused for a switchover. An empty one
+/// changes nothing, also for replicas.
+async fn check_transactions(own: &mut Connection, options: &ConnectOptions) -> Result<(), DriverError> {
+    let mut transaction = redis::pipe();
+    transaction.ignore_errors().cmd("MULTI").cmd("EXEC");
+    let answers: Vec<RedisResult<Value>> = own.ask_all(&transaction).await.map_err(not_yet(options))?;
+    match answers.into_iter().find_map(Result::err) {
+        None => Ok(()),
+        Some(error) => Err(DriverError::Failed(format!(
+            "{}: the sidecar's user can't run MULTI and EXEC, by which the master's role moves on this release (ACL \
+             SETUSER … +multi +exec): {error}",
+            options.address
+        ))),
+    }
+}
+
+async fn read_info(options: &ConnectOptions) -> Result<Info, DriverError> {
+    connect(options).await?.info().await.map_err(not_yet(options))
+}
+
+fn status(info: &Info, options: &ConnectOptions) -> Result<StoreStatus, DriverError> {
+    info.status().ok_or_else(|| {
+        let why = "INFO names no version, offset or replication ID; check that this is the port of a store";
+        DriverError::Failed(format!("{}: {why}", options.address))
+    })
+}
+
+/// Returns the number of write commands that the store has executed, given its `INFO commandstats`.
+async fn count_writes(store: &mut Connection, command_stats: &Info) -> Result<u64, StoreError> {
+    let calls = command_stats.calls();
+    let mut ask = redis::cmd("COMMAND");
+    ask.arg("INFO");
+    for (name, _) in &calls {
+        ask.arg(name);
+    }
+    let commands: Vec<Value> = store.ask(&ask).await?;
+    let counted = commands.iter().zip(calls).filter(|(command, _)| is_write(command));
+    Ok(counted.map(|(_, (_, calls))| calls).sum())
+}
+
+/// Returns true if `COMMAND INFO` describes a write command. Its third field holds the flags; the description of an
+/// unknown command is nil.
+fn is_write(command: &Value) -> bool {
+    let Value::Array(fields) = command else { return false };
+    let flags = fields.get(2).and_then(|flags| Vec::<String>::from_redis_value_ref(flags).ok());
+    flags.is_some_and(|flags| flags.iter().any(|flag| flag == "write"))
+}

@@ -1,0 +1,282 @@
+//! Parses the answer to `INFO`.
+
+use segue_config::StoreAddress;
+use segue_store::driver::{ServerVersion, StoreStatus};
+
+pub struct Info {
+    text: String,
+}
+
+/// A replica, as the `INFO` of its master lists it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ReplicaLine {
+    pub ip: String,
+    pub port: u16,
+    pub online: bool,
+    /// Offset that the replica has acknowledged, by the master's count.
+    pub offset: u64,
+}
+
+impl From<String> for Info {
+    fn from(text: String) -> Self {
+        Self { text }
+    }
+}
+
+impl Info {
+    pub fn get(&self, name: &str) -> Option<&str> {
+        self.text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':')).map(str::trim)
+    }
+
+    /// Returns the store's program and version. The forks are looked for first, because they report a `redis_version`
+    /// as well, for clients that know only Redis.
+    pub fn version(&self) -> Option<ServerVersion> {
+        [("valkey", "valkey_version"), ("redict", "redict_version"), ("redis", "redis_version")]
+            .into_iter()
+            .find_map(|(store, name)| {
+                let version = self.get(name)?.to_owned();
+                let is_borrowed = store == "redis" && self.names_other_product();
+                Some(ServerVersion { store: store.to_owned(), version, is_borrowed })
+            })
+    }
+
+    /// Returns whether a relative of Redis has answered: it names its own version as well, such as `dragonfly_version`.
+    fn names_other_product(&self) -> bool {
+        /// Versions that Redis itself names.
+        const OWN: [&str; 2] = ["redis", "gcc"];
+        // Modules can name theirs in later sections.
+        let server = self.text.split("\r\n\r\n").next().unwrap_or_default();
+        let products = server.lines().filter_map(|line| line.split_once(':')?.0.strip_suffix("_version"));
+        products.into_iter().any(|product| !OWN.contains(&product))
+    }
+
+    /// Returns true if the store knows `CLIENT PAUSE … WRITE`, `CLIENT UNPAUSE` and `FAILOVER`. All three came with
+    /// Redis 6.2, and every release of the forks is newer.
+    pub fn can_pause_writes_only(&self) -> bool {
+        self.is_since(6, 2)
+    }
+
+    /// Returns true if the store executes all that its master sends. Before 7.0, it refuses the writes of scripts while it
+    /// can't save its data.
+    pub fn obeys_scripts_of_master(&self) -> bool {
+        self.is_since(7, 0)
+    }
+
+    /// Returns true for this release of Redis, newer ones, and the forks, which are all newer.
+    fn is_since(&self, major: u32, minor: u32) -> bool {
+        self.version().is_some_and(|ServerVersion { store, version, .. }| {
+            let mut numbers = version.split('.').map_while(|number| number.parse::<u32>().ok());
+            store != "redis" || (numbers.next(), numbers.next()) >= (Some(major), Some(minor))
+        })
+    }
+
+    /// Returns `None` if a field is missing that every store reports.
+    pub fn status(&self) -> Option<StoreStatus> {
+        let ServerVersion { store, version, .. } = self.version()?;
+        let link_is_up = self.get("master_link_status") == Some("up");
+        let is_syncing = self.is_set("master_sync_in_progress");
+        Some(StoreStatus {
+            store,
+            version,
+            is_master: self.is_master(),
+            link_up: link_is_up && !is_syncing,
+            follows: self.follows(),
+            offset: self.offset()?,
+            replication_id: self.replication_id()?.to_owned(),
+            loading: self.is_set("loading") || self.is_set("async_loading") || is_syncing,
+            is_saving: self.is_saving(),
+            run_id: self.get("run_id").map(str::to_owned),
+            // Sentinels never promote such a replica.
+            is_reserve: self.get("slave_priority") == Some("0"),
+            followers: self.get("connected_slaves").and_then(|count| count.parse().ok()),
+        })
+    }
+
+    /// Returns true if the store writes its append-only file, or is about to. A replica rewrites that file after each
+    /// snapshot from its master, and ignores signals to stop until it is complete ("Writing initial AOF, can't exit").
+    ///
+    /// A store that loads a snapshot may report that it has no such file. So every store that loads counts, and so does
+    /// a replica with such a file while its link is down, because a snapshot may follow.
+    fn is_saving(&self) -> bool {
+        let rewrites = self.is_set("aof_rewrite_in_progress") || self.is_set("aof_rewrite_scheduled");
+        let may_load = self.is_set("aof_enabled") && self.get("master_link_status") == Some("down");
+        rewrites || may_load || self.is_set("loading")
+    }
+
+    /// Returns true for a node of a Redis Cluster.
+    pub fn is_of_cluster(&self) -> bool {
+        self.is_set("cluster_enabled")
+    }
+
+    /// Returns whether a master has followed another one since it had this replication ID. A promotion keeps the ID of the last
+    /// master as the second one. A master that begins a new ID by itself drops the second one, or puts its own there.
+    pub fn has_followed_since(&self, replication_id: &str) -> bool {
+        let second = self.get("master_replid2").filter(|id| id.contains(|digit| digit != '0'));
+        second.is_some_and(|second| second != replication_id)
+    }
+
+    pub fn is_master(&self) -> bool {
+        self.get("role") == Some("master")
+    }
+
+    /// Returns the master's address, as `REPLICAOF` gave it to the store.
+    pub fn follows(&self) -> Option<StoreAddress> {
+        StoreAddress::from_parts(self.get("master_host")?, self.get("master_port")?)
+    }
+
+    /// Returns the replication offset; for a replica, that of the last command that it has applied. A replica that has
+    /// never had a master's data reports -1, which counts as 0.
+    pub fn offset(&self) -> Option<u64> {
+        let name = if self.is_master() { "master_repl_offset" } else { "slave_repl_offset" };
+        Some(self.get(name)?.parse().unwrap_or_default())
+    }
+
+    pub fn replication_id(&self) -> Option<&str> {
+        self.get("master_replid")
+    }
+
+    /// Returns true while a `FAILOVER` is under way, by which this master passes its role on.
+    pub fn is_failing_over(&self) -> bool {
+        self.get("master_failover_state").is_some_and(|state| state != "no-failover")
+    }
+
+    /// Returns the number of each database that holds keys, with the number of its keys.
+    pub fn databases(&self) -> Vec<(u64, u64)> {
+        let database = |line: &str| {
+            let (number, fields) = line.strip_prefix("db")?.split_once(':')?;
+            let keys = fields.split(',').find_map(|field| field.strip_prefix("keys="))?;
+            Some((number.parse().ok()?, keys.trim().parse().ok()?))
+        };
+        self.text.lines().filter_map(database).collect()
+    }
+
+    /// Returns how often each command was executed since the store started. Needs the section `commandstats`.
+    pub fn calls(&self) -> Vec<(&str, u64)> {
+        let mut counts = Vec::new();
+        for line in self.text.lines() {
+            let command = line.strip_prefix("cmdstat_").and_then(|line| line.split_once(':'));
+            let Some((name, fields)) = command else { continue };
+            let calls = fields.split(',').find_map(|field| field.strip_prefix("calls="));
+            counts.extend(calls.and_then(|calls| Some((name, calls.parse().ok()?))));
+        }
+        counts
+    }
+
+    /// Returns the replicas that are connected to this master.
+    pub fn replicas(&self) -> Vec<ReplicaLine> {
+        let replica = |line: &str| {
+            let (number, fields) = line.strip_prefix("slave")?.split_once(':')?;
+            number.parse::<u32>().ok()?;
+            let field =
+                |name| fields.trim().split(',').find_map(|field| field.strip_prefix(name)?.strip_prefix('='));
+            Some(ReplicaLine {
+                ip: field("ip")?.to_owned(),
+                port: field("port")?.parse().ok()?,
+                online: field("state")? == "online",
+                offset: field("offset")?.parse().ok()?,
+            })
+        };
+        self.text.lines().filter_map(replica).collect()
+    }
+
+    /// Returns true if the field exists and is not `0`.
+    pub fn is_set(&self, name: &str) -> bool {
+        self.get(name).is_some_and(|value| value != "0")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn replicas_and_databases_are_parsed() {
+        let info = Info::from(
+            "role:master\r\nslave0:ip=::1,port=7612,state=online,offset=50,lag=0\r\n\
+         slave1:ip=10.0.0.2,port=6379,state=wait_bgsave,offset=0,lag=0\r\nslave_priority:100\r\n\
+         db0:keys=3,expires=0,avg_ttl=0\r\ndb7:keys=1,expires=1,avg_ttl=9\r\n"
+                .to_owned(),
+        );
+        let line = |ip: &str, port, online, offset| ReplicaLine { ip: ip.to_owned(), port, online, offset };
+        assert_eq!(info.replicas(), [line("::1", 7612, true, 50), line("10.0.0.2", 6379, false, 0)]);
+        assert_eq!(info.databases(), [(0, 3), (7, 1)]);
+    }
+
+    #[test]
+    fn calls_are_counted_for_each_subcommand() {
+        let info = Info::from(
+            "# Commandstats\r\ncmdstat_set:calls=7,usec=9,usec_per_call=1.29\r\n\
+         cmdstat_config|set:calls=1,usec=3,rejected_calls=0\r\n"
+                .to_owned(),
+        );
+        assert_eq!(info.calls(), [("set", 7), ("config|set", 1)]);
+    }
+
+    #[test]
+    fn the_link_of_a_replica_that_syncs_is_not_up() {
+        let status = |link: &str, is_syncing: &str| {
+            Info::from(format!(
+                "redis_version:6.0.16\r\nloading:0\r\nrole:slave\r\nmaster_host:::1\r\nmaster_port:7401\r\n\
+             master_link_status:{link}\r\nmaster_sync_in_progress:{is_syncing}\r\nslave_repl_offset:-1\r\n\
+             master_replid:abc\r\nmaster_repl_offset:0\r\n"
+            ))
+            .status()
+            .unwrap()
+        };
+        let synced = status("up", "0");
+        assert!(synced.link_up && !synced.loading && !synced.is_master && !synced.is_saving);
+        assert_eq!((synced.follows, synced.offset), (Some("[::1]:7401".parse().unwrap()), 0));
+        let syncing = status("down", "1");
+        assert!(!syncing.link_up && syncing.loading);
+        assert_eq!(Info::from("role:master\r\n".to_owned()).status(), None);
+    }
+
+    #[test]
+    fn a_replica_saves_until_its_append_only_file_is_complete() {
+        let is_saving = |fields: &[&str]| Info::from(fields.join("\r\n")).is_saving();
+        let (aof, up, down) = ("aof_enabled:1", "master_link_status:up", "master_link_status:down");
+        // Reports of a replica that syncs: one of 6.0, one of 7.0, one of 8.0.
+        assert!(is_saving(&[aof, down, "master_sync_in_progress:1"]));
+        assert!(is_saving(&["loading:1", "aof_enabled:0", down, "master_sync_in_progress:1"]));
+        assert!(is_saving(&[aof, "aof_rewrite_in_progress:1", up]));
+        assert!(!is_saving(&[aof, "aof_rewrite_in_progress:0", up]));
+        assert!(!is_saving(&["aof_enabled:0", down]) && !is_saving(&[aof, "role:master"]));
+    }
+
+    #[test]
+    fn a_fork_is_identified_by_its_own_version() {
+        let version = |info: &str| {
+            let found = Info::from(info.to_owned()).version()?;
+            Some(format!("{}-{}", found.store, found.version))
+        };
+        assert_eq!(version("# Server\r\nredis_version:8.0.6\r\n"), Some("redis-8.0.6".to_owned()));
+        assert_eq!(
+            version("redis_version:7.2.4\r\nserver_name:valkey\r\nvalkey_version:9.1.2\r\n"),
+            Some("valkey-9.1.2".to_owned())
+        );
+        assert_eq!(
+            version("# Server\r\nredict_version:7.3.6\r\nredis_version:7.2.4\r\n"),
+            Some("redict-7.3.6".to_owned())
+        );
+        assert_eq!(version("# Server\r\n"), None);
+    }
+
+    #[test]
+    fn a_relative_borrows_the_version_of_redis() {
+        let is_borrowed = |info: &str| Info::from(info.to_owned()).version().unwrap().is_borrowed;
+        assert!(is_borrowed("# Server\r\nredis_version:7.4.0\r\ndragonfly_version:df-v1.30.3\r\n"));
+        assert!(!is_borrowed(
+            "# Server\r\nredis_version:8.0.6\r\ngcc_version:12.2.0\r\n\r\n# search_version\r\nsearch_version:8.0.1\r\n"
+        ));
+        assert!(!is_borrowed("redis_version:7.2.4\r\nserver_name:valkey\r\nvalkey_version:9.1.2\r\n"));
+    }
+
+    #[test]
+    fn only_writes_can_be_paused_from_6_2_on() {
+        let can_pause = |store: &str, version: &str| {
+            Info::from(format!("{store}_version:{version}\r\n")).can_pause_writes_only()
+        };
+        assert!(!can_pause("redis", "5.0.6") && !can_pause("redis", "6.0.16"));
+        assert!(can_pause("redis", "6.2.0") && can_pause("redis", "8.10.2") && can_pause("valkey", "7.2.4"));
+    }
+}

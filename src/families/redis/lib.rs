@@ -1,0 +1,28 @@
+//! The probe and the driver of Redis, Valkey and Redict.
+//!
+//! Internal crate. It may depend on the Redis translator and on the core, and only the root crate may depend on it.
+
+mod acl;
+mod bounded;
+mod cluster;
+mod compare;
+mod connection;
+mod describe;
+mod driver;
+mod foreign_orders;
+mod fuzz;
+mod info;
+mod probe;
+pub mod rehearsal;
+mod role_notice;
+mod sentinels;
+mod served;
+mod settings;
+mod survey;
+mod switchover;
+mod write_refusal;
+
+pub use connection::same_address;
+pub use driver::RedisDriver;
+pub use fuzz::fuzz_answer;
+pub use probe::RedisProbe;

@@ -1,0 +1,381 @@
+//! Identifies Redis-like stores by `INFO server`, and asks for what their configuration adds: the
+//! capabilities of the protocol, and other names for commands.
+
+use std::{
+    collections::HashMap,
+    io,
+    net::{IpAddr, Ipv4Addr, SocketAddr},
+};
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use redis::{FromRedisValue, RedisError, RedisResult, Value, from_redis_value};
+use segue_base::net::transparent;
+use segue_config::StoreAddress;
+use segue_core::{Capabilities, Capability, Content, Fact, Held, Reply, Untold};
+use segue_store::driver::{ConnectOptions, DriverError, Probe, ServerVersion, StoreDescription};
+use tokio::{
+    io::{AsyncReadExt, AsyncWriteExt},
+    net::TcpStream,
+};
+
+use super::{
+    connection::{Connection, StoreError, client_field, not_yet, prepare_stream, within},
+    describe::describe,
+    info::Info,
+    write_refusal,
+};
+
+/// Asks stores for these capabilities besides their version.
+pub struct RedisProbe(pub Vec<&'static Capability>);
+
+/// Memory that a value may use on its store to be asked for: a larger one could delay the store's clients.
+const VALUE_BYTES_MAX: u64 = 1 << 20;
+
+/// Largest number of databases that a store can have.
+const COUNTED_MAX: u64 = 1 << 31;
+
+/// Largest answer to the question who a store is. Real ones take some KiB, most of them for modules.
+const IDENTITY_BYTES_MAX: u64 = 256 << 10;
+
+/// Bytes of a store's first answer that are read to find out whether it accepts other hosts.
+const FIRST_LINE_BYTES_MAX: usize = 64;
+
+/// An address of loopback that no program chooses. Who answers there listens on all addresses of the host.
+const UNUSED_LOOPBACK: IpAddr = IpAddr::V4(Ipv4Addr::new(127, 83, 101, 103));
+
+#[async_trait]
+impl Probe for RedisProbe {
+    async fn identify(&self, options: &ConnectOptions) -> Result<(ServerVersion, Capabilities), DriverError> {
+        let options = &ConnectOptions { bytes_max: Some(IDENTITY_BYTES_MAX), ..options.clone() };
+        let ConnectOptions { address, limit, .. } = options;
+        let mut questions: Vec<&[&str]> = Vec::new();
+        for question in self.0.iter().flat_map(|capability| capability.questions) {
+            if !questions.contains(question) {
+                questions.push(question);
+            }
+        }
+        let mut asked = redis::pipe();
+        // Only the first answer is required. A store may forbid or rename the other commands.
+        asked.ignore_errors().cmd("INFO").arg("server");
+        questions.iter().filter_map(|question| question.split_first()).for_each(|(name, arguments)| {
+            asked.cmd(name).arg(arguments);
+        });
+        let identified = async {
+            let text = |error: StoreError| error.to_string();
+            let mut connection = Connection::open(options).await.map_err(text)?;
+            let answers: Vec<RedisResult<Value>> = connection.ask_all(&asked).await.map_err(text)?;
+            let mut answers = answers.into_iter();
+            let info: String = next(&mut answers).map_err(|error| error.to_string())?;
+            let version = Info::from(info).version().ok_or("it names no version")?;
+            let replies: HashMap<_, _> =
+                questions.into_iter().zip(answers.map(|answer| reply(answer.ok()?))).collect();
+            let mut capabilities = Capabilities::default();
+            for Capability { name, questions, read, untold, .. } in &self.0 {
+                let told: Vec<_> =
+                    questions.iter().map(|question| replies.get(question).cloned().flatten()).collect();
+                let mut fact = read(&told);
+                if let (None, Some(untold)) = (&fact, untold) {
+                    fact = match untold {
+                        Untold::Counted { by, otherwise } => {
+                            let count = count(&mut connection, by).await.map(Fact::Number);
+                            count.or_else(|| otherwise(&capabilities))
+                        }
+                        Untold::Asked { question, read } => {
+                            ask(&mut connection, question).await.and_then(|answer| read(&answer))
+                        }
+                    };
+                }
+                capabilities = capabilities.with(name, fact);
+            }
+            Ok((version, capabilities))
+        };
+        let identified = match tokio::time::timeout(*limit, identified).await {
+            Ok(identified) => identified,
+            Err(_) => Err(format!("no answer within {limit:?}")),
+        };
+        identified.map_err(|error| DriverError::NotYet(format!("{address} did not answer INFO: {error}")))
+    }
+
+    async fn command_names(
+        &self,
+        options: &ConnectOptions,
+        names: &[Bytes],
+    ) -> Result<Vec<Option<String>>, DriverError> {
+        let ConnectOptions { address, limit, .. } = options;
+        let mut ask = redis::cmd("COMMAND");
+        ask.arg("INFO");
+        for name in names {
+            ask.arg(&name[..]);
+        }
+        let answer = async { Connection::open(options).await?.ask::<Vec<Value>>(&ask).await };
+        match tokio::time::timeout(*limit, answer).await {
+            Ok(Ok(commands)) => Ok(commands.iter().map(original_name).collect()),
+            Ok(Err(error)) => {
+                let remedy =
+                    if is_answer(&error) { ", which the sidecar's user needs there (+command)" } else { "" };
+                Err(DriverError::Failed(format!("{address} did not answer COMMAND INFO{remedy}: {error}")))
+            }
+            Err(_) => {
+                Err(DriverError::NotYet(format!("{address} did not answer COMMAND INFO within {limit:?}")))
+            }
+        }
+    }
+
+    async fn script_refusal(&self, options: &ConnectOptions) -> Result<Option<String>, DriverError> {
+        let asked = async { write_refusal::of_scripts(&mut Connection::open(options).await?).await };
+        within(options.limit, asked).await.map_err(not_yet(options))
+    }
+
+    async fn trusts_its_host(&self, options: &ConnectOptions) -> Result<bool, DriverError> {
+        // A store with a password refuses these questions.
+        let options = ConnectOptions { credentials: None, ..options.clone() };
+        match within(options.limit, ask_protection(&options)).await {
+            Ok(Some(is_protected)) => Ok(is_protected),
+            Ok(None) => Err(not_yet(&options)("it has no protected-mode")),
+            // It wants a password from everyone.
+            Err(StoreError::Redis(error)) if error.code() == Some("NOAUTH") => Ok(false),
+            Err(error) => Err(not_yet(&options)(error)),
+        }
+    }
+
+    async fn accepts_other_hosts(
+        &self,
+        options: &ConnectOptions,
+        from: IpAddr,
+        is_direct: bool,
+    ) -> Result<bool, DriverError> {
+        within(options.limit, try_as_other_host(options, from, is_direct)).await.map_err(not_yet(options))
+    }
+
+    async fn describe(&self, options: &ConnectOptions) -> Result<StoreDescription, DriverError> {
+        describe(options).await.map_err(|error| match error {
+            error if error.is_no_login() => DriverError::NoLogin(format!("{}: {error}", options.address)),
+            error => not_yet(options)(error),
+        })
+    }
+
+    async fn is_master(&self, options: &ConnectOptions) -> Result<bool, DriverError> {
+        Ok(replication(options).await?.is_master())
+    }
+
+    async fn replication_id(&self, options: &ConnectOptions) -> Result<String, DriverError> {
+        let replication = replication(options).await?;
+        let id = replication.replication_id().map(str::to_owned);
+        id.ok_or_else(|| DriverError::Failed(format!("{}: INFO names no replication ID", options.address)))
+    }
+
+    async fn content(&self, options: &ConnectOptions, content: &Content) -> Result<Held, DriverError> {
+        within(options.limit, ask_content(options, content)).await.map_err(not_yet(options))
+    }
+}
+
+async fn replication(options: &ConnectOptions) -> Result<Info, DriverError> {
+    let answer = async {
+        let answer: String =
+            Connection::open(options).await?.ask(redis::cmd("INFO").arg("replication")).await?;
+        Ok::<_, StoreError>(answer.into())
+    };
+    within(options.limit, answer).await.map_err(not_yet(options))
+}
+
+/// Asks a store for content. Values of up to [`VALUE_BYTES_MAX`] come with the answer.
+async fn ask_content(options: &ConnectOptions, content: &Content) -> Result<Held, StoreError> {
+    let mut connection = Connection::open(options).await?;
+    if let Content::Key { db, .. } | Content::Database(db) = content
+        && *db > 0
+    {
+        connection.ask::<()>(redis::cmd("SELECT").arg(*db)).await?;
+    }
+    let has_any = |any: bool| if any { Held::Yes(Bytes::new()) } else { Held::No };
+    match content {
+        Content::Database(_) => Ok(has_any(connection.ask::<u64>(&redis::cmd("DBSIZE")).await? > 0)),
+        Content::Functions => {
+            let libraries: Vec<Value> = connection.ask(redis::cmd("FUNCTION").arg("LIST")).await?;
+            Ok(has_any(!libraries.is_empty()))
+        }
+        Content::Key { key, .. } => {
+            let size: Option<u64> = connection.ask(redis::cmd("MEMORY").arg("USAGE").arg(&key[..])).await?;
+            if size.is_some_and(|size| size > VALUE_BYTES_MAX) {
+                // Of some types, a replica can hold no value at all.
+                let name: String = connection.ask(redis::cmd("TYPE").arg(&key[..])).await?;
+                return Ok(if name == "none" { Held::No } else { Held::Large(name) });
+            }
+            let value: Option<Vec<u8>> = connection.ask(redis::cmd("DUMP").arg(&key[..])).await?;
+            Ok(value.map_or(Held::No, |value| Held::Yes(value.into())))
+        }
+    }
+}
+
+/// Connects as another host would. Protected mode refuses that before any command, whatever the store's clients may do.
+async fn try_as_other_host(
+    options: &ConnectOptions,
+    from: IpAddr,
+    is_direct: bool,
+) -> Result<bool, StoreError> {
+    let dial = |address: StoreAddress| async move {
+        transparent::dial_as_other_host(&address.to_string(), from, options.mark, options.limit).await
+    };
+    let tcp = dial(options.address.clone()).await?;
+    let is_on_loopback = tcp.peer_addr()?.ip().is_loopback();
+    if !is_accepted(options, tcp).await? {
+        return Ok(false);
+    }
+    let tcp = dial(options.address.clone()).await?;
+    let own_address = tcp.local_addr()?.to_string();
+    let mut connection = Connection::open_on(options, prepare_stream(options, tcp).await?).await?;
+    if !is_direct {
+        let clients: String = connection.ask(redis::cmd("CLIENT").arg("LIST")).await?;
+        if !clients.lines().any(|client| client_field(client, "addr") == Some(&own_address)) {
+            return Err(io::Error::other("the store sees another address than this host's").into());
+        }
+    }
+    if is_on_loopback {
+        let server: String = connection.ask(redis::cmd("INFO").arg("server")).await?;
+        let everywhere = SocketAddr::new(UNUSED_LOOPBACK, options.address.port());
+        if binds_before_protecting(&Info::from(server)) && dial(everywhere.into()).await.is_err() {
+            return Err(io::Error::other("only its bind may keep other hosts out").into());
+        }
+    }
+    Ok(true)
+}
+
+/// Returns whether a store accepts a connection, by its first answer.
+async fn is_accepted(options: &ConnectOptions, tcp: TcpStream) -> Result<bool, StoreError> {
+    let (mut stream, _) = prepare_stream(options, tcp).await?;
+    stream.write_all(b"PING\r\n").await?;
+    let mut answer = Vec::new();
+    while !answer.contains(&b'\n') && answer.len() < FIRST_LINE_BYTES_MAX {
+        if stream.read_buf(&mut answer).await? == 0 {
+            return Err(io::Error::from(io::ErrorKind::UnexpectedEof).into());
+        }
+    }
+    if answer.starts_with(b"-ERR max number of clients") {
+        return Err(io::Error::other("it has its largest number of clients").into());
+    }
+    Ok(!answer.starts_with(b"-DENIED"))
+}
+
+/// Asks a store without a password whether it refuses clients of other hosts, or returns `None` if it does not tell. Before Redis 7.0, `protected-mode` has no effect
+/// where `bind` names the addresses.
+async fn ask_protection(options: &ConnectOptions) -> Result<Option<bool>, StoreError> {
+    let mut connection = Connection::open(options).await?;
+    let mut setting = async |name: &str| {
+        let ask = redis::cmd("CONFIG").arg(&["GET", name]).take();
+        let settings = connection.ask::<HashMap<String, String>>(&ask).await?;
+        Ok::<_, StoreError>(settings.get(name).cloned().unwrap_or_default())
+    };
+    let (mode, bind) = (setting("protected-mode").await?, setting("bind").await?);
+    match &*mode {
+        "no" => Ok(Some(false)),
+        "yes" => {
+            let server: String = connection.ask(redis::cmd("INFO").arg("server")).await?;
+            Ok(Some(!(is_open(&bind) && binds_before_protecting(&Info::from(server)))))
+        }
+        _ => Ok(None),
+    }
+}
+
+/// Returns whether a store with this `bind` listens on explicit addresses that other hosts reach.
+fn is_open(bind: &str) -> bool {
+    let addresses = bind.split_whitespace().map(|address| address.trim_start_matches('-'));
+    addresses.into_iter().any(|address| !(address.starts_with("127.") || address == "::1"))
+}
+
+fn binds_before_protecting(server: &Info) -> bool {
+    server.version().is_some_and(|ServerVersion { store, version, .. }| {
+        let major = version.split('.').next().and_then(|major| major.parse::<u32>().ok());
+        store == "redis" && major < Some(7)
+    })
+}
+
+/// Asks a single question. Returns `None` if the store refuses it.
+async fn ask(connection: &mut Connection, question: &[&str]) -> Option<Reply> {
+    let (name, arguments) = question.split_first()?;
+    reply(connection.ask(redis::cmd(name).arg(arguments)).await.ok()?)
+}
+
+/// Counts something that a store does not tell, such as its databases: the command fails behind the last one. Returns `None` if the
+/// store refuses that command too.
+async fn count(connection: &mut Connection, command: &str) -> Option<u64> {
+    if !accepts(connection, command, 0).await? {
+        return None;
+    }
+    let (mut last, mut beyond) = (0, 1);
+    while beyond < COUNTED_MAX && accepts(connection, command, beyond).await? {
+        (last, beyond) = (beyond, beyond * 2);
+    }
+    while last + 1 < beyond {
+        let middle = last.midpoint(beyond);
+        if accepts(connection, command, middle).await? { last = middle } else { beyond = middle }
+    }
+    Some(beyond)
+}
+
+async fn accepts(connection: &mut Connection, command: &str, number: u64) -> Option<bool> {
+    match connection.ask::<()>(redis::cmd(command).arg(number)).await {
+        Ok(()) => Some(true),
+        Err(StoreError::Redis(error)) if error.code() == Some("ERR") => {
+            let is_unknown = error.detail().is_some_and(|detail| detail.contains("unknown command"));
+            (!is_unknown).then_some(false)
+        }
+        Err(_) => None,
+    }
+}
+
+/// Returns an answer in the form in which capabilities are read.
+fn reply(answer: Value) -> Option<Reply> {
+    /// Parts that no capability has are only places.
+    fn list(parts: impl IntoIterator<Item = Value>) -> Reply {
+        Reply::List(parts.into_iter().map(|part| reply(part).unwrap_or(Reply::List(Vec::new()))).collect())
+    }
+    match answer {
+        Value::Int(number) => number.try_into().ok().map(Reply::Number),
+        Value::Array(parts) => Some(list(parts)),
+        Value::Map(pairs) => Some(list(pairs.into_iter().flat_map(|(name, value)| [name, value]))),
+        Value::Nil => Some(list([])),
+        text => from_redis_value(text).ok().map(Reply::Text),
+    }
+}
+
+/// Returns the next answer of a store. After the last one, there is nil.
+pub fn next<T: FromRedisValue>(answers: &mut impl Iterator<Item = RedisResult<Value>>) -> RedisResult<T> {
+    let answer = answers.next().unwrap_or(Ok(Value::Nil))?;
+    from_redis_value(answer).map_err(RedisError::from)
+}
+
+/// Returns the original name in the description of a command, which is its first field. The description of an unknown
+/// command is nil.
+fn original_name(command: &Value) -> Option<String> {
+    let Value::Array(fields) = command else { return None };
+    String::from_redis_value_ref(fields.first()?).ok()
+}
+
+/// Returns whether the store itself has refused the command.
+fn is_answer(error: &StoreError) -> bool {
+    matches!(error, StoreError::Redis(error) if error.code().is_some())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::connection::tests::play;
+
+    #[tokio::test]
+    async fn only_a_demand_for_a_password_shows_that_a_store_does_not_trust_its_host() {
+        for (answer, expected) in [
+            ("-NOAUTH Authentication required.\r\n", Some(false)),
+            ("*2\r\n$14\r\nprotected-mode\r\n$2\r\nno\r\n", Some(false)),
+            ("-BUSY Redis is busy running a script.\r\n", None),
+            ("-ERR unknown command 'CONFIG'\r\n", None),
+            ("-NOPERM this user has no permissions to run the 'config|get' command\r\n", None),
+            ("*0\r\n", None),
+        ] {
+            assert_eq!(
+                RedisProbe(Vec::new()).trusts_its_host(&play(answer).await).await.ok(),
+                expected,
+                "{answer}"
+            );
+        }
+    }
+}

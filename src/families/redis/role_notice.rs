@@ -1,0 +1,44 @@
+//! Notices between the sidecars of a switchover, through the store that becomes master.
+//!
+//! The sidecar of that store listens on [`CHANNEL`] if it has something to do before clients write there. The old master's
+//! sidecar publishes the notice, and waits until nobody listens any more.
+
+use std::time::Duration;
+
+use segue_config::StoreAddress;
+use segue_store::driver::{ConnectOptions, PROMOTED_TIME_MAX, RoleListener};
+use tokio::time::Instant;
+
+use super::connection::{Connection, StoreError, subscribe};
+
+/// Name of the channel. It must not change, because sidecars of other versions use it as well.
+const CHANNEL: &str = "__segue__:promoted";
+const POLL_PERIOD: Duration = Duration::from_millis(5);
+/// Pause before it is checked again whether there is anything to listen for.
+const INTEREST_PERIOD: Duration = Duration::from_secs(5);
+
+/// Waits for a notice, and passes it on. Returns once it was handled.
+pub async fn listen(options: &ConnectOptions, listener: &(dyn RoleListener + '_)) -> Result<(), StoreError> {
+    while !listener.is_interested() {
+        tokio::time::sleep(INTEREST_PERIOD).await;
+    }
+    let mut notices = subscribe(options, CHANNEL).await?;
+    if let Some(notice) = notices.next().await {
+        listener.promoted(notice.and_then(|address| address.parse().ok())).await;
+    }
+    Ok(())
+}
+
+/// Tells the new master's sidecar, and waits until it has reacted. Returns whether it has something to do.
+pub async fn tell(new_master: &mut Connection, known_as: &StoreAddress) -> Result<bool, StoreError> {
+    let until = Instant::now() + PROMOTED_TIME_MAX;
+    let publish = redis::cmd("PUBLISH").arg(CHANNEL).arg(known_as.to_string()).take();
+    let mut listeners: u64 = new_master.ask(&publish).await?;
+    let is_heard = listeners > 0;
+    let count = redis::cmd("PUBSUB").arg("NUMSUB").arg(CHANNEL).take();
+    while listeners > 0 && Instant::now() < until {
+        tokio::time::sleep(POLL_PERIOD).await;
+        (_, listeners) = new_master.ask::<(String, u64)>(&count).await?;
+    }
+    Ok(is_heard)
+}

@@ -1,0 +1,161 @@
+//! Checks that sentinels and the sidecars will not work against each other.
+
+use std::{convert::Infallible, future::pending, time::Duration};
+
+use segue_config::StoreAddress;
+use segue_store::driver::{ConnectOptions, DriverError, Manager};
+use tokio::time::Instant;
+
+use super::{
+    super::{
+        connection::{Connection, StoreError, client_field, connect, not_yet, same_address},
+        info::Info,
+    },
+    CHANNEL, HELLO_AGE_MAX, OwnAddresses, SentinelWatch, check_way,
+};
+
+const POLL_PERIOD: Duration = Duration::from_millis(200);
+
+impl SentinelWatch {
+    /// Fails if the sentinels know a store by an address at which another one answers, because they would then make a
+    /// master its own replica, or take replicas off the sidecars. Also fails if they could not learn of a new master. Returns
+    /// the rights without which that takes longer.
+    pub async fn check(
+        &self,
+        own: &mut Connection,
+        info: &Info,
+        options: &ConnectOptions,
+    ) -> Result<Vec<String>, DriverError> {
+        self.listen_during(self.check_heard(own, info, options), options).await
+    }
+
+    /// Returns who watches this node's store, once every sentinel was heard.
+    pub async fn find(&self, options: &ConnectOptions) -> Result<Vec<Manager>, DriverError> {
+        let mut own = connect(options).await?;
+        self.listen_during(self.await_hellos(&mut own, options), options).await?;
+        Ok(self.managers())
+    }
+
+    /// Listens while `task` runs, because a command such as `segue check` has no other task that does.
+    async fn listen_during<T>(&self, task: impl Future<Output = T>, options: &ConnectOptions) -> T {
+        let listen = async {
+            // Without the right to listen, `task` hears nobody and says so.
+            drop(self.listen(options).await);
+            pending::<Infallible>().await
+        };
+        tokio::select! {
+            done = task => done,
+            never = listen => match never {},
+        }
+    }
+
+    async fn check_heard(
+        &self,
+        own: &mut Connection,
+        info: &Info,
+        options: &ConnectOptions,
+    ) -> Result<Vec<String>, DriverError> {
+        self.await_hellos(own, options).await?;
+        let Some(manager) = self.managers().into_iter().next() else { return Ok(Vec::new()) };
+        let addresses = OwnAddresses::ask(options).await.map_err(not_yet(options))?;
+        if info.is_master() {
+            for replica in info.replicas() {
+                let address = StoreAddress::from_parts(&replica.ip, &replica.port.to_string());
+                if let Some(address) = address
+                    && addresses.include(&address).await
+                {
+                    return Err(own_replica(&manager, &address));
+                }
+            }
+        }
+        // After a move of the role, a sentinel names the old master until its next hello.
+        let until = Instant::now() + HELLO_AGE_MAX;
+        loop {
+            let info = own.info().await.map_err(not_yet(options))?;
+            let Some(manager) = self.managers().into_iter().next() else { return Ok(Vec::new()) };
+            let Some(follows) = info.follows().filter(|_| !info.is_master()) else { break };
+            if same_address(&follows, &manager.master).await {
+                break;
+            }
+            if Instant::now() >= until {
+                return Err(other_address(&manager, &follows, options));
+            }
+            tokio::time::sleep(POLL_PERIOD).await;
+        }
+        let mut missing = Vec::new();
+        for group in self.groups() {
+            missing.extend(check_way(&group, options, own, options).await?);
+        }
+        Ok(missing)
+    }
+
+    /// Waits until every sentinel that listens on this node's store was heard. Fails if the sidecar hears none, because they
+    /// would have to find out by themselves that the master has moved, which stops the service for minutes.
+    pub async fn await_hellos(
+        &self,
+        own: &mut Connection,
+        options: &ConnectOptions,
+    ) -> Result<(), DriverError> {
+        let until = Instant::now() + HELLO_AGE_MAX;
+        loop {
+            let heard: u64 = self.groups().iter().map(|group| group.heard.len() as u64).sum();
+            let listening = count(own).await.map_err(not_yet(options))?;
+            if heard >= listening {
+                return Ok(());
+            }
+            if Instant::now() >= until {
+                return if heard > 0 { Ok(()) } else { Err(unheard(listening, options)) };
+            }
+            tokio::time::sleep(POLL_PERIOD).await;
+        }
+    }
+}
+
+/// Returns how many sentinels listen to each other at a store. A user without the right to ask knows them by the names of
+/// their connections.
+pub async fn count(store: &mut Connection) -> Result<u64, StoreError> {
+    let listeners = redis::cmd("PUBSUB").arg("NUMSUB").arg(CHANNEL).take();
+    match store.ask::<(String, u64)>(&listeners).await {
+        Ok((_, listening)) => Ok(listening),
+        // The command may also be renamed.
+        Err(StoreError::Redis(error)) if error.code().is_some() => {
+            Ok(count_by_name(&store.ask::<String>(redis::cmd("CLIENT").arg("LIST")).await?))
+        }
+        Err(error) => Err(error),
+    }
+}
+
+/// Counts the sentinels in a `CLIENT LIST`. Each has a connection for messages, such as `sentinel-5f1c0a2b-pubsub`.
+fn count_by_name(clients: &str) -> u64 {
+    let is_sentinel = |line: &&str| {
+        client_field(line, "name")
+            .is_some_and(|name| name.starts_with("sentinel-") && name.ends_with("-pubsub"))
+    };
+    clients.lines().filter(is_sentinel).count() as u64
+}
+
+fn unheard(listening: u64, options: &ConnectOptions) -> DriverError {
+    DriverError::Failed(format!(
+        "{}: {listening} sentinels watch this store, and the sidecar can't hear them: its user needs +psubscribe, +publish \
+         and the channel {CHANNEL} (ACL SETUSER … &{CHANNEL})",
+        options.address
+    ))
+}
+
+fn own_replica(manager: &Manager, address: &StoreAddress) -> DriverError {
+    let who = &manager.description;
+    DriverError::Failed(format!(
+        "the master lists a replica at its own address {address}, and the {who} would make it a replica of itself: set \
+         replica-announce-ip on each store, or intercept with mode = \"tproxy\""
+    ))
+}
+
+fn other_address(manager: &Manager, follows: &StoreAddress, options: &ConnectOptions) -> DriverError {
+    let Manager { description: who, master, .. } = manager;
+    DriverError::Failed(format!(
+        "{} follows {follows}, and the {who} know the master as {master}, so they would take it off its sidecar: \
+         intercept the links ([intercept]), or let stores announce the links that lead to them \
+         (replica-announce-port) and sentinels monitor those",
+        options.address
+    ))
+}

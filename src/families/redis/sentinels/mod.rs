@@ -1,0 +1,357 @@
+//! Sentinels: who watches this node's store, and which store they take for the master.
+//!
+//! Sentinels talk to each other through the stores that they watch, by [`Hello`]s. The sidecar listens there too, so it
+//! needs neither the addresses nor the passwords of the sentinels.
+
+mod check;
+mod hello;
+mod inform;
+mod priority;
+
+use std::{
+    collections::BTreeMap,
+    net::{IpAddr, SocketAddr},
+    sync::{Mutex, PoisonError},
+    time::{Duration, Instant},
+};
+
+use segue_base::net;
+use segue_config::{Credentials, StoreAddress};
+use segue_store::driver::{ConnectOptions, Manager};
+
+use super::connection::{Connection, StoreError, subscribe_uncounted};
+pub use check::count;
+pub use hello::{CHANNEL, Hello};
+pub use inform::{check_way, confirm, prefer, tell};
+pub use priority::OldPriority;
+
+/// Age up to which a hello counts. A sentinel sends one every 2 s.
+const HELLO_AGE_MAX: Duration = Duration::from_secs(7);
+/// Age of its last hello from which on a sentinel is missed before a node is touched. A node is upgraded within 2 or 3 s, so a
+/// longer time would let the next one follow before its sentinel is back.
+const MISSED_AFTER: Duration = Duration::from_secs(4);
+/// Time for which a sentinel that has become silent is expected back. One that was removed is forgotten then.
+const SILENCE_MAX: Duration = Duration::from_secs(10 * 60);
+/// Largest number of sentinels that are remembered. Anybody who may publish on the channel can invent some.
+const SENTINELS_MAX: usize = 256;
+
+/// The sentinels that were heard on this node's store.
+#[derive(Default)]
+pub struct SentinelWatch {
+    /// By the name of the group and the sentinel's run ID.
+    heard: Mutex<BTreeMap<(String, String), ReceivedHello>>,
+    login: Mutex<Option<Credentials>>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ReceivedHello {
+    hello: Hello,
+    at: Instant,
+    /// Time at which the sentinel itself has spoken last, and not a sidecar in its name.
+    spoke_at: Option<Instant>,
+    names_own_store: bool,
+    /// True if the sentinel runs on the host of this node's store.
+    is_on_own_host: bool,
+}
+
+impl ReceivedHello {
+    /// Returns whether the sentinel is expected to be heard, now or soon.
+    fn is_expected(&self) -> bool {
+        self.spoke_at.unwrap_or(self.at).elapsed() < SILENCE_MAX
+    }
+}
+
+/// The sentinels that watch the same master under the same name.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SentinelGroup {
+    pub name: String,
+    /// The last hello of each sentinel.
+    heard: Vec<ReceivedHello>,
+    /// Login for those that ask for one.
+    login: Option<Credentials>,
+}
+
+impl SentinelGroup {
+    /// Returns the hello of the newest failover.
+    fn newest(&self) -> Option<&ReceivedHello> {
+        self.heard.iter().max_by_key(|heard| heard.hello.config_epoch)
+    }
+
+    fn hellos(&self) -> impl Iterator<Item = &Hello> {
+        self.heard.iter().map(|heard| &heard.hello)
+    }
+
+    /// Returns the masters that the sentinels themselves have named after this moment. A sentinel that has not spoken since
+    /// names none.
+    fn named_since(&self, since: Instant) -> impl Iterator<Item = Option<&StoreAddress>> {
+        let is_new = move |heard: &ReceivedHello| heard.at >= since && !heard.hello.is_told;
+        self.heard.iter().map(move |heard| is_new(heard).then_some(&heard.hello.master))
+    }
+}
+
+impl SentinelWatch {
+    pub fn set_login(&self, login: Option<&Credentials>) {
+        *self.login.lock().unwrap_or_else(PoisonError::into_inner) = login.cloned();
+    }
+
+    /// Listens on this node's store until the connection ends.
+    ///
+    /// # Errors
+    /// The store can't be reached, or its user may not subscribe to [`CHANNEL`].
+    pub async fn listen(&self, options: &ConnectOptions) -> Result<(), StoreError> {
+        let own = OwnAddresses::ask(options).await?;
+        let mut messages = subscribe_uncounted(options, CHANNEL).await?;
+        while let Some(text) = messages.next().await {
+            let Some(hello) = text.and_then(|text| text.parse::<Hello>().ok()) else { continue };
+            let names_own_store = own.include(&hello.master).await;
+            let is_on_own_host = own.share_host(&hello.sentinel).await;
+            self.remember(hello, names_own_store, is_on_own_host);
+        }
+        Ok(())
+    }
+
+    fn remember(&self, hello: Hello, names_own_store: bool, is_on_own_host: bool) {
+        let mut heard = self.heard.lock().unwrap_or_else(PoisonError::into_inner);
+        heard.retain(|_, heard| heard.at.elapsed() <= SILENCE_MAX);
+        let key = (hello.group.clone(), hello.run_id.clone());
+        // A message that was delayed tells of an earlier master, and one of a sidecar nothing that its sentinel has confirmed.
+        let is_outdated = |last: &ReceivedHello| {
+            let (last_epoch, epoch) = (last.hello.config_epoch, hello.config_epoch);
+            let is_known = last_epoch > epoch || (hello.is_told && last_epoch == epoch);
+            is_known && last.at.elapsed() <= HELLO_AGE_MAX
+        };
+        if let Some(last) = heard.get_mut(&key).filter(|last| is_outdated(last)) {
+            if !hello.is_told {
+                last.spoke_at = Some(Instant::now());
+            }
+            return;
+        }
+        // A sentinel whose state file is new has another run ID.
+        heard.retain(|(group, run_id), heard| {
+            *group != key.0 || *run_id == key.1 || heard.hello.sentinel != hello.sentinel
+        });
+        if heard.len() < SENTINELS_MAX || heard.contains_key(&key) {
+            let at = Instant::now();
+            let before = heard.get(&key).and_then(|last| last.spoke_at);
+            let spoke_at = if hello.is_told { before } else { Some(at) };
+            heard.insert(key, ReceivedHello { hello, at, spoke_at, names_own_store, is_on_own_host });
+        }
+    }
+
+    /// Returns a sentinel that was heard within [`SILENCE_MAX`], but not since this moment, or not lately. Such a sentinel is
+    /// also found when all are silent.
+    pub fn silent(&self, since: Option<Instant>) -> Option<String> {
+        let since = since.max(lately());
+        let heard = self.heard.lock().unwrap_or_else(PoisonError::into_inner);
+        heard.values().find(|heard| heard.is_expected() && heard.spoke_at < since).map(not_heard)
+    }
+
+    /// Returns whether a sentinel runs on the host of this node's store.
+    pub fn are_on_own_host(&self) -> bool {
+        let heard = self.heard.lock().unwrap_or_else(PoisonError::into_inner);
+        heard.values().any(|heard| heard.is_on_own_host && heard.is_expected())
+    }
+
+    /// Returns a sentinel on another host that is silent, if one runs on the host of this node's store. They should not both be down.
+    pub fn needed(&self) -> Option<String> {
+        if !self.are_on_own_host() {
+            return None;
+        }
+        let heard = self.heard.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut others = heard.values().filter(|heard| heard.is_expected() && !heard.is_on_own_host);
+        others.find(|heard| heard.spoke_at < lately()).map(not_heard)
+    }
+
+    /// Returns the groups that were heard lately.
+    pub fn groups(&self) -> Vec<SentinelGroup> {
+        let login = self.login.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let heard = self.heard.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut groups: Vec<SentinelGroup> = Vec::new();
+        // The map is ordered by group.
+        for ((name, _), heard) in heard.iter().filter(|(_, heard)| heard.at.elapsed() <= HELLO_AGE_MAX) {
+            if groups.last().is_none_or(|group| group.name != *name) {
+                groups.push(SentinelGroup { name: name.clone(), heard: Vec::new(), login: login.clone() });
+            }
+            let Some(group) = groups.last_mut() else { continue };
+            group.heard.push(heard.clone());
+        }
+        groups
+    }
+
+    pub fn managers(&self) -> Vec<Manager> {
+        let manager = |group: &SentinelGroup| {
+            let ReceivedHello { hello: newest, names_own_store, .. } = group.newest()?;
+            let count = group.heard.len();
+            let sentinels = if count == 1 { "sentinel" } else { "sentinels" };
+            Some(Manager {
+                group: group.name.clone(),
+                description: format!("{count} {sentinels} of \"{}\"", group.name),
+                master: newest.master.clone(),
+                epoch: newest.config_epoch,
+                names_own_store: *names_own_store,
+            })
+        };
+        self.groups().iter().filter_map(manager).collect()
+    }
+}
+
+/// Returns the time since which a sentinel has to have spoken.
+fn lately() -> Option<Instant> {
+    Instant::now().checked_sub(MISSED_AFTER)
+}
+
+fn not_heard(silent: &ReceivedHello) -> String {
+    let Hello { sentinel, group, .. } = &silent.hello;
+    format!(
+        "the sentinel at {sentinel} of \"{group}\" is not heard, which sends a message every 2 s: start it; if it was removed on \
+         purpose, restart this node's sidecar, or wait 10 minutes until it is forgotten"
+    )
+}
+
+/// Addresses by which others may know this node's store.
+struct OwnAddresses {
+    hosts: Vec<String>,
+    ports: Vec<u16>,
+}
+
+impl OwnAddresses {
+    async fn ask(options: &ConnectOptions) -> Result<Self, StoreError> {
+        let mut store = Connection::open(options).await?;
+        // Without the right to ask, the store is known by the address that it listens at.
+        let announced = store.announced("replica-announce-ip").await;
+        let port = store.announced("replica-announce-port").await.and_then(|port| port.parse().ok());
+        let own = &options.address;
+        Ok(Self {
+            hosts: announced.into_iter().chain([own.host().to_owned()]).collect(),
+            ports: port.into_iter().chain([own.port()]).collect(),
+        })
+    }
+
+    async fn include(&self, address: &StoreAddress) -> bool {
+        self.ports.contains(&address.port()) && self.share_host(address).await
+    }
+
+    /// Returns whether an address belongs to the host of this node's store.
+    async fn share_host(&self, address: &StoreAddress) -> bool {
+        if self.hosts.iter().any(|host| host == address.host()) {
+            return true;
+        }
+        let found = tokio::net::lookup_host(address.to_string()).await;
+        found.is_ok_and(|mut found| found.any(|address| is_own_ip(address.ip())))
+    }
+}
+
+/// Returns whether this host has the IP address: it would then send from it to itself.
+pub fn is_own_ip(ip: IpAddr) -> bool {
+    net::source_ip(SocketAddr::new(ip, 9)).is_ok_and(|from| from == ip)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn hello(run_id: &str, group: &str, master: &str, epoch: u64) -> Hello {
+        format!("sentinel-{run_id},26379,{run_id},{epoch},{group},{master},6379,{epoch}").parse().unwrap()
+    }
+
+    #[test]
+    fn a_sentinel_that_went_silent_is_missed_also_if_it_was_the_last() {
+        let watch = SentinelWatch::default();
+        let of = |run_id| hello(run_id, "cache", "10.0.0.1", 1);
+        watch.remember(of("a"), true, false);
+        watch.remember(of("b"), true, false);
+        assert_eq!(watch.silent(None), None);
+        let stopped_at = Instant::now();
+        watch.remember(of("a"), true, false);
+        let silent = watch.silent(Some(stopped_at)).unwrap();
+        assert!(silent.starts_with("the sentinel at sentinel-b:26379 of \"cache\" is not heard"), "{silent}");
+        let told = of("b").with_master(&"10.0.0.2:6379".parse().unwrap(), 3);
+        watch.remember(told.parse().unwrap(), false, false);
+        assert_eq!(watch.silent(Some(stopped_at)), Some(silent), "a sidecar spoke in its name");
+        let replaced = Hello { run_id: "c".to_owned(), config_epoch: 3, ..of("b") };
+        watch.remember(replaced, true, false);
+        assert_eq!(watch.silent(Some(stopped_at)), None, "it came back with another run ID");
+
+        for heard in watch.heard.lock().unwrap().values_mut() {
+            let before = Instant::now().checked_sub(HELLO_AGE_MAX * 2).unwrap();
+            (heard.at, heard.spoke_at) = (before, Some(before));
+        }
+        assert!(watch.managers().is_empty() && watch.silent(None).is_some());
+    }
+
+    #[test]
+    fn a_sentinel_on_this_host_may_stop_while_all_others_speak() {
+        let watch = SentinelWatch::default();
+        let of = |run_id| hello(run_id, "cache", "10.0.0.1", 1);
+        let fall_silent = |run_id: &str| {
+            let mut heard = watch.heard.lock().unwrap();
+            let silent = heard.values_mut().find(|heard| heard.hello.run_id == run_id).unwrap();
+            silent.spoke_at = Instant::now().checked_sub(MISSED_AFTER * 2);
+        };
+        watch.remember(of("a"), true, false);
+        fall_silent("a");
+        assert_eq!((watch.are_on_own_host(), watch.needed()), (false, None));
+        watch.remember(of("b"), true, true);
+        let needed = watch.needed().unwrap();
+        assert!(
+            watch.are_on_own_host() && needed.starts_with("the sentinel at sentinel-a:26379"),
+            "{needed}"
+        );
+        watch.remember(of("a"), true, false);
+        fall_silent("b");
+        assert_eq!(
+            (watch.are_on_own_host(), watch.needed()),
+            (true, None),
+            "its own restart may bring it back"
+        );
+    }
+
+    #[test]
+    fn the_newest_failover_tells_the_master() {
+        let watch = SentinelWatch::default();
+        assert!(watch.managers().is_empty());
+        watch.remember(hello("a", "cache", "10.0.0.2", 5), true, false);
+        watch.remember(hello("b", "cache", "10.0.0.1", 4), false, false);
+        watch.remember(hello("a", "queue", "10.0.0.1", 1), false, false);
+        let managers = watch.managers();
+        let told = managers.iter().map(|m| (&*m.description, m.master.host(), m.names_own_store));
+        assert_eq!(
+            told.collect::<Vec<_>>(),
+            [("2 sentinels of \"cache\"", "10.0.0.2", true), ("1 sentinel of \"queue\"", "10.0.0.1", false)]
+        );
+    }
+
+    #[test]
+    fn invented_sentinels_are_limited() {
+        let watch = SentinelWatch::default();
+        for number in 0..=SENTINELS_MAX {
+            watch.remember(hello(&number.to_string(), "cache", "10.0.0.1", 1), false, false);
+        }
+        assert_eq!(watch.groups()[0].heard.len(), SENTINELS_MAX);
+    }
+
+    #[test]
+    fn only_a_sentinel_itself_confirms_a_new_master() {
+        let watch = SentinelWatch::default();
+        let (old, new) = (hello("a", "cache", "10.0.0.1", 1), hello("a", "cache", "10.0.0.2", 3));
+        let named = |since| {
+            let groups = watch.groups();
+            groups[0].named_since(since).map(|named| named.map(ToString::to_string)).collect::<Vec<_>>()
+        };
+        watch.remember(old.clone(), true, false);
+        let moved_at = Instant::now();
+        assert_eq!(named(moved_at), [None], "it spoke before the move");
+        let told: Hello = old.with_master(&new.master, 3).parse().unwrap();
+        watch.remember(told.clone(), false, false);
+        assert_eq!(named(moved_at), [None], "a sidecar spoke in its name");
+        watch.remember(new, false, false);
+        watch.remember(told, false, false);
+        assert_eq!(named(moved_at), [Some("10.0.0.2:6379".to_owned())]);
+    }
+
+    #[test]
+    fn only_addresses_of_this_host_are_its_own() {
+        assert!(is_own_ip([127, 0, 0, 1].into()));
+        assert!(!is_own_ip([192, 0, 2, 1].into()));
+    }
+}

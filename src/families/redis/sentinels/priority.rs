@@ -1,0 +1,97 @@
+//! Lets sentinels prefer a replica to all others, for the time of a switchover.
+//!
+//! The replica's own priority is saved first, so that it comes back although the sidecar may end at any moment.
+
+use std::path::{Path, PathBuf};
+
+use segue_base::atomic_file;
+use segue_config::StoreAddress;
+use serde::{Deserialize, Serialize};
+
+use super::super::{
+    connection::Connection,
+    settings::{SettingsError, get, set},
+};
+
+const FILE: &str = "replica-priority.json";
+const PRIORITY: &str = "replica-priority";
+/// Priority by which sentinels prefer a replica to all others.
+pub const BEST_PRIORITY: &str = "1";
+
+/// Content of the file.
+#[derive(Serialize, Deserialize)]
+struct Saved {
+    store: String,
+    priority: String,
+}
+
+/// The priority that a replica had before sentinels were made to prefer it.
+pub struct OldPriority {
+    dir: PathBuf,
+    store: StoreAddress,
+    value: Option<String>,
+}
+
+impl OldPriority {
+    /// Returns the old priority of a store, if an earlier process has left a new one there.
+    pub fn of(dir: &Path, store: &StoreAddress) -> Self {
+        let saved = read(dir);
+        let value = saved.filter(|saved| saved.store == store.to_string()).map(|saved| saved.priority);
+        Self { dir: dir.to_owned(), store: store.clone(), value }
+    }
+
+    /// Returns the store whose priority an earlier process has not restored.
+    pub fn left_at(dir: &Path) -> Option<StoreAddress> {
+        read(dir)?.store.parse().ok()
+    }
+
+    /// Gives the replica the best priority.
+    pub async fn raise(&mut self, replica: &mut Connection) -> Result<(), SettingsError> {
+        if self.value.is_some() {
+            return Ok(());
+        }
+        let priority = get(replica, PRIORITY).await?;
+        let saved = Saved { store: self.store.to_string(), priority: priority.clone() };
+        atomic_file::write_json(&self.dir, &self.dir.join(FILE), &saved)?;
+        self.value = Some(priority);
+        Ok(replica.ask::<()>(&set(PRIORITY, BEST_PRIORITY)).await?)
+    }
+
+    /// Gives the store its own priority again. The sentinels may have saved the other one in the store's config file.
+    pub async fn restore(&mut self, store: &mut Connection) {
+        let Some(old) = self.value.take() else { return };
+        if let Err(error) = store.ask::<()>(&set(PRIORITY, &old)).await {
+            tracing::warn!(%error, store = %self.store,
+                "{PRIORITY} stays {BEST_PRIORITY} until the next start of this sidecar; before, it was {old}");
+            return;
+        }
+        if let Err(error) = store.ask::<()>(redis::cmd("CONFIG").arg("REWRITE")).await {
+            tracing::debug!(%error, "the new master's config file is not written");
+        }
+        if let Err(error) = atomic_file::remove(&self.dir.join(FILE)) {
+            tracing::warn!(%error, "the old {PRIORITY} of a store can't be forgotten, and is restored again later");
+        }
+    }
+}
+
+fn read(dir: &Path) -> Option<Saved> {
+    let advice = "the replica-priority that a store had before a switchover is unknown: set that of each store to yours, then \
+                  delete the file";
+    atomic_file::read_json_or_log(&dir.join(FILE), advice)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_store_whose_priority_was_saved_gets_it_back() {
+        let folder = tempfile::tempdir().unwrap();
+        let (one, other) = ("10.0.0.2:6379".parse().unwrap(), "10.0.0.3:6379".parse().unwrap());
+        assert_eq!(OldPriority::left_at(folder.path()), None);
+        std::fs::write(folder.path().join(FILE), r#"{"store":"10.0.0.2:6379","priority":"100"}"#).unwrap();
+        assert_eq!(OldPriority::left_at(folder.path()).as_ref(), Some(&one));
+        let value = |store| OldPriority::of(folder.path(), store).value;
+        assert_eq!((value(&one).as_deref(), value(&other)), (Some("100"), None));
+    }
+}

@@ -1,0 +1,47 @@
+//! Checks that clients can use a new master.
+
+use redis::Cmd;
+use segue_store::driver::{ConnectOptions, DriverError};
+
+use super::connection::{self, StoreError};
+
+/// Key that is written to a new master, to see whether clients can.
+pub const PROBE_KEY: &str = "__segue__:served";
+const PROBE_TIME_MS: u32 = 1000;
+const PROBE_VALUE: &str = "served";
+
+/// Returns the command that writes a key, as a client would.
+pub fn write(key: &str) -> Cmd {
+    let mut write = redis::cmd("SET");
+    write.arg(key).arg(PROBE_VALUE).arg("PX").arg(PROBE_TIME_MS);
+    write
+}
+
+/// Checks that a client can write a key and read it again.
+///
+/// # Errors
+/// [`DriverError::NotYet`] tells what the store has answered instead.
+pub async fn check(master: &ConnectOptions, key: &str) -> Result<(), DriverError> {
+    let mut client = connection::connect(master).await?;
+    let address = &master.address;
+    let mut probe = redis::pipe();
+    probe.add_command(write(key)).ignore().cmd("GET").arg(key);
+    match client.ask_all::<(Option<String>,)>(&probe).await {
+        Ok((Some(read),)) if read == PROBE_VALUE => Ok(()),
+        // The sidecar's user needs no keys, and the store has understood the command.
+        Err(error) if is_denied(&error) => Ok(()),
+        Ok((read,)) => {
+            let why = format!("a client wrote to the new master {address} and read {read:?}");
+            Err(DriverError::NotYet(why))
+        }
+        Err(error) => {
+            let why = format!("clients can't write to the new master {address} yet: {error}");
+            Err(DriverError::NotYet(why))
+        }
+    }
+}
+
+/// Returns whether the store's user has no right to a command or key.
+pub fn is_denied(error: &StoreError) -> bool {
+    matches!(error, StoreError::Redis(error) if error.code() == Some("NOPERM"))
+}

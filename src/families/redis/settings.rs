@@ -1,0 +1,272 @@
+//! Settings of stores that a switchover changes for a moment.
+//!
+//! Their old values are saved first, so that they come back whatever happens to the sidecar or its machine.
+
+use std::{
+    collections::BTreeMap,
+    io,
+    path::{Path, PathBuf},
+};
+
+use segue_base::atomic_file;
+use segue_config::StoreAddress;
+use segue_store::config_file;
+
+use super::{
+    connection::{Connection, StoreError},
+    info::Info,
+};
+
+const FILE: &str = "store-settings.json";
+
+/// Makes a store refuse writes while it has fewer replicas.
+pub const REPLICAS: &str = "min-replicas-to-write";
+/// The number of replicas counts only with a limit of their lag, in seconds.
+pub const LAG: &str = "min-replicas-max-lag";
+/// Lets a replica without its master answer.
+pub const STALE_DATA: &str = "replica-serve-stale-data";
+/// The settings with the values that they have for a moment. No store has that many replicas.
+const TEMPORARY: [(&str, &str); 3] = [(REPLICAS, "1000"), (LAG, "10"), (STALE_DATA, "yes")];
+
+/// Returns the address that a demoted master follows until it is decided which store becomes master. No store listens
+/// there, and a store that follows it can be recognized after an interruption.
+pub fn unreachable_master() -> StoreAddress {
+    std::net::SocketAddr::from(([127, 0, 0, 1], 1)).into()
+}
+
+#[derive(Debug, thiserror::Error)]
+pub enum SettingsError {
+    #[error(transparent)]
+    Store(#[from] StoreError),
+    #[error("the old settings can't be saved: {0}")]
+    File(#[from] io::Error),
+    #[error(
+        "the settings that the store had before a switchover can't be read: {0}; let the sidecar's user read that file, or set \
+         min-replicas-to-write, min-replicas-max-lag and replica-serve-stale-data to your values and delete it"
+    )]
+    Unread(io::Error),
+}
+
+/// Old values by the names of the settings.
+pub type OldValues = BTreeMap<String, String>;
+
+pub struct TemporarySettings {
+    dir: PathBuf,
+}
+
+impl TemporarySettings {
+    pub const fn new(dir: PathBuf) -> Self {
+        Self { dir }
+    }
+
+    /// Returns the sidecar's state folder.
+    pub fn dir(&self) -> &Path {
+        &self.dir
+    }
+
+    fn file(&self) -> PathBuf {
+        self.dir.join(FILE)
+    }
+
+    /// Saves the present values of settings that are about to change. Values that were saved before are kept, because a
+    /// setting may still have its temporary value.
+    pub async fn save(&self, store: &mut Connection, names: &[&str]) -> Result<OldValues, SettingsError> {
+        let mut old = self.read(store).await?.unwrap_or_default();
+        for name in names {
+            if !old.contains_key(*name) {
+                old.insert((*name).to_owned(), get(store, name).await?);
+            }
+        }
+        atomic_file::write_json(&self.dir, &self.file(), &old)?;
+        Ok(old)
+    }
+
+    /// Returns whether settings may still have their temporary values.
+    pub fn are_saved(&self) -> bool {
+        // A file that can't be examined is reported by the attempt to read it.
+        self.file().try_exists().unwrap_or(true)
+    }
+
+    /// Returns the saved values, if there are any. In place of a damaged file, which must neither stop a switchover nor leave a
+    /// store that refuses writes, the store tells what they probably were.
+    async fn read(&self, store: &mut Connection) -> Result<Option<OldValues>, SettingsError> {
+        let damage = match atomic_file::read_json(&self.file()) {
+            Err(error) if error.kind() == io::ErrorKind::InvalidData => error,
+            read => return read.map_err(SettingsError::Unread),
+        };
+        let mut old = OldValues::new();
+        for (name, _) in TEMPORARY {
+            old.insert(name.to_owned(), probable_value(name, get(store, name).await?));
+        }
+        tracing::error!(error = %damage, settings = ?old,
+            "the settings that the store had before a switchover are lost: it gets these; correct them if yours are others");
+        Ok(Some(old))
+    }
+
+    /// Restores all saved settings. Does nothing if there are none.
+    pub async fn restore(&self, store: &mut Connection) -> Result<(), SettingsError> {
+        let Some(old) = self.read(store).await? else { return Ok(()) };
+        let mut temporary = Vec::new();
+        for (name, value) in &old {
+            let present = get(store, name).await?;
+            // Without the right to change a setting, it never got its temporary value.
+            if present != *value {
+                store.ask::<()>(&set(name, value)).await?;
+            }
+            // The guard may have restored the setting, but not the file.
+            let present = temporary_value(name).unwrap_or(&present);
+            if present != value {
+                temporary.push((name.as_str(), present.to_owned()));
+            }
+        }
+        let info = store.info().await?;
+        if info.follows() == Some(unreachable_master()) {
+            // The file may name that master too. The settings are restored again when the store has got its role back.
+            return Ok(());
+        }
+        // Somebody, such as a sentinel, may have saved the temporary values meanwhile.
+        match ConfigFile::of(&info) {
+            ConfigFile::Read(text) if is_temporary(&text, &temporary) => rewrite(store).await?,
+            ConfigFile::Unreadable(file) if !temporary.is_empty() => match rewrite(store).await {
+                Err(StoreError::Redis(error)) if error.code().is_some() => {
+                    let names: Vec<_> = temporary.iter().map(|(name, _)| *name).collect();
+                    tracing::warn!(%error, file,
+                        "the store can't write its config file, and the sidecar can't read it: if others write it, check {} there",
+                        names.join(" and "));
+                }
+                rewritten => rewritten?,
+            },
+            _ => {}
+        }
+        Ok(atomic_file::remove(&self.file())?)
+    }
+}
+
+/// The config file of a store, as far as the sidecar can see it.
+enum ConfigFile {
+    None,
+    Read(String),
+    /// The sidecar's user normally has no right to read it, or runs on another host.
+    Unreadable(String),
+}
+
+impl ConfigFile {
+    fn of(info: &Info) -> Self {
+        let Some(file) = info.get("config_file").filter(|file| !file.is_empty()) else { return Self::None };
+        let text =
+            config_file::read(Path::new(file)).ok().and_then(|content| String::from_utf8(content).ok());
+        text.map_or_else(|| Self::Unreadable(file.to_owned()), Self::Read)
+    }
+}
+
+/// Returns whether a config file has a temporary value, or the master that a store follows only during a switchover.
+fn is_temporary(text: &str, temporary: &[(&str, String)]) -> bool {
+    let unreachable = unreachable_master();
+    temporary.iter().any(|(name, value)| has_setting(text, name, &[value]))
+        || has_setting(text, "replicaof", &[unreachable.host(), &unreachable.port().to_string()])
+}
+
+async fn rewrite(store: &mut Connection) -> Result<(), StoreError> {
+    store.ask(&redis::cmd("CONFIG").arg("REWRITE").take()).await
+}
+
+/// Returns the value that a setting has during a switchover.
+fn temporary_value(name: &str) -> Option<&'static str> {
+    TEMPORARY.iter().find(|(setting, _)| *setting == name).map(|(_, value)| *value)
+}
+
+/// Returns the value that a setting probably had before a switchover that may have changed it.
+fn probable_value(name: &str, present: String) -> String {
+    // The other temporary values are the defaults of the stores.
+    if name == REPLICAS && temporary_value(name) == Some(&*present) { "0".to_owned() } else { present }
+}
+
+/// Returns the value of a setting that the store has to have.
+pub async fn get(store: &mut Connection, name: &str) -> Result<String, StoreError> {
+    let (_, value): (String, String) = store.ask(redis::cmd("CONFIG").arg("GET").arg(name)).await?;
+    Ok(value)
+}
+
+/// Returns the command that gives a setting its temporary value.
+pub fn set_temporarily(name: &str) -> redis::Cmd {
+    set(name, temporary_value(name).unwrap_or_default())
+}
+
+pub fn set(name: &str, value: &str) -> redis::Cmd {
+    redis::cmd("CONFIG").arg("SET").arg(name).arg(value).take()
+}
+
+/// Returns whether a config file sets this value. Stores before 6.0 write `slave` for `replica` in some names.
+fn has_setting(text: &str, name: &str, value: &[&str]) -> bool {
+    let old_name = name.replace("replica", "slave");
+    text.lines().any(|line| {
+        let mut words = line.split_whitespace();
+        words.next().is_some_and(|word| word == name || word == old_name) && words.eq(value.iter().copied())
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use super::*;
+    use crate::connection::tests::play;
+
+    #[test]
+    fn a_setting_in_the_config_file_is_found_by_both_names() {
+        let text = "port 6379\nmin-slaves-to-write 1000\n";
+        assert!(has_setting(text, "min-replicas-to-write", &["1000"]));
+        assert!(!has_setting(text, "min-replicas-to-write", &["0"]));
+        assert!(!has_setting("# min-slaves-to-write 1000", "min-replicas-to-write", &["1000"]));
+    }
+
+    #[test]
+    fn a_file_that_names_the_unreachable_master_is_temporary() {
+        assert!(is_temporary("slaveof 127.0.0.1 1\n", &[]));
+        assert!(!is_temporary("replicaof 127.0.0.1 6379\n", &[(REPLICAS, "1000".to_owned())]));
+    }
+
+    #[test]
+    fn the_file_keeps_its_form() {
+        let dir = tempfile::tempdir().unwrap();
+        let (settings, file) =
+            (TemporarySettings::new(dir.path().to_owned()), dir.path().join("store-settings.json"));
+        assert!(!settings.are_saved());
+        let stored = r#"{"min-replicas-max-lag":"10","min-replicas-to-write":"0"}"#;
+        fs::write(&file, stored).unwrap();
+        assert!(settings.are_saved());
+        let old: OldValues = atomic_file::read_json(&settings.file()).unwrap().unwrap();
+        assert_eq!(old["min-replicas-max-lag"], "10");
+        atomic_file::write_json(dir.path(), &settings.file(), &old).unwrap();
+        assert_eq!(fs::read_to_string(file).unwrap(), stored);
+    }
+
+    #[tokio::test]
+    async fn in_place_of_a_damaged_file_the_store_tells_its_settings_and_accepts_writes() {
+        let dir = tempfile::tempdir().unwrap();
+        let settings = TemporarySettings::new(dir.path().to_owned());
+        for (present, before) in [("1000", "0"), ("1024", "1024")] {
+            fs::write(settings.file(), "{").unwrap();
+            let options = play(&format!("*2\r\n$4\r\nname\r\n$4\r\n{present}\r\n")).await;
+            let mut store = Connection::open(&options).await.unwrap();
+            let old = settings.save(&mut store, &[REPLICAS]).await.unwrap();
+            assert_eq!((&*old[REPLICAS], &*old[LAG]), (before, present));
+            assert_eq!(
+                atomic_file::read_json::<OldValues>(&settings.file()).unwrap(),
+                Some(old),
+                "the file is whole again"
+            );
+        }
+    }
+
+    #[tokio::test]
+    async fn a_file_that_can_not_be_read_is_named_with_its_remedy() {
+        let dir = tempfile::tempdir().unwrap();
+        let settings = TemporarySettings::new(dir.path().to_owned());
+        fs::create_dir(settings.file()).unwrap();
+        let mut store = Connection::open(&play("+OK\r\n").await).await.unwrap();
+        let error = settings.restore(&mut store).await.unwrap_err().to_string();
+        let remedy = TEMPORARY.iter().all(|(name, _)| error.contains(name)) && error.contains("delete it");
+        assert!(error.contains(&settings.file().display().to_string()) && remedy, "{error}");
+    }
+}

@@ -1,0 +1,469 @@
+//! Pauses the writes of a master until its secondary has received all of them.
+//!
+//! From Redis 6.2 on, a store can pause writes only, and resumes them on request. An older store is made to refuse them
+//! ([`write_block`](super::write_block)). Where that is impossible, it pauses all clients, the sidecar too, for a time that is
+//! fixed in advance. Afterwards it serves its connections in the order of their
+//! age, and a waiting write could be executed before the sidecar's next command. So the transaction that starts such a
+//! pause also disconnects all other clients: the commands that they have sent are dropped without an answer, and the
+//! sidecar's command is the first.
+
+use std::{
+    sync::atomic::{AtomicU32, Ordering::Relaxed},
+    time::Duration,
+};
+
+use segue_config::StoreAddress;
+use segue_store::driver::{ConnectOptions, DriverError};
+use tokio::{
+    net::lookup_host,
+    time::{Instant, timeout},
+};
+
+use super::{
+    super::{
+        connection::{Connection, StoreError, not_yet},
+        info::{Info, ReplicaLine},
+        sentinels::is_own_ip,
+    },
+    POLL_PERIOD, StorePair, fence,
+    write_block::WriteBlock,
+};
+
+/// Duration of the first attempt's pause on a store older than 6.2. Its clients always wait for all of it.
+const FULL_PAUSE_TIME: Duration = Duration::from_millis(100);
+/// Limit to which [`PauseBackoff`] extends that duration.
+const FULL_PAUSE_TIME_MAX: Duration = Duration::from_millis(400);
+/// Duration of such a pause if the replication IDs differ. Then only the secondary's acknowledgements tell how far it
+/// is, and it sends one each second.
+const FULL_PAUSE_TIME_TO_ACKNOWLEDGE: Duration = Duration::from_millis(1500);
+/// Time between two acknowledgements of a replica.
+const ACKNOWLEDGEMENT_PERIOD: Duration = Duration::from_secs(1);
+/// Time before an acknowledgement at which writes are paused, so that it covers all of them.
+const ACKNOWLEDGEMENT_LEAD: Duration = Duration::from_millis(40);
+/// Time limit for looking up the name of a node's host.
+const LOOKUP_TIME_MAX: Duration = Duration::from_secs(1);
+/// Part of a pause that has to be left for the demotion to arrive before writes resume.
+const PAUSE_LEFT_MIN: Duration = Duration::from_millis(50);
+
+/// A pause of the writes of this node's store.
+pub struct WritePause {
+    started: Instant,
+    until: Instant,
+    /// The store's `INFO` at the start of the pause.
+    info: Info,
+    /// False if the store answers no client during the pause.
+    writes_only: bool,
+    /// Present on a store that refuses writes in place of pausing them.
+    block: Option<WriteBlock>,
+    /// True if the secondary has the same replication ID, so that their offsets can be compared.
+    same_replication_id: bool,
+}
+
+impl WritePause {
+    /// Returns the time until the pause ends by itself. A store older than 6.2 may answer the next command only then.
+    pub fn time_left(&self) -> Duration {
+        self.until.saturating_duration_since(Instant::now())
+    }
+
+    /// Returns true if enough of the pause is left to demote the store.
+    pub fn is_long_enough(&self) -> bool {
+        self.time_left() >= PAUSE_LEFT_MIN
+    }
+}
+
+/// Extends the pause of a store older than 6.2 after each failed attempt.
+#[derive(Default)]
+pub struct PauseBackoff {
+    failures: AtomicU32,
+}
+
+impl PauseBackoff {
+    /// Returns the duration of the next pause. Its attempt counts as failed until [`PauseBackoff::reset`] is called.
+    fn next_pause(&self) -> Duration {
+        let factor = 2_u32.saturating_pow(self.failures.fetch_add(1, Relaxed));
+        FULL_PAUSE_TIME.saturating_mul(factor).min(FULL_PAUSE_TIME_MAX)
+    }
+
+    /// Notes that an attempt has succeeded.
+    pub fn reset(&self) {
+        self.failures.store(0, Relaxed);
+    }
+}
+
+/// The position of a master in its replication stream, and those that its replicas have acknowledged.
+pub struct ReplicationPoint {
+    replication_id: Option<String>,
+    offset: Option<u64>,
+    replicas: Vec<ReplicaLine>,
+}
+
+impl ReplicationPoint {
+    pub fn of(master: &Info) -> Self {
+        Self::between(master, master)
+    }
+
+    /// Combines the replicas from before a demotion with the final offset from after it, when the store lists no
+    /// replicas any more. A replica that had acknowledged the final offset before has everything.
+    pub fn between(before: &Info, after: &Info) -> Self {
+        let replication_id = after.replication_id().map(str::to_owned);
+        Self { replication_id, offset: after.offset(), replicas: before.replicas() }
+    }
+}
+
+/// Addresses under which a master may list the secondary among its replicas.
+pub struct ReplicaAddresses {
+    ips: Vec<String>,
+    /// Hosts of the other nodes, by name and by address.
+    others: Vec<String>,
+    port: u16,
+    /// The address that the secondary announces, or else the one at which the sidecar reaches it.
+    announced: StoreAddress,
+}
+
+impl ReplicaAddresses {
+    /// `others` are the stores of all nodes but these two.
+    pub async fn of(
+        secondary: &mut Connection,
+        store: &StoreAddress,
+        dial: &StoreAddress,
+        others: &[StoreAddress],
+    ) -> Self {
+        // If the ACL forbids this, the store most likely announces the port that it listens on.
+        let announced_port =
+            secondary.announced("replica-announce-port").await.and_then(|port| port.parse().ok());
+        let announced_ip = secondary.announced("replica-announce-ip").await;
+        let listen_port = secondary.replication_port().await;
+        let port = announced_port.or(listen_port).unwrap_or(store.port());
+        let host = announced_ip.as_deref().unwrap_or(store.host());
+        let announced =
+            StoreAddress::from_parts(host, &port.to_string()).unwrap_or_else(|| store.with_port(port));
+        let mut ips = hosts_and_ips([store, dial]).await;
+        ips.extend(announced_ip);
+        let others = hosts_and_ips(others).await;
+        Self { ips, others, port, announced }
+    }
+
+    /// Returns the address by which those who ask the master know the secondary.
+    pub fn known_as(&self, replicas: &[ReplicaLine]) -> StoreAddress {
+        let listed = match &*self.candidates(replicas) {
+            // Without an announced address, the master lists a replica that comes through this host's sidecar by an address of
+            // this host, which is the old master's.
+            [only] if self.ips.contains(&only.ip) || !is_own_address(&only.ip) => Some(*only),
+            [first, ..] if self.ips.contains(&first.ip) => Some(*first),
+            _ => None,
+        };
+        listed
+            .and_then(|replica| StoreAddress::from_parts(&replica.ip, &replica.port.to_string()))
+            .unwrap_or_else(|| self.announced.clone())
+    }
+
+    /// Returns the offset that the secondary has acknowledged.
+    fn acknowledged(&self, replicas: &[ReplicaLine]) -> Option<u64> {
+        self.candidates(replicas).iter().map(|replica| replica.offset).min()
+    }
+
+    /// Returns true if the secondary is online and has acknowledged `offset`. If several replicas may be the secondary, all of
+    /// them must have.
+    pub fn has_acknowledged(&self, replicas: &[ReplicaLine], offset: u64) -> bool {
+        let candidates = self.candidates(replicas);
+        !candidates.is_empty() && candidates.iter().all(|replica| replica.online && replica.offset >= offset)
+    }
+
+    /// Returns the replicas that may be the secondary.
+    ///
+    /// A replica with the right port and IP address is it. Without one, the master may see another IP address, such as that
+    /// of a sidecar. The address of another node is never the secondary's: while the secondary is cut off, the master
+    /// lists only the others.
+    fn candidates<'r>(&self, replicas: &'r [ReplicaLine]) -> Vec<&'r ReplicaLine> {
+        let with_port = || replicas.iter().filter(|replica| replica.port == self.port);
+        let own: Vec<_> = with_port().filter(|replica| self.ips.contains(&replica.ip)).collect();
+        if own.is_empty() {
+            with_port().filter(|replica| !self.others.contains(&replica.ip)).collect()
+        } else {
+            own
+        }
+    }
+
+    /// Returns true if the master lists the secondary by an address of its own.
+    fn is_listed(&self, replicas: &[ReplicaLine]) -> bool {
+        replicas.iter().any(|replica| replica.port == self.port && self.ips.contains(&replica.ip))
+    }
+}
+
+fn is_own_address(ip: &str) -> bool {
+    ip.parse().is_ok_and(is_own_ip)
+}
+
+/// Returns the hosts of these stores, by name and by address.
+async fn hosts_and_ips<'a>(stores: impl IntoIterator<Item = &'a StoreAddress>) -> Vec<String> {
+    let mut all = Vec::new();
+    for store in stores {
+        all.push(store.host().to_owned());
+        if store.socket_addr().is_none()
+            && let Ok(Ok(found)) = timeout(LOOKUP_TIME_MAX, lookup_host(store.to_string())).await
+        {
+            all.extend(found.map(|found| found.ip().to_canonical().to_string()));
+        }
+    }
+    all
+}
+
+impl StorePair<'_> {
+    /// Pauses the writes of this node's store, until `until` at the latest. A store older than 6.2 pauses all clients, for a
+    /// shorter time.
+    pub(super) async fn pause_writes(
+        &mut self,
+        own_info: &Info,
+        until: Instant,
+    ) -> Result<WritePause, DriverError> {
+        let secondary = self.secondary.info().await.map_err(not_yet(self.secondary_options))?;
+        let same_replication_id = own_info.replication_id() == secondary.replication_id();
+        let writes_only = own_info.can_pause_writes_only();
+        if !writes_only && let Some((started, block)) = self.block_writes(until).await {
+            let info = match self.own.info().await {
+                Ok(info) => info,
+                Err(error) => {
+                    self.end_block(block).await;
+                    self.control.writes_paused(started.elapsed());
+                    return Err(not_yet(self.own_options)(error));
+                }
+            };
+            let block = Some(block);
+            return Ok(WritePause { started, until, info, writes_only: true, block, same_replication_id });
+        }
+        let time_max = until.saturating_duration_since(Instant::now());
+        let mut pause = redis::pipe();
+        let time = if writes_only {
+            pause.cmd("CLIENT").arg("PAUSE").arg(millis(time_max)).arg("WRITE").ignore();
+            time_max
+        } else {
+            let time =
+                if same_replication_id { self.backoff.next_pause() } else { FULL_PAUSE_TIME_TO_ACKNOWLEDGE };
+            let time = time.min(time_max);
+            pause.atomic().cmd("CLIENT").arg("PAUSE").arg(millis(time)).ignore();
+            for kind in ["normal", "pubsub"] {
+                pause.cmd("CLIENT").arg("KILL").arg("TYPE").arg(kind).arg("SKIPME").arg("yes").ignore();
+            }
+            time
+        };
+        pause.cmd("INFO");
+        let started = Instant::now();
+        let until = started + time;
+        let (info,): (String,) = match self.own.ask_all(&pause).await {
+            Ok(answer) => answer,
+            Err(error) => {
+                let is_refused = matches!(&error, StoreError::Redis(error) if error.code().is_some());
+                // Otherwise the store may have paused writes although no answer came.
+                if !is_refused {
+                    let resumed = match fence::connect(self.own_options).await {
+                        Ok(mut own) => resume_writes(&mut own, self.own_options, own_info).await,
+                        Err(error) => Err(error),
+                    };
+                    self.control.writes_paused(if resumed.is_ok() { started.elapsed() } else { time });
+                }
+                return Err(not_yet(self.own_options)(error));
+            }
+        };
+        Ok(WritePause { started, until, info: info.into(), writes_only, block: None, same_replication_id })
+    }
+
+    /// Makes this node's store refuse writes. Returns the time of that, or `None` if it is impossible.
+    async fn block_writes(&mut self, until: Instant) -> Option<(Instant, WriteBlock)> {
+        let time_max = until.saturating_duration_since(Instant::now());
+        match WriteBlock::begin(self.tools, &mut self.own, self.own_options, time_max).await {
+            Ok(block) => Some((Instant::now(), block?)),
+            Err(error) => {
+                tracing::info!(store = %self.own_options.address, %error,
+                    "the store can't be made to refuse writes; all its clients are paused instead");
+                None
+            }
+        }
+    }
+
+    async fn end_block(&mut self, block: WriteBlock) {
+        if let Err(error) = block.end(self.tools, &mut self.own).await {
+            tracing::warn!(store = %self.own_options.address, %error,
+                "the store's settings could not be restored after the switchover; another process does it");
+        }
+    }
+
+    /// Waits until the secondary has everything that this node's store had when writes were paused. Fails shortly before
+    /// the pause ends.
+    pub(super) async fn wait_until_synced(
+        &mut self,
+        pause: &WritePause,
+        addresses: &ReplicaAddresses,
+    ) -> Result<(), DriverError> {
+        if !pause.same_replication_id && !pause.writes_only {
+            // Only this node's store knows the acknowledgements, and it does not answer during the pause. So this waits for
+            // most of the pause, and the `INFO` with the demotion shows whether the secondary has everything.
+            tokio::time::sleep(pause.time_left().saturating_sub(PAUSE_LEFT_MIN * 2)).await;
+            return Ok(());
+        }
+        loop {
+            let has_everything = if pause.same_replication_id {
+                self.has_everything(&ReplicationPoint::of(&pause.info), addresses).await?
+            } else {
+                let own = self.own.info().await.map_err(not_yet(self.own_options))?;
+                self.has_everything(&ReplicationPoint::of(&own), addresses).await?
+            };
+            if has_everything {
+                return Ok(());
+            }
+            if !pause.is_long_enough() {
+                let why = "the secondary did not catch up while its master's writes were paused; if this repeats, \
+                           raise pause_time_max or wait until clients write less";
+                return Err(DriverError::NotYet(format!("{}: {why}", self.secondary_options.address)));
+            }
+            tokio::time::sleep(POLL_PERIOD).await;
+        }
+    }
+
+    /// Waits until the secondary is about to acknowledge what it has received, if only that tells how far it is. It does so
+    /// once a second, and writes are paused until then.
+    pub(super) async fn await_acknowledgement(
+        &mut self,
+        addresses: &ReplicaAddresses,
+    ) -> Result<Option<Instant>, DriverError> {
+        if self.control.secondary_position().is_some() {
+            return Ok(None);
+        }
+        // Without writes, nothing new is acknowledged.
+        let until = Instant::now() + ACKNOWLEDGEMENT_PERIOD + ACKNOWLEDGEMENT_LEAD * 4;
+        let mut first = None;
+        while Instant::now() < until {
+            let own = self.own.info().await.map_err(not_yet(self.own_options))?;
+            let secondary = self.secondary.info().await.map_err(not_yet(self.secondary_options))?;
+            if own.replication_id() == secondary.replication_id() {
+                return Ok(None);
+            }
+            let acknowledged = addresses.acknowledged(&own.replicas());
+            if *first.get_or_insert(acknowledged) != acknowledged {
+                return Ok(Some(Instant::now() + ACKNOWLEDGEMENT_PERIOD - ACKNOWLEDGEMENT_LEAD));
+            }
+            tokio::time::sleep(POLL_PERIOD).await;
+        }
+        Ok(None)
+    }
+
+    /// Returns true if the secondary has everything up to the offset of `master`.
+    pub(super) async fn has_everything(
+        &mut self,
+        master: &ReplicationPoint,
+        addresses: &ReplicaAddresses,
+    ) -> Result<bool, DriverError> {
+        let secondary = self.secondary.info().await.map_err(not_yet(self.secondary_options))?;
+        let Some(offset) = master.offset else { return Ok(false) };
+        if secondary.replication_id() == master.replication_id.as_deref() {
+            return Ok(secondary.offset() >= Some(offset));
+        }
+        // With another replication ID, the secondary counts a translated stream. The sidecar here may know both counts.
+        if let Some(position) = self.control.secondary_position()
+            && position.master == offset
+            && secondary.offset() >= Some(position.replica)
+        {
+            self.synced_until = Some(offset);
+        }
+        if self.synced_until == Some(offset) {
+            return Ok(true);
+        }
+        // Else only what the secondary has acknowledged to the master is in the master's count. Replicas that pass this node's
+        // sidecar have its address; without a link of the secondary, they are all others.
+        let is_cut_off =
+            !addresses.is_listed(&master.replicas) && self.control.carries_secondary() == Some(false);
+        Ok(!is_cut_off && addresses.has_acknowledged(&master.replicas, offset))
+    }
+
+    /// Resumes the writes of this node's store, and returns how long they were paused. A failure is only logged, because the pause also
+    /// ends by itself.
+    pub(super) async fn resume_writes(&mut self, pause: WritePause) -> Duration {
+        let WritePause { started, until, info, writes_only, block, .. } = pause;
+        let mut ends_by_itself = !writes_only;
+        if let Some(block) = block {
+            self.end_block(block).await;
+        } else if let Err(error) = self.try_resume_writes(&info).await {
+            tracing::warn!(%error, "CLIENT UNPAUSE failed; the store resumes writes when the pause ends by itself");
+            ends_by_itself = true;
+        }
+        if ends_by_itself {
+            started.elapsed().max(until.saturating_duration_since(started))
+        } else {
+            started.elapsed()
+        }
+    }
+
+    pub(super) async fn try_resume_writes(&mut self, own: &Info) -> Result<(), DriverError> {
+        resume_writes(&mut self.own, self.own_options, own).await
+    }
+}
+
+/// Resumes paused writes. Does nothing on a store older than 6.2, whose pause only ends by itself.
+pub async fn resume_writes(
+    own: &mut Connection,
+    options: &ConnectOptions,
+    info: &Info,
+) -> Result<(), DriverError> {
+    if !info.can_pause_writes_only() {
+        return Ok(());
+    }
+    own.ask::<()>(redis::cmd("CLIENT").arg("UNPAUSE")).await.map_err(not_yet(options))
+}
+
+fn millis(time: Duration) -> u64 {
+    u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_failed_attempt_doubles_the_pause_up_to_a_limit() {
+        let backoff = PauseBackoff::default();
+        let pauses = || [0; 4].map(|_| backoff.next_pause().as_millis());
+        assert_eq!(pauses(), [100, 200, 400, 400]);
+        backoff.reset();
+        assert_eq!(pauses(), [100, 200, 400, 400]);
+    }
+
+    #[test]
+    fn every_replica_that_may_be_the_secondary_must_have_acknowledged_the_offset() {
+        let addresses = ReplicaAddresses {
+            ips: vec!["10.0.0.2".to_owned()],
+            others: vec!["10.0.0.3".to_owned()],
+            port: 6379,
+            announced: "10.0.0.2:6379".parse().unwrap(),
+        };
+        let replica =
+            |ip: &str, port, online, offset| ReplicaLine { ip: ip.to_owned(), port, online, offset };
+        let has_acknowledged = |replicas: &[ReplicaLine]| addresses.has_acknowledged(replicas, 50);
+        assert!(!has_acknowledged(&[]) && !has_acknowledged(&[replica("10.0.0.2", 6380, true, 50)]));
+        assert!(has_acknowledged(&[replica("10.0.0.9", 6379, true, 50)]));
+        assert!(!has_acknowledged(&[replica("10.0.0.9", 6379, false, 50)]));
+        let others = |offset| [replica("10.0.0.9", 6379, true, 50), replica("10.0.0.8", 6379, true, offset)];
+        assert!(has_acknowledged(&others(50)) && !has_acknowledged(&others(49)));
+        let with_secondary =
+            |own, other| [replica("10.0.0.2", 6379, true, own), replica("10.0.0.8", 6379, true, other)];
+        assert!(has_acknowledged(&with_secondary(50, 49)) && !has_acknowledged(&with_secondary(49, 50)));
+        // The master has given up a secondary that was cut off, and lists only another node.
+        let other_node = [replica("10.0.0.3", 6379, true, 50)];
+        assert!(!has_acknowledged(&other_node));
+        assert_eq!(addresses.known_as(&other_node).to_string(), "10.0.0.2:6379");
+    }
+
+    #[test]
+    fn the_new_master_is_never_known_by_an_address_of_the_old_one() {
+        let addresses = ReplicaAddresses {
+            ips: vec!["10.0.0.2".to_owned()],
+            others: Vec::new(),
+            port: 6379,
+            announced: "10.0.0.2:6379".parse().unwrap(),
+        };
+        let known_as = |ip: &str| {
+            let replica = ReplicaLine { ip: ip.to_owned(), port: 6379, online: true, offset: 0 };
+            addresses.known_as(&[replica]).to_string()
+        };
+        assert_eq!(known_as("127.0.0.1"), "10.0.0.2:6379", "it came through the sidecar of this host");
+        assert_eq!(known_as("192.0.2.7"), "192.0.2.7:6379", "it announces another address");
+    }
+}

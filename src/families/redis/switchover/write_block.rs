@@ -1,0 +1,143 @@
+//! Blocks the writes of a store older than 6.2, which can only pause all its clients.
+//!
+//! Such a store refuses writes while it has fewer replicas than `min-replicas-to-write`, and still answers the sidecar.
+//! Nothing ends that by itself, so another process watches over it: if the sidecar ends or takes too long, it sends the
+//! commands that restore the settings, also in the store's config file, through a connection that was logged in before.
+
+use std::{
+    io,
+    path::{Path, PathBuf},
+    process::Stdio,
+    time::Duration,
+};
+
+use segue_base::{net, tls::TlsOptions};
+use segue_store::driver::ConnectOptions;
+use tokio::{
+    io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt},
+    process::{Child, Command},
+};
+
+use super::super::{
+    connection::{Connection, StoreError},
+    settings::{LAG, REPLICAS, SettingsError, TemporarySettings, set_temporarily},
+};
+
+/// Answer to a login.
+const OK: &[u8] = b"+OK\r\n";
+/// Largest part of another answer that an error repeats.
+const ANSWER_BYTES_MAX: usize = 512;
+
+/// What a block needs besides the store.
+pub struct Tools {
+    pub settings: TemporarySettings,
+    /// The `segue` program, which runs the guard. Without it, no write is blocked.
+    pub program: Option<PathBuf>,
+}
+
+/// A store that refuses writes. If this value is dropped, the guard ends that.
+pub struct WriteBlock {
+    guard: Child,
+}
+
+impl WriteBlock {
+    /// Makes a store refuse writes, for at most `time_max`. Returns `None` if that is impossible here.
+    pub async fn begin(
+        tools: &Tools,
+        store: &mut Connection,
+        options: &ConnectOptions,
+        time_max: Duration,
+    ) -> Result<Option<Self>, SettingsError> {
+        let Some(program) = &tools.program else { return Ok(None) };
+        let old = tools.settings.save(store, &[REPLICAS, LAG]).await?;
+        let restored = old.iter().map(|(name, value)| format!("CONFIG SET {name} {value}\r\n"));
+        // The store, or a sentinel, may write its config file meanwhile.
+        let restore: String = restored.chain(["CONFIG REWRITE\r\n".to_owned()]).collect();
+        let begun = async {
+            let guard = start_guard(program, options, time_max, &restore).await?;
+            let mut block = redis::pipe();
+            block.add_command(set_temporarily(LAG)).ignore().add_command(set_temporarily(REPLICAS)).ignore();
+            store.ask_all::<()>(&block).await?;
+            Ok(Some(Self { guard }))
+        };
+        let begun = begun.await;
+        if begun.is_err() {
+            tools.settings.restore(store).await?;
+        }
+        begun
+    }
+
+    /// Restores the settings, and ends the guard without letting it act.
+    pub async fn end(mut self, tools: &Tools, store: &mut Connection) -> Result<(), SettingsError> {
+        tools.settings.restore(store).await?;
+        self.guard.kill().await.map_err(Into::into)
+    }
+}
+
+/// Starts the guard. Its standard output is a connection to the store; it sends `restore` there once its standard input
+/// ends. With TLS, the guard has to begin that itself, and passes the login on.
+async fn start_guard(
+    program: &Path,
+    options: &ConnectOptions,
+    time_max: Duration,
+    restore: &str,
+) -> Result<Child, SettingsError> {
+    let mut tcp = net::dial_with(&options.address.to_string(), options.mark, options.limit).await?;
+    if options.keys.is_none() && options.credentials.is_some() {
+        let (mut answers, mut requests) = tcp.split();
+        log_in(options, &mut requests, &mut answers).await?;
+    }
+    let tcp = tcp.into_std()?;
+    tcp.set_nonblocking(false)?;
+    let mut command = Command::new(program);
+    command.arg("send-later").arg(time_max.as_millis().to_string()).arg(restore);
+    command.stdin(Stdio::piped()).stdout(std::os::fd::OwnedFd::from(tcp)).stderr(Stdio::null());
+    // A signal to the sidecar's group must not end the guard too.
+    command.process_group(0);
+    let Some(keys) = &options.keys else { return Ok(command.spawn()?) };
+    let TlsOptions { files, verify_name, .. } = keys.options();
+    command.arg("--tls-host").arg(options.address.host());
+    command
+        .arg("--certificate")
+        .arg(&files.certificate)
+        .arg("--key")
+        .arg(&files.key)
+        .arg("--ca")
+        .arg(&files.ca);
+    if *verify_name {
+        command.arg("--verify-name");
+    }
+    let mut guard = command.stderr(Stdio::piped()).spawn()?;
+    if let (Some(requests), Some(answers)) = (&mut guard.stdin, &mut guard.stderr) {
+        log_in(options, requests, answers).await?;
+    }
+    Ok(guard)
+}
+
+/// Logs in by a connection that another process will use. Without credentials, any answer shows that the connection works.
+async fn log_in(
+    options: &ConnectOptions,
+    requests: &mut (impl AsyncWrite + Unpin),
+    answers: &mut (impl AsyncRead + Unpin),
+) -> Result<(), SettingsError> {
+    let login = match &options.credentials {
+        Some(login) => redis::cmd("AUTH").arg(&login.username).arg(login.password.reveal()).take(),
+        None => redis::cmd("PING"),
+    };
+    requests.write_all(&login.get_packed_command()).await?;
+    let mut answer = [0; ANSWER_BYTES_MAX];
+    let length = tokio::time::timeout(options.limit, answers.read(&mut answer))
+        .await
+        .map_err(|_| StoreError::TimedOut(options.limit))??;
+    let answer = answer.get(..length).unwrap_or_default();
+    let is_accepted = if options.credentials.is_some() { answer == OK } else { answer.starts_with(b"+") };
+    if is_accepted {
+        return Ok(());
+    }
+    // A store that doesn't know the command repeats the password.
+    let why = match answer {
+        [b'-', ..] | [] => "the store refuses the login of another connection".into(),
+        _ => String::from_utf8_lossy(answer),
+    };
+    Err(io::Error::other(why.trim()).into())
+}

@@ -1,0 +1,522 @@
+//! This node and its peers: their addresses, credentials and releases.
+//!
+//! The release of this node's store can be set in the config. Those of the peers are learned: by the session from its own wire, or by
+//! asking the store. If that tells none that the protocol knows, the one in the config counts, or else the nearest
+//! older one. A known one counts before the config, because an upgrade changes it while the config stays.
+
+use std::{
+    collections::{HashMap, HashSet},
+    net::{IpAddr, SocketAddr},
+    path::PathBuf,
+    sync::{Arc, Mutex, PoisonError, RwLock},
+    time::{Duration, Instant},
+};
+
+use arc_swap::ArcSwap;
+use bytes::Bytes;
+use segue_api::{KnownRelease, ReleaseSource};
+use segue_base::tls;
+use segue_config::{Config, Credentials, ReleaseSetting, StoreAddress};
+use segue_core::{Capabilities, Content, Held, PeerName, Protocol, Release, effect::CommandNames};
+use tokio::sync::Mutex as AsyncMutex;
+
+use super::driver::{ConnectOptions, DriverError, Probe};
+
+/// Largest answer of a store that the config does not name, in bytes. The largest that is asked for is a value of 1 MiB.
+const UNNAMED_BYTES_MAX: u64 = 4 << 20;
+/// Time for which it counts whether a store keeps strangers out.
+const TRUST_AGE_MAX: Duration = Duration::from_secs(1);
+
+/// A release and how it was learned.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ResolvedRelease {
+    pub release: Release,
+    pub source: ReleaseSource,
+    /// The capabilities that the store told with its release. Empty if it was not asked.
+    pub capabilities: Capabilities,
+    /// The known release as which the store counts, if the protocol does not know its own.
+    pub taken_for: Option<Release>,
+    /// The release that the store reports, if the config sets another one.
+    pub reported: Option<Release>,
+}
+
+impl ResolvedRelease {
+    pub fn new(
+        protocol: &dyn Protocol,
+        release: Release,
+        source: ReleaseSource,
+        capabilities: Capabilities,
+    ) -> Self {
+        let taken_for = protocol.stand_in(&release);
+        Self { release, source, capabilities, taken_for, reported: None }
+    }
+
+    /// Returns whether the release in the config counts although the store reports another one.
+    pub const fn is_fixed(&self) -> bool {
+        self.reported.is_some()
+    }
+}
+
+impl From<&ResolvedRelease> for KnownRelease {
+    fn from(known: &ResolvedRelease) -> Self {
+        Self {
+            release: known.release.to_string(),
+            learned: known.source,
+            taken_for: known.taken_for.as_ref().map(ToString::to_string),
+            reported: known.reported.as_ref().map(ToString::to_string),
+        }
+    }
+}
+
+/// The answer of a store to a probe. Empty if it gave none.
+#[derive(Default)]
+struct Asked {
+    /// `None` if the protocol does not recognize the store's version.
+    release: Option<Release>,
+    /// See [`ServerVersion::is_borrowed`](super::driver::ServerVersion::is_borrowed).
+    is_borrowed: bool,
+    capabilities: Capabilities,
+}
+
+impl Asked {
+    fn known(self, protocol: &dyn Protocol) -> Option<ResolvedRelease> {
+        let Self { release, capabilities, .. } = self;
+        Some(ResolvedRelease::new(protocol, release?, ReleaseSource::Probe, capabilities))
+    }
+}
+
+/// This node and its peers.
+pub struct NodeDirectory {
+    protocol: Arc<dyn Protocol>,
+    /// Absent for a protocol whose releases make no difference: its stores are not asked.
+    probe: Option<Arc<dyn Probe>>,
+    tls: Arc<tls::ReloadingKeys>,
+    /// Fixed for the life of the process.
+    own_name: PeerName,
+    nodes: ArcSwap<Nodes>,
+    /// The newest release learned of each configured node, for the status and for the check before a toggle.
+    last_releases: RwLock<HashMap<PeerName, ResolvedRelease>>,
+    /// Configured stores whose last probe failed. Only the first failure in a row is logged.
+    unreachable: RwLock<HashSet<StoreAddress>>,
+    /// What is known of the configured stores, for each address family of the dialers.
+    trust: Mutex<HashMap<(PeerName, bool), Trust>>,
+}
+
+/// When a store was last asked whether it keeps strangers out, and its answer.
+type Trust = Arc<AsyncMutex<Option<(Instant, Result<bool, String>)>>>;
+
+/// Everything that a driver is made of.
+pub struct DriverOptions {
+    pub directory: Arc<NodeDirectory>,
+    pub state_dir: PathBuf,
+    /// The `segue` program, for a process that outlives the sidecar. Without it, the driver does without such processes.
+    pub program: Option<PathBuf>,
+}
+
+/// The nodes of one config; a reload replaces them all.
+struct Nodes {
+    /// Absent for a witness, which has no store.
+    own: Option<Node>,
+    peers: Vec<Node>,
+    /// The firewall mark of the sidecar's own connections.
+    mark: Option<u32>,
+    /// Ports at which stores that the config does not name expect plain connections. At all other ports they expect
+    /// TLS. Absent without `[tls]`.
+    plain_ports: Option<Vec<u16>>,
+    probe_timeout: Duration,
+}
+
+#[derive(Clone)]
+struct Node {
+    name: PeerName,
+    store: StoreAddress,
+    /// Port at which other stores reach a peer through its sidecar.
+    dial_port: Option<u16>,
+    bus_port: Option<u16>,
+    release: ReleaseSetting,
+    credentials: Option<Credentials>,
+    tls: bool,
+}
+
+impl NodeDirectory {
+    pub fn new(
+        config: &Config,
+        protocol: Arc<dyn Protocol>,
+        probe: Option<Arc<dyn Probe>>,
+        tls: Arc<tls::ReloadingKeys>,
+    ) -> Self {
+        Self {
+            protocol,
+            probe,
+            tls,
+            own_name: config.node.id.clone(),
+            nodes: ArcSwap::from_pointee(Nodes::of(config)),
+            last_releases: RwLock::default(),
+            unreachable: RwLock::default(),
+            trust: Mutex::default(),
+        }
+    }
+
+    /// Takes the nodes of another config. Releases stay known only for nodes that have not changed.
+    pub fn replace(&self, config: &Config) {
+        let after = Nodes::of(config);
+        let before = self.nodes.swap(Arc::new(after));
+        let after = self.nodes.load();
+        let is_same = |name: &PeerName| match (before.named(name), after.named(name)) {
+            (Some(before), Some(after)) => {
+                (&before.store, &before.release, before.tls) == (&after.store, &after.release, after.tls)
+            }
+            _ => false,
+        };
+        self.last_releases.write().unwrap_or_else(PoisonError::into_inner).retain(|name, _| is_same(name));
+        self.unreachable.write().unwrap_or_else(PoisonError::into_inner).clear();
+        self.trust.lock().unwrap_or_else(PoisonError::into_inner).clear();
+    }
+
+    pub fn own_name(&self) -> &PeerName {
+        &self.own_name
+    }
+
+    /// Returns the address of this node's store, or `None` for a witness.
+    pub fn own_store(&self) -> Option<StoreAddress> {
+        self.nodes.load().own.as_ref().map(|own| own.store.clone())
+    }
+
+    /// Returns the address of the cluster bus of this node's store.
+    pub fn own_bus(&self) -> Option<StoreAddress> {
+        self.nodes.load().own.as_ref().map(Node::bus)
+    }
+
+    pub fn store_of(&self, peer: &PeerName) -> Option<StoreAddress> {
+        self.nodes.load().named(peer).map(|node| node.store.clone())
+    }
+
+    pub fn bus_of(&self, peer: &PeerName) -> Option<StoreAddress> {
+        self.nodes.load().named(peer).map(Node::bus)
+    }
+
+    /// Returns true if this port of the store expects TLS. The config need not name the store.
+    pub fn uses_tls(&self, name: &PeerName, port: u16) -> bool {
+        let nodes = self.nodes.load();
+        match nodes.named(name).filter(|node| node.store.port() == port) {
+            Some(node) => node.tls,
+            None => nodes.plain_ports.as_ref().is_some_and(|plain| !plain.contains(&port)),
+        }
+    }
+
+    /// Returns the peer with this address if exactly one is configured with it. The port is that of its store or of its `dial`,
+    /// which the nodes of a cluster announce as their own.
+    pub fn by_address(&self, ip: IpAddr, port: Option<u16>) -> Option<PeerName> {
+        let nodes = self.nodes.load();
+        let mut found = nodes
+            .at(ip)
+            .filter(|peer| port.is_none_or(|port| peer.store.port() == port || peer.dial_port == Some(port)));
+        let first = found.next()?;
+        found.next().is_none().then(|| first.name.clone())
+    }
+
+    /// Returns true if any peer's store is configured with this address.
+    pub fn any_at(&self, ip: IpAddr) -> bool {
+        self.nodes.load().at(ip).next().is_some()
+    }
+
+    /// Asks this node's store for its release.
+    pub async fn own_release(&self) -> Option<ResolvedRelease> {
+        self.release(&self.own_name).await
+    }
+
+    /// Learns the release of this node's store for the status. A configured one is known without a question: what the store's
+    /// configuration adds matters only to links.
+    pub async fn watch_own_release(&self) {
+        let own = self.nodes.load().own.clone();
+        match own.map(|own| own.release) {
+            Some(ReleaseSetting::Fixed(release)) if self.last_known(&self.own_name).is_none() => {
+                let (source, unasked) = (ReleaseSource::Config, Capabilities::default());
+                let known = ResolvedRelease::new(&*self.protocol, release, source, unasked);
+                self.record_release(&self.own_name, known);
+            }
+            Some(ReleaseSetting::Auto) => drop(self.own_release().await),
+            Some(ReleaseSetting::Fixed(_)) | None => {}
+        }
+    }
+
+    /// Asks a node for its release. Every call asks again, because an upgrade changes the store at an address.
+    pub async fn release(&self, name: &PeerName) -> Option<ResolvedRelease> {
+        let node = self.nodes.load().named(name).cloned();
+        let Some(node) = node else {
+            // A store that the config does not name is called by its address.
+            return self.release_at(name.parse().ok()?).await;
+        };
+        let known = self.resolve_release(&node).await;
+        if let Some(known) = &known {
+            self.record_release(name, known.clone());
+        }
+        known
+    }
+
+    /// Asks a store that the config does not name for its release, at the address that it announced.
+    pub async fn release_at(&self, address: SocketAddr) -> Option<ResolvedRelease> {
+        let name = address.to_string().into();
+        self.ask_release(&address.into(), None, self.uses_tls(&name, address.port()))
+            .await
+            .known(&*self.protocol)
+    }
+
+    /// Remembers the release of a configured node.
+    pub fn record_release(&self, name: &PeerName, known: ResolvedRelease) {
+        if self.nodes.load().named(name).is_some() {
+            self.last_releases.write().unwrap_or_else(PoisonError::into_inner).insert(name.clone(), known);
+        }
+    }
+
+    pub fn last_known(&self, name: &PeerName) -> Option<ResolvedRelease> {
+        self.last_releases.read().unwrap_or_else(PoisonError::into_inner).get(name).cloned()
+    }
+
+    /// Returns the names of the configured peers.
+    pub fn names(&self) -> Vec<PeerName> {
+        self.nodes.load().peers.iter().map(|peer| peer.name.clone()).collect()
+    }
+
+    async fn resolve_release(&self, node: &Node) -> Option<ResolvedRelease> {
+        let asked = self.ask_release(&node.store, node.credentials.as_ref(), node.tls).await;
+        let ReleaseSetting::Fixed(configured) = &node.release else { return asked.known(&*self.protocol) };
+        let is_known = |release: &Release| self.protocol.stand_in(release).is_none();
+        let is_certain = !asked.is_borrowed && asked.release.as_ref().is_some_and(is_known);
+        if node.name != self.own_name && is_certain {
+            return asked.known(&*self.protocol);
+        }
+        let Asked { release: reported, capabilities, .. } = asked;
+        let is_other = |reported: &Release| reported != configured && reported.short() != *configured;
+        Some(ResolvedRelease {
+            reported: reported.filter(is_other),
+            ..ResolvedRelease::new(&*self.protocol, configured.clone(), ReleaseSource::Config, capabilities)
+        })
+    }
+
+    async fn ask_release(
+        &self,
+        address: &StoreAddress,
+        credentials: Option<&Credentials>,
+        tls: bool,
+    ) -> Asked {
+        let Some(probe) = &self.probe else { return Asked::default() };
+        match probe.identify(&self.options(address, credentials, tls).await).await {
+            Ok((server, capabilities)) => {
+                let release = self.protocol.recognize(&server.store, &server.version);
+                if release.is_none() && !self.is_release_configured(address) {
+                    tracing::warn!(%address, store = server.store, version = server.version,
+                        "the store's version is not recognized; set release in the config");
+                }
+                if self.unreachable.write().unwrap_or_else(PoisonError::into_inner).remove(address) {
+                    tracing::info!(%address, "the store answers again");
+                }
+                Asked { release, is_borrowed: server.is_borrowed, capabilities }
+            }
+            Err(error) => {
+                if self.is_first_failure(address) {
+                    tracing::warn!(%address, %error, "the store can't be asked for its release");
+                }
+                Asked::default()
+            }
+        }
+    }
+
+    fn is_release_configured(&self, address: &StoreAddress) -> bool {
+        let nodes = self.nodes.load();
+        nodes.all().any(|node| node.store == *address && node.release != ReleaseSetting::Auto)
+    }
+
+    /// Returns a node's store. One that the config does not name is called by its address.
+    fn named_store(&self, name: &PeerName) -> Option<StoreAddress> {
+        self.store_of(name).or_else(|| Some(name.parse::<SocketAddr>().ok()?.into()))
+    }
+
+    /// Asks a node whether its store is a master. One that can't be asked counts as none.
+    pub async fn is_master(&self, name: &PeerName) -> bool {
+        let (Some(store), Some(probe)) = (self.named_store(name), &self.probe) else { return false };
+        probe.is_master(&self.connect_options(&store).await).await.unwrap_or(false)
+    }
+
+    /// Asks two nodes whether the offsets of their stores mean the same. Without both answers, they count as different.
+    pub async fn share_offsets(&self, one: &PeerName, other: &PeerName) -> bool {
+        let id = async |name: &PeerName| {
+            let (store, probe) = (self.named_store(name)?, self.probe.as_ref()?);
+            probe.replication_id(&self.connect_options(&store).await).await.ok()
+        };
+        let (one, other) = tokio::join!(id(one), id(other));
+        one.is_some() && one == other
+    }
+
+    /// Asks a node whether it has this content.
+    pub async fn content(&self, name: &PeerName, content: &Content) -> Held {
+        let (Some(store), Some(probe)) = (self.named_store(name), &self.probe) else { return Held::Unknown };
+        let asked = probe.content(&self.connect_options(&store).await, content).await;
+        asked.unwrap_or_else(|error| {
+            tracing::warn!(%error, "cannot ask a store whether it still has the refused content");
+            Held::Unknown
+        })
+    }
+
+    /// Asks a node which commands have these names.
+    pub async fn command_names(&self, name: &PeerName, names: &[Bytes]) -> CommandNames {
+        let (Some(store), Some(probe)) = (self.named_store(name), &self.probe) else {
+            return Err(format!("the address of {name} is unknown; name it in a [[peer]]"));
+        };
+        // Without a name, a store would list all of its commands.
+        if names.is_empty() {
+            return Ok(Vec::new());
+        }
+        let asked = probe.command_names(&self.connect_options(&store).await, names).await;
+        asked.map_err(|error| error.to_string())
+    }
+
+    /// Asks a node why it refuses the writes of its master's scripts. Returns `None` if it executes them or doesn't tell.
+    pub async fn script_refusal(&self, name: &PeerName) -> Option<String> {
+        let (store, probe) = (self.named_store(name)?, self.probe.as_ref()?);
+        let asked = probe.script_refusal(&self.connect_options(&store).await).await;
+        asked.unwrap_or_else(|error| {
+            tracing::warn!(%error, "cannot ask a replica whether it executes scripts");
+            None
+        })
+    }
+
+    /// Asks the store of a node whether it serves clients without a password, but not those of other hosts. `own_address` is one of
+    /// this host, at which others reach it. Many clients that connect at once cost one question.
+    ///
+    /// # Errors
+    /// The reason why that is not certain.
+    pub async fn keeps_strangers_out(&self, name: &PeerName, own_address: IpAddr) -> Result<bool, String> {
+        let key = (name.clone(), own_address.is_ipv6());
+        let known = self.trust.lock().unwrap_or_else(PoisonError::into_inner).entry(key).or_default().clone();
+        let mut known = known.lock().await;
+        if let Some((asked_at, keeps_out)) = &*known
+            && asked_at.elapsed() < TRUST_AGE_MAX
+        {
+            return keeps_out.clone();
+        }
+        let keeps_out = self.ask_protection(name, own_address).await.map_err(|error| error.to_string());
+        *known = Some((Instant::now(), keeps_out.clone()));
+        keeps_out
+    }
+
+    async fn ask_protection(&self, name: &PeerName, own_address: IpAddr) -> Result<bool, DriverError> {
+        let (Some(store), Some(probe)) = (self.store_of(name), &self.probe) else { return Ok(false) };
+        let options = self.connect_options(&store).await;
+        match probe.trusts_its_host(&options).await {
+            Ok(trusts) => Ok(trusts),
+            // It may have renamed the command, or be busy. The address of a peer can be that of its sidecar.
+            Err(untold) => {
+                match probe.accepts_other_hosts(&options, own_address, *name == self.own_name).await {
+                    Ok(accepts) => Ok(!accepts),
+                    Err(error) => {
+                        tracing::debug!(%error, "a store can't be tried as another host");
+                        Err(untold)
+                    }
+                }
+            }
+        }
+    }
+
+    /// Returns how to reach and ask this node's store.
+    ///
+    /// # Errors
+    /// This node is a witness.
+    pub async fn own_options(&self) -> Result<ConnectOptions, DriverError> {
+        let store = self.own_store().ok_or_else(DriverError::no_store)?;
+        Ok(self.connect_options(&store).await)
+    }
+
+    /// Returns how to reach and ask a store. The config need not name it.
+    pub async fn connect_options(&self, store: &StoreAddress) -> ConnectOptions {
+        let node = self.nodes.load().all().find(|node| node.store == *store).cloned();
+        match node {
+            Some(node) => self.options(store, node.credentials.as_ref(), node.tls).await,
+            None => {
+                let tls = self.uses_tls(&store.to_string().into(), store.port());
+                let bytes_max = Some(UNNAMED_BYTES_MAX);
+                ConnectOptions { bytes_max, ..self.options(store, None, tls).await }
+            }
+        }
+    }
+
+    async fn options(
+        &self,
+        address: &StoreAddress,
+        credentials: Option<&Credentials>,
+        tls: bool,
+    ) -> ConnectOptions {
+        let (mark, limit) = {
+            let nodes = self.nodes.load();
+            (nodes.mark, nodes.probe_timeout)
+        };
+        let keys = if tls { self.tls.keys().await } else { None };
+        let (address, credentials) = (address.clone(), credentials.cloned());
+        ConnectOptions { address, credentials, keys, mark, limit, bytes_max: None }
+    }
+
+    /// Records a failed probe, and returns true if the one before it did not fail. Only configured stores are
+    /// remembered; for others this is always true.
+    fn is_first_failure(&self, address: &StoreAddress) -> bool {
+        let is_configured = self.nodes.load().all().any(|node| node.store == *address);
+        !is_configured
+            || self.unreachable.write().unwrap_or_else(PoisonError::into_inner).insert(address.clone())
+    }
+}
+
+impl Nodes {
+    fn of(config: &Config) -> Self {
+        let node = &config.node;
+        let own = node.store.as_ref().map(|store| Node {
+            name: node.id.clone(),
+            store: store.clone(),
+            dial_port: None,
+            bus_port: node.bus_port,
+            release: node.release.clone(),
+            credentials: node.credentials.clone(),
+            tls: node.tls,
+        });
+        let peers = config.peers.iter().map(|peer| Node {
+            name: peer.id.clone(),
+            store: peer.store.clone(),
+            dial_port: peer.dial.as_ref().map(StoreAddress::port),
+            bus_port: peer.bus_port,
+            release: peer.release.clone(),
+            credentials: peer.credentials.clone(),
+            tls: peer.tls,
+        });
+        let intercept = config.intercept.as_ref();
+        let plain_ports = || intercept.map_or_else(Vec::new, |intercept| intercept.plain_ports.clone());
+        Self {
+            own,
+            peers: peers.collect(),
+            mark: intercept.map(|intercept| intercept.mark),
+            plain_ports: config.tls.as_ref().map(|_| plain_ports()),
+            probe_timeout: config.limits.probe_timeout,
+        }
+    }
+
+    fn all(&self) -> impl Iterator<Item = &Node> {
+        self.own.iter().chain(&self.peers)
+    }
+
+    fn named(&self, name: &PeerName) -> Option<&Node> {
+        self.all().find(|node| node.name == *name)
+    }
+
+    fn at(&self, ip: IpAddr) -> impl Iterator<Item = &Node> {
+        let ip = ip.to_canonical();
+        let is_there = move |host: &str| host.parse::<IpAddr>().is_ok_and(|host| host.to_canonical() == ip);
+        self.peers.iter().filter(move |peer| is_there(peer.store.host()))
+    }
+}
+
+impl Node {
+    /// Returns the address of the store's cluster bus. The config check guarantees a bus port where a link needs one.
+    fn bus(&self) -> StoreAddress {
+        self.store.with_port(self.bus_port.unwrap_or_else(|| self.store.port()))
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,10 @@
+//! The stores of the cluster: their addresses and releases, and the drivers that control them.
+//!
+//! Internal crate. It may depend on `api`, `base` and `config`, but on no server family.
+
+pub mod config_file;
+pub mod directory;
+pub mod driver;
+pub mod exec;
+pub mod master_finder;
+pub mod no_driver;

@@ -1,0 +1,43 @@
+//! Plans the upgrade of a whole cluster, as one transaction.
+//!
+//! | module | holds |
+//! |---|---|
+//! | [`strategy`] | the operator's choices: order, batches, waits, limits |
+//! | [`topology`] | the nodes as last observed, and the election of a new master |
+//! | [`order`] | batches of nodes that are upgraded together |
+//! | [`steps`] | the steps of a node, and the actions that ask a node to do them |
+//! | [`transaction`] | the transaction's data: phase, progress of each node, pending actions |
+//! | [`plan`] | a pure function: transaction, event and time give the next actions |
+//! | `rollback` | returns all nodes to the old release |
+//! | `finalize` | lets all links change to the new release |
+//! | `index` | lists of nodes that save the planner a search through all of them |
+//! | `schedule` | chooses each node's next step |
+//! | `shards` | what a node of a cluster waits for while others are changed |
+//! | [`state`] | the state that all sidecars agree on: registry, transaction, journal |
+//! | [`format`] | levels of the state's format, for sidecars of different releases |
+//! | [`request`] | an operator's request, checked against the cluster |
+//! | [`forecast`] | the remaining steps, if nothing fails |
+//! | [`status`] | the upgrade as the admin API shows it |
+//!
+//! Nothing here does I/O, reads a clock or draws a random number. Every sidecar must come to the same decision, and a
+//! simulation must replay exactly.
+//!
+//! Internal crate. It may depend on `api` and `segue-core` only.
+
+mod finalize;
+pub mod forecast;
+pub mod format;
+mod index;
+pub mod order;
+pub mod plan;
+pub mod request;
+mod rollback;
+mod schedule;
+mod shards;
+pub mod state;
+pub mod status;
+pub mod steps;
+pub mod topology;
+pub mod transaction;
+
+pub use segue_api::strategy;
