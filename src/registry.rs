@@ -4,9 +4,10 @@ use std::{
     collections::BTreeMap,
     fmt, fs, io,
     path::{Path, PathBuf},
-    sync::{Arc, Mutex, PoisonError},
+    sync::Arc,
 };
 
+use parking_lot::Mutex;
 use segue_config::{Config, upgrade::DriverKind};
 use segue_core::{Protocol, Release};
 use segue_described::{Described, Diagnostic};
@@ -121,13 +122,13 @@ pub fn description(name: &str, folder: &Path) -> Result<Described, DescriptionEr
 pub fn add_described(protocol: &str, folder: &Path) -> Result<(), DescriptionError> {
     if is_described(protocol) && !described().contains_key(protocol) {
         let read = Arc::new(description(protocol, folder)?);
-        DESCRIBED.lock().unwrap_or_else(PoisonError::into_inner).insert(protocol.to_owned(), read);
+        DESCRIBED.lock().insert(protocol.to_owned(), read);
     }
     Ok(())
 }
 
 fn described() -> BTreeMap<String, Arc<Described>> {
-    DESCRIBED.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    DESCRIBED.lock().clone()
 }
 
 /// Returns all known families.

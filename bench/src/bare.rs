@@ -3,17 +3,22 @@
 //! It has a thread for each processor, as Segue has. It is of no use otherwise: it knows no limits, counts nothing, passes no
 //! half-close on, and a receiver that does not read stops its thread.
 
-use std::collections::HashMap;
-use std::net::{TcpListener, TcpStream};
-use std::os::fd::OwnedFd;
-use std::sync::{Arc, Mutex, PoisonError};
-use std::thread;
+use std::{
+    collections::HashMap,
+    net::{TcpListener, TcpStream},
+    os::fd::OwnedFd,
+    sync::Arc,
+    thread,
+};
 
 use anyhow::{Context, Result};
-use rustix::buffer::spare_capacity;
-use rustix::event::epoll::{self, EventData, EventFlags};
-use rustix::io::Errno;
-use rustix::net::{RecvFlags, SendFlags, recv, send, sockopt};
+use parking_lot::Mutex;
+use rustix::{
+    buffer::spare_capacity,
+    event::epoll::{self, EventData, EventFlags},
+    io::Errno,
+    net::{RecvFlags, SendFlags, recv, send, sockopt},
+};
 
 const READ_BYTES: usize = 64 << 10;
 const EVENTS_MAX: usize = 256;
@@ -75,7 +80,7 @@ fn serve(workers: &[Worker], own: usize, listeners: &[(TcpListener, u16)]) -> Re
 
 impl Worker {
     fn add(&self, link: u64, ends: [TcpStream; 2]) -> Result<()> {
-        let mut links = self.links.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut links = self.links.lock();
         for (number, end) in (2 * link..).zip(&ends) {
             epoll::add(&self.events, end, EventData::new_u64(number), EventFlags::IN)?;
         }
@@ -85,7 +90,7 @@ impl Worker {
 
     /// Passes on what an end has sent, or closes both.
     fn copy(&self, event: u64, bytes: &mut [u8]) {
-        let mut links = self.links.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut links = self.links.lock();
         let (link, from) = (event / 2, usize::from(event % 2 == 1));
         let Some(ends) = links.get(&link) else { return };
         match recv(&ends[from], &mut *bytes, RecvFlags::DONTWAIT) {

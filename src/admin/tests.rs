@@ -1,12 +1,8 @@
 //! The admin API and the metrics endpoint over HTTP, with a fake sidecar.
 
-use std::{
-    io,
-    net::SocketAddr,
-    sync::{Arc, Mutex},
-    time::Duration,
-};
+use std::{io, net::SocketAddr, sync::Arc, time::Duration};
 
+use parking_lot::Mutex;
 use prometheus::{IntCounterVec, Opts, Registry};
 use segue_agent::control::UpgradeControl;
 use segue_api::{
@@ -86,7 +82,7 @@ impl AdminBackend for FakeBackend {
     }
 
     fn set_translation(&self, change: TranslationChange) -> Result<TranslationStatus, ChangeRefused> {
-        self.changes.lock().unwrap().push(change.clone());
+        self.changes.lock().push(change.clone());
         let refused = |kind, message: &str| Err(ChangeRefused { kind, message: message.to_owned() });
         match (change.mode.as_deref(), change.force) {
             (Some("sideways"), _) => refused(ChangeRefusedKind::Invalid, "no such mode"),
@@ -211,7 +207,7 @@ impl FakeServer {
     }
 
     pub fn last_change(&self) -> TranslationChange {
-        self.backend.changes.lock().unwrap().last().unwrap().clone()
+        self.backend.changes.lock().last().unwrap().clone()
     }
 }
 
@@ -384,7 +380,7 @@ async fn an_invalid_body_changes_nothing() {
         let answer = server.put(body).await;
         assert_eq!((answer.status(), answer.error().as_str()), ("400", message));
     }
-    assert!(server.backend.changes.lock().unwrap().is_empty());
+    assert!(server.backend.changes.lock().is_empty());
 }
 
 #[tokio::test]
@@ -468,7 +464,7 @@ async fn a_web_page_of_another_host_controls_nothing() {
         assert_eq!(rebound.status(), "403");
         assert!(rebound.error().contains("add it to hosts in [admin]"), "{}", rebound.error());
     }
-    assert!(server.backend.changes.lock().unwrap().is_empty());
+    assert!(server.backend.changes.lock().is_empty());
 }
 
 #[tokio::test]

@@ -1,11 +1,12 @@
 //! `/v1/upgrade` over HTTP, with a state that no other sidecar shares.
 
 use std::sync::{
-    Arc, Mutex,
+    Arc,
     atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
 };
 
 use async_trait::async_trait;
+use parking_lot::Mutex;
 use segue_agent::control::UpgradeControl;
 use segue_api::{
     AuditStatus,
@@ -91,7 +92,7 @@ impl FakeControl {
     }
 
     pub fn apply(&self, entry: Entry) {
-        assert_eq!(self.state.lock().unwrap().apply(entry), state::EntryResponse::Done);
+        assert_eq!(self.state.lock().apply(entry), state::EntryResponse::Done);
     }
 
     /// Reports this number of losses with the next state of the nodes.
@@ -112,7 +113,7 @@ impl UpgradeControl for FakeControl {
     }
 
     fn state(&self) -> Arc<State> {
-        Arc::new(self.state.lock().unwrap().clone())
+        Arc::new(self.state.lock().clone())
     }
 
     fn consensus_status(&self) -> Arc<ConsensusStatus> {
@@ -132,13 +133,8 @@ impl UpgradeControl for FakeControl {
     }
 
     fn topology(&self) -> Result<Topology, String> {
-        let master_moves = self
-            .state
-            .lock()
-            .unwrap()
-            .transaction
-            .as_ref()
-            .map_or(0, |running| running.topology.master_moves);
+        let master_moves =
+            self.state.lock().transaction.as_ref().map_or(0, |running| running.topology.master_moves);
         let losses = self.losses.load(Relaxed);
         let losses = (losses > 0).then(|| ("n1".into(), losses)).into_iter().collect();
         let mut topology = Topology { losses, seen_at: self.now(), master_moves, ..Topology::of_nodes(3) };
@@ -156,7 +152,7 @@ impl UpgradeControl for FakeControl {
         if self.no_majority.load(Relaxed) {
             return Err(ProposeError::NoMajority("1 of 3 answers".to_owned()));
         }
-        Ok(self.state.lock().unwrap().apply(entry))
+        Ok(self.state.lock().apply(entry))
     }
 }
 

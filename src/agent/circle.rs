@@ -6,10 +6,10 @@
 
 use std::{
     collections::BTreeMap,
-    sync::{Mutex, PoisonError},
     time::{Duration, Instant},
 };
 
+use parking_lot::Mutex;
 use segue_core::PeerName;
 use segue_store::driver::{Driver, DriverError, StoreStatus};
 use segue_upgrade::state::State;
@@ -36,12 +36,12 @@ pub struct KnownCircle {
 
 impl KnownCircle {
     fn end(&self) {
-        *self.ended_at.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
+        *self.ended_at.lock() = Some(Instant::now());
     }
 
     /// Returns whether this sidecar has ended a circle a moment ago.
     pub fn has_ended(&self) -> bool {
-        let ended_at = *self.ended_at.lock().unwrap_or_else(PoisonError::into_inner);
+        let ended_at = *self.ended_at.lock();
         ended_at.is_some_and(|at| at.elapsed() < TOLD_TIME)
     }
 

@@ -4,11 +4,9 @@
 //! runs, each sidecar continues the agreed time by its own monotonic clock. What was missed, such as the time in which no
 //! sidecar ran, makes a wait longer and never shorter.
 
-use std::{
-    sync::{Mutex, PoisonError},
-    time::{Instant, SystemTime, UNIX_EPOCH},
-};
+use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
+use parking_lot::Mutex;
 use segue_upgrade::{state::State, steps::Timestamp, transaction::Transaction};
 
 #[derive(Debug, Default)]
@@ -38,7 +36,7 @@ impl UpgradeClock {
         let asked = transaction.pending.iter().map(|pending| pending.asked_at);
         let agreed = asked.chain([transaction.started_at, transaction.topology.seen_at]);
         let agreed = agreed.max().unwrap_or_default();
-        let mut base = self.base.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut base = self.base.lock();
         let own = base.filter(|base| base.transaction == transaction.id);
         let own = own.map(|base| base.agreed.after(now.saturating_duration_since(base.at)));
         // Each entry was on its way for a moment, so the highest time is the best.

@@ -2,10 +2,11 @@
 //! and if the store came back as a master itself.
 
 use std::{
-    sync::{Mutex, PoisonError, atomic::Ordering::Relaxed},
+    sync::atomic::Ordering::Relaxed,
     time::{Duration, Instant},
 };
 
+use parking_lot::Mutex;
 use segue_config::StoreAddress;
 use segue_core::PeerName;
 use segue_store::driver::{Demoted, Driver, DriverError, StoreStatus};
@@ -106,7 +107,7 @@ impl SeenEnd {
     /// Compares the agreed state with that of the last call. Called every second.
     pub fn note(&self, state: &State, now: Instant) {
         let Some(newest) = &state.transaction else { return };
-        let mut seen = self.seen.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut seen = self.seen.lock();
         match &mut *seen {
             _ if !newest.phase.is_over() => {
                 self.clock.time_of(newest, now);
@@ -124,7 +125,7 @@ impl SeenEnd {
     /// the last move of the master learns of the move and of the end at once, while its store still follows the old master.
     fn lately<'s>(&self, state: &'s State, own: &StoreStatus) -> Option<&'s Transaction> {
         let ended = state.transaction.as_ref()?;
-        let seen = *self.seen.lock().unwrap_or_else(PoisonError::into_inner);
+        let seen = *self.seen.lock();
         let (_, ended_at) = seen.filter(|(id, _)| *id == ended.id)?;
         // The topology was last agreed on at the end, or up to a minute before.
         let is_recent = ended_at?.elapsed() <= LATE_TIME_MAX

@@ -1,9 +1,8 @@
 //! Measures for how long something has been true.
 
-use std::{
-    sync::{Mutex, PoisonError},
-    time::{Duration, Instant},
-};
+use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
 
 #[derive(Default)]
 pub struct Lasting(Mutex<Option<Instant>>);
@@ -16,14 +15,14 @@ impl Lasting {
 
     /// Does the same with the caller's clock.
     pub fn note_at(&self, is_true: bool, now: Instant) -> Option<Duration> {
-        let mut since = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut since = self.0.lock();
         *since = is_true.then(|| since.unwrap_or(now));
         since.map(|since| now.saturating_duration_since(since))
     }
 
     /// Returns whether it was true when it was noted last.
     pub fn is_true(&self) -> bool {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).is_some()
+        self.0.lock().is_some()
     }
 }
 

@@ -64,12 +64,13 @@ mod translation;
 use std::{
     ffi::OsString,
     sync::{
-        Arc, Mutex as StdMutex, PoisonError,
+        Arc,
         atomic::{AtomicBool, Ordering::Relaxed},
     },
     time::{Duration, Instant},
 };
 
+use parking_lot::Mutex as SyncMutex;
 use segue_base::log_throttle::LogThrottle;
 use segue_config::{Config, StoreAddress};
 use segue_consensus::{Consensus, ProposeError};
@@ -135,7 +136,7 @@ pub struct Agent {
     /// True once the agreed state that is known here is no older than this process.
     is_current: AtomicBool,
     /// Time at which the last hook of a step has ended in this process.
-    hook_ended_at: StdMutex<Option<Instant>>,
+    hook_ended_at: SyncMutex<Option<Instant>>,
     /// True if this node's store was found to be a master beside the agreed one since its start hook ran.
     was_second_master: AtomicBool,
     masterless: Masterless,
@@ -168,7 +169,7 @@ impl Agent {
             following: Mutex::default(),
             poll_now: Notify::new(),
             is_current: AtomicBool::new(false),
-            hook_ended_at: StdMutex::default(),
+            hook_ended_at: SyncMutex::default(),
             was_second_master: AtomicBool::new(false),
             masterless: Masterless::default(),
             circle: KnownCircle::default(),
@@ -227,7 +228,7 @@ impl Agent {
     }
 
     fn hook_ended_at(&self) -> Option<Instant> {
-        *self.hook_ended_at.lock().unwrap_or_else(PoisonError::into_inner)
+        *self.hook_ended_at.lock()
     }
 
     fn lag_bytes_max(&self) -> u64 {

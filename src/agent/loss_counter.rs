@@ -3,9 +3,9 @@
 use std::{
     io,
     path::{Path, PathBuf},
-    sync::{Mutex, MutexGuard, PoisonError},
 };
 
+use parking_lot::{Mutex, MutexGuard};
 use segue_base::atomic_file;
 use segue_relay::DataLosses;
 use serde::{Deserialize, Serialize};
@@ -161,7 +161,7 @@ impl LossCounter {
     }
 
     fn lock(&self) -> MutexGuard<'_, Counter> {
-        self.counter.lock().unwrap_or_else(PoisonError::into_inner)
+        self.counter.lock()
     }
 }
 

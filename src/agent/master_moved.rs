@@ -11,11 +11,12 @@ use std::{
     io,
     net::SocketAddr,
     path::{Path, PathBuf},
-    sync::{Arc, MutexGuard, PoisonError},
+    sync::Arc,
     time::{Duration, Instant},
 };
 
 use async_trait::async_trait;
+use parking_lot::MutexGuard;
 use segue_api::upgrade::NodeProblem;
 use segue_base::{atomic_file, net, process};
 use segue_config::{
@@ -47,7 +48,7 @@ pub struct NewMasterRecord {
     /// Held while the hook runs, so that it runs once for each promotion.
     newest: Mutex<Option<Promotion>>,
     /// The promotion for which the hook has begun, and has not succeeded.
-    open: std::sync::Mutex<Option<OpenPromotion>>,
+    open: parking_lot::Mutex<Option<OpenPromotion>>,
 }
 
 struct OpenPromotion {
@@ -70,7 +71,7 @@ impl NewMasterRecord {
         let advice = "it is not known whether the hook master_moved has run for the last promotion: check that clients are led \
                       to the master";
         let newest = atomic_file::read_json_or_log(&dir.join(FILE), advice);
-        Self { dir: dir.to_owned(), newest: Mutex::new(newest), open: std::sync::Mutex::new(None) }
+        Self { dir: dir.to_owned(), newest: Mutex::new(newest), open: parking_lot::Mutex::new(None) }
     }
 
     /// Notes that the hook begins for this promotion. If it is repeated, the reason of its last failure stays known.
@@ -116,7 +117,7 @@ impl NewMasterRecord {
     }
 
     fn last_open(&self) -> MutexGuard<'_, Option<OpenPromotion>> {
-        self.open.lock().unwrap_or_else(PoisonError::into_inner)
+        self.open.lock()
     }
 
     fn save(&self, newest: &mut Option<Promotion>, new: Promotion) -> io::Result<()> {

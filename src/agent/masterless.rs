@@ -7,11 +7,11 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::{Mutex, PoisonError},
     time::Duration,
 };
 
 use async_trait::async_trait;
+use parking_lot::Mutex;
 use segue_api::upgrade::NodeProblem;
 use segue_core::PeerName;
 use segue_store::driver::{Driver, DriverError, Manager, StoreStatus, Switchover, SwitchoverControl};
@@ -40,12 +40,12 @@ pub struct Masterless {
 
 impl Masterless {
     pub fn set_waits_for(&self, node: Option<PeerName>) {
-        *self.waits_for.lock().unwrap_or_else(PoisonError::into_inner) = node;
+        *self.waits_for.lock() = node;
     }
 
     /// Returns the problem that no store is master, and a certain one has to answer before that changes.
     pub fn problem(&self) -> Option<NodeProblem> {
-        let node = self.waits_for.lock().unwrap_or_else(PoisonError::into_inner).clone()?;
+        let node = self.waits_for.lock().clone()?;
         let detail =
             format!("no store is master, and that of {node}, which may have newer data, does not answer");
         Some(NodeProblem { reason: NodeProblem::NO_MASTER.to_owned(), peer: Some(node.to_string()), detail })

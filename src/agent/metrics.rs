@@ -1,7 +1,6 @@
 //! Metrics of the node's store and of the upgrade. Their names and labels never change.
 
-use std::sync::{Mutex, PoisonError};
-
+use parking_lot::Mutex;
 use prometheus::{
     HistogramOpts, HistogramVec, IntCounter, IntGauge, IntGaugeVec, Opts, Registry, core::Collector,
     proto::MetricFamily,
@@ -224,7 +223,7 @@ impl UpgradeMetrics {
     /// Counts the node's own steps since the last scrape. The first scrape counts none, because an earlier process may
     /// have counted them.
     fn count_steps(&self, node: &PeerName, state: &State) {
-        let mut counted = self.counted.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut counted = self.counted.lock();
         let newest = state.steps.back().map_or(0, |step| step.number);
         let last = counted.replace(newest).unwrap_or(newest);
         for step in state.steps.iter().filter(|step| step.number > last && step.node == *node) {

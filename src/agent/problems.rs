@@ -3,10 +3,10 @@
 
 use std::{
     collections::BTreeMap,
-    sync::{Mutex, MutexGuard, PoisonError},
     time::{Duration, Instant},
 };
 
+use parking_lot::{Mutex, MutexGuard};
 use segue_api::upgrade::{NodeProblem, PROBLEMS_MAX, UpgradeNode};
 use segue_config::{Config, LinkTarget, StoreAddress};
 use segue_consensus::ConsensusStatus;
@@ -73,7 +73,7 @@ impl RecentChanges {
     }
 
     fn lock(&self) -> MutexGuard<'_, Recent> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

@@ -4,12 +4,13 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::{Arc, Mutex, PoisonError},
+    sync::Arc,
     time::{Duration, Instant},
 };
 
 use arc_swap::ArcSwap;
 use async_trait::async_trait;
+use parking_lot::Mutex;
 use segue_config::StoreAddress;
 use segue_core::{PeerName, StreamPosition};
 use segue_store::driver::{ClusterDriver, ClusterLimits, ClusterNode, Driver, Shard, SwitchoverControl};
@@ -52,7 +53,7 @@ impl KnownShards {
 
     /// Returns whether fresh reports are newer than the last move of a master. Older ones would undo it.
     pub fn is_settled(&self, running: &Transaction) -> bool {
-        let mut moves = self.moves.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut moves = self.moves.lock();
         let now = (running.topology.master_moves, Instant::now());
         let latest = moves.filter(|(known, _)| *known == now.0).unwrap_or(now);
         *moves = Some(latest);
@@ -202,7 +203,7 @@ impl Agent {
         }
         let claimed = Claimed { agent: self, action, pauses: Mutex::default() };
         let moved = cluster(&*context.driver)?.fail_over(to, &claimed).await;
-        let has_paused = !claimed.pauses.lock().unwrap_or_else(PoisonError::into_inner).is_empty();
+        let has_paused = !claimed.pauses.lock().is_empty();
         self.tell_pauses(run, claimed.pauses, moved.is_ok()).await;
         run.vain_pauses += u32::from(has_paused && moved.is_err());
         match moved {
@@ -257,7 +258,7 @@ impl SwitchoverControl for Claimed<'_> {
     }
 
     fn writes_paused(&self, time: Duration) {
-        self.pauses.lock().unwrap_or_else(PoisonError::into_inner).push(time);
+        self.pauses.lock().push(time);
     }
 
     fn secondary_position(&self) -> Option<StreamPosition> {

@@ -5,7 +5,7 @@
 
 use std::{
     path::PathBuf,
-    sync::{Arc, PoisonError, atomic::Ordering::Relaxed},
+    sync::{Arc, atomic::Ordering::Relaxed},
     time::{Duration, Instant},
 };
 
@@ -390,7 +390,7 @@ impl Agent {
         let left = self.time_left(run.action).unwrap_or_default();
         let time_max = context.upgrade.hooks.time_max.min(left.saturating_sub(REPORT_TIME).max(left / 2));
         let result = process::run_noted(&self.hook_note("hook"), &program, &arguments, time_max).await;
-        *self.hook_ended_at.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
+        *self.hook_ended_at.lock() = Some(Instant::now());
         let ended = result.explained().map_err(StepError::Failed);
         run.output.extend(result.output);
         ended

@@ -1,11 +1,9 @@
 //! The step that moves the master's role from this node's store to another node's.
 
-use std::{
-    sync::{Mutex, PoisonError},
-    time::Duration,
-};
+use std::time::Duration;
 
 use async_trait::async_trait;
+use parking_lot::Mutex;
 use segue_config::StoreAddress;
 use segue_core::{PeerName, StreamPosition};
 use segue_store::driver::{StoreStatus, Switchover, SwitchoverControl};
@@ -90,7 +88,7 @@ impl Agent {
         pauses: Mutex<Vec<Duration>>,
         has_moved: bool,
     ) {
-        for pause in pauses.into_inner().unwrap_or_else(PoisonError::into_inner) {
+        for pause in pauses.into_inner() {
             let tried = if has_moved { "" } else { ", by a try that did not complete the move" };
             run.output.push(format!("writes were paused for {} ms{tried}", pause.as_millis()));
             run.write_pause = run.write_pause.max(Some(pause));
@@ -137,7 +135,7 @@ impl SwitchoverControl for Fence<'_> {
     }
 
     fn writes_paused(&self, time: Duration) {
-        self.pauses.lock().unwrap_or_else(PoisonError::into_inner).push(time);
+        self.pauses.lock().push(time);
     }
 
     fn secondary_position(&self) -> Option<StreamPosition> {

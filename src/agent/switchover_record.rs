@@ -5,9 +5,9 @@
 use std::{
     io,
     path::{Path, PathBuf},
-    sync::{Mutex, PoisonError},
 };
 
+use parking_lot::Mutex;
 use segue_base::atomic_file;
 use segue_core::PeerName;
 use segue_store::driver::StoreStatus;
@@ -46,7 +46,7 @@ impl SwitchoverRecord {
     pub fn record(&self, running: &Transaction, to: &PeerName, own: &StoreStatus) -> io::Result<()> {
         let (moves, run_id) = (running.topology.master_moves, own.run_id.clone());
         let record = Record { transaction: running.id, moves, to: to.clone(), run_id };
-        let mut newest = self.newest.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut newest = self.newest.lock();
         if newest.as_ref() != Some(&record) {
             atomic_file::write_json(&self.dir, &self.dir.join(FILE), &record)?;
             *newest = Some(record);
@@ -74,7 +74,7 @@ impl SwitchoverRecord {
 
     /// Returns the record, unless the transaction has moved the master since.
     fn valid(&self, running: &Transaction, own: &PeerName) -> Option<Record> {
-        let newest = self.newest.lock().unwrap_or_else(PoisonError::into_inner);
+        let newest = self.newest.lock();
         let is_valid = |record: &Record| {
             (record.transaction, record.moves) == (running.id, running.topology.master_moves)
         };

@@ -2,9 +2,10 @@
 
 use std::{
     collections::BTreeMap,
-    sync::{Mutex, PoisonError},
     time::{Duration, Instant},
 };
+
+use parking_lot::Mutex;
 
 /// Time after a log line during which further lines of its kind are suppressed.
 pub const PERIOD: Duration = Duration::from_secs(60);
@@ -30,7 +31,7 @@ impl LogThrottle {
     /// since the last one. The caller logs it in the field `unsaid`.
     pub fn allow(&self, kind: &str, now: Instant) -> Option<u64> {
         let is_fresh = |kind: &Kind| now.saturating_duration_since(kind.logged) < PERIOD;
-        let mut kinds = self.kinds.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut kinds = self.kinds.lock();
         if kinds.len() >= KINDS_MAX && !kinds.contains_key(kind) {
             kinds.retain(|_, kind| is_fresh(kind));
         }
@@ -73,9 +74,9 @@ mod tests {
         let (throttle, start) = (LogThrottle::default(), Instant::now());
         let allowed = |at| (0..10_000).filter(|n| throttle.allow(&format!("{n}"), at).is_some()).count();
         assert_eq!((allowed(start), allowed(start)), (KINDS_MAX + 1, 0));
-        assert_eq!(throttle.kinds.lock().unwrap().len(), KINDS_MAX + 1);
+        assert_eq!(throttle.kinds.lock().len(), KINDS_MAX + 1);
         // After the period, old kinds make room for new ones.
         assert_eq!(throttle.allow("new", start + PERIOD), Some(0));
-        assert_eq!(throttle.kinds.lock().unwrap().len(), 1);
+        assert_eq!(throttle.kinds.lock().len(), 1);
     }
 }

@@ -2,11 +2,12 @@
 
 use std::{
     io,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
     time::{Instant, SystemTime, UNIX_EPOCH},
 };
 
 use arc_swap::ArcSwap;
+use parking_lot::{Mutex, MutexGuard};
 use segue_api::{ConfigStatus, RefusalStatus};
 use segue_base::{
     log_throttle::LogThrottle,
@@ -143,7 +144,7 @@ impl RelayContext {
 
     /// Returns when the config was loaded, and why the last reload failed.
     pub(super) fn config_status(&self) -> MutexGuard<'_, ConfigStatus> {
-        self.config_status.lock().unwrap_or_else(PoisonError::into_inner)
+        self.config_status.lock()
     }
 
     pub(super) fn set_config(&self, config: Config) {

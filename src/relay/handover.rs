@@ -1,6 +1,6 @@
 //! Finds out how a replica follows its master, for a move of the master's role.
 
-use std::sync::{PoisonError, atomic::Ordering::Relaxed};
+use std::sync::atomic::Ordering::Relaxed;
 
 use segue_core::{PeerName, Side, StreamPosition, Verdict};
 
@@ -36,7 +36,7 @@ impl LinkTable {
 
     /// Records whether a replica that follows its master past this sidecar counts like it.
     pub fn record_shared_offsets(&self, replica_and_master: [PeerName; 2], share: bool) {
-        let mut shared = self.shared_offsets.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut shared = self.shared_offsets.lock();
         if share {
             shared.insert(replica_and_master);
         } else {
@@ -47,7 +47,7 @@ impl LinkTable {
     /// Returns whether the store at the other side was found to count like the one at the side `master`.
     pub fn share_offsets(&self, link: &Link, master: Side) -> bool {
         let [Some(replica), Some(master)] = replica_and_master(link, master) else { return false };
-        self.shared_offsets.lock().unwrap_or_else(PoisonError::into_inner).contains(&[replica, master])
+        self.shared_offsets.lock().contains(&[replica, master])
     }
 
     /// Returns how the store at the other side follows the one at the side `master`, on another link.

@@ -5,12 +5,13 @@ use std::{
     io,
     net::SocketAddr,
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc,
         atomic::{AtomicBool, AtomicI64, AtomicU64, AtomicUsize, Ordering::Relaxed},
     },
     time::{Duration, Instant},
 };
 
+use parking_lot::{Mutex, MutexGuard};
 use segue_api::{EndStatus, LinkStatus};
 use segue_base::tls::{TlsError, stream::Version};
 use segue_core::{Capability, Fault, PeerName, Release, Side, StreamPosition, Verdict};
@@ -116,7 +117,7 @@ impl LinkTable {
     }
 
     pub fn lock(&self) -> MutexGuard<'_, BTreeMap<u64, Arc<Link>>> {
-        self.links.lock().unwrap_or_else(PoisonError::into_inner)
+        self.links.lock()
     }
 }
 
@@ -262,11 +263,11 @@ impl Link {
     }
 
     pub fn info(&self) -> MutexGuard<'_, LinkInfo> {
-        self.info.lock().unwrap_or_else(PoisonError::into_inner)
+        self.info.lock()
     }
 
     pub fn position(&self) -> MutexGuard<'_, Option<StreamPosition>> {
-        self.position.lock().unwrap_or_else(PoisonError::into_inner)
+        self.position.lock()
     }
 
     /// Returns the names of the stores at both ends, as far as they are known.

@@ -1,12 +1,8 @@
 //! The addresses that links are accepted at. A reload adds and removes them while the sidecar runs.
 
-use std::{
-    collections::BTreeMap,
-    io,
-    net::SocketAddr,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-};
+use std::{collections::BTreeMap, io, net::SocketAddr, sync::Arc};
 
+use parking_lot::{Mutex, MutexGuard};
 use segue_base::net::Listeners;
 use tokio::runtime::Handle;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
@@ -73,6 +69,6 @@ impl ListenerSet {
     }
 
     fn accepting(&self) -> MutexGuard<'_, BTreeMap<SocketAddr, CancellationToken>> {
-        self.accepting.lock().unwrap_or_else(PoisonError::into_inner)
+        self.accepting.lock()
     }
 }

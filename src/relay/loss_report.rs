@@ -3,11 +3,9 @@
 //! Every loss is counted, and the newest ones are kept in full. Memory is limited: beyond [`COUNTS_MAX`] combinations
 //! of kind, grade and peer, all others share one count.
 
-use std::{
-    collections::{BTreeMap, BTreeSet, VecDeque},
-    sync::{Mutex, MutexGuard, PoisonError},
-};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
+use parking_lot::{Mutex, MutexGuard};
 use segue_api::{LOSSES_KEPT_MAX, LossCount, LossStatus, LossesStatus};
 use segue_core::{Grade, Loss, PeerName, Release};
 
@@ -120,7 +118,7 @@ impl LossReport {
 
     /// Locks the counts, also after a panic of another holder: no code panics while the counts are half changed.
     fn lock(&self) -> MutexGuard<'_, Inner> {
-        self.inner.lock().unwrap_or_else(PoisonError::into_inner)
+        self.inner.lock()
     }
 }
 

@@ -2,14 +2,10 @@
 //!
 //! The main link makes an offer. The snapshot's link finds it by its key, and sends one message back.
 
-use std::{
-    collections::BTreeMap,
-    net::IpAddr,
-    sync::{Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::{collections::BTreeMap, net::IpAddr, time::Duration};
 
 use bytes::Bytes;
+use parking_lot::{Mutex, MutexGuard};
 use segue_core::Side;
 use tokio::sync::Notify;
 
@@ -89,7 +85,7 @@ impl Pairing {
     }
 
     fn offers(&self) -> MutexGuard<'_, BTreeMap<u64, Offer>> {
-        self.offers.lock().unwrap_or_else(PoisonError::into_inner)
+        self.offers.lock()
     }
 }
 

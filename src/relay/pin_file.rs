@@ -4,9 +4,9 @@ use std::{
     fmt::Display,
     io,
     path::{Path, PathBuf},
-    sync::{Mutex, PoisonError},
 };
 
+use parking_lot::Mutex;
 use segue_api::PinStatus;
 use segue_base::atomic_file;
 use segue_core::{Mode, Release};
@@ -73,7 +73,7 @@ impl PinFile {
     /// # Errors
     /// The system's own; the next call tries again.
     pub fn save(&self, pin: Option<KeptPin>) -> io::Result<()> {
-        let mut saved = self.saved.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut saved = self.saved.lock();
         if *saved == pin {
             return Ok(());
         }

@@ -7,10 +7,10 @@
 
 use std::{
     collections::{HashMap, VecDeque},
-    sync::{Mutex, MutexGuard, PoisonError},
     time::{Duration, Instant},
 };
 
+use parking_lot::{Mutex, MutexGuard};
 use segue_api::{REFUSALS_KEPT_MAX, RefusalStatus};
 use segue_core::{Capabilities, Held, PeerName, Refusal, Release};
 
@@ -183,7 +183,7 @@ impl Refusals {
     }
 
     fn lock(&self) -> MutexGuard<'_, Inner> {
-        self.inner.lock().unwrap_or_else(PoisonError::into_inner)
+        self.inner.lock()
     }
 }
 

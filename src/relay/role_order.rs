@@ -6,11 +6,12 @@
 
 use std::{
     collections::HashMap,
-    sync::{Arc, Mutex, PoisonError, Weak},
+    sync::{Arc, Weak},
     time::Duration,
 };
 
 use bytes::{Bytes, BytesMut};
+use parking_lot::Mutex;
 use segue_core::{PeerName, RoleMessage};
 use tokio::{
     sync::{Mutex as AsyncMutex, OwnedMutexGuard},
@@ -59,7 +60,7 @@ enum Told {
 
 impl RoleOrders {
     pub fn of(&self, receiver: PeerName, sender: &[u8]) -> RoleOrder {
-        let mut orders = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut orders = self.0.lock();
         // A copy, because a part of a message would keep all of its buffer.
         let pair = (receiver, Bytes::copy_from_slice(sender));
         if let Some(order) = orders.get(&pair).and_then(Weak::upgrade) {
@@ -196,6 +197,6 @@ mod tests {
         for sender in 0..1000_u32 {
             orders.of("receiver".into(), &sender.to_be_bytes());
         }
-        assert!(orders.0.lock().unwrap().len() < 10);
+        assert!(orders.0.lock().len() < 10);
     }
 }

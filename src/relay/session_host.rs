@@ -2,11 +2,12 @@
 
 use std::{
     net::SocketAddr,
-    sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, atomic::Ordering::Relaxed},
+    sync::{Arc, OnceLock, atomic::Ordering::Relaxed},
     time::{Duration, Instant},
 };
 
 use bytes::Bytes;
+use parking_lot::{Mutex, MutexGuard};
 use segue_api::ReleaseSource;
 use segue_config as config;
 use segue_config::LinkTarget;
@@ -298,7 +299,7 @@ impl SessionHost {
         let receiver = link.names()[index].take().unwrap_or_default();
         let sender = message.bytes.get(message.sender.clone()).unwrap_or_default();
         let order = self.context.sessions.role_orders.of(receiver.clone(), sender);
-        self.role_orders.lock().unwrap_or_else(PoisonError::into_inner)[index] = Some(order.clone());
+        self.role_orders.lock()[index] = Some(order.clone());
         // A store that has answered on a new connection has also read what was waiting on its others.
         let turn = order.turn(self.id, message, self.context.directory.is_master(&receiver)).await;
         if turn.is_renewed {
@@ -432,7 +433,7 @@ impl SessionHost {
     }
 
     fn journal(&self) -> MutexGuard<'_, Option<(StreamKey, Journal)>> {
-        self.journal.lock().unwrap_or_else(PoisonError::into_inner)
+        self.journal.lock()
     }
 
     /// Records that the bytes of this link pass unchanged from here on.

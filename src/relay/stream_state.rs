@@ -14,12 +14,12 @@ use std::{
     fs,
     io::{self, Write},
     path::{Path, PathBuf},
-    sync::{Mutex, MutexGuard, PoisonError},
     time::SystemTime,
 };
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use crc_fast::CrcAlgorithm::Crc64Nvme;
+use parking_lot::{Mutex, MutexGuard};
 use segue_base::atomic_file;
 use segue_core::StreamKey;
 
@@ -104,7 +104,7 @@ impl StreamStates {
     }
 
     fn unwritten(&self) -> MutexGuard<'_, HashMap<PathBuf, Bytes>> {
-        self.unwritten.lock().unwrap_or_else(PoisonError::into_inner)
+        self.unwritten.lock()
     }
 
     /// Returns the path of a state's file. It is named by a checksum, because the names of stream and follower may

@@ -3,13 +3,14 @@
 
 use std::{
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc,
         atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
     },
     task::{Context, Poll, ready},
     time::{SystemTime, UNIX_EPOCH},
 };
 
+use parking_lot::{Mutex, MutexGuard};
 use segue_api::tap::{self, TapLine, TappedLoss};
 use segue_core::{PeerName, TappedMessage, TappedWord};
 use tokio::sync::mpsc;
@@ -104,7 +105,7 @@ impl Taps {
     }
 
     fn lock(&self) -> MutexGuard<'_, Vec<OpenTap>> {
-        self.open.lock().unwrap_or_else(PoisonError::into_inner)
+        self.open.lock()
     }
 }
 

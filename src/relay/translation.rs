@@ -3,14 +3,9 @@
 //! The leader of an upgrade sends the pin again after each start. Until then it comes from a file, so that a restarted
 //! sidecar opens no link for a newer release than before.
 
-use std::{
-    collections::VecDeque,
-    io,
-    path::Path,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::{collections::VecDeque, io, path::Path, sync::Arc, time::Duration};
 
+use parking_lot::{Mutex, MutexGuard};
 use segue_api::{
     CHANGES_KEPT_MAX, PeerTranslation, TranslationAuditEntry, TranslationChange, TranslationStatus,
 };
@@ -309,7 +304,7 @@ impl Translation {
     }
 
     fn lock(&self) -> MutexGuard<'_, Inner> {
-        self.inner.lock().unwrap_or_else(PoisonError::into_inner)
+        self.inner.lock()
     }
 }
 

@@ -4,12 +4,13 @@ use std::{
     io,
     path::PathBuf,
     sync::{
-        Arc, Mutex, OnceLock, PoisonError,
+        Arc, OnceLock,
         atomic::{AtomicBool, Ordering::Relaxed},
     },
 };
 
 use arc_swap::ArcSwap;
+use parking_lot::Mutex;
 use prometheus::proto::MetricFamily;
 use segue_agent as agent;
 use segue_agent::{control::UpgradeControl, loss_counter::LossCounters, metrics::UpgradeMetrics, rehearsal};
@@ -72,7 +73,7 @@ impl SidecarHandle {
     /// # Errors
     /// The file is invalid, or a change needs a restart. The status and the metrics report it as well.
     pub fn reload(&self) -> Result<ConfigStatus, ChangeRefused> {
-        let _only_one = self.reloading.lock().unwrap_or_else(PoisonError::into_inner);
+        let _only_one = self.reloading.lock();
         let outcome = self.apply_file();
         let recorded = self.relay.record_reload(outcome.clone().map_err(|refused| refused.message));
         match (&recorded, &outcome) {

@@ -30,13 +30,14 @@ use std::{
     os::unix::net::UnixListener,
     path::{Path, PathBuf},
     sync::{
-        Arc, Mutex, OnceLock,
+        Arc, OnceLock,
         atomic::{AtomicBool, Ordering::Relaxed},
     },
     time::Duration,
 };
 
 use arc_swap::ArcSwap;
+use parking_lot::Mutex;
 use segue_agent as agent;
 use segue_agent::metrics::UpgradeMetrics;
 use segue_base::{

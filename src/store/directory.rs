@@ -8,12 +8,13 @@ use std::{
     collections::{HashMap, HashSet},
     net::{IpAddr, SocketAddr},
     path::PathBuf,
-    sync::{Arc, Mutex, PoisonError, RwLock},
+    sync::Arc,
     time::{Duration, Instant},
 };
 
 use arc_swap::ArcSwap;
 use bytes::Bytes;
+use parking_lot::{Mutex, RwLock};
 use segue_api::{KnownRelease, ReleaseSource};
 use segue_base::tls;
 use segue_config::{Config, Credentials, ReleaseSetting, StoreAddress};
@@ -168,9 +169,9 @@ impl NodeDirectory {
             }
             _ => false,
         };
-        self.last_releases.write().unwrap_or_else(PoisonError::into_inner).retain(|name, _| is_same(name));
-        self.unreachable.write().unwrap_or_else(PoisonError::into_inner).clear();
-        self.trust.lock().unwrap_or_else(PoisonError::into_inner).clear();
+        self.last_releases.write().retain(|name, _| is_same(name));
+        self.unreachable.write().clear();
+        self.trust.lock().clear();
     }
 
     pub fn own_name(&self) -> &PeerName {
@@ -265,12 +266,12 @@ impl NodeDirectory {
     /// Remembers the release of a configured node.
     pub fn record_release(&self, name: &PeerName, known: ResolvedRelease) {
         if self.nodes.load().named(name).is_some() {
-            self.last_releases.write().unwrap_or_else(PoisonError::into_inner).insert(name.clone(), known);
+            self.last_releases.write().insert(name.clone(), known);
         }
     }
 
     pub fn last_known(&self, name: &PeerName) -> Option<ResolvedRelease> {
-        self.last_releases.read().unwrap_or_else(PoisonError::into_inner).get(name).cloned()
+        self.last_releases.read().get(name).cloned()
     }
 
     /// Returns the names of the configured peers.
@@ -308,7 +309,7 @@ impl NodeDirectory {
                     tracing::warn!(%address, store = server.store, version = server.version,
                         "the store's version is not recognized; set release in the config");
                 }
-                if self.unreachable.write().unwrap_or_else(PoisonError::into_inner).remove(address) {
+                if self.unreachable.write().remove(address) {
                     tracing::info!(%address, "the store answers again");
                 }
                 Asked { release, is_borrowed: server.is_borrowed, capabilities }
@@ -388,7 +389,7 @@ impl NodeDirectory {
     /// The reason why that is not certain.
     pub async fn keeps_strangers_out(&self, name: &PeerName, own_address: IpAddr) -> Result<bool, String> {
         let key = (name.clone(), own_address.is_ipv6());
-        let known = self.trust.lock().unwrap_or_else(PoisonError::into_inner).entry(key).or_default().clone();
+        let known = self.trust.lock().entry(key).or_default().clone();
         let mut known = known.lock().await;
         if let Some((asked_at, keeps_out)) = &*known
             && asked_at.elapsed() < TRUST_AGE_MAX
@@ -459,8 +460,7 @@ impl NodeDirectory {
     /// remembered; for others this is always true.
     fn is_first_failure(&self, address: &StoreAddress) -> bool {
         let is_configured = self.nodes.load().all().any(|node| node.store == *address);
-        !is_configured
-            || self.unreachable.write().unwrap_or_else(PoisonError::into_inner).insert(address.clone())
+        !is_configured || self.unreachable.write().insert(address.clone())
     }
 }
 

@@ -1,10 +1,8 @@
 //! Finds the node whose store is master, by asking the stores.
 
-use std::{
-    sync::{PoisonError, RwLock},
-    time::{Duration, Instant},
-};
+use std::time::{Duration, Instant};
 
+use parking_lot::RwLock;
 use segue_core::PeerName;
 
 use super::directory::NodeDirectory;
@@ -33,7 +31,7 @@ impl MasterFinder {
             let own = directory.own_store().map(|_| directory.own_name().clone());
             for node in own.into_iter().chain(directory.names()) {
                 if Some(&node) != last.as_ref() && directory.is_master(&node).await {
-                    *self.last.write().unwrap_or_else(PoisonError::into_inner) = Some(node.clone());
+                    *self.last.write() = Some(node.clone());
                     return Some(node);
                 }
             }
@@ -46,6 +44,6 @@ impl MasterFinder {
 
     /// Returns the node that was master when it was last asked.
     pub fn last(&self) -> Option<PeerName> {
-        self.last.read().unwrap_or_else(PoisonError::into_inner).clone()
+        self.last.read().clone()
     }
 }

@@ -9,15 +9,13 @@ use std::{
     os::fd::AsFd,
     path::PathBuf,
     process::{self, Command},
-    sync::{
-        Mutex, PoisonError,
-        atomic::{AtomicU32, Ordering::Relaxed},
-    },
+    sync::atomic::{AtomicU32, Ordering::Relaxed},
     thread,
     time::Duration,
 };
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
+use parking_lot::Mutex;
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 
 use crate::child::wait_for;
@@ -207,7 +205,7 @@ impl Host {
 /// Creates a namespace. They are created one at a time, because the first one also creates the folder for all.
 fn add(namespace: &str) -> Result<()> {
     static ONE_AT_A_TIME: Mutex<()> = Mutex::new(());
-    let _one = ONE_AT_A_TIME.lock().unwrap_or_else(PoisonError::into_inner);
+    let _one = ONE_AT_A_TIME.lock();
     ip(&format!("netns add {namespace}"))
 }
 

@@ -4,10 +4,10 @@ use std::{
     collections::HashSet,
     net::{Ipv4Addr, TcpListener},
     ops::RangeInclusive,
-    sync::{Mutex, PoisonError},
 };
 
 use anyhow::{Context, Result};
+use parking_lot::Mutex;
 
 /// Range of the ports. It ends below the ports that Linux gives to outgoing connections (`ip_local_port_range`, from
 /// 32768 on), which may be taken at any time.
@@ -58,7 +58,7 @@ pub fn free_row(count: u16) -> Result<u16> {
 }
 
 fn first_free(offsets: &[u16]) -> Result<u16> {
-    let mut returned = RETURNED.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut returned = RETURNED.lock();
     let returned = returned.get_or_insert_default();
     let is_free = |port: &u16| {
         PORTS.contains(port)
@@ -95,7 +95,7 @@ mod tests {
     fn a_port_in_use_is_not_returned() {
         let port = free().unwrap();
         let _listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port)).unwrap();
-        RETURNED.lock().unwrap().as_mut().unwrap().remove(&port);
+        RETURNED.lock().as_mut().unwrap().remove(&port);
         let ports: [u16; 500] = free_ports().unwrap();
         assert!(!ports.contains(&port));
     }

@@ -4,13 +4,14 @@ use std::{
     io::{Read, Write},
     net::{Ipv4Addr, Shutdown, TcpListener, TcpStream},
     sync::{
-        Arc, Mutex, PoisonError,
+        Arc,
         atomic::{AtomicBool, Ordering::Relaxed},
     },
     thread::{self, JoinHandle},
 };
 
 use anyhow::{Context, Result, bail};
+use parking_lot::Mutex;
 
 /// A command with its arguments.
 pub type Command = Vec<Vec<u8>>;
@@ -138,8 +139,8 @@ fn forward(mut from: TcpStream, mut to: TcpStream, mut record: impl FnMut(&[u8])
     });
 }
 
-fn lock<T>(mutex: &Mutex<T>) -> std::sync::MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+fn lock<T>(mutex: &Mutex<T>) -> parking_lot::MutexGuard<'_, T> {
+    mutex.lock()
 }
 
 impl Sent {

@@ -3,11 +3,12 @@
 use std::{
     io::{Read, Write},
     net::{Shutdown, TcpListener, TcpStream},
-    sync::{Arc, Condvar, Mutex, PoisonError},
+    sync::Arc,
     thread,
 };
 
 use anyhow::{Context, Result};
+use parking_lot::{Condvar, Mutex};
 use redis::Connection;
 use segue_lab::{child::wait_for, command};
 use socket2::SockRef;
@@ -83,14 +84,14 @@ impl Drop for SnapshotGate {
 }
 
 impl State {
-    fn position(&self) -> std::sync::MutexGuard<'_, Position> {
-        self.position.lock().unwrap_or_else(PoisonError::into_inner)
+    fn position(&self) -> parking_lot::MutexGuard<'_, Position> {
+        self.position.lock()
     }
 
     fn wait(&self) {
         let mut position = self.position();
         position.holds = true;
-        drop(self.opened.wait_while(position, |position| !position.is_open));
+        self.opened.wait_while(&mut position, |position| !position.is_open);
     }
 }
 

@@ -7,12 +7,10 @@
 use std::{
     io,
     os::fd::{AsFd, OwnedFd},
-    sync::{
-        Mutex, MutexGuard, PoisonError,
-        atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed},
-    },
+    sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed},
 };
 
+use parking_lot::{Mutex, MutexGuard};
 use rustix::pipe::{PipeFlags, SpliceFlags, fcntl_setpipe_size, pipe_with, splice};
 
 /// Requested capacity of a pipe. If the kernel refuses it (`pipe-user-pages-soft`), the pipe keeps its default
@@ -100,7 +98,7 @@ impl PipePool {
     }
 
     fn pipes(&self) -> MutexGuard<'_, Pipes> {
-        self.pipes.lock().unwrap_or_else(PoisonError::into_inner)
+        self.pipes.lock()
     }
 }
 

@@ -36,6 +36,6 @@ pub fn begins_tls(bytes: &[u8]) -> bool {
 }
 
 #[cfg(test)]
-mod fixtures;
+pub mod fixtures;
 #[cfg(test)]
 mod tests;

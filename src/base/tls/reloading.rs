@@ -1,11 +1,12 @@
 //! The keys in use, replaced when their files change.
 
 use std::{
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
     time::{Duration, Instant, SystemTime},
 };
 
 use arc_swap::ArcSwapOption;
+use parking_lot::{Mutex, MutexGuard};
 use prometheus::IntCounterVec;
 
 use super::keys::{Keys, Stamps};
@@ -96,6 +97,6 @@ impl ReloadingKeys {
     }
 
     fn last_check(&self) -> MutexGuard<'_, Check> {
-        self.last_check.lock().unwrap_or_else(PoisonError::into_inner)
+        self.last_check.lock()
     }
 }

@@ -1,12 +1,9 @@
 //! The live store that the scratch store follows.
 
-use std::{
-    fs,
-    sync::{Arc, Mutex, PoisonError},
-    time::Duration,
-};
+use std::{fs, sync::Arc, time::Duration};
 
 use indicatif::BinaryBytes;
+use parking_lot::Mutex;
 use segue_config::Config;
 use segue_core::{Release, Verdict};
 use segue_family_redis::rehearsal::{self, Load};
@@ -132,7 +129,7 @@ impl LoadWatch {
         let shared = seen.clone();
         let watching = tokio::spawn(async move {
             rehearsal::watch_load(&store, LOAD_PERIOD, |load| {
-                let mut seen = shared.lock().unwrap_or_else(PoisonError::into_inner);
+                let mut seen = shared.lock();
                 *seen = Load { process_bytes: load.process_bytes.max(seen.process_bytes), ..load };
             })
             .await;
@@ -142,6 +139,6 @@ impl LoadWatch {
 
     /// Returns the newest load, with the peak of the memory.
     pub fn seen(&self) -> Load {
-        *self.seen.lock().unwrap_or_else(PoisonError::into_inner)
+        *self.seen.lock()
     }
 }

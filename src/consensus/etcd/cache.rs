@@ -2,11 +2,12 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
     time::Duration,
 };
 
 use bytes::Bytes;
+use parking_lot::{Mutex, MutexGuard};
 use segue_base::log_throttle::LogThrottle;
 use segue_config::Etcd;
 use segue_core::PeerName;
@@ -314,7 +315,7 @@ impl KeyCache {
     }
 
     fn lock(&self) -> MutexGuard<'_, CachedKeys> {
-        self.cached.lock().unwrap_or_else(PoisonError::into_inner)
+        self.cached.lock()
     }
 
     fn set_leader(&self, cached: &mut CachedKeys, revision: i64, stored: Option<KeyValue>) {

@@ -1,11 +1,6 @@
 //! Connections to etcd's JSON gateway.
 
-use std::{
-    fmt::Display,
-    io::BufRead,
-    sync::{Arc, Mutex, PoisonError},
-    time::Duration,
-};
+use std::{fmt::Display, io::BufRead, sync::Arc, time::Duration};
 
 use bytes::{Bytes, BytesMut};
 use http_body_util::{BodyExt, Full, Limited};
@@ -16,6 +11,7 @@ use hyper::{
     header::{AUTHORIZATION, CONTENT_TYPE, HOST},
 };
 use hyper_util::rt::TokioIo;
+use parking_lot::Mutex;
 use segue_base::{
     net,
     tls::{ClientFiles, KeysError, Stream, handshake},
@@ -193,7 +189,7 @@ impl Gateway {
     }
 
     fn client_config(&self, files: &ClientFiles) -> Result<Arc<ClientConfig>, KeysError> {
-        let mut last_valid = self.tls.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut last_valid = self.tls.lock();
         match (files.read(), &mut *last_valid) {
             (Ok(config), last_valid) => Ok(last_valid.insert(config).clone()),
             (Err(error), Some(last_valid)) => {
@@ -205,11 +201,11 @@ impl Gateway {
     }
 
     fn token(&self) -> Option<String> {
-        self.token.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.token.lock().clone()
     }
 
     fn set_token(&self, token: Option<String>) {
-        *self.token.lock().unwrap_or_else(PoisonError::into_inner) = token;
+        *self.token.lock() = token;
     }
 }
 

@@ -36,15 +36,11 @@ mod proposer;
 mod replica;
 mod watcher;
 
-use std::{
-    mem,
-    path::PathBuf,
-    sync::{Arc, Mutex, PoisonError},
-    time::Duration,
-};
+use std::{mem, path::PathBuf, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use parking_lot::Mutex;
 use segue_base::{log_throttle::LogThrottle, tls::KeysError};
 use segue_config::Etcd;
 use segue_core::PeerName;
@@ -242,7 +238,7 @@ impl<M: StateMachine> Consensus<M> for Member<M> {
 
     async fn stop(&self) {
         self.stop.cancel();
-        let tasks = mem::take(&mut *self.tasks.lock().unwrap_or_else(PoisonError::into_inner));
+        let tasks = mem::take(&mut *self.tasks.lock());
         for task in tasks {
             // A task that has panicked has ended too.
             drop(task.await);

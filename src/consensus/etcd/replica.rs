@@ -1,8 +1,9 @@
 //! The local copy of the agreed state, from the whole state in etcd or from a snapshot and the log after it.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use bytes::Bytes;
+use parking_lot::{Mutex, MutexGuard};
 use segue_core::PeerName;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use tokio::sync::watch;
@@ -220,7 +221,7 @@ impl<M: StateMachine> Replica<M> {
     }
 
     fn lock(&self) -> MutexGuard<'_, VersionedState<M>> {
-        self.known.lock().unwrap_or_else(PoisonError::into_inner)
+        self.known.lock()
     }
 }
 

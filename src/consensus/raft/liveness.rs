@@ -3,11 +3,12 @@
 use std::{
     collections::BTreeMap,
     pin::pin,
-    sync::{Arc, Mutex, MutexGuard, PoisonError, atomic::Ordering::Relaxed},
+    sync::{Arc, atomic::Ordering::Relaxed},
     time::Duration,
 };
 
 use bytes::Bytes;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::{
     sync::watch,
     time::{Instant, MissedTickBehavior, interval},
@@ -94,11 +95,11 @@ impl Liveness {
     pub fn record_report(&self, member: Id, body: Bytes, age: Duration) {
         let now = Instant::now();
         let report = StampedReport { body, at: now.checked_sub(age).unwrap_or(now) };
-        self.reports.lock().unwrap_or_else(PoisonError::into_inner).insert(member, report);
+        self.reports.lock().insert(member, report);
     }
 
     pub fn reports(&self) -> Vec<RawReport> {
-        let others = self.reports.lock().unwrap_or_else(PoisonError::into_inner);
+        let others = self.reports.lock();
         let own = self.own_report.borrow().clone();
         let own = own.map(|report| (self.node, report));
         let all = others.iter().map(|(id, report)| (*id, report.clone())).chain(own);
@@ -107,7 +108,7 @@ impl Liveness {
     }
 
     fn hellos(&self) -> MutexGuard<'_, BTreeMap<Id, LastHello>> {
-        self.hellos.lock().unwrap_or_else(PoisonError::into_inner)
+        self.hellos.lock()
     }
 }
 

@@ -6,7 +6,7 @@ use std::{
     io,
     ops::{Bound, RangeBounds},
     path::{Path, PathBuf},
-    sync::{Arc, OnceLock, PoisonError, RwLock},
+    sync::{Arc, OnceLock},
     time::Duration,
 };
 
@@ -14,6 +14,7 @@ use openraft::{
     AnyError, LogState, OptionalSend, RaftLogReader, StorageError, StorageIOError,
     storage::{LogFlushed, RaftLogStorage},
 };
+use parking_lot::RwLock;
 use redb::{Database, DatabaseError, Durability, ReadableDatabase, ReadableTable, TableDefinition};
 use segue_core::PeerName;
 use serde::{Serialize, de::DeserializeOwned};
@@ -157,7 +158,7 @@ impl LogStorage {
     pub async fn close(&self) {
         let database = self.database.clone();
         let closed = tokio::task::spawn_blocking(move || {
-            database.write().unwrap_or_else(PoisonError::into_inner).take();
+            database.write().take();
         });
         // After a timeout, the file is closed at the latest when the runtime ends.
         let _closed = timeout_at(Instant::now() + OPEN_TIME_MAX, closed).await;
@@ -271,7 +272,7 @@ impl LogStorage {
     ) -> Result<T, LogStorageError> {
         let database = self.database.clone();
         let result = blocking(move || {
-            let database = database.read().unwrap_or_else(PoisonError::into_inner);
+            let database = database.read();
             work(database.as_ref().ok_or(LogStorageError::Closed)?)
         })
         .await;

@@ -4,13 +4,11 @@
 
 use std::{
     collections::VecDeque,
-    sync::{
-        Mutex, PoisonError,
-        atomic::{AtomicU64, Ordering::Relaxed},
-    },
+    sync::atomic::{AtomicU64, Ordering::Relaxed},
     time::Duration,
 };
 
+use parking_lot::Mutex;
 use segue_config::StoreAddress;
 use segue_store::driver::ConnectOptions;
 
@@ -110,8 +108,8 @@ impl ForeignOrders {
         SwitchoverOrders(&self.switchovers)
     }
 
-    fn lock(&self) -> std::sync::MutexGuard<'_, OrderCounts> {
-        self.seen.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock(&self) -> parking_lot::MutexGuard<'_, OrderCounts> {
+        self.seen.lock()
     }
 
     fn note(&self, count: Count, from: Option<String>) {

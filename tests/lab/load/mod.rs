@@ -11,19 +11,22 @@ mod streams;
 mod strings;
 mod whole;
 
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
-use std::thread::{self, JoinHandle};
-use std::time::{Duration, Instant};
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicBool, AtomicU64, Ordering},
+    },
+    thread::{self, JoinHandle},
+    time::{Duration, Instant},
+};
 
 use anyhow::{Result, anyhow};
+use parking_lot::Mutex;
 use redis::{Cmd, Connection, ConnectionLike, Value};
 
+use crate::{client, compare::show};
 pub use generator::Generator;
 pub use streams::prepare;
-
-use crate::client;
-use crate::compare::show;
 
 /// Number of commands sent before their answers are read.
 const PIPELINE_COMMANDS: usize = 32;
@@ -92,8 +95,6 @@ impl Load {
         Ok(load)
     }
 
-    /// # Panics
-    /// Never, because a poisoned lock is read as well.
     #[must_use]
     pub fn counts(&self) -> Counts {
         self.shared.counts()
@@ -153,7 +154,7 @@ impl Shared {
     }
 
     fn set_last_error(&self, error: String) {
-        *self.last_error.lock().unwrap_or_else(PoisonError::into_inner) = Some(error);
+        *self.last_error.lock() = Some(error);
     }
 
     fn counts(&self) -> Counts {
@@ -161,7 +162,7 @@ impl Shared {
             acknowledged: self.acknowledged.load(Ordering::Relaxed),
             errors: self.errors.load(Ordering::Relaxed),
             disconnects: self.disconnects.load(Ordering::Relaxed),
-            last_error: self.last_error.lock().unwrap_or_else(PoisonError::into_inner).clone(),
+            last_error: self.last_error.lock().clone(),
         }
     }
 }

@@ -1,20 +1,25 @@
 //! Fetches missing stores in parallel. Each source is fetched once, and only one fetch at a time uses a folder.
 
-use std::collections::HashMap;
-use std::fs::{self, File};
-use std::hash::Hash;
-use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
-use std::thread;
+use std::{
+    collections::HashMap,
+    fs::{self, File},
+    hash::Hash,
+    path::{Path, PathBuf},
+    sync::{Arc, OnceLock},
+    thread,
+};
 
 use anyhow::{Context, Error, Result, anyhow, bail};
+use parking_lot::Mutex;
 
-use super::apt::Apt;
-use super::catalogue::{Entry, Source, candidates, runtime_libraries};
-use super::layout::{self, Store};
-use super::name::{Family, StoreName, Version};
-use super::wheel::{PIP_SUITE, Pip, Wheel};
-use super::{step, version_cache};
+use super::{
+    apt::Apt,
+    catalogue::{Entry, Source, candidates, runtime_libraries},
+    layout::{self, Store},
+    name::{Family, StoreName, Version},
+    step, version_cache,
+    wheel::{PIP_SUITE, Pip, Wheel},
+};
 use crate::progress::Progress;
 
 /// Number of progress steps for each store: fetching it, and trying to run it.
@@ -200,7 +205,7 @@ impl<K: Eq + Hash, V> Once<K, V> {
 
     fn get(&self, key: K, make: impl FnOnce() -> Result<V>) -> Result<Arc<V>> {
         let slot = {
-            let mut slots = self.slots.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut slots = self.slots.lock();
             Arc::clone(slots.entry(key).or_default())
         };
         let made = slot.get_or_init(|| make().map(Arc::new).map_err(|error| format!("{error:#}")));

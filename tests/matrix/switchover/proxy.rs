@@ -2,13 +2,14 @@
 
 use std::{
     sync::{
-        Arc, Mutex, PoisonError,
+        Arc,
         atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst},
     },
     time::Duration,
 };
 
 use anyhow::Result;
+use parking_lot::Mutex;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::{
@@ -47,7 +48,7 @@ pub struct Gate {
 impl Gate {
     /// Cuts the driver off at the request with this number, counted from now on. 0 cuts nothing.
     pub fn set(&self, cut_at: usize, fate: Fate) {
-        *self.fate.lock().unwrap_or_else(PoisonError::into_inner) = Some(fate);
+        *self.fate.lock() = Some(fate);
         self.seen.store(0, SeqCst);
         self.cut_at.store(cut_at, SeqCst);
     }
@@ -72,7 +73,7 @@ impl Gate {
             return None;
         }
         // Later requests are lost with the driver.
-        if seen == at { *self.fate.lock().unwrap_or_else(PoisonError::into_inner) } else { Some(Fate::Lost) }
+        if seen == at { *self.fate.lock() } else { Some(Fate::Lost) }
     }
 }
 

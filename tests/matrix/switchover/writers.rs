@@ -2,7 +2,7 @@
 
 use std::{
     sync::{
-        Arc, Mutex, PoisonError,
+        Arc,
         atomic::{AtomicBool, Ordering::Relaxed},
     },
     thread::{self, JoinHandle},
@@ -10,6 +10,7 @@ use std::{
 };
 
 use anyhow::{Result, anyhow, ensure};
+use parking_lot::Mutex;
 use redis::{Connection, RedisResult};
 use segue_lab::{client, command};
 
@@ -88,7 +89,7 @@ impl Writers {
     }
 
     fn written_since(&self) -> Vec<Written> {
-        std::mem::take(&mut *self.written.lock().unwrap_or_else(PoisonError::into_inner))
+        std::mem::take(&mut *self.written.lock())
     }
 
     /// Leaves the writes so far out of [`Self::have_written`] and [`Self::assert_never_two_masters`].
@@ -99,7 +100,7 @@ impl Writers {
 
     /// Returns true if every roaming client has written to this store since the last check.
     pub fn have_written(&self, store: usize) -> bool {
-        let written = self.written.lock().unwrap_or_else(PoisonError::into_inner);
+        let written = self.written.lock();
         (0..ROAMING).all(|writer| written.iter().any(|write| (write.writer, write.store) == (writer, store)))
     }
 
@@ -128,7 +129,7 @@ impl Writers {
         for thread in std::mem::take(&mut self.threads) {
             thread.join().map_err(|_| anyhow!("a writer panicked"))?;
         }
-        self.all.append(&mut self.written.lock().unwrap_or_else(PoisonError::into_inner));
+        self.all.append(&mut self.written.lock());
         let (mut client, mut lost) = (client::connect(port)?, Vec::new());
         let mut all = self.all.into_iter().peekable();
         let count = all.len();
@@ -170,7 +171,7 @@ fn write(
         match done {
             Ok((open, sent)) => {
                 let write = Written { key, writer, store: at, sent, acknowledged: Instant::now() };
-                written.lock().unwrap_or_else(PoisonError::into_inner).push(write);
+                written.lock().push(write);
                 connection = Some(open);
                 thread::sleep(WRITE_PAUSE);
             }

@@ -5,13 +5,14 @@ use std::{
     path::Path,
     process::Command,
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc,
         atomic::{AtomicU64, Ordering::Relaxed},
     },
     time::Duration,
 };
 
 use anyhow::{Context, Result, bail, ensure};
+use parking_lot::{Mutex, MutexGuard};
 use rustix::process::{Pid, Signal, kill_process};
 use segue_lab::{
     acked_writes::{Finder, History, Writers},
@@ -397,7 +398,7 @@ impl Node {
     }
 
     fn slot(&self) -> MutexGuard<'_, Arc<Sidecar>> {
-        self.sidecar.lock().unwrap_or_else(PoisonError::into_inner)
+        self.sidecar.lock()
     }
 
     /// Returns the address at which the other stores reach this one.

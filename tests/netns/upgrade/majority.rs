@@ -4,15 +4,13 @@ use std::{
     fs,
     path::Path,
     process::Command,
-    sync::{
-        Mutex,
-        atomic::{AtomicBool, Ordering::Relaxed},
-    },
+    sync::atomic::{AtomicBool, Ordering::Relaxed},
     thread::{self, sleep},
     time::Duration,
 };
 
 use anyhow::{Context, Result, anyhow, ensure};
+use parking_lot::Mutex;
 use segue_lab::{
     child::wait_for,
     sentinel::{GROUP, Sentinel},

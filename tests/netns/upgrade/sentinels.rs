@@ -1,13 +1,9 @@
 //! Upgrades of a master and its secondaries that are watched by three sentinels.
 
-use std::{
-    net::SocketAddr,
-    process::Command,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::{net::SocketAddr, process::Command, sync::Arc, time::Duration};
 
 use anyhow::{Context, Result, ensure};
+use parking_lot::{Mutex, MutexGuard};
 use segue_lab::{
     child::wait_for,
     client_libraries::{Access, Library},
@@ -195,7 +191,7 @@ fn assert_sentinels_follow(plan: Plan, libraries: &[Library]) -> Result<()> {
 }
 
 pub fn lock(sentinel: &Mutex<Sentinel>) -> MutexGuard<'_, Sentinel> {
-    sentinel.lock().unwrap_or_else(PoisonError::into_inner)
+    sentinel.lock()
 }
 
 /// Returns what the sidecars say about the pauses of writes.

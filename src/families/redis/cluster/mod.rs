@@ -11,13 +11,14 @@ mod view;
 use std::{
     collections::{BTreeMap, HashMap},
     sync::{
-        Arc, Mutex, PoisonError,
+        Arc,
         atomic::{AtomicBool, Ordering::Relaxed},
     },
     time::Duration,
 };
 
 use async_trait::async_trait;
+use parking_lot::Mutex;
 use segue_config::StoreAddress;
 use segue_core::PeerName;
 use segue_store::{
@@ -128,13 +129,13 @@ impl RedisCluster {
 
     /// Returns the ID of a store in the cluster, if the view knows it.
     async fn id_in(&self, view: &View, store: &StoreAddress) -> Option<String> {
-        let known = self.ids.lock().unwrap_or_else(PoisonError::into_inner).get(store).cloned();
+        let known = self.ids.lock().get(store).cloned();
         if let Some(id) = known.filter(|id| view.node(id).is_some()) {
             return Some(id);
         }
         let mut connection = Connection::open(&self.directory.connect_options(store).await).await.ok()?;
         let id: String = connection.ask(redis::cmd("CLUSTER").arg("MYID")).await.ok()?;
-        self.ids.lock().unwrap_or_else(PoisonError::into_inner).insert(store.clone(), id.clone());
+        self.ids.lock().insert(store.clone(), id.clone());
         view.node(&id).map(|node| node.id.clone())
     }
 }

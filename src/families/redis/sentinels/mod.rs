@@ -11,10 +11,10 @@ mod priority;
 use std::{
     collections::BTreeMap,
     net::{IpAddr, SocketAddr},
-    sync::{Mutex, PoisonError},
     time::{Duration, Instant},
 };
 
+use parking_lot::Mutex;
 use segue_base::net;
 use segue_config::{Credentials, StoreAddress};
 use segue_store::driver::{ConnectOptions, Manager};
@@ -91,7 +91,7 @@ impl SentinelGroup {
 
 impl SentinelWatch {
     pub fn set_login(&self, login: Option<&Credentials>) {
-        *self.login.lock().unwrap_or_else(PoisonError::into_inner) = login.cloned();
+        *self.login.lock() = login.cloned();
     }
 
     /// Listens on this node's store until the connection ends.
@@ -111,7 +111,7 @@ impl SentinelWatch {
     }
 
     fn remember(&self, hello: Hello, names_own_store: bool, is_on_own_host: bool) {
-        let mut heard = self.heard.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut heard = self.heard.lock();
         heard.retain(|_, heard| heard.at.elapsed() <= SILENCE_MAX);
         let key = (hello.group.clone(), hello.run_id.clone());
         // A message that was delayed tells of an earlier master, and one of a sidecar nothing that its sentinel has confirmed.
@@ -142,13 +142,13 @@ impl SentinelWatch {
     /// also found when all are silent.
     pub fn silent(&self, since: Option<Instant>) -> Option<String> {
         let since = since.max(lately());
-        let heard = self.heard.lock().unwrap_or_else(PoisonError::into_inner);
+        let heard = self.heard.lock();
         heard.values().find(|heard| heard.is_expected() && heard.spoke_at < since).map(not_heard)
     }
 
     /// Returns whether a sentinel runs on the host of this node's store.
     pub fn are_on_own_host(&self) -> bool {
-        let heard = self.heard.lock().unwrap_or_else(PoisonError::into_inner);
+        let heard = self.heard.lock();
         heard.values().any(|heard| heard.is_on_own_host && heard.is_expected())
     }
 
@@ -157,15 +157,15 @@ impl SentinelWatch {
         if !self.are_on_own_host() {
             return None;
         }
-        let heard = self.heard.lock().unwrap_or_else(PoisonError::into_inner);
+        let heard = self.heard.lock();
         let mut others = heard.values().filter(|heard| heard.is_expected() && !heard.is_on_own_host);
         others.find(|heard| heard.spoke_at < lately()).map(not_heard)
     }
 
     /// Returns the groups that were heard lately.
     pub fn groups(&self) -> Vec<SentinelGroup> {
-        let login = self.login.lock().unwrap_or_else(PoisonError::into_inner).clone();
-        let heard = self.heard.lock().unwrap_or_else(PoisonError::into_inner);
+        let login = self.login.lock().clone();
+        let heard = self.heard.lock();
         let mut groups: Vec<SentinelGroup> = Vec::new();
         // The map is ordered by group.
         for ((name, _), heard) in heard.iter().filter(|(_, heard)| heard.at.elapsed() <= HELLO_AGE_MAX) {
@@ -272,7 +272,7 @@ mod tests {
         watch.remember(replaced, true, false);
         assert_eq!(watch.silent(Some(stopped_at)), None, "it came back with another run ID");
 
-        for heard in watch.heard.lock().unwrap().values_mut() {
+        for heard in watch.heard.lock().values_mut() {
             let before = Instant::now().checked_sub(HELLO_AGE_MAX * 2).unwrap();
             (heard.at, heard.spoke_at) = (before, Some(before));
         }
@@ -284,7 +284,7 @@ mod tests {
         let watch = SentinelWatch::default();
         let of = |run_id| hello(run_id, "cache", "10.0.0.1", 1);
         let fall_silent = |run_id: &str| {
-            let mut heard = watch.heard.lock().unwrap();
+            let mut heard = watch.heard.lock();
             let silent = heard.values_mut().find(|heard| heard.hello.run_id == run_id).unwrap();
             silent.spoke_at = Instant::now().checked_sub(MISSED_AFTER * 2);
         };

@@ -1,13 +1,15 @@
 //! Downloads are repeated if a mirror is overloaded or closes the connection.
 
-use std::io::{BufRead, BufReader, Cursor, Write};
-use std::net::{Shutdown, TcpListener, TcpStream};
-use std::process::Command;
-use std::sync::{Arc, Mutex};
-use std::thread;
+use std::{
+    io::{BufRead, BufReader, Cursor, Write},
+    net::{Shutdown, TcpListener, TcpStream},
+    process::Command,
+    sync::Arc,
+    thread,
+};
 
-use zip::ZipWriter;
-use zip::write::SimpleFileOptions;
+use parking_lot::Mutex;
+use zip::{ZipWriter, write::SimpleFileOptions};
 
 use super::STORE;
 
@@ -57,7 +59,7 @@ impl Mirror {
         let is_wheel = path.contains(WHEEL);
         let index = format!("<!DOCTYPE html><html><body><a href=\"/{WHEEL}\">{WHEEL}</a></body></html>");
         let body = if is_wheel { &*self.wheel } else { index.as_bytes() };
-        let answer = self.answers.lock().unwrap()[usize::from(is_wheel)].pop().unwrap_or(Answer::Whole);
+        let answer = self.answers.lock()[usize::from(is_wheel)].pop().unwrap_or(Answer::Whole);
         let (status, sent) = match answer {
             Answer::Status(status) => (status, body.len()),
             Answer::Half => ("200 OK", body.len() / 2),

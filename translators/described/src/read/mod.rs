@@ -11,12 +11,9 @@ mod enums;
 mod fields;
 mod keys;
 
-pub use keys::nearest;
+use std::collections::BTreeSet;
 
-use std::{
-    collections::BTreeSet,
-    sync::{Mutex, PoisonError},
-};
+use parking_lot::Mutex;
 
 use crate::{
     diagnostic::{Diagnostics, Place},
@@ -24,6 +21,7 @@ use crate::{
     model::{Answers, LossRule, MESSAGE, Model, Type, Unframed},
     yaml::{self, Node, Value},
 };
+pub use keys::nearest;
 
 /// Most types of a description.
 const TYPES_MAX: usize = 10_000;
@@ -370,7 +368,7 @@ fn is_label(name: &str) -> bool {
 /// Returns the same text with the life of the program. Each text is kept once, however often a file is read.
 pub fn intern(text: &str) -> &'static str {
     static KEPT: Mutex<BTreeSet<&'static str>> = Mutex::new(BTreeSet::new());
-    let mut kept = KEPT.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut kept = KEPT.lock();
     if let Some(found) = kept.get(text) {
         return found;
     }
