@@ -1,6 +1,10 @@
 //! Prints which tests a plain `cargo test` leaves out, and why. Otherwise it would look as if all tests had passed.
 
 fn main() {
+    // cargo-nextest queries every test program for its list of tests.
+    if std::env::args().any(|argument| argument == "--list") {
+        return;
+    }
     println!(
         "left out: tests/matrix and tests/lab/tests need real stores; `cargo verify` fetches them and runs these tests"
     );

@@ -5,7 +5,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use segue_lab::{cargo::cargo, rust_files, test_areas};
+use segue_lab::{cargo::cargo, rust_files};
 use serde_json::Value;
 
 /// Commands of cargo itself, and of the extension for fuzzing.
@@ -133,11 +133,16 @@ fn check_tests(words: &[&str], targets: &[Target], takes_area: bool) -> Result<(
         before = word;
         // Words in capitals stand for what people type there.
         let is_name = !is_value && !word.starts_with('-') && word.contains(char::is_lowercase);
-        if is_name && !(takes_area && test_areas::area(word).is_some()) && !has_test(&selected, word) {
+        if is_name && !(takes_area && is_area(word)) && !has_test(&selected, word) {
             return Err(format!("no test has `{word}` in its name"));
         }
     }
     Ok(())
+}
+
+fn is_area(name: &str) -> bool {
+    let suites: toml::Table = include_str!("../suites.toml").parse().unwrap();
+    suites["areas"].get(name).is_some()
 }
 
 /// Tells whether each part of a name such as `upgrade::mixed` begins the name of a module or a function.

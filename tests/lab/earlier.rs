@@ -10,12 +10,29 @@ use anyhow::{Context, Result, bail, ensure};
 
 use crate::{cargo::cargo, stores::remove_folder, workspace};
 
-/// Commit whose stored and transmitted formats are recorded in `tests/compat/format-1`.
-pub const FORMAT_1: &str = "b21428e";
+/// A released version of Segue, whose samples are in `tests/compat/format-<level>`.
+#[derive(Clone, Copy, Debug)]
+pub struct Release {
+    pub commit: &'static str,
+    pub format_level: u32,
+}
+
+pub const FORMAT_1: Release = Release { commit: "b21428e", format_level: 1 };
+pub const FORMAT_8: Release = Release { commit: "eda57d5", format_level: 8 };
+pub const RELEASES: [Release; 2] = [FORMAT_1, FORMAT_8];
+
+impl Release {
+    /// Returns the path of the release's binary, like [`segue`].
+    ///
+    /// # Errors
+    /// Same as [`segue`].
+    pub fn binary(self) -> Result<&'static str> {
+        Ok(segue(self.commit)?.to_str().context("the path is not UTF-8")?.to_owned().leak())
+    }
+}
 
 /// Tells whether the git history contains the commit. An unpacked archive or a shallow clone does not.
-#[must_use]
-pub fn is_known(commit: &str) -> bool {
+fn is_known(commit: &str) -> bool {
     let mut git = git();
     git.args(["cat-file", "-e", &format!("{commit}^{{commit}}")]);
     git.stdout(Stdio::null()).stderr(Stdio::null()).status().is_ok_and(|status| status.success())

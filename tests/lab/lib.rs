@@ -33,8 +33,8 @@ pub mod server;
 pub mod shard_writes;
 pub mod sidecar;
 pub mod stores;
-pub mod test_areas;
 pub mod test_ca;
+pub mod tier;
 pub mod usage;
 
 use std::{

@@ -5,6 +5,7 @@
 //! so the lab's servers, sidecars and clients can be used there unchanged.
 
 use std::{
+    env,
     fs::{self, File},
     os::fd::AsFd,
     path::PathBuf,
@@ -15,15 +16,22 @@ use std::{
 };
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
-use parking_lot::Mutex;
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 
-use crate::child::wait_for;
+use crate::{
+    browser::find,
+    child::{wait_for, write_script},
+    programs::Programs,
+    workspace,
+};
 
 /// Largest number of hosts in a network. Their addresses end in 1, 2, …
 pub const HOSTS_MAX: u8 = 9;
 /// Time limit for the kernel to bring up the links between hosts and bridge.
 const JOIN_TIME_MAX: Duration = Duration::from_secs(20);
+/// The programs that networks need, with their Debian packages.
+const TOOLS: [(&str, &str); 2] = [("ip", "iproute2"), ("nft", "nftables")];
+const FETCHED: &str = "target/peers/bin";
 /// Name of the firewall table with which a host blocks ports.
 const BLOCKED: &str = "segue_lab_blocked";
 
@@ -42,19 +50,28 @@ pub struct Host {
     number: u8,
 }
 
-/// Returns what the machine lacks for a [`Network`].
+/// Fetches `ip` and `nft` unless they are installed. They are then found in [`search_path`].
+///
+/// # Errors
+/// This process is not root, or the packages can't be fetched.
+pub fn prepare() -> Result<()> {
+    ensure!(rustix::process::geteuid().is_root(), "network namespaces need root");
+    for (program, package) in TOOLS.into_iter().filter(|(program, _)| find(program).is_none()) {
+        let fetched = Programs::fetch(&workspace().join("target/peers").join(package), &[package])?;
+        let command = fetched.command(program)?;
+        let words = [command.get_program()].into_iter().chain(command.get_args());
+        let words: Vec<_> = words.map(|word| format!("{word:?}")).collect();
+        fs::create_dir_all(workspace().join(FETCHED))?;
+        let script = format!("#!/bin/sh\nexec {} \"$@\"\n", words.join(" "));
+        write_script(&workspace().join(FETCHED).join(program), &script)?;
+    }
+    Ok(())
+}
+
+/// Returns `PATH` followed by the directory of the fetched tools.
 #[must_use]
-pub fn missing() -> Vec<&'static str> {
-    let mut missing = Vec::new();
-    if !rustix::process::geteuid().is_root() {
-        missing.push("root");
-    }
-    for (program, flag) in [("ip", "-V"), ("nft", "--version")] {
-        if !Command::new(program).arg(flag).output().is_ok_and(|output| output.status.success()) {
-            missing.push(program);
-        }
-    }
-    missing
+pub fn search_path() -> String {
+    format!("{}:{}", env::var("PATH").unwrap_or_default(), workspace().join(FETCHED).display())
 }
 
 /// Returns the folder where cgroups v2 are mounted, if this process can create cgroups there.
@@ -77,9 +94,14 @@ pub fn cgroups() -> Result<PathBuf> {
 
 impl Network {
     /// # Errors
-    /// Something is [`missing`], or the kernel lacks namespaces, bridges or veth pairs.
+    /// Root or a tool is missing, or the kernel lacks namespaces, bridges or veth pairs.
     pub fn new(hosts: u8) -> Result<Self> {
         static NEXT: AtomicU32 = AtomicU32::new(0);
+        ensure!(rustix::process::geteuid().is_root(), "network namespaces need root");
+        for (program, _) in TOOLS {
+            find(program)
+                .with_context(|| format!("{program} is not in PATH; `cargo verify NAME` fetches it"))?;
+        }
         ensure!(hosts <= HOSTS_MAX, "at most {HOSTS_MAX} hosts in a network");
         let name = format!("segue-{}-{}", process::id(), NEXT.fetch_add(1, Relaxed));
         let bridge = format!("{name}-bridge");
@@ -204,8 +226,8 @@ impl Host {
 
 /// Creates a namespace. They are created one at a time, because the first one also creates the folder for all.
 fn add(namespace: &str) -> Result<()> {
-    static ONE_AT_A_TIME: Mutex<()> = Mutex::new(());
-    let _one = ONE_AT_A_TIME.lock();
+    let lock = File::open("/run")?;
+    lock.lock()?;
     ip(&format!("netns add {namespace}"))
 }
 

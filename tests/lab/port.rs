@@ -1,26 +1,36 @@
 //! Free ports on loopback.
 
 use std::{
-    collections::HashSet,
-    net::{Ipv4Addr, TcpListener},
-    ops::RangeInclusive,
+    collections::{BTreeMap, btree_map::Entry},
+    net::{Ipv4Addr, SocketAddrV4},
+    ops::Range,
+    os::{
+        linux::net::SocketAddrExt,
+        unix::net::{SocketAddr, UnixDatagram},
+    },
 };
 
 use anyhow::{Context, Result};
 use parking_lot::Mutex;
+use rustix::net::{self, AddressFamily, SocketFlags, SocketType};
 
 /// Range of the ports. It ends below the ports that Linux gives to outgoing connections (`ip_local_port_range`, from
 /// 32768 on), which may be taken at any time.
-const PORTS: RangeInclusive<u16> = 10_000..=32_700;
-const TRIES_MAX: u32 = 10_000;
+const PORTS: Range<u16> = 10_000..32_700;
+/// Number of consecutive ports that a process claims at once.
+const BLOCK_PORTS: u16 = 50;
 
-/// Ports that were returned before. They are not returned again in this process, so a port may wait for its listener.
-static RETURNED: Mutex<Option<HashSet<u16>>> = Mutex::new(None);
+/// The blocks that this process has claimed, by number.
+static BLOCKS: Mutex<BTreeMap<u16, Block>> = Mutex::new(BTreeMap::new());
 
-/// Returns a port that is free now, and that no other caller in this process gets.
-///
-/// Another process may still take the port first. [`crate::server::Server`] tries another port if the store reports
-/// that its address is in use. A sidecar does not, because its ports are in its config.
+/// Ports that no other process of the lab uses, so each may wait for its listener, or be closed and opened again.
+struct Block {
+    /// An abstract socket named after the block. The kernel releases it when the process exits.
+    _claim: UnixDatagram,
+    returned: Vec<u16>,
+}
+
+/// Returns a port that is free now, and that no other caller gets, in this process or another.
 ///
 /// # Errors
 /// No port is free.
@@ -58,25 +68,44 @@ pub fn free_row(count: u16) -> Result<u16> {
 }
 
 fn first_free(offsets: &[u16]) -> Result<u16> {
-    let mut returned = RETURNED.lock();
-    let returned = returned.get_or_insert_default();
-    let is_free = |port: &u16| {
-        PORTS.contains(port)
-            && !returned.contains(port)
-            && TcpListener::bind((Ipv4Addr::LOCALHOST, *port)).is_ok()
-    };
-    let found = (0..TRIES_MAX).find_map(|_| {
-        let port = fastrand::u16(PORTS);
-        let ports: Vec<u16> = offsets.iter().map(|offset| port.saturating_add(*offset)).collect();
-        ports.iter().all(is_free).then_some(ports)
+    let mut blocks = BLOCKS.lock();
+    // Use up the claimed blocks before claiming another.
+    let start = blocks.keys().next().map_or_else(|| fastrand::u16(PORTS), |block| block * BLOCK_PORTS);
+    let mut candidates = (start..PORTS.end).chain(PORTS.start..start);
+    let found = candidates.find(|first| {
+        let mut ports = offsets.iter().map(|offset| first.saturating_add(*offset));
+        ports.clone().all(|port| PORTS.contains(&port)) && ports.all(|port| take(&mut blocks, port).is_some())
     });
-    let ports = found.context("no free port on loopback")?;
-    returned.extend(&ports);
-    ports.first().copied().context("no port was requested")
+    found.context("no free port on loopback")
+}
+
+/// Marks a port as returned, unless it is in use, was returned before, or belongs to another process.
+fn take(blocks: &mut BTreeMap<u16, Block>, port: u16) -> Option<()> {
+    let block = match blocks.entry(port / BLOCK_PORTS) {
+        Entry::Occupied(block) => block.into_mut(),
+        Entry::Vacant(vacant) => {
+            let name = SocketAddr::from_abstract_name(format!("segue-lab-ports-{}", vacant.key())).ok()?;
+            vacant.insert(Block { _claim: UnixDatagram::bind_addr(&name).ok()?, returned: Vec::new() })
+        }
+    };
+    (!block.returned.contains(&port) && is_unused(port)).then(|| block.returned.push(port))
+}
+
+/// Probes a port without listening. A child that another thread forks meanwhile holds the probe until it calls `exec`, and a
+/// listener would keep the port's real user from binding it.
+fn is_unused(port: u16) -> bool {
+    let probe = || {
+        let socket = net::socket_with(AddressFamily::INET, SocketType::STREAM, SocketFlags::CLOEXEC, None)?;
+        net::sockopt::set_socket_reuseaddr(&socket, true)?;
+        net::bind(&socket, &SocketAddrV4::new(Ipv4Addr::LOCALHOST, port))
+    };
+    probe().is_ok()
 }
 
 #[cfg(test)]
 mod tests {
+    use std::{collections::HashSet, net::TcpListener};
+
     use super::*;
 
     #[test]
@@ -95,8 +124,14 @@ mod tests {
     fn a_port_in_use_is_not_returned() {
         let port = free().unwrap();
         let _listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port)).unwrap();
-        RETURNED.lock().as_mut().unwrap().remove(&port);
+        BLOCKS.lock().get_mut(&(port / BLOCK_PORTS)).unwrap().returned.retain(|other| *other != port);
         let ports: [u16; 500] = free_ports().unwrap();
         assert!(!ports.contains(&port));
+    }
+
+    #[test]
+    fn a_claimed_block_is_closed_to_other_processes() {
+        let port = free().unwrap();
+        assert_eq!(take(&mut BTreeMap::new(), port), None);
     }
 }

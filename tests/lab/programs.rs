@@ -142,7 +142,7 @@ impl Programs {
         Self::fetch(&crate::workspace().join("target/peers/redigo"), REDIGO)
     }
 
-    fn fetch(folder: &Path, names: &[&str]) -> Result<Self> {
+    pub(crate) fn fetch(folder: &Path, names: &[&str]) -> Result<Self> {
         Self::from_debian(SUITE, folder, names)
     }
 
@@ -192,7 +192,7 @@ impl Programs {
     /// # Errors
     /// The program is missing.
     pub fn command(&self, name: &str) -> Result<Command> {
-        let program = self.find(&["usr/sbin", "usr/bin"], name)?;
+        let program = self.find(&["usr/sbin", "usr/bin", "bin"], name)?;
         let folders = ["lib64", "usr/lib64", "lib/x86_64-linux-gnu", "usr/lib/x86_64-linux-gnu"];
         let Ok(loader) = self.find(&folders, "ld-linux-x86-64.so.2") else {
             return Ok(Command::new(program));

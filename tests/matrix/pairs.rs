@@ -1,5 +1,5 @@
 //! Replication between every ordered pair of the stores that can be fetched, from an empty and from a full master. Without
-//! `SEGUE_PAIRS_FROM=all`, only some stores are masters.
+//! `SEGUE_TIER=all`, only some stores are masters.
 //!
 //! There is one master with one sidecar at a time, which all stores follow at once. The replicas keep running from
 //! one master to the next.
@@ -40,7 +40,7 @@ const REJECTED: &str = "sending an error to its master";
 
 #[test]
 fn every_ordered_pair_replicates_with_declared_losses_only() -> Result<()> {
-    let is_selected = masters::selection("SEGUE_PAIRS_FROM");
+    let is_selected = masters::selection();
     let stores: Vec<String> = stores::all_names().iter().map(ToString::to_string).collect();
     let mut replicas = stores.iter().map(|store| start(store)).collect::<Result<Vec<_>>>()?;
     let mut table = format!("{:14}", "master");
@@ -57,7 +57,7 @@ fn every_ordered_pair_replicates_with_declared_losses_only() -> Result<()> {
         wrong.extend(row.wrong.into_iter().map(|what| format!("{master} to {what}")));
     }
     println!("verdict, and kinds of data and of bookkeeping that were lost:\n{table}");
-    let how = "SEGUE_PAIRS_FROM=<store> cargo test --test matrix every_ordered_pair runs one master alone";
+    let how = "SEGUE_ONLY=<store> cargo test --test matrix every_ordered_pair runs one master alone";
     ensure!(wrong.is_empty(), "some pairs fail: {wrong:#?}\n{how}");
     Ok(())
 }

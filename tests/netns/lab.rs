@@ -6,7 +6,7 @@ use anyhow::{Context, Result, ensure};
 use segue_lab::{
     child::wait_for,
     compare, data,
-    netns::{self, Host, Network},
+    netns::{Host, Network},
     server::{Options, Server},
     sidecar::Sidecar,
     stores::Store,
@@ -23,8 +23,6 @@ const SEGUE: &str = env!("CARGO_BIN_EXE_segue");
 
 /// Creates hosts that share a network.
 pub fn network(hosts: u8) -> Result<Network> {
-    let missing = netns::missing();
-    ensure!(missing.is_empty(), "network namespaces need {}", missing.join(", "));
     Network::new(hosts)
 }
 

@@ -5,8 +5,8 @@
 //! After every event, each shard must have exactly one master with every acknowledged write, and no more nodes may be down than
 //! the strategy allows.
 //!
-//! `SEGUE_SIM_SEED=42 cargo test --test sim -- --nocapture` replays one seed and prints what happens.
-//! `SEGUE_SIM_SEEDS=100000` tries more seeds.
+//! `SEGUE_SEED=42 cargo test --test sim -- --nocapture` replays one seed and prints what happens.
+//! `SEGUE_TIER=all` tries more seeds.
 
 #![allow(clippy::unwrap_used, reason = "a test that can't go on fails")]
 
@@ -20,19 +20,22 @@ mod sidecar;
 mod start;
 
 use std::{
-    env,
     num::NonZero,
     sync::atomic::{AtomicU64, Ordering::Relaxed},
     thread,
 };
 
 use run::{Coverage, Run};
+use segue_lab::tier;
 
-/// Number of seeds, enough to combine every state with every kind of fault.
-const SEEDS: u64 = 10_000;
+/// Number of seeds in the default tier, enough to reach every outcome and every kind of fault.
+const SEEDS: u64 = 2_000;
 
 /// The same for clusters with several shards, which have more nodes.
-const SEEDS_WITH_SHARDS: u64 = 800;
+const SEEDS_WITH_SHARDS: u64 = 200;
+
+/// Number of seeds of each kind in the full tier.
+const SEEDS_ALL: u64 = 100_000;
 
 #[test]
 fn every_seed_ends_well() {
@@ -51,14 +54,13 @@ fn every_seed_ends_well_with_shards() {
 
 /// Runs all seeds, or a single one if the environment names it. Returns what they have met.
 fn run_all(start: impl Fn(u64) -> Run + Sync, seeds: u64, test: &str) -> Option<Coverage> {
-    let number = |name| env::var(name).ok().map(|text| text.parse::<u64>().unwrap());
-    if let Some(seed) = number("SEGUE_SIM_SEED") {
+    if let Some(seed) = tier::seed().unwrap() {
         let mut run = start(seed);
         run.verbose = true;
         println!("{:?}", run.finish());
         return None;
     }
-    let seeds = number("SEGUE_SIM_SEEDS").unwrap_or(seeds);
+    let seeds = if tier::is_all() { SEEDS_ALL } else { seeds };
     let next = AtomicU64::new(0);
     let run_some = || {
         let mut coverage = Coverage::default();
@@ -70,7 +72,7 @@ fn run_all(start: impl Fn(u64) -> Run + Sync, seeds: u64, test: &str) -> Option<
             match start(seed).finish() {
                 Ok(run) => coverage.add(run),
                 Err(why) => panic!(
-                    "seed {seed}: {why}\nreplay: SEGUE_SIM_SEED={seed} cargo test --test sim {test} -- --exact --nocapture"
+                    "seed {seed}: {why}\nreplay: SEGUE_SEED={seed} cargo test --test sim {test} -- --exact --nocapture"
                 ),
             }
         }

@@ -1,526 +1,376 @@
-//! `cargo verify`: runs the tests, including those that need real stores or network namespaces.
+//! `cargo verify`: fetches what the tests need, and runs those that `tests/suites.toml` selects.
 //!
-//! It fetches the stores, the etcd, the Prometheus and the tools of Kaitai that the tests need, builds an earlier `segue`,
-//! calls `cargo test`, and shows its output without the tests that pass. At the end it lists the tests that failed and
-//! those that were left out, with the reasons. The last line is `N passed, N failed` over all calls. The exit status is that of the first call
-//! that failed.
+//! It uses cargo-nextest where that is installed, and `cargo test` otherwise. The last line is `N passed, N failed`.
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::BTreeMap,
     env,
-    io::{BufRead, BufReader, Write},
+    io::{self, BufRead, BufReader},
     num::NonZero,
-    process::{ExitCode, Stdio},
+    process::{Command, ExitCode},
+    sync::mpsc::{self, RecvTimeoutError},
     thread,
-    time::Duration,
+    time::{Duration, Instant},
 };
 
-use anyhow::{Context, Result, bail};
-use clap::{CommandFactory, FromArgMatches, Parser};
+use anyhow::{Context, Result, ensure};
+use clap::Parser;
 use segue_lab::{
-    browser,
-    cargo::cargo,
-    earlier, kaitai, netns,
-    programs::Programs,
-    progress::Progress,
-    stores,
-    test_areas::{self, KAITAI, NETNS, QUICK, SOAK, STORES, TestRun},
+    browser, cargo::cargo, earlier, kaitai, netns, programs::Programs, progress::Progress, stores, tier,
 };
 
-/// Beginning of the reason of ignored tests that `--all` runs.
-const LONG: &str = "too long for every change";
-/// Beginning of the reason of those that `--all` runs one at a time when all others have ended.
-const TIMED: &str = "too long for every change: measures pauses";
-/// Variable that makes them assert the limits for a machine that does nothing else.
-const IDLE_MACHINE: &str = "SEGUE_IDLE_MACHINE";
-/// Variables with which they run.
-const ALONE: [(&str, &str); 2] = [(TEST_THREADS, "1"), (IDLE_MACHINE, "1")];
-/// Variables that `--all` sets, unless the environment has them: they make some tests try more cases.
-const LONG_ENVIRONMENT: [(&str, &str); 7] = [
-    ("SEGUE_FAULTS", "all"),
-    ("SEGUE_FORMS_MASTERS", "all"),
-    ("SEGUE_LINKS", "all"),
-    ("SEGUE_PAIRS_FROM", "all"),
-    ("SEGUE_REFEREE_ROUNDS", "600"),
-    ("SEGUE_SIM_SEEDS", "100000"),
-    ("SEGUE_ZOOKEEPER_SECONDS", "300"),
-];
-/// Cases that tests leave out unless a variable has a value: the beginning of the tests' names, the variable, and the
-/// text for people. The tests pass all the same, and cargo hides what they print then.
-const SELECTIONS: [(&str, &str, &str); 6] = [
-    ("pairs::", "SEGUE_PAIRS_FROM", "most masters for pairs of stores; `cargo verify --all` tries them"),
-    (
-        "forms::every_form",
-        "SEGUE_FORMS_MASTERS",
-        "most masters for forms of commands; `cargo verify --all` tries them",
-    ),
-    ("link_table::", "SEGUE_LINKS", "most masters for each mode of a link; `cargo verify --all` tries them"),
-    ("referee::", "SEGUE_REFEREE_ROUNDS", "most generated commands; `cargo verify --all` tries them"),
-    ("upgrade::faults::", "SEGUE_FAULTS", "most faults during an upgrade; `cargo verify --all` tries them"),
-    (
-        "switchover::crashes::",
-        "SEGUE_FAULTS",
-        "most crashes during a switchover; `cargo verify --all` tries them",
-    ),
-];
-/// Tests that need a browser.
-const BROWSER: &str = "page::";
-/// Tests that need a Prometheus.
-const MONITORING: &str = "monitoring::";
-/// Tests that boot Debian hosts, and the program that makes their root.
-const DEBIAN_HOSTS: (&str, &str) = ("packages::", "debootstrap");
-/// Variable that tells for how long a cluster is upgraded up and back.
-const SOAK_TIME: &str = "SEGUE_SOAK";
-/// Variable by which test programs learn how many tests to run at a time.
-const TEST_THREADS: &str = "RUST_TEST_THREADS";
-/// Variable that tells whether errors, unlike panics, record their stack.
-const ERROR_BACKTRACES: &str = "RUST_LIB_BACKTRACE";
-/// Number of tests with real stores for each processor. Most of the time they wait for the stores.
-const TESTS_PER_PROCESSOR: usize = 2;
-/// Options of `cargo test` that select packages or targets.
-const SELECTING: [&str; 13] = [
-    "-p",
-    "--package",
-    "--workspace",
-    "--exclude",
-    "--all-targets",
-    "--lib",
-    "--bin",
-    "--bins",
-    "--example",
-    "--examples",
-    "--test",
-    "--tests",
-    "--doc",
-];
+/// Tests that run at once on each core. Most of them wait for servers.
+const TESTS_PER_CORE: usize = 3;
+/// Longest time without output.
+const PROGRESS_PERIOD: Duration = Duration::from_secs(5);
 
-/// Runs the tests, including those with real stores and, as root, those in network namespaces
+/// Runs every quick test and a sample of the tests with real servers; as root, also in network namespaces
 #[derive(Parser)]
-#[command(name = "cargo verify")]
+#[command(name = "cargo verify", after_help = format!("Areas: {}", Suites::read().area_names()))]
 struct Arguments {
-    /// Include tests that take too long for every change or need much memory
+    /// Run every test with all its cases, which takes hours and builds the earlier releases
     #[arg(long)]
     all: bool,
-    /// Upgrade a cluster up and back for this time, such as 1h, while processes are killed, disks fill, firewalls reload and
-    /// clocks jump. Needs root
-    #[arg(long, value_name = "TIME", value_parser = humantime::parse_duration, conflicts_with = "arguments")]
+    /// Upgrade and roll back a cluster for this long, such as 1h, while injecting faults. Needs root
+    #[arg(long, value_name = "TIME", value_parser = humantime::parse_duration, conflicts_with = "names")]
     soak: Option<Duration>,
-    /// An area (see below), or options of `cargo test` and a part of the names of tests. Arguments after `--` go to
-    /// the test programs, such as `-- --nocapture`
-    #[arg(value_name = "AREA or ARGUMENT", trailing_var_arg = true, allow_hyphen_values = true)]
-    arguments: Vec<String>,
-}
-
-fn main() -> ExitCode {
-    let matches = Arguments::command().after_help(test_areas::table()).get_matches();
-    let result = Arguments::from_arg_matches(&matches).map_err(Into::into).and_then(run);
-    match result {
-        Ok(code) => code,
-        Err(error) => {
-            eprintln!("verify: {error:#}");
-            ExitCode::FAILURE
-        }
-    }
-}
-
-fn run(arguments: Arguments) -> Result<ExitCode> {
-    let plan = Plan::new(arguments)?;
-    // One waits for the network, the other for processors.
-    thread::scope(|scope| {
-        let built = scope.spawn(build_earlier);
-        fetch_stores()?;
-        built.join().unwrap_or_else(|_| bail!("the build of the earlier segue has panicked"))
-    })?;
-    let mut tally = Tally::default();
-    let (mut failed, mut left_out) = (Vec::new(), Vec::new());
-    let mut exit_status = 0;
-    for run in &plan.runs {
-        let mut names: Vec<String> = run.names.iter().map(|name| (*name).to_owned()).collect();
-        if *run == KAITAI
-            && let Err(error) = kaitai::fetch()
-        {
-            if !is_ci() {
-                left_out.push(format!("the_official_tools_read_the_same of segue-described: {error:#}"));
-                continue;
-            }
-            println!("verify: the_official_tools_read_the_same will fail: {error:#}");
-        }
-        if run.needs_netns() && !is_ci() {
-            let missing = netns::missing();
-            if !missing.is_empty() {
-                left_out.push(format!("tests/netns: network namespaces need {}", missing.join(", ")));
-                continue;
-            }
-            if let Err(error) = netns::cgroups() {
-                left_out.push(format!("1 test of tests/netns: {error:#}"));
-                names.extend(["--skip", "own::a_store_is_known_by_its_cgroup"].map(str::to_owned));
-            }
-        }
-        if run.has(BROWSER) && !is_ci() {
-            let missing = browser::missing();
-            if !missing.is_empty() {
-                left_out.push(format!("tests/matrix/page.rs: a browser needs {}", missing.join(", ")));
-                names.extend(["--skip", BROWSER].map(str::to_owned));
-            }
-        }
-        if run.has(MONITORING)
-            && !is_ci()
-            && let Err(error) = Programs::prometheus()
-        {
-            left_out.push(format!("{MONITORING} of tests/matrix: Prometheus can't be fetched: {error:#}"));
-            names.extend(["--skip", MONITORING].map(str::to_owned));
-        }
-        let (hosts, program) = DEBIAN_HOSTS;
-        if plan.all && run.needs_netns() && !is_ci() && browser::find(program).is_none() {
-            left_out.push(format!("{hosts} of tests/netns: Debian hosts need {program}"));
-            names.extend(["--skip", hosts].map(str::to_owned));
-        }
-        let mut status = plan.call(run.targets, &names, &[], &mut tally)?;
-        let (long, timed) = (std::mem::take(&mut tally.long), std::mem::take(&mut tally.timed));
-        for (tests, environment) in [(&long, &[][..]), (&timed, &ALONE[..])] {
-            if tests.is_empty() {
-                continue;
-            }
-            if !plan.all {
-                left_out.push(format!("{}: {LONG}; `cargo verify --all` runs them", tests.join(", ")));
-                continue;
-            }
-            let names: Vec<_> =
-                tests.iter().map(String::as_str).chain(["--exact", "--ignored"]).map(str::to_owned).collect();
-            let status_of_long = plan.call(run.targets, &names, environment, &mut tally)?;
-            status = if status == 0 { status_of_long } else { status };
-        }
-        let describe = |test: String| {
-            let idle = if timed.contains(&test) { format!("{IDLE_MACHINE}=1 ") } else { String::new() };
-            format!("{test}: `{idle}{}` runs it alone", plan.single_test(run.targets, &test))
-        };
-        failed.extend(tally.failures.drain(..).map(describe));
-        if exit_status == 0 {
-            exit_status = status;
-        }
-    }
-    left_out.extend(tally.ignored.iter().map(|(reason, tests)| format!("{}: {reason}", tests.join(", "))));
-    let is_partial = |(tests, variable, _): &&(&str, &str, &str)| {
-        tally.partial.contains(tests) && env::var_os(variable).is_none() && !plan.sets(variable)
-    };
-    left_out.extend(SELECTIONS.iter().filter(is_partial).map(|(_, _, cases)| (*cases).to_owned()));
-    for test in left_out {
-        println!("left out: {test}");
-    }
-    for test in failed {
-        println!("failed: {test}");
-    }
-    println!("{} passed, {} failed", tally.passed, tally.failed);
-    if exit_status == 0 && tally.passed + tally.failed == 0 {
-        bail!("no test ran: expected an area, which `cargo verify --help` lists, or a part of a test's name");
-    }
-    let failed_without_status = exit_status == 0 && tally.failed > 0;
-    Ok(ExitCode::from(if failed_without_status { 1 } else { exit_status }))
-}
-
-fn fetch_stores() -> Result<()> {
-    let progress = Progress::new("stores");
-    let stores = stores::fetch(&stores::all_names(), &progress);
-    progress.finish();
-    stores.context("cannot fetch the stores that the tests need")?;
-    Programs::etcd().map(drop).context("cannot fetch the etcd that the tests need")
-}
-
-/// Builds the earlier `segue` that some tests run in one mesh with today's.
-fn build_earlier() -> Result<()> {
-    if !earlier::is_known(earlier::FORMAT_1) {
-        println!(
-            "verify: tests that need the segue of commit {} will fail: the git history does not contain it",
-            earlier::FORMAT_1
-        );
-        return Ok(());
-    }
-    earlier::segue(earlier::FORMAT_1).map(drop).context("cannot build the earlier segue that the tests need")
-}
-
-/// Tells whether this is CI, where a test that can't run is a failure and is not skipped.
-fn is_ci() -> bool {
-    env::var_os("CI").is_some_and(|ci| ci == "true")
-}
-
-/// The calls of `cargo test`, and the arguments that they share.
-#[derive(Debug)]
-struct Plan {
-    all: bool,
-    soak: Option<Duration>,
-    runs: Vec<TestRun>,
-    cargo_arguments: Vec<String>,
+    /// Test the optimized build
+    #[arg(long)]
+    release: bool,
+    /// Run only this test target, such as matrix
+    #[arg(long = "test", value_name = "TARGET")]
+    targets: Vec<String>,
+    /// An area, or a part of the names of tests
+    #[arg(value_name = "AREA or NAME")]
+    names: Vec<String>,
+    /// Arguments for the test programs, such as --nocapture
+    #[arg(last = true)]
     test_arguments: Vec<String>,
 }
 
-impl Plan {
-    fn new(Arguments { mut all, soak, arguments }: Arguments) -> Result<Self> {
-        if let Some(time) = soak {
-            return Ok(Self {
-                all: false,
-                soak: Some(time),
-                runs: vec![SOAK],
-                cargo_arguments: Vec::new(),
-                test_arguments: ["--include-ignored", "--nocapture"].map(str::to_owned).to_vec(),
-            });
-        }
-        let mut parts = arguments.splitn(2, |argument| argument == "--");
-        let mut cargo_arguments = parts.next().unwrap_or_default().to_vec();
-        let test_arguments = parts.next().unwrap_or_default().to_vec();
-        // Clap takes the flag only if it comes first. After another argument it is among the others.
-        cargo_arguments.retain(|argument| {
-            all |= argument == "--all";
-            argument != "--all"
-        });
-        let is_selecting = |argument: &String| {
-            SELECTING.iter().any(|option| {
-                argument.strip_prefix(option).is_some_and(|rest| rest.is_empty() || rest.starts_with('='))
-            })
-        };
-        let runs = if let Some(area) = cargo_arguments.first().and_then(|name| test_areas::area(name)) {
-            cargo_arguments.remove(0);
-            if let Some(name) = cargo_arguments.first().filter(|argument| !argument.starts_with('-')) {
-                bail!(
-                    "an area runs as a whole; to run only the tests with {name:?} in their names, use `cargo verify {name}`"
-                );
-            }
-            area.runs.to_vec()
-        } else if cargo_arguments.iter().any(is_selecting) {
-            vec![QUICK]
+/// The contents of `tests/suites.toml`.
+#[derive(serde::Deserialize)]
+struct Suites {
+    slow: Vec<String>,
+    sample: Vec<String>,
+    alone: Vec<String>,
+    manual: Vec<String>,
+    areas: BTreeMap<String, Vec<String>>,
+}
+
+impl Suites {
+    #[allow(clippy::expect_used, reason = "the file is part of the program")]
+    fn read() -> Self {
+        toml::from_str(include_str!("../../suites.toml")).expect("tests/suites.toml is invalid")
+    }
+
+    fn area_names(&self) -> String {
+        self.areas.keys().cloned().collect::<Vec<_>>().join(", ")
+    }
+}
+
+fn main() -> ExitCode {
+    run(Arguments::parse()).unwrap_or_else(|error| {
+        eprintln!("verify: {error:#}");
+        ExitCode::FAILURE
+    })
+}
+
+fn run(mut arguments: Arguments) -> Result<ExitCode> {
+    let suites = Suites::read();
+    if arguments.soak.is_some() {
+        (arguments.targets, arguments.names) = (words("netns"), words("upgrade::faults::soak::"));
+        arguments.test_arguments.extend(words("--include-ignored --nocapture"));
+    }
+    let Arguments { all, names, targets, .. } = &arguments;
+    let is_default_tier = !all && names.is_empty() && targets.is_empty();
+    let has_area = names.iter().any(|name| suites.areas.contains_key(name));
+    let quick_names = if has_area { &[][..] } else { names };
+    let expand = |name: &String| suites.areas.get(name).cloned().unwrap_or_else(|| vec![name.clone()]);
+    let slow_names: Vec<_> =
+        if is_default_tier { suites.sample.clone() } else { names.iter().flat_map(expand).collect() };
+    let mut slow = if targets.is_empty() { suites.slow.clone() } else { targets.clone() };
+    let quick = if targets.is_empty() { words("--tests") } else { Vec::new() };
+
+    let has_nextest =
+        cargo().args(["nextest", "--version"]).output().is_ok_and(|found| found.status.success());
+    let mut runner = Runner {
+        arguments: &arguments,
+        nextest: (has_nextest && arguments.test_arguments.is_empty()).then_some(if is_default_tier {
+            "default"
         } else {
-            vec![QUICK, KAITAI, STORES, NETNS]
-        };
-        Ok(Self { all, soak, runs, cargo_arguments, test_arguments })
+            "long"
+        }),
+        skipped: if *all { suites.manual.clone() } else { Vec::new() },
+        tally: Tally::new(),
+    };
+    let mut build = runner.cargo("test --no-run");
+    build.args(if targets.is_empty() { words("--all-targets") } else { target_options(targets) });
+    let missing = thread::scope(|scope| {
+        let fetched = scope.spawn(|| fetch(*all));
+        ensure!(runner.tally.watch(build)?, "the tests do not compile");
+        while !fetched.is_finished() {
+            runner.tally.show_progress();
+            thread::sleep(PROGRESS_PERIOD / 10);
+        }
+        fetched.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+    })?;
+    for (tests, _) in &missing {
+        slow.retain(|target| target != tests);
+        runner.skipped.extend(tests.contains("::").then(|| (*tests).to_owned()));
     }
 
-    /// Tells whether test programs get this variable because of `--all`.
-    fn sets(&self, variable: &str) -> bool {
-        self.all && LONG_ENVIRONMENT.iter().any(|(name, _)| *name == variable)
+    let (slow, tier) = (target_options(&slow), if *all { "all" } else { "" });
+    runner.test(&quick, quick_names, &[], tier)?;
+    if targets.is_empty() {
+        let mut doc_tests = runner.cargo("test --doc");
+        doc_tests.arg("--").args(quick_names);
+        runner.tally.watch(doc_tests)?;
+    }
+    runner.test(&slow, &slow_names, if *all { &suites.alone } else { &[] }, tier)?;
+    if *all {
+        let alone = runner.list(&slow, &slow_names)?;
+        let alone = alone.into_iter().filter(|test| suites.alone.iter().any(|part| test.contains(part)));
+        let alone: Vec<_> = alone.collect();
+        runner.test(if alone.is_empty() { &[] } else { &slow }, &alone, &[], "idle")?;
     }
 
-    /// Returns the command that runs a single test of these targets, for people to type.
-    fn single_test(&self, targets: &str, test: &str) -> String {
-        let mut words = vec!["cargo", "test"];
-        words.extend(targets.split_whitespace().chain(self.cargo_arguments.iter().map(String::as_str)));
-        // With `--exact`, a part of a name among the arguments selects no other test.
-        words.extend(
-            ["--", "--exact"]
-                .into_iter()
-                .chain((self.all || self.soak.is_some()).then_some("--include-ignored")),
-        );
-        words.push(test);
-        words.join(" ")
+    let Tally { passed, failed, has_error, .. } = runner.tally;
+    missing.iter().for_each(|(tests, why)| println!("skipped: {tests}: {why}"));
+    if is_default_tier {
+        println!("This was a sample of the slow tests; `cargo verify --all` runs every test.");
     }
+    println!("{passed} passed, {failed} failed");
+    ensure!(
+        has_error || passed + failed > 0,
+        "no test ran: expected a part of a test's name, or an area (see --help)"
+    );
+    Ok(if has_error || failed > 0 { ExitCode::FAILURE } else { ExitCode::SUCCESS })
+}
 
-    /// Runs `cargo test`, passes on its output without the tests that pass, and returns its exit status.
-    fn call(
-        &self,
-        targets: &str,
-        test_arguments: &[String],
-        environment: &[(&str, &str)],
-        tally: &mut Tally,
-    ) -> Result<u8> {
+/// Fetches servers and tools. Returns the targets and modules that can't run on this machine, each with the reason. In CI, they
+/// run regardless, and fail.
+fn fetch(all: bool) -> Result<Vec<(&'static str, String)>> {
+    stores::fetch(&stores::all_names(), &Progress::quiet()).context("cannot fetch the servers")?;
+    Programs::etcd().context("cannot fetch etcd")?;
+    let installed = |program| browser::find(program).map(drop).with_context(|| format!("needs {program}"));
+    let mut needs = vec![
+        ("netns", netns::prepare()),
+        ("own::a_store_is_known_by_its_cgroup", netns::cgroups().map(drop)),
+        ("kaitai", kaitai::fetch()),
+        ("monitoring::", Programs::prometheus().map(drop)),
+        ("page::a", installed("chromium").and(installed("chromedriver"))),
+        ("page::losses", installed("chromium").and(installed("chromedriver"))),
+    ];
+    if all {
+        needs.push(("packages::", installed("debootstrap")));
+        earlier::RELEASES.iter().try_for_each(|release| earlier::segue(release.commit).map(drop))?;
+    }
+    let is_ci = env::var_os("CI").is_some_and(|ci| ci == "true");
+    let missing = needs.into_iter().filter_map(|(tests, met)| Some((tests, format!("{:#}", met.err()?))));
+    Ok(missing.filter(|_| !is_ci).collect())
+}
+
+fn words(text: &str) -> Vec<String> {
+    text.split(' ').map(str::to_owned).collect()
+}
+
+fn target_options(targets: &[String]) -> Vec<String> {
+    targets.iter().map(|target| format!("--test={target}")).collect()
+}
+
+struct Runner<'a> {
+    arguments: &'a Arguments,
+    /// The profile of cargo-nextest, if that is used.
+    nextest: Option<&'static str>,
+    skipped: Vec<String>,
+    tally: Tally,
+}
+
+impl Runner<'_> {
+    /// Returns a cargo command that selects the whole workspace, so that every call resolves the same features.
+    fn cargo(&self, subcommand: &str) -> Command {
         let mut command = cargo();
-        command.args(["test", "--no-fail-fast"]).args(targets.split_whitespace()).args(&self.cargo_arguments);
-        command.arg("--").args(test_arguments).args(&self.test_arguments);
-        // The stack of an error that a test returns would hide its text.
-        if env::var_os(ERROR_BACKTRACES).is_none() {
-            command.env(ERROR_BACKTRACES, "0");
+        command
+            .args(words(subcommand))
+            .arg("--workspace")
+            .args(self.arguments.release.then_some("--release"));
+        // The backtrace of an error that a test returns would bury its message.
+        command.env("RUST_LIB_BACKTRACE", env::var_os("RUST_LIB_BACKTRACE").unwrap_or_else(|| "0".into()));
+        command.envs(
+            self.arguments.soak.map(|time| ("SEGUE_SOAK", humantime::format_duration(time).to_string())),
+        );
+        command.env("PATH", netns::search_path());
+        command
+    }
+
+    /// Runs the tests of these targets that match one of `names`, or all if there is no name.
+    fn test(&mut self, targets: &[String], names: &[String], except: &[String], tier: &str) -> Result<()> {
+        if targets.is_empty() {
+            return Ok(());
         }
-        if have_stores(targets) && env::var_os(TEST_THREADS).is_none() {
-            let processors = thread::available_parallelism().map_or(1, NonZero::get);
-            command.env(TEST_THREADS, (processors * TESTS_PER_PROCESSOR).to_string());
-        }
-        if self.all {
-            command.envs(LONG_ENVIRONMENT.into_iter().filter(|(name, _)| env::var_os(name).is_none()));
-        }
-        if let Some(time) = self.soak {
-            command.env(SOAK_TIME, humantime::format_duration(time).to_string());
-        }
-        command.envs(environment.iter().copied());
-        let mut child = command.stdout(Stdio::piped()).spawn().context("cannot run cargo")?;
-        let output = child.stdout.take().context("cannot read the output of cargo")?;
-        let mut shown = std::io::stdout().lock();
-        let mut is_hiding = true;
-        for line in BufReader::new(output).split(b'\n') {
-            let line = String::from_utf8_lossy(&line?).into_owned();
-            tally.add(&line);
-            // An empty line belongs to the line before it.
-            is_hiding = is_routine(&line) || (is_hiding && line.is_empty());
-            if !is_hiding {
-                writeln!(shown, "{line}")?;
-            }
-        }
-        let status = child.wait()?;
-        // A call that was ended by a signal has no exit code.
-        Ok(status.code().and_then(|code| u8::try_from(code).ok()).unwrap_or(1))
+        let mut command = self.cargo(&match self.nextest {
+            Some(profile) => format!("nextest run --no-tests=pass --profile={profile}"),
+            None => "test --no-fail-fast".to_owned(),
+        });
+        command.args(targets).arg("--").args(names).args(&self.arguments.test_arguments);
+        command.args(self.skipped.iter().chain(except).flat_map(|name| ["--skip", name]));
+        command.args(self.arguments.all.then_some("--include-ignored"));
+        command.envs((!tier.is_empty()).then_some((tier::VARIABLE, tier)));
+        let cores = thread::available_parallelism().map_or(1, NonZero::get);
+        let threads = env::var("RUST_TEST_THREADS").unwrap_or_else(|_| (cores * TESTS_PER_CORE).to_string());
+        let threads = if tier == "idle" { "1" } else { &threads };
+        command.env("RUST_TEST_THREADS", threads).env("NEXTEST_TEST_THREADS", threads);
+        self.tally.watch(command).map(drop)
+    }
+
+    /// Returns the full names of the tests of these targets that match one of `names`.
+    fn list(&self, targets: &[String], names: &[String]) -> Result<Vec<String>> {
+        let listed = self.cargo("test").args(targets).args(["--", "--list"]).args(names).output()?;
+        ensure!(
+            listed.status.success(),
+            "cannot list the tests: {}",
+            String::from_utf8_lossy(&listed.stderr)
+        );
+        let listed = String::from_utf8(listed.stdout)?;
+        Ok(listed.lines().filter_map(|line| line.strip_suffix(": test")).map(str::to_owned).collect())
     }
 }
 
-/// Tells whether most tests of these targets run real stores.
-fn have_stores(targets: &str) -> bool {
-    ["--test matrix", NETNS.targets].iter().any(|target| targets.contains(target))
-}
-
-/// Tells whether a line of a test program reports only success or an ignored test. Ignored tests are listed at the
-/// end.
-fn is_routine(line: &str) -> bool {
-    let is_test = line.starts_with("test ") && (line.ends_with(" ... ok") || ignored(line).is_some());
-    // These notes are about tests that a plain `cargo test` leaves out, and that run here.
-    let is_note = line.starts_with("left out: ");
-    is_test
-        || is_note
-        || line.starts_with("test result: ok.")
-        || (line.starts_with("running ") && line.contains(" test"))
-}
-
-/// Splits `test name ... ignored, reason`.
-fn ignored(line: &str) -> Option<(&str, &str)> {
-    let (name, reason) = line.strip_prefix("test ")?.split_once(" ... ignored")?;
-    Some((name, reason.strip_prefix(", ").unwrap_or("ignored without a reason")))
-}
-
-/// Sums up the output of all test programs.
-#[derive(Debug, Default, PartialEq, Eq)]
+/// The results so far.
 struct Tally {
     passed: u64,
     failed: u64,
-    /// Names of ignored tests that `--all` runs.
-    long: Vec<String>,
-    /// Names of those that it runs one at a time.
-    timed: Vec<String>,
-    /// Names of the other ignored tests, by reason.
-    ignored: BTreeMap<String, Vec<String>>,
-    /// Names of the tests that failed.
-    failures: Vec<String>,
-    /// Names in [`SELECTIONS`] of which a test ran.
-    partial: BTreeSet<&'static str>,
+    /// Tests that have passed in the current command, which has not printed its summary yet.
+    passing: u64,
+    /// True if a command has failed.
+    has_error: bool,
+    started: Instant,
+    shown: Instant,
 }
 
 impl Tally {
-    /// Counts the results in a line such as `test result: ok. 16 passed; 0 failed; 0 ignored; 0 measured; …`, and
-    /// notes ignored and failed tests.
-    fn add(&mut self, line: &str) {
-        if let Some((name, reason)) = ignored(line) {
-            if reason.starts_with(TIMED) {
-                self.timed.push(name.to_owned());
-            } else if reason.starts_with(LONG) {
-                self.long.push(name.to_owned());
-            } else {
-                self.ignored.entry(reason.to_owned()).or_default().push(name.to_owned());
+    fn new() -> Self {
+        Self {
+            passed: 0,
+            failed: 0,
+            passing: 0,
+            has_error: false,
+            started: Instant::now(),
+            shown: Instant::now(),
+        }
+    }
+
+    /// Runs a command, and shows a progress line in place of the tests that pass. Returns whether it succeeded.
+    fn watch(&mut self, mut command: Command) -> Result<bool> {
+        let (output, writer) = io::pipe()?;
+        let mut child =
+            command.stdout(writer.try_clone()?).stderr(writer).spawn().context("cannot run cargo")?;
+        drop(command);
+        let (sender, lines) = mpsc::sync_channel(0);
+        thread::spawn(move || {
+            BufReader::new(output).split(b'\n').try_for_each(|line| sender.send(line).ok())
+        });
+        loop {
+            match lines.recv_timeout(PROGRESS_PERIOD / 10) {
+                Ok(line) => self.read(&String::from_utf8_lossy(&line?)),
+                // A process that a killed test left behind may hold the pipe open.
+                Err(RecvTimeoutError::Timeout) if child.try_wait()?.is_none() => {}
+                Err(_) => break,
             }
+            self.show_progress();
+        }
+        let is_success = child.wait()?.success();
+        self.has_error |= !is_success;
+        Ok(is_success)
+    }
+
+    fn read(&mut self, line: &str) {
+        let text = line.trim();
+        let words: Vec<_> = text.split([' ', ';', ',', ':']).collect();
+        let count = |label: &str| {
+            let numbers = words.windows(2).filter(|pair| pair[1].starts_with(label));
+            numbers.filter_map(|pair| pair[0].rsplit('/').next()?.parse::<u64>().ok()).sum::<u64>()
+        };
+        if text.starts_with("PASS [") || (line.starts_with("test ") && line.ends_with(" ... ok")) {
+            self.passing += 1;
             return;
         }
-        if let Some(test) = line.strip_prefix("test ") {
-            self.partial
-                .extend(SELECTIONS.iter().map(|(name, ..)| *name).filter(|name| test.starts_with(name)));
+        // Nextest indents the output of a failed test, which has a `test result` of its own.
+        if line.starts_with("test result: ") {
+            (self.passed, self.failed) = (self.passed + count("passed"), self.failed + count("failed"));
+            self.passing = 0;
+        } else if text.starts_with("Summary [") {
+            self.passed += count("passed");
+            self.failed += count("test").saturating_sub(count("passed"));
+            self.passing = 0;
         }
-        if let Some(name) = line.strip_prefix("test ").and_then(|test| test.strip_suffix(" ... FAILED")) {
-            self.failures.push(name.to_owned());
-            return;
+        let routine = ["Executable ", "Doc-tests ", "running ", "test result: ok.", "left out: "];
+        if !text.is_empty() && !routine.iter().any(|start| text.starts_with(start)) {
+            println!("{line}");
+            self.shown = Instant::now();
         }
-        let Some((_, counts)) = line.split_once("test result: ") else { return };
-        let words: Vec<&str> = counts.split([' ', ';', '.']).filter(|word| !word.is_empty()).collect();
-        for pair in words.windows(2) {
-            let [number, label] = pair else { continue };
-            let Ok(number) = number.parse::<u64>() else { continue };
-            match *label {
-                "passed" => self.passed = self.passed.saturating_add(number),
-                "failed" => self.failed = self.failed.saturating_add(number),
-                _ => {}
-            }
+    }
+
+    fn show_progress(&mut self) {
+        if self.shown.elapsed() >= PROGRESS_PERIOD {
+            let (seconds, passed) = (self.started.elapsed().as_secs(), self.passed + self.passing);
+            let state =
+                if passed == 0 { "compiling and fetching".to_owned() } else { format!("{passed} passed") };
+            println!("verify: {seconds} s, {state}");
+            self.shown = Instant::now();
         }
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
+
+    use segue_lab::{rust_files, workspace};
+
     use super::*;
 
-    fn plan(line: &str) -> Result<Plan> {
-        let words = ["cargo verify"].into_iter().chain(line.split_whitespace());
-        Plan::new(Arguments::try_parse_from(words)?)
-    }
-
     #[test]
-    fn results_of_all_programs_are_summed() {
-        let mut tally = Tally::default();
+    fn the_summaries_of_both_test_runners_are_added_up() {
+        let mut tally = Tally::new();
         for line in [
-            "running 3 tests",
-            "test x ... ok",
-            "test large::a ... ignored, too long for every change: needs 13 GB of memory",
-            "test shards::e ... ignored, too long for every change: measures pauses, for which the machine must be idle",
-            "test b ... ignored, writes samples",
-            "test c ... FAILED",
-            "test link_table::d ... ok",
             "test result: ok. 16 passed; 0 failed; 2 ignored; 0 measured; 0 filtered out; finished in 0.02s",
             "test result: FAILED. 1 passed; 3 failed; 0 ignored; 0 measured; 9 filtered out; finished in 1.10s",
+            "    test result: FAILED. 0 passed; 1 failed; 0 ignored; 0 measured; 9 filtered out; finished in 1.10s",
+            "     Summary [  61.2s] 12 tests run: 10 passed (1 slow), 1 failed, 1 timed out, 7 skipped",
+            "     Summary [   1.2s] 1 test run: 1 passed, 0 skipped",
         ] {
-            tally.add(line);
+            tally.read(line);
         }
-        let ignored = BTreeMap::from([("writes samples".to_owned(), vec!["b".to_owned()])]);
-        let (long, timed) = (vec!["large::a".to_owned()], vec!["shards::e".to_owned()]);
-        let failures = vec!["c".to_owned()];
-        let partial = BTreeSet::from(["link_table::"]);
-        assert_eq!(tally, Tally { passed: 17, failed: 3, long, timed, ignored, failures, partial });
+        assert_eq!((tally.passed, tally.failed), (28, 5));
     }
 
+    /// A renamed test must not silently drop out of its tier, and a new module must not be missing from the areas.
     #[test]
-    fn tests_that_pass_are_not_shown() {
-        assert!(
-            ["running 1 test", "test a::b ... ok", "test a ... ignored, slow"].into_iter().all(is_routine)
-        );
-        let shown =
-            ["test a::b ... FAILED", "test result: FAILED. 0 passed; 1 failed", "running a store", "ok"];
-        assert!(!shown.into_iter().any(is_routine));
-    }
-
-    #[test]
-    fn the_command_for_a_failed_test_runs_no_other() {
-        let command = |line: &str, targets: &str| plan(line).unwrap().single_test(targets, "a::b");
-        assert_eq!(command("", "--test matrix"), "cargo test --test matrix -- --exact a::b");
-        assert_eq!(command("--test sim links", ""), "cargo test --test sim links -- --exact a::b");
-        assert_eq!(command("--all", ""), "cargo test -- --exact --include-ignored a::b");
-    }
-
-    #[test]
-    fn without_a_selection_all_tests_run() {
-        for (line, cargo, test) in [
-            ("", vec![], vec![]),
-            ("links", vec!["links"], vec![]),
-            ("links -- --nocapture", vec!["links"], vec!["--nocapture"]),
-            ("--release", vec!["--release"], vec![]),
-        ] {
-            let plan = plan(line).unwrap();
-            assert_eq!(plan.runs, [QUICK, KAITAI, STORES, NETNS], "{line}");
-            assert_eq!(
-                (plan.cargo_arguments, plan.test_arguments),
-                (strings(&cargo), strings(&test)),
-                "{line}"
+    fn the_suites_agree_with_the_tests() {
+        let mut tests = Vec::new();
+        for target in ["matrix", "netns", "compat", "lab/tests", "../translators/described/tests/kaitai"] {
+            let root = workspace().join("tests").join(target);
+            for file in rust_files(&root).unwrap() {
+                let module = file.strip_prefix(&root).unwrap().with_extension("");
+                let module = module.to_str().unwrap().trim_end_matches("/mod").replace('/', "::");
+                let text = fs::read_to_string(&file).unwrap();
+                let attributed = text.split("#[test]").skip(1).chain(text.split("#[tokio::test").skip(1));
+                let names = attributed.filter_map(|rest| rest.split_once("fn ")?.1.split('(').next());
+                tests.extend(names.map(|name| (target, format!("{module}::{name}"))));
+            }
+        }
+        let Suites { sample, alone, manual, areas, .. } = Suites::read();
+        let areas: Vec<_> = areas.into_values().flatten().collect();
+        for part in [&sample, &alone, &manual, &areas].into_iter().flatten() {
+            assert!(
+                tests.iter().any(|(_, test)| test.contains(part)),
+                "tests/suites.toml: no test matches {part}"
             );
         }
-        for line in ["--test matrix links", "-p segue-redis", "--test=sim"] {
-            assert_eq!(plan(line).unwrap().runs, [QUICK], "{line}");
+        for (_, test) in tests.iter().filter(|(target, _)| ["matrix", "netns"].contains(target)) {
+            assert!(areas.iter().any(|part| test.contains(part)), "tests/suites.toml: no area has {test}");
         }
-    }
-
-    #[test]
-    fn a_soak_runs_nothing_else() {
-        let plan = plan("--soak 1h").unwrap();
-        assert_eq!((plan.runs, plan.soak), (vec![SOAK], Some(Duration::from_secs(3600))));
-    }
-
-    #[test]
-    fn an_area_runs_its_own_tests() {
-        for line in ["--all tls --release", "tls --release --all"] {
-            let plan = plan(line).unwrap();
-            assert_eq!(plan.runs, test_areas::area("tls").unwrap().runs, "{line}");
-            assert!(plan.all && plan.cargo_arguments == ["--release"], "{line}");
-        }
-        assert!(plan("tls expired").unwrap_err().to_string().contains("cargo verify expired"));
-    }
-
-    fn strings(words: &[&str]) -> Vec<String> {
-        words.iter().map(|word| (*word).to_owned()).collect()
     }
 }

@@ -42,8 +42,8 @@ fn is_like_witness(master: &Server, replica: &Server) -> bool {
     !is_old && verdict(&from, &to) == Verdict::Same
 }
 
-/// Prints a table with `--nocapture`. `SEGUE_FORMS_MASTERS=redis-8.10,valkey` selects masters by the beginnings of
-/// their names, and `all` every one.
+/// Prints a table with `--nocapture`. `SEGUE_ONLY=redis-8.10,valkey` selects masters by the beginnings of
+/// their names, and `SEGUE_TIER=all` every one.
 #[test]
 fn every_form_reaches_every_replica() -> Result<()> {
     let progress = Progress::new("stores");
@@ -53,7 +53,7 @@ fn every_form_reaches_every_replica() -> Result<()> {
     let witness = Store::want(WITNESS)?;
     let start = |store| Server::start(store, Options::new());
     let replicas: Vec<Server> = stores.iter().map(start).collect::<Result<_>>()?;
-    let wanted = masters::selection("SEGUE_FORMS_MASTERS");
+    let wanted = masters::selection();
 
     let forms = forms::all()?;
     let mut board = Board::new(&replicas);

@@ -3,14 +3,15 @@
 //! A row is a master in one [`Mode`], with a replica of every store. The replicas first follow the master directly, which
 //! shows the pairs that link natively. All of these must then follow it through a sidecar, with equal data.
 //!
-//! Without `SEGUE_LINKS`, one master for each mode is chosen by `SEGUE_LINKS_SEED`. `SEGUE_LINKS=all` tries every row,
-//! and `SEGUE_LINKS=redis-8.0/login` or `SEGUE_LINKS=redis-8.0/login/valkey-8.1` repeats one.
-
-use std::env;
+//! By default, `SEGUE_SEED` chooses one master for each mode. `SEGUE_TIER=all` tries every row, and
+//! `SEGUE_ONLY=redis-8.0/login` or `SEGUE_ONLY=redis-8.0/login/valkey-8.1` repeats one.
 
 use anyhow::{Context, Result, ensure};
 use fastrand::Rng;
-use segue_lab::stores::{self, Store};
+use segue_lab::{
+    stores::{self, Store},
+    tier,
+};
 
 use links::{Links, first_line, start};
 use mode::Mode;
@@ -19,9 +20,9 @@ mod links;
 mod mode;
 pub mod modules;
 
-/// Seed of the rows that are tried without `SEGUE_LINKS`.
+/// Seed of the rows that are tried by default.
 const SEED: u64 = 1;
-/// Number of replicas that the chosen master of a cluster gets without `SEGUE_LINKS`, because each needs a cluster.
+/// Number of replicas that the chosen master of a cluster gets by default, because each needs a cluster.
 const CLUSTERS: usize = 3;
 /// The newest store that can load the modules of Redis 7.4.
 const NEWEST_WITH_MODULES: &str = "redis-8.2";
@@ -47,24 +48,23 @@ fn rows() -> Result<Vec<Row>> {
     };
     let masters = |mode: Mode| stores.iter().filter(move |master| mode.is_for(master));
     let every = || Mode::ALL.into_iter().flat_map(|mode| masters(mode).map(move |master| (master, mode)));
-    match env::var("SEGUE_LINKS").ok().as_deref() {
-        Some("all") => Ok(every().map(|(master, mode)| row(master, mode)).collect()),
+    match tier::only().as_deref() {
+        None if tier::is_all() => Ok(every().map(|(master, mode)| row(master, mode)).collect()),
         Some(selected) => {
             let words: Vec<_> = selected.split('/').collect();
             let [master, mode, replica @ ..] = &words[..] else {
-                anyhow::bail!("SEGUE_LINKS={selected}: expected MASTER/MODE or MASTER/MODE/REPLICA")
+                anyhow::bail!("SEGUE_ONLY={selected}: expected MASTER/MODE or MASTER/MODE/REPLICA")
             };
             let found = every().find(|(name, named)| name == master && named.label() == *mode);
-            let (master, mode) = found.with_context(|| format!("SEGUE_LINKS={selected} is no row"))?;
+            let (master, mode) = found.with_context(|| format!("SEGUE_ONLY={selected} is no row"))?;
             let mut row = row(master, mode);
             row.replicas.retain(|name| replica.is_empty() || replica.contains(&name.as_str()));
             Ok(vec![row])
         }
         None => {
-            let seed =
-                env::var("SEGUE_LINKS_SEED").ok().map(|seed| seed.parse()).transpose()?.unwrap_or(SEED);
+            let seed = tier::seed()?.unwrap_or(SEED);
             let mut rng = Rng::with_seed(seed);
-            println!("SEGUE_LINKS_SEED={seed}");
+            println!("SEGUE_SEED={seed}");
             let choose = |mode| Some(row(rng.choice(masters(mode).collect::<Vec<_>>())?, mode));
             let mut rows: Vec<_> = Mode::ALL.into_iter().filter_map(choose).collect();
             for row in rows.iter_mut().filter(|row| row.mode == Mode::Cluster) {
@@ -107,7 +107,7 @@ fn what_links_natively_links_through_segue() -> Result<()> {
         ensure!(native > 0 || !is_whole, "{master} has no replica without Segue in the mode {mode}");
         wrong.extend(failed.into_iter().map(|(replica, problem)| {
             format!(
-                "{master} to {replica}, {mode}: {problem}\nto repeat it: SEGUE_LINKS={master}/{mode}/{replica} cargo \
+                "{master} to {replica}, {mode}: {problem}\nto repeat it: SEGUE_ONLY={master}/{mode}/{replica} cargo \
                  test --test matrix link_table"
             )
         }));
@@ -152,9 +152,9 @@ fn loads_modules(store: &str) -> bool {
 #[test]
 fn the_content_of_modules_reaches_every_store_that_has_them() -> Result<()> {
     let stores: Vec<String> = stores::all_names().iter().map(ToString::to_string).collect();
-    let masters = match env::var("SEGUE_LINKS").ok().as_deref() {
+    let masters = match tier::only().as_deref() {
+        None if tier::is_all() => stores.clone(),
         None => vec![NEWEST_WITH_MODULES.to_owned()],
-        Some("all") => stores.clone(),
         Some(selected) => vec![selected.split('/').next().unwrap_or_default().to_owned()],
     };
     let mut wrong = Vec::new();

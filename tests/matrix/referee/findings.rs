@@ -214,8 +214,7 @@ impl Case<'_> {
             .map(|command| format!("\n    {}", show(command)));
         format!(
             "{master} to {replica}, seed {seed}: {what}\n  the client wrote:{}\n  the replica was sent:{}\n  repeat it: \
-             SEGUE_REFEREE_SEED={seed} SEGUE_REFEREE_ROUNDS=1 SEGUE_REFEREE_PAIR={master},{replica} cargo test --test \
-             matrix referee",
+             SEGUE_SEED={seed} SEGUE_ONLY={master}/{replica} cargo test --test matrix referee",
             client.collect::<String>(),
             sent.collect::<String>()
         )

@@ -9,19 +9,21 @@
 mod findings;
 mod trial;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 use segue_lab::{
     grammar::Grammar,
     progress::Progress,
     server::{Options, Server},
     stores::{self, Family, Store, Version},
+    tier,
 };
 
 use findings::Findings;
 use trial::Trial;
 
-/// Number of episodes for each master without `SEGUE_REFEREE_ROUNDS`.
+/// Number of episodes for each master, by default and in the full tier.
 const ROUNDS: u64 = 100;
+const ROUNDS_ALL: u64 = 600;
 /// Number of episodes after which the stores are compared and emptied.
 const COMPARED_AFTER: usize = 50;
 /// The oldest release that tells its grammar. The older ones have a part of it.
@@ -29,21 +31,18 @@ const OLDEST_DOCUMENTED: &str = "redis-7.0";
 
 /// The part of the test that the environment selects.
 struct Selection {
-    seeds: std::ops::Range<u64>,
+    seeds: std::ops::RangeInclusive<u64>,
     /// Beginnings of the names of a master and of a replica.
     pair: (String, String),
 }
 
 impl Selection {
     fn read() -> Result<Self> {
-        let number = |name: &str, default| match std::env::var(name) {
-            Ok(text) => text.parse::<u64>().with_context(|| format!("{name} is not a number")),
-            Err(_) => Ok(default),
-        };
-        let (seed, rounds) = (number("SEGUE_REFEREE_SEED", 1)?, number("SEGUE_REFEREE_ROUNDS", ROUNDS)?);
-        let pair = std::env::var("SEGUE_REFEREE_PAIR").unwrap_or_default();
-        let (master, replica) = pair.split_once(',').unwrap_or((&pair, ""));
-        Ok(Self { seeds: seed..seed.saturating_add(rounds), pair: (master.to_owned(), replica.to_owned()) })
+        let rounds = if tier::is_all() { ROUNDS_ALL } else { ROUNDS };
+        let seeds = tier::seed()?.map_or(1..=rounds, |seed| seed..=seed);
+        let pair = tier::only().unwrap_or_default();
+        let (master, replica) = pair.split_once('/').unwrap_or((&pair, ""));
+        Ok(Self { seeds, pair: (master.to_owned(), replica.to_owned()) })
     }
 }
 

@@ -22,7 +22,7 @@ use crate::cluster::SYNC_TIME_MAX;
 const LATE: Duration = Duration::from_millis(60);
 /// Upper limit for the requests of one switchover, which makes fewer unless it waits for long.
 const REQUESTS_MAX: usize = 40;
-/// Distance between the requests at which a driver is cut off, without `SEGUE_FAULTS=all`.
+/// Distance between the requests at which a driver is cut off, without `SEGUE_TIER=all`.
 const STEP: usize = 3;
 /// Store options that put every write on disk before it is acknowledged. Otherwise a killed store could lose writes
 /// on a slow disk.
@@ -30,8 +30,7 @@ const DURABLE_WRITES: &[&str] = &["--appendonly", "yes", "--appendfsync", "alway
 
 /// Returns the requests at which a driver is cut off, beginning with this one.
 pub fn requests(first: usize) -> impl Iterator<Item = usize> {
-    let all = std::env::var("SEGUE_FAULTS").is_ok_and(|faults| faults == "all");
-    let (first, step) = if all { (1, 1) } else { (first, STEP) };
+    let (first, step) = if segue_lab::tier::is_all() { (1, 1) } else { (first, STEP) };
     (first..REQUESTS_MAX).step_by(step)
 }
 

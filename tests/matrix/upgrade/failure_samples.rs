@@ -21,8 +21,7 @@ const PADDING: usize = 50;
 fn take_failures() -> Result<()> {
     let folder = workspace().join("tests/compat/format-1/failures");
     ensure!(!folder.exists(), "{} exists, and recorded samples are never changed", folder.display());
-    let program: &str =
-        earlier::segue(earlier::FORMAT_1)?.to_str().context("the path is no UTF-8")?.to_owned().leak();
+    let program = earlier::FORMAT_1.binary()?;
     let mut lab = Lab::start(&Plan { programs: [program; 3], ..Plan::new("redis-7.0", "redis-8.0") })?;
     let mut log = BTreeMap::new();
     lab.override_hook(2, "install", "case $4 in redis-8*) exit 7 ;; esac")?;

@@ -74,8 +74,7 @@ fn an_upgrade_begins_a_log_and_a_circle_of_stores_after_it_is_ended() -> Result<
 #[test]
 fn the_state_stays_whole_while_a_sidecar_of_an_earlier_release_takes_part() -> Result<()> {
     let server = Server::start(1, None)?;
-    let earlier: &str =
-        earlier::segue(earlier::FORMAT_1)?.to_str().context("the path is no UTF-8")?.to_owned().leak();
+    let earlier = earlier::FORMAT_1.binary()?;
     let (etcd, programs) = (&*mesh_lines(&server, None)?.leak(), [SEGUE, earlier, SEGUE]);
     upgrade(&Lab::start(&Plan { etcd, programs, ..Plan::new("redis-6.0", "redis-8.0") })?)?;
     ensure!(!has_log(&server)?, "a log has begun that the earlier release can't read");

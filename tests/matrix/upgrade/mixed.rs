@@ -29,8 +29,7 @@ fn sidecars_of_an_earlier_release_can_be_replaced_during_an_upgrade_with_etcd() 
 /// the others by a restart. The format level of the shared state must stay until the next upgrade, because sidecars of the
 /// earlier release took part in this one.
 fn replace_sidecars(etcd: &'static str) -> Result<()> {
-    let earlier: &str =
-        earlier::segue(earlier::FORMAT_1)?.to_str().context("the path is no UTF-8")?.to_owned().leak();
+    let earlier = earlier::FORMAT_1.binary()?;
     let mut lab = Lab::start(&Plan { programs: [earlier; 3], etcd, ..Plan::new("redis-6.0", "redis-8.0") })?;
     let writers = write(&lab);
     for (upgrading, replaced) in [(1, 2), (2, 0), (0, 1)] {

@@ -4,15 +4,9 @@
 mod ensemble;
 mod packages;
 
-use std::env;
-
 use anyhow::{Context, Result, anyhow, ensure};
 use ensemble::{COUNT, Ensemble, Role};
 use packages::Release::{New, Old};
-
-/// Seconds of mixed traffic; `cargo verify --all` sets more.
-const TRAFFIC_SECONDS: &str = "SEGUE_ZOOKEEPER_SECONDS";
-const TRAFFIC_SECONDS_DEFAULT: &str = "15";
 
 #[test]
 #[ignore = "too long for every change: fetches a Java"]
@@ -78,10 +72,10 @@ fn an_old_server_that_got_a_snapshot_keeps_containers_when_it_becomes_leader() -
 #[test]
 #[ignore = "too long for every change: lets clients write for a while"]
 fn mixed_traffic_drops_no_server() -> Result<()> {
-    let seconds = env::var(TRAFFIC_SECONDS).unwrap_or_else(|_| TRAFFIC_SECONDS_DEFAULT.to_owned());
+    let seconds = if segue_lab::tier::is_all() { "300" } else { "15" };
     for releases in [[Old, Old, New], [New, New, Old]] {
         let ensemble = Ensemble::start(releases, true)?;
-        ensemble.settled(|ensemble| ensemble.traffic(&seconds))?;
+        ensemble.settled(|ensemble| ensemble.traffic(seconds))?;
     }
     Ok(())
 }

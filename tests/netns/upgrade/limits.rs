@@ -1,17 +1,13 @@
 //! Limits for what clients notice of an upgrade. The promised ones hold on a machine that does nothing else.
 
-use std::{env, time::Duration};
+use std::time::Duration;
 
-/// Variable that tells that the machine does nothing else.
-const IDLE_MACHINE: &str = "SEGUE_IDLE_MACHINE";
+pub use segue_lab::tier::is_idle;
+
 /// Longest pauses of a plain client's writes: on an idle machine, and under load.
 const PAUSE_TIME_MAX: [Duration; 2] = [Duration::from_millis(100), Duration::from_secs(15)];
 /// The same on an idle machine before 6.2, where stores can't hold writes back.
 const PAUSE_TIME_MAX_BEFORE_6_2: Duration = Duration::from_millis(350);
-
-pub fn is_idle() -> bool {
-    env::var_os(IDLE_MACHINE).is_some()
-}
 
 /// Chooses between the limits for an idle machine and one under load.
 pub fn limit([idle, loaded]: [Duration; 2]) -> Duration {

@@ -3,8 +3,8 @@
 //! One cluster is upgraded and rolled back, while faults are injected at pending steps. By the journal, a fault
 //! counts only if the step had not ended by then; otherwise it is tried again.
 //!
-//! By default the faults are [`CHOSEN`]. `SEGUE_FAULTS=all` tries every fault at every state, which takes minutes, in
-//! an order that `SEGUE_FAULTS_SEED=N` selects. A seed alone tries as many of them as fit into [`TIME_MAX`].
+//! By default the faults are [`CHOSEN`]. `SEGUE_TIER=all` tries every fault at every state, which takes minutes, in
+//! an order that `SEGUE_SEED=N` selects. A seed alone tries as many of them as fit into [`TIME_MAX`].
 //!
 //! Where sentinels or a cluster replace a master by themselves, clients may wait as long as for that, and a little longer: [`manager`].
 
@@ -14,14 +14,14 @@ mod soak;
 
 use std::{
     collections::BTreeSet,
-    env, fmt,
+    fmt,
     thread::sleep,
     time::{Duration, Instant},
 };
 
 use anyhow::{Context, Result, ensure};
 use fastrand::Rng;
-use segue_lab::{child::wait_for, shard_writes::Writers};
+use segue_lab::{child::wait_for, shard_writes::Writers, tier};
 use serde_json::Value;
 
 use super::{
@@ -122,8 +122,8 @@ struct Choice {
 
 impl Choice {
     fn of_environment(faults: &[Fault], chosen: &[Case]) -> Result<Self> {
-        let seed = env::var("SEGUE_FAULTS_SEED").ok().map(|seed| seed.parse::<u64>()).transpose()?;
-        let all = env::var("SEGUE_FAULTS").is_ok_and(|faults| faults == "all");
+        let seed = tier::seed()?;
+        let all = tier::is_all();
         if !all && seed.is_none() {
             return Ok(Self {
                 cases: chosen.to_vec(),
@@ -139,7 +139,7 @@ impl Choice {
         let mut cases: Vec<Case> = STATES.iter().chain([&FINALIZE]).flat_map(every).collect();
         Rng::with_seed(seed).shuffle(&mut cases);
         if all {
-            let setting = format!("SEGUE_FAULTS=all SEGUE_FAULTS_SEED={seed}");
+            let setting = format!("SEGUE_TIER=all SEGUE_SEED={seed}");
             return Ok(Self { cases, time_max: Duration::MAX, setting });
         }
         let mut at_finalize = 0;
@@ -147,7 +147,7 @@ impl Choice {
             at_finalize += usize::from(case.state == FINALIZE);
             case.state != FINALIZE || at_finalize == 1
         });
-        Ok(Self { cases, time_max: TIME_MAX, setting: format!("SEGUE_FAULTS_SEED={seed}") })
+        Ok(Self { cases, time_max: TIME_MAX, setting: format!("SEGUE_SEED={seed}") })
     }
 }
 

@@ -75,15 +75,14 @@ fn upgrades_without_end_lose_no_write_and_need_no_hand() -> Result<()> {
         Ok(time) => humantime::parse_duration(&time).with_context(|| format!("SEGUE_SOAK={time}"))?,
         Err(_) => TIME,
     };
-    let seed =
-        env::var("SEGUE_SOAK_SEED").map_or(Ok(SEED), |seed| seed.parse()).context("SEGUE_SOAK_SEED")?;
+    let seed = segue_lab::tier::seed()?.unwrap_or(SEED);
     let mut plan = Plan { routing: Routing::Tproxy, ..Plan::new("redis-6.0", "redis-8.0") };
     (plan.small_disks, plan.own_clocks, plan.options) = (true, true, DURABLE);
     plan.upgrade = "attempts_max = 5";
     let lab = Lab::start(plan)?;
     let mut soak = Soak::new(&lab, seed);
     while soak.rounds == 0 || soak.begun.elapsed() < time {
-        soak.round().with_context(|| format!("SEGUE_SOAK_SEED={seed}, round {}", soak.rounds))?;
+        soak.round().with_context(|| format!("SEGUE_SEED={seed}, round {}", soak.rounds))?;
     }
     soak.assert_troubled()
 }
