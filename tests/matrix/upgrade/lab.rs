@@ -434,7 +434,7 @@ pub fn program(server: &Path, at: &Path) -> Result<()> {
 }
 
 pub fn script() -> PathBuf {
-    workspace().join("tests/matrix/upgrade/store.sh")
+    workspace().join("tests/lab/cluster/store.sh")
 }
 
 fn config(plan: &Plan, sites: &[Site], number: usize) -> Result<String> {

@@ -33,7 +33,7 @@ impl Clock {
     pub fn new(segue: &Path) -> Result<Self> {
         let clock = Self { folder: tempfile::Builder::new().prefix("segue-clock-").tempdir()? };
         let library = clock.folder.path().join("clock.so");
-        let source = workspace().join("tests/netns/upgrade/clock.c");
+        let source = workspace().join("tests/lab/cluster/clock.c");
         let built =
             Command::new("cc").args(["-O2", "-shared", "-fPIC", "-o"]).args([&library, &source]).output()?;
         ensure!(built.status.success(), "cc fails: {}", String::from_utf8_lossy(&built.stderr));

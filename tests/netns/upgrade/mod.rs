@@ -6,6 +6,7 @@ mod confirmed;
 mod crashes;
 mod disk;
 mod faults;
+#[path = "../../lab/cluster/mod.rs"]
 mod lab;
 mod leaders;
 mod libraries;
@@ -15,6 +16,7 @@ mod masters;
 mod restarts;
 mod sentinels;
 mod shards;
+#[path = "../../lab/cluster/site.rs"]
 pub mod site;
 
 use std::{process::Command, sync::Arc, time::Duration};

@@ -236,7 +236,7 @@ pub fn write_program(program: &Path, text: &str) -> Result<()> {
 }
 
 pub fn script() -> PathBuf {
-    workspace().join("tests/matrix/upgrade/store.sh")
+    workspace().join("tests/lab/cluster/store.sh")
 }
 
 #[allow(clippy::expect_used, reason = "the address comes from the lab itself")]
