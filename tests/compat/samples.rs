@@ -13,9 +13,9 @@ use tempfile::TempDir;
 use crate::names::*;
 
 /// Folders with samples, named after the format level of the agreed state in them.
-pub const FORMATS: [&str; 3] = ["format-1", "format-5", "format-6"];
+pub const FORMATS: [&str; 4] = ["format-1", "format-5", "format-6", "format-8"];
 /// Number of losses that n2 had counted in each of them.
-const LOSSES: [u64; FORMATS.len()] = [44, 23, 23];
+const LOSSES: [u64; FORMATS.len()] = [44, 23, 23, 24];
 
 pub fn folder(format: &str) -> PathBuf {
     workspace().join("tests/compat").join(format)
@@ -50,9 +50,9 @@ fn copy_folder(from: &Path, to: &Path) {
 #[test]
 fn the_recorded_log_leads_to_the_recorded_state() {
     let common = ["claim", "command", "ended", "register", "start", "translate"];
-    let own: [&[&str]; FORMATS.len()] =
-        [&["seen"], &["observe", "paused", "raise-format"], &["observe", "paused", "raise-format"]];
-    for (format, own) in FORMATS.into_iter().zip(own) {
+    for format in FORMATS {
+        let own: &[&str] =
+            if format == "format-1" { &["seen"] } else { &["observe", "paused", "raise-format"] };
         assert_log_leads_to_state(format, &[&common[..], own].concat());
     }
 }
@@ -144,7 +144,7 @@ fn loss_counts_and_translation_changes_are_read() {
 /// The name of a file is derived from the stream and its follower. Today's release must find the same file.
 #[test]
 fn the_saved_state_of_every_stream_is_found() {
-    for (format, own_ids) in FORMATS.into_iter().zip([1, 1, 2]) {
+    for (format, own_ids) in FORMATS.into_iter().zip([1, 1, 2, 1]) {
         assert_streams_are_found(format, own_ids);
     }
 }

@@ -156,8 +156,8 @@ fn answers_during_an_upgrade_keep_their_fields() {
     fn again<T: Serialize + DeserializeOwned>(then: &Value) -> Value {
         json!(serde_json::from_value::<T>(then.clone()).unwrap())
     }
-    let recorded: [BTreeMap<String, Value>; 2] =
-        ["format-1", "format-6"].map(|format| samples::json(format, "answers.json"));
+    let recorded: [BTreeMap<String, Value>; 3] =
+        ["format-1", "format-6", "format-8"].map(|format| samples::json(format, "answers.json"));
     let mut compared = 0;
     for (asked, then) in recorded.iter().flatten() {
         let now = match asked.split(['/', ' ']).next_back().unwrap() {
@@ -172,7 +172,7 @@ fn answers_during_an_upgrade_keep_their_fields() {
         assert!(missing.is_empty(), "the answer to {asked} lacks fields:\n{}", missing.join("\n"));
         compared += 1;
     }
-    assert_eq!(compared, 18, "{recorded:?}");
+    assert_eq!(compared, 27, "{recorded:?}");
 }
 
 #[test]
