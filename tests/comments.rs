@@ -82,9 +82,12 @@ fn sources(folder: &Path) -> Vec<PathBuf> {
     found
 }
 
-/// Returns the folder of the crate that a file belongs to.
+/// Returns the folder of the crate that a file belongs to. The layers under `src/` count as part of the root crate.
 fn crate_of(file: &Path) -> &Path {
-    file.ancestors().find(|folder| folder.join("Cargo.toml").is_file()).unwrap()
+    let layers = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
+    file.ancestors()
+        .find(|folder| !folder.starts_with(&layers) && folder.join("Cargo.toml").is_file())
+        .unwrap()
 }
 
 /// Doc comments of a crate.

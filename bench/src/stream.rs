@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, anyhow, bail};
 use segue_lab::port;
 use segue_lab::server::{Options, Server};
-use segue_lab::sidecar::Sidecar;
+use segue_lab::sidecar::{Config, Sidecar};
 use segue_lab::stores::Store;
 
 use crate::goals::{Metric, Sample};
@@ -37,31 +37,15 @@ impl Stream {
         redis::cmd("SAVE").exec(&mut store.client()?)?;
         let snapshot = fs::read(store.folder().join("dump.rdb"))?;
         let listener = TcpListener::bind(("127.0.0.1", 0))?;
-        let [link_port, replica_port, admin, metrics] = port::free_ports()?;
-        let config = format!(
-            r#"
-[node]
-id = "n1"
-protocol = "redis"
-store = "{}"
-release = "redis-8.0"
-[[peer]]
-id = "older"
-store = "127.0.0.1:{replica_port}"
-release = "redis-6.0"
-[[link]]
-listen = "127.0.0.1:{link_port}"
-to = "store"
-peer = "older"
-[log]
-level = "error"
-[admin]
-listen = "127.0.0.1:{admin}"
-[metrics]
-listen = "127.0.0.1:{metrics}"
-"#,
-            listener.local_addr()?
-        );
+        let [link_port, replica_port] = port::free_ports()?;
+        let config = Config::node("n1", listener.local_addr()?).set("release", "redis-8.0");
+        let config = config.peer("older", format!("127.0.0.1:{replica_port}")).set("release", "redis-6.0");
+        let config = config
+            .link(link_port, "store")
+            .set("peer", "older")
+            .lines("[log]")
+            .set("level", "error")
+            .finish()?;
         Ok(Self { listener, sidecar: Sidecar::start(segue, &config)?, link_port, snapshot })
     }
 

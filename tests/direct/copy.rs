@@ -9,7 +9,12 @@ use std::{
     time::{Duration, Instant},
 };
 
-use segue_lab::{child::wait_for, port, sidecar::Sidecar, usage};
+use segue_lab::{
+    child::wait_for,
+    port,
+    sidecar::{Config, Sidecar},
+    usage,
+};
 use serde_json::Value;
 use socket2::SockRef;
 
@@ -31,32 +36,11 @@ impl Lab {
     }
 
     pub fn start_program(program: &Path, limits: &str) -> Self {
-        let [store, link_port, admin, metrics] = port::free_ports().unwrap();
+        let [store, link_port] = port::free_ports().unwrap();
         let store = TcpListener::bind(("127.0.0.1", store)).unwrap();
-        let config = format!(
-            r#"
-[node]
-id = "n1"
-protocol = "redis"
-store = "{store}"
-release = "redis-8.0"
-
-[[link]]
-listen = "127.0.0.1:{link_port}"
-to = "store"
-
-[limits]
-{limits}
-
-[admin]
-listen = "127.0.0.1:{admin}"
-
-[metrics]
-listen = "127.0.0.1:{metrics}"
-"#,
-            store = store.local_addr().unwrap(),
-        );
-        let sidecar = Sidecar::start(program, &config).unwrap();
+        let config = Config::node("n1", store.local_addr().unwrap()).set("release", "redis-8.0");
+        let config = config.link(link_port, "store").lines("[limits]").lines(limits);
+        let sidecar = Sidecar::start(program, &config.finish().unwrap()).unwrap();
         Self { sidecar, store, link_port }
     }
 

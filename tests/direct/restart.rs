@@ -121,7 +121,7 @@ fn take_over(sidecar: &Sidecar) -> ChildProcess {
 fn a_successor_may_have_another_config() {
     let [link, other, admin, metrics] = port::free_ports().unwrap();
     let config = config([link, admin, metrics]);
-    let mut sidecar = Sidecar::start(Path::new(env!("CARGO_BIN_EXE_segue")), &config).unwrap();
+    let sidecar = Sidecar::start(Path::new(env!("CARGO_BIN_EXE_segue")), &config).unwrap();
     let mut client = dial(link).unwrap();
     assert_eq!(ask(&mut client), Some(b'a'));
     let changed = config.replace(&format!(":{link}"), &format!(":{other}"));
@@ -157,7 +157,7 @@ fn a_takeover_without_a_running_sidecar_fails() {
 fn a_successor_that_does_not_start_changes_nothing() {
     let [link, admin, metrics] = port::free_ports().unwrap();
     let good = config([link, admin, metrics]);
-    let mut sidecar = Sidecar::start(Path::new(env!("CARGO_BIN_EXE_segue")), &good).unwrap();
+    let sidecar = Sidecar::start(Path::new(env!("CARGO_BIN_EXE_segue")), &good).unwrap();
     let mut client = dial(link).unwrap();
     assert_eq!(ask(&mut client), Some(b'a'));
     let pid = sidecar.pid();
@@ -186,7 +186,7 @@ fn a_successor_that_does_not_start_changes_nothing() {
 
 #[test]
 fn without_a_mesh_the_operator_removes_the_pin_of_an_upgrade() {
-    let mut sidecar =
+    let sidecar =
         Sidecar::start(Path::new(env!("CARGO_BIN_EXE_segue")), &config(port::free_ports().unwrap())).unwrap();
     sidecar.stop().unwrap();
     let kept = sidecar.folder().join("segue-state/spoken.json");

@@ -235,9 +235,6 @@ impl std::fmt::Display for Write {
 
 impl History {
     /// Returns the acknowledged writes that are missing in the store on this loopback port.
-    ///
-    /// # Errors
-    /// The store does not answer.
     pub fn lost(&self, port: u16) -> Result<Vec<Write>> {
         let mut connection = crate::client::connect(port)?;
         let mut lost = Vec::new();

@@ -119,17 +119,11 @@ impl Browser {
     }
 
     /// Clicks on the button with this text.
-    ///
-    /// # Errors
-    /// Same as [`Self::click`].
     pub fn click_button(&self, text: &str) -> Result<()> {
         self.act_on("xpath", &format!("//button[normalize-space()='{text}']"), "click", &json!({}))
     }
 
     /// Types a text into the element that a CSS selector finds.
-    ///
-    /// # Errors
-    /// Same as [`Self::click`].
     pub fn write(&self, selector: &str, text: &str) -> Result<()> {
         self.act(selector, "value", &json!({ "text": text }))
     }
@@ -154,9 +148,6 @@ impl Browser {
     }
 
     /// Presses a key, such as `\u{e007}` for Enter, in the element that has the focus.
-    ///
-    /// # Errors
-    /// The browser does not answer.
     pub fn press(&self, key: char) -> Result<()> {
         let stroke = ["keyDown", "keyUp"].map(|action| json!({ "type": action, "value": key }));
         let keyboard = json!({ "type": "key", "id": "keyboard", "actions": stroke });
@@ -181,9 +172,6 @@ impl Browser {
     }
 
     /// Changes the size of the page, and whether the user wants dark colours.
-    ///
-    /// # Errors
-    /// The browser does not answer.
     pub fn set_view(&self, (width, height): (u32, u32), dark: bool) -> Result<()> {
         // A window can't be as narrow as a phone.
         let size = json!({ "width": width, "height": height, "deviceScaleFactor": 1, "mobile": false });
@@ -196,9 +184,6 @@ impl Browser {
     }
 
     /// Returns by how many pixels the page is wider than its window.
-    ///
-    /// # Errors
-    /// The browser does not answer.
     pub fn overflow(&self) -> Result<i64> {
         let script = "return document.documentElement.scrollWidth - document.documentElement.clientWidth";
         let overflow = self.send("execute/sync", &json!({ "script": script, "args": [] }))?;
@@ -206,9 +191,6 @@ impl Browser {
     }
 
     /// Returns a picture of the whole page as PNG.
-    ///
-    /// # Errors
-    /// The browser does not answer.
     pub fn screenshot(&self) -> Result<Vec<u8>> {
         let params = json!({ "captureBeyondViewport": true });
         let answer =
@@ -253,9 +235,6 @@ impl Browser {
     }
 
     /// Returns the errors that the page has caused: of scripts, of its security policy, and files that are missing.
-    ///
-    /// # Errors
-    /// The browser does not answer.
     pub fn errors(&self) -> Result<Vec<String>> {
         let log = self.send("se/log", &json!({ "type": "browser" }))?;
         let errors = log.as_array().into_iter().flatten().filter(|entry| entry["level"] == "SEVERE");

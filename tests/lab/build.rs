@@ -9,17 +9,11 @@ use serde_json::Value;
 use crate::cargo::cargo;
 
 /// Builds the optimized sidecar and returns its path.
-///
-/// # Errors
-/// Cargo can't build it.
 pub fn sidecar() -> Result<PathBuf> {
     build(&["--release"])
 }
 
 /// Builds the sidecar that the tests use and returns its path.
-///
-/// # Errors
-/// Cargo can't build it.
 pub fn test_sidecar() -> Result<PathBuf> {
     // Selecting an example enables the features of the tests, so nothing is compiled a second time.
     build(&["--example", "demo"])

@@ -45,8 +45,6 @@ pub struct Info {
 }
 
 impl Info {
-    /// # Errors
-    /// The store does not answer.
     pub fn ask(connection: &mut Connection, section: &str) -> Result<Self> {
         Ok(Self { text: redis::cmd("INFO").arg(section).query(connection)? })
     }
@@ -58,6 +56,19 @@ impl Info {
 
     pub fn fields(&self) -> impl Iterator<Item = (&str, &str)> {
         self.text.lines().filter_map(|line| line.trim_end().split_once(':'))
+    }
+
+    #[must_use]
+    pub fn is_link_up(&self) -> bool {
+        self.get("master_link_status") == Some("up")
+    }
+
+    /// Returns the number of online replicas that have acknowledged everything that this master has written.
+    #[must_use]
+    pub fn replicas_caught_up(&self) -> usize {
+        let offset = format!(",offset={},", self.get("master_repl_offset").unwrap_or_default());
+        let replicas = self.fields().filter(|(name, _)| name.starts_with("slave"));
+        replicas.filter(|(_, replica)| replica.contains("state=online") && replica.contains(&offset)).count()
     }
 
     /// Tells whether the store is rewriting its append-only file or is about to.

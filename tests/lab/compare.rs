@@ -1,6 +1,6 @@
 //! Compares all data of two stores on loopback. The comparison itself is the crate `segue-compare`, which `segue rehearse` uses too.
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 
 pub use segue_compare::{
     Comparison, DIFFERENCES_KEPT_MAX, Difference, Options, What, compare_connected, show,
@@ -16,10 +16,20 @@ pub fn compare(first_port: u16, second_port: u16) -> Result<Comparison> {
     compare_with(first_port, second_port, Options::default())
 }
 
-/// Compares the stores on two loopback ports, with options.
+/// Checks that the stores on two loopback ports have the same data, in at least `keys_min` keys.
 ///
 /// # Errors
-/// Same as [`compare`].
+/// The data differ, or a store does not answer.
+pub fn assert_equal(first_port: u16, second_port: u16, keys_min: u64) -> Result<Comparison> {
+    let comparison = compare(first_port, second_port)?;
+    ensure!(
+        comparison.is_equal() && comparison.keys >= keys_min,
+        "the data differ, or keys are missing: {comparison:#?}"
+    );
+    Ok(comparison)
+}
+
+/// Compares the stores on two loopback ports, with options.
 pub fn compare_with(first_port: u16, second_port: u16, options: Options) -> Result<Comparison> {
     compare_connected(client::connect(first_port)?, client::connect(second_port)?, options)
 }

@@ -23,9 +23,6 @@ pub const RELEASES: [Release; 2] = [FORMAT_1, FORMAT_8];
 
 impl Release {
     /// Returns the path of the release's binary, like [`segue`].
-    ///
-    /// # Errors
-    /// Same as [`segue`].
     pub fn binary(self) -> Result<&'static str> {
         Ok(segue(self.commit)?.to_str().context("the path is not UTF-8")?.to_owned().leak())
     }

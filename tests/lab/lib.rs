@@ -11,6 +11,7 @@ pub mod child;
 pub mod client;
 pub mod client_libraries;
 pub mod clients;
+pub mod cluster;
 mod command;
 pub mod compare;
 pub mod damage;
@@ -54,18 +55,25 @@ pub fn workspace() -> PathBuf {
     lab.ancestors().nth(2).unwrap_or(lab).to_owned()
 }
 
+/// Returns the last lines of a log, for an error message.
+#[must_use]
+pub fn tail(log: &str) -> String {
+    const LINES: usize = 40;
+    let lines: Vec<&str> = log.lines().collect();
+    lines[lines.len().saturating_sub(LINES)..].join("\n")
+}
+
+/// Returns the text of a log, which is empty if the file is missing.
+fn read_log(file: &Path) -> String {
+    String::from_utf8_lossy(&fs::read(file).unwrap_or_default()).into_owned()
+}
+
 /// Returns the Rust files below a folder, without those of builds.
-///
-/// # Errors
-/// A folder can't be read.
 pub fn rust_files(folder: &Path) -> io::Result<Vec<PathBuf>> {
     files_with("rs", folder)
 }
 
 /// Returns the pages of the manual below a folder.
-///
-/// # Errors
-/// A folder can't be read.
 pub fn pages(folder: &Path) -> io::Result<Vec<PathBuf>> {
     files_with("md", folder)
 }

@@ -7,6 +7,7 @@
 use std::{
     env,
     fs::{self, File},
+    net::SocketAddr,
     os::fd::AsFd,
     path::PathBuf,
     process::{self, Command},
@@ -45,6 +46,7 @@ pub struct Network {
 
 #[derive(Clone, Debug)]
 pub struct Host {
+    /// Name of the host's namespace, which is empty for [`Host::LOOPBACK`].
     namespace: String,
     /// Number of the host, beginning with 1.
     number: u8,
@@ -123,17 +125,11 @@ impl Network {
     }
 
     /// Disconnects a host from all others. Packets in both directions are lost.
-    ///
-    /// # Errors
-    /// The kernel refuses.
     pub fn cut_off(&self, host: &Host) -> Result<()> {
         ip(&format!("-n {} link set host{} down", self.bridge, host.number))
     }
 
     /// Reconnects a host.
-    ///
-    /// # Errors
-    /// The kernel refuses.
     pub fn rejoin(&self, host: &Host) -> Result<()> {
         ip(&format!("-n {} link set host{} up", self.bridge, host.number))
     }
@@ -150,10 +146,19 @@ impl Drop for Network {
 }
 
 impl Host {
+    /// The machine itself, for code that works with and without namespaces.
+    pub const LOOPBACK: Self = Self { namespace: String::new(), number: 0 };
+
+    /// Returns the IPv4 address with a port.
+    #[must_use]
+    pub fn address(&self, port: u16) -> SocketAddr {
+        (if self.namespace.is_empty() { [127, 0, 0, 1] } else { [10, 77, 0, self.number] }, port).into()
+    }
+
     /// Returns the address `10.77.0.<number>`, in a network with a prefix of 24 bits.
     #[must_use]
     pub fn ipv4(&self) -> String {
-        format!("10.77.0.{}", self.number)
+        self.address(0).ip().to_string()
     }
 
     /// Returns the address `fd77::<number>`, in a network with a prefix of 64 bits.
@@ -163,9 +168,6 @@ impl Host {
     }
 
     /// Drops all packets between this host and the others that come from or go to this TCP port.
-    ///
-    /// # Errors
-    /// The kernel refuses.
     pub fn block(&self, port: u16) -> Result<()> {
         let ends = format!("tcp sport {port} drop; tcp dport {port} drop");
         let rules = ["input", "output"]
@@ -175,9 +177,6 @@ impl Host {
     }
 
     /// Removes all blocks of ports.
-    ///
-    /// # Errors
-    /// The kernel refuses.
     pub fn unblock(&self) -> Result<()> {
         self.output(Command::new("nft").args(["delete", "table", "inet", BLOCKED])).map(drop)
     }
@@ -187,6 +186,9 @@ impl Host {
     /// # Errors
     /// The host can't be entered, or the function fails.
     pub fn enter<T: Send>(&self, work: impl FnOnce() -> Result<T> + Send) -> Result<T> {
+        if self.namespace.is_empty() {
+            return work();
+        }
         let entered = || {
             let path = PathBuf::from("/run/netns").join(&self.namespace);
             let namespace = File::open(&path).with_context(|| format!("cannot open {}", path.display()))?;

@@ -31,17 +31,11 @@ struct Block {
 }
 
 /// Returns a port that is free now, and that no other caller gets, in this process or another.
-///
-/// # Errors
-/// No port is free.
 pub fn free() -> Result<u16> {
     free_ports().map(|[port]| port)
 }
 
 /// Returns several ports like [`free`].
-///
-/// # Errors
-/// Same as [`free`].
 pub fn free_ports<const N: usize>() -> Result<[u16; N]> {
     let mut ports = [0; N];
     for port in &mut ports {
@@ -52,17 +46,11 @@ pub fn free_ports<const N: usize>() -> Result<[u16; N]> {
 
 /// Returns a port like [`free`], if the port that is higher by `offset` is free too. No other caller gets either of
 /// them.
-///
-/// # Errors
-/// Same as [`free`].
 pub fn free_with_one_above(offset: u16) -> Result<u16> {
     first_free(&[0, offset])
 }
 
 /// Returns the first of `count` ports in a row that are all free. No other caller gets any of them.
-///
-/// # Errors
-/// Same as [`free`].
 pub fn free_row(count: u16) -> Result<u16> {
     first_free(&(0..count).collect::<Vec<_>>())
 }

@@ -77,25 +77,16 @@ impl Programs {
     }
 
     /// Returns etcd and etcdctl, and fetches them if they are missing.
-    ///
-    /// # Errors
-    /// Same as [`Self::proxies`].
     pub fn etcd() -> Result<Self> {
         Self::fetch(&crate::workspace().join("target/peers/etcd"), ETCD)
     }
 
     /// Returns Prometheus and promtool, and fetches them if they are missing.
-    ///
-    /// # Errors
-    /// Same as [`Self::proxies`].
     pub fn prometheus() -> Result<Self> {
         Self::fetch(&crate::workspace().join("target/peers/prometheus"), PROMETHEUS)
     }
 
     /// Returns MooseFS of a Debian suite, and fetches it if it is missing. Bookworm has 3.0, and trixie 4.x.
-    ///
-    /// # Errors
-    /// Same as [`Self::proxies`].
     pub fn moosefs(suite: &str) -> Result<Self> {
         let folder = crate::workspace().join("target/peers").join(format!("moosefs-{suite}"));
         Self::from_debian(suite, &folder, MOOSEFS)
@@ -103,41 +94,26 @@ impl Programs {
 
     /// Returns what leads clients to a master, HAProxy and `arping`, with the `socat` that talks to HAProxy. Fetches them if they
     /// are missing.
-    ///
-    /// # Errors
-    /// Same as [`Self::proxies`].
     pub fn leaders() -> Result<Self> {
         Self::fetch(&crate::workspace().join("target/peers/leaders"), LEADERS)
     }
 
     /// Returns Consul, and fetches it if it is missing.
-    ///
-    /// # Errors
-    /// Same as [`Self::proxies`].
     pub fn consul() -> Result<Self> {
         Self::from_debian(CONSUL_SUITE, &crate::workspace().join("target/peers/consul"), CONSUL)
     }
 
     /// Returns the DNS server BIND with `nsupdate`, and fetches them if they are missing.
-    ///
-    /// # Errors
-    /// Same as [`Self::proxies`].
     pub fn bind() -> Result<Self> {
         Self::fetch(&crate::workspace().join("target/peers/bind"), BIND)
     }
 
     /// Returns the modules of redis-py for Python 3, and fetches them if they are missing.
-    ///
-    /// # Errors
-    /// Same as [`Self::proxies`].
     pub fn redis_py() -> Result<Self> {
         Self::fetch(&crate::workspace().join("target/peers/redis-py"), REDIS_PY)
     }
 
     /// Returns redigo and a Go compiler, and fetches them if they are missing.
-    ///
-    /// # Errors
-    /// Same as [`Self::proxies`].
     pub fn redigo() -> Result<Self> {
         Self::fetch(&crate::workspace().join("target/peers/redigo"), REDIGO)
     }
@@ -147,9 +123,6 @@ impl Programs {
     }
 
     /// Returns packages of a Debian suite with their libraries, and fetches them into the folder if they are missing.
-    ///
-    /// # Errors
-    /// Same as [`Self::proxies`].
     pub fn from_debian(suite: &str, folder: &Path, names: &[&str]) -> Result<Self> {
         Self::unpack_once(folder, |downloads, root| {
             let apt = Apt::open(&folder.join("apt"), &[suite])?;

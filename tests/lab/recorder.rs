@@ -43,9 +43,6 @@ struct Sent {
 
 impl Recorder {
     /// Listens on a free loopback port, and connects each replica there to the server on the port `to`.
-    ///
-    /// # Errors
-    /// No port is free.
     pub fn start(to: u16) -> Result<Self> {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
         let port = listener.local_addr()?.port();

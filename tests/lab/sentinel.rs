@@ -53,9 +53,6 @@ impl Sentinel {
     }
 
     /// Starts a sentinel with more lines in its config.
-    ///
-    /// # Errors
-    /// Same as [`Self::start`].
     pub fn start_with(store: &Store, options: &Options, lines: &str) -> Result<Self> {
         let Options { port, bind, master, down_after_ms, user } = options;
         let folder = tempfile::Builder::new().prefix("segue-sentinel-").tempdir()?;
@@ -82,8 +79,6 @@ impl Sentinel {
         Ok(Self { process: ChildProcess::spawn(&mut command)?, command, port: *port, user: *user, folder })
     }
 
-    /// # Errors
-    /// The sentinel does not answer.
     pub fn client(&self) -> Result<Connection> {
         client::connect(self.port)
     }
@@ -102,18 +97,12 @@ impl Sentinel {
     }
 
     /// Starts the sentinel again after [`Self::kill9`].
-    ///
-    /// # Errors
-    /// The program can't be started.
     pub fn restart(&mut self) -> Result<()> {
         self.process = ChildProcess::spawn(&mut self.command)?;
         Ok(())
     }
 
     /// Starts the sentinel again after [`Self::kill9`], by the program of another release.
-    ///
-    /// # Errors
-    /// The program can't be started.
     pub fn restart_as(&mut self, store: &Store) -> Result<()> {
         self.command = command(store, &self.config(), self.user);
         self.restart()
@@ -126,18 +115,12 @@ impl Sentinel {
     }
 
     /// Returns a field of `SENTINEL MASTER`.
-    ///
-    /// # Errors
-    /// The sentinel does not answer.
     pub fn field(&self, name: &str) -> Result<Option<String>> {
         let fields: Vec<String> = cmd("SENTINEL").arg("MASTER").arg(GROUP).query(&mut self.client()?)?;
         Ok(fields.chunks_exact(2).find(|pair| pair[0] == name).map(|pair| pair[1].clone()))
     }
 
     /// Returns the master that the sentinel names to clients.
-    ///
-    /// # Errors
-    /// The sentinel does not answer.
     pub fn master(&self) -> Result<SocketAddr> {
         let ask = cmd("SENTINEL").arg("GET-MASTER-ADDR-BY-NAME").arg(GROUP).take();
         let (host, port): (String, u16) = ask.query(&mut self.client()?)?;
@@ -147,8 +130,6 @@ impl Sentinel {
         found.next().with_context(|| format!("{host} has no address"))
     }
 
-    /// # Errors
-    /// The sentinel does not answer.
     pub fn set_down_after(&self, milliseconds: u32) -> Result<()> {
         let mut set = cmd("SENTINEL");
         set.arg("SET").arg(GROUP).arg("down-after-milliseconds").arg(milliseconds);

@@ -19,9 +19,10 @@ use crate::stores::{Family, Store, Version, module_libraries};
 
 /// Time limit for a store to start and answer a `PING`, which includes loading a large file.
 pub const START_TIME_MAX: Duration = Duration::from_secs(60);
+/// Time limit for a sync. A full sync of the tests' data takes a second or two, and longer on a busy machine.
+pub const SYNC_TIME_MAX: Duration = Duration::from_secs(120);
 /// Number of ports that are tried if other processes take them first.
 const PORT_TRIES_MAX: u32 = 5;
-const LOG_TAIL_LINES: usize = 12;
 
 #[derive(Clone, Debug, Default)]
 pub struct Options {
@@ -116,23 +117,15 @@ impl Server {
     }
 
     /// Opens a new connection to database 0.
-    ///
-    /// # Errors
-    /// The store does not answer.
     pub fn client(&self) -> Result<Connection> {
         client::connect(self.port).with_context(|| self.log_tail())
     }
 
-    /// # Errors
-    /// The store does not answer.
     pub fn info(&self, section: &str) -> Result<Info> {
         Info::ask(&mut self.client()?, section)
     }
 
     /// Tells whether the store is rewriting its append-only file or is about to.
-    ///
-    /// # Errors
-    /// The store does not answer.
     pub fn rewrites_aof(&self) -> Result<bool> {
         self.info("persistence")?.rewrites_aof()
     }
@@ -145,14 +138,21 @@ impl Server {
         Ok(redis::cmd("REPLICAOF").arg("127.0.0.1").arg(port).exec(&mut self.client()?)?)
     }
 
+    /// Waits until the link to the server's master is up.
+    ///
+    /// # Errors
+    /// The link stays down.
+    pub fn await_link_up(&self) -> Result<()> {
+        let up = wait_for(SYNC_TIME_MAX, || Ok(self.info("replication")?.is_link_up().then_some(())))?;
+        up.with_context(|| format!("the replica's link does not come up\n{}", self.log_tail()))
+    }
+
     /// Returns the store's log, which continues over restarts.
     #[must_use]
     pub fn log_text(&self) -> String {
         log_text(self.folder.path())
     }
 
-    /// # Errors
-    /// The process can't be waited for.
     pub fn is_running(&mut self) -> Result<bool> {
         Ok(self.child.exited()?.is_none())
     }
@@ -162,41 +162,27 @@ impl Server {
         self.child.pid()
     }
 
-    /// # Errors
-    /// The process has ended.
     pub fn memory(&self) -> Result<Memory> {
         self.child.memory()
     }
 
     /// Ends the store with SIGTERM. It keeps its data folder and its port.
-    ///
-    /// # Errors
-    /// The process can neither be signalled nor waited for.
     pub fn stop(&mut self) -> Result<()> {
         self.child.terminate().map(drop)
     }
 
     /// Ends the store with SIGKILL.
-    ///
-    /// # Errors
-    /// Same as [`Self::stop`].
     pub fn kill9(&mut self) -> Result<()> {
         self.child.kill().map(drop)
     }
 
     /// Starts the store again with the same port and data folder. A store that still runs is ended first.
-    ///
-    /// # Errors
-    /// Same as [`Self::start`].
     pub fn restart(&mut self) -> Result<()> {
         let store = self.store.clone();
         self.restart_as(&store)
     }
 
     /// Restarts the store with the programs of another release: an upgrade or a rollback in place.
-    ///
-    /// # Errors
-    /// Same as [`Self::start`].
     pub fn restart_as(&mut self, store: &Store) -> Result<()> {
         self.stop()?;
         self.store = store.clone();
@@ -299,7 +285,7 @@ fn lab_arguments(store: &Store, folder: &Path, port: u16) -> Vec<String> {
     set("port", &port.to_string());
     set("bind", "127.0.0.1");
     set("dir", &folder.display().to_string());
-    set("logfile", &log_path(folder).display().to_string());
+    set("logfile", &folder.join("log").display().to_string());
     set("loglevel", "verbose");
     set("save", "");
     set("appendonly", "no");
@@ -310,18 +296,11 @@ fn lab_arguments(store: &Store, folder: &Path, port: u16) -> Vec<String> {
     arguments
 }
 
-fn log_path(folder: &Path) -> PathBuf {
-    folder.join("log")
-}
-
 fn log_text(folder: &Path) -> String {
-    fs::read(log_path(folder)).map(|bytes| String::from_utf8_lossy(&bytes).into_owned()).unwrap_or_default()
+    crate::read_log(&folder.join("log"))
 }
 
 fn log_tail(store: &Store, folder: &Path) -> String {
-    let output = fs::read_to_string(folder.join("stdout")).unwrap_or_default();
-    let text = log_text(folder) + &output;
-    let lines: Vec<&str> = text.lines().collect();
-    let tail = lines.get(lines.len().saturating_sub(LOG_TAIL_LINES)..).unwrap_or_default().join("\n");
-    format!("end of the log of {}:\n{tail}", store.name())
+    let text = log_text(folder) + &crate::read_log(&folder.join("stdout"));
+    format!("end of the log of {}:\n{}", store.name(), crate::tail(&text))
 }

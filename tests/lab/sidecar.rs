@@ -1,11 +1,15 @@
 //! A `segue` program that runs on loopback, with methods for its admin API.
 
+use std::env;
+use std::fmt::Display;
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
+use std::sync::LazyLock;
 use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, bail};
+use parking_lot::Mutex;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 use tempfile::TempDir;
@@ -15,14 +19,67 @@ use crate::child::{ChildProcess, Memory, wait_for};
 /// Time limit for the sidecar to start and answer `/readyz` with 200.
 pub const READY_TIME_MAX: Duration = Duration::from_secs(60);
 const REQUEST_TIME_MAX: Duration = Duration::from_secs(30);
-const LOG_TAIL_LINES: usize = 12;
+
+/// Returns the `segue` that cargo built together with the running test or example.
+#[must_use]
+pub fn binary() -> &'static str {
+    static BINARY: LazyLock<String> = LazyLock::new(|| {
+        // Tests are in target/<profile>/deps, and examples in target/<profile>/examples.
+        let own = env::current_exe().unwrap_or_default();
+        own.parent().unwrap_or(&own).with_file_name("segue").display().to_string()
+    });
+    &BINARY
+}
+
+/// The text of a config file, built table by table.
+#[derive(Clone, Debug)]
+#[must_use]
+pub struct Config(pub String);
+
+impl Config {
+    /// Begins with `[node]` for a Redis server.
+    pub fn node(id: &str, store: impl Display) -> Self {
+        Self(format!("[node]\nid = \"{id}\"\nprotocol = \"redis\"\nstore = \"{store}\"\n"))
+    }
+
+    pub fn peer(self, id: &str, store: impl Display) -> Self {
+        self.lines("[[peer]]").set("id", id).set("store", store)
+    }
+
+    /// Adds a link that listens on loopback.
+    pub fn link(self, port: u16, to: &str) -> Self {
+        self.lines("[[link]]").set("listen", format!("127.0.0.1:{port}")).set("to", to)
+    }
+
+    /// Adds a string to the last table.
+    pub fn set(self, key: &str, value: impl Display) -> Self {
+        self.lines(format!("{key} = \"{value}\""))
+    }
+
+    /// Adds keys of the last table, or further tables.
+    pub fn lines(self, lines: impl Display) -> Self {
+        Self(format!("{}{lines}\n", self.0))
+    }
+
+    /// Adds `[admin]` and `[metrics]` on free ports, and returns the text.
+    pub fn finish(self) -> Result<String> {
+        let listen = |port| format!("listen = \"127.0.0.1:{port}\"");
+        let [admin, metrics] = crate::port::free_ports()?.map(listen);
+        Ok(self.lines("[admin]").lines(admin).lines("[metrics]").lines(metrics).0)
+    }
+
+    /// Finishes the config, and starts the sidecar of this build with it.
+    pub fn start(self) -> Result<Sidecar> {
+        Sidecar::start(Path::new(binary()), &self.finish()?)
+    }
+}
 
 /// A running sidecar. When this value is dropped, the sidecar is ended and its folder removed.
 #[derive(Debug)]
 pub struct Sidecar {
-    binary: PathBuf,
+    binary: Mutex<PathBuf>,
     /// Declared before `folder`, so that the process has ended when the folder is removed.
-    child: ChildProcess,
+    child: Mutex<ChildProcess>,
     folder: TempDir,
     admin: String,
     metrics: Option<String>,
@@ -47,13 +104,10 @@ impl Sidecar {
         let agent = agent();
         let child = launch(binary, folder.path(), &admin, &agent)?;
         let metrics = listen_address(&config, "metrics");
-        Ok(Self { binary: binary.to_owned(), folder, admin, metrics, agent, child })
+        Ok(Self { binary: binary.to_owned().into(), folder, admin, metrics, agent, child: child.into() })
     }
 
     /// Starts a sidecar with the files of a folder that `segue init` has written. They are copied.
-    ///
-    /// # Errors
-    /// Same as [`Self::start`].
     pub fn start_from(binary: &Path, written: &Path) -> Result<Self> {
         let folder = tempfile::Builder::new().prefix("segue-sidecar-").tempdir()?;
         for file in fs::read_dir(written)? {
@@ -77,26 +131,28 @@ impl Sidecar {
         &self.admin
     }
 
-    /// Sends `GET /v1/losses`.
-    ///
     /// # Errors
-    /// Same as [`Self::status`].
+    /// The config has no `[metrics]`.
+    pub fn metrics_port(&self) -> Result<u16> {
+        Ok(self
+            .metrics
+            .as_ref()
+            .and_then(|address| address.rsplit(':').next())
+            .context("no metrics")?
+            .parse()?)
+    }
+
+    /// Sends `GET /v1/losses`.
     pub fn losses(&self) -> Result<Value> {
         self.get_json("/v1/losses")
     }
 
     /// Sends `GET /v1/translation`.
-    ///
-    /// # Errors
-    /// Same as [`Self::status`].
     pub fn translation(&self) -> Result<Value> {
         self.get_json("/v1/translation")
     }
 
     /// Sends `GET /v1/upgrade`.
-    ///
-    /// # Errors
-    /// Same as [`Self::status`].
     pub fn upgrade(&self) -> Result<Value> {
         self.get_json("/v1/upgrade")
     }
@@ -122,9 +178,6 @@ impl Sidecar {
     }
 
     /// Returns the value of one sample, such as `segue_links` or `segue_losses_total{kind="functions"}`.
-    ///
-    /// # Errors
-    /// Same as [`Self::metrics`].
     pub fn metric(&self, sample: &str) -> Result<Option<f64>> {
         let text = self.metrics()?;
         let value = text.lines().find_map(|line| line.strip_prefix(sample)?.strip_prefix(' '));
@@ -134,7 +187,7 @@ impl Sidecar {
     /// Returns the standard output and error of the sidecar, which continue over restarts.
     #[must_use]
     pub fn log_text(&self) -> String {
-        log_text(self.folder.path())
+        crate::read_log(&self.folder.path().join("log"))
     }
 
     /// Returns the folder with the config and the log.
@@ -143,55 +196,54 @@ impl Sidecar {
         self.folder.path()
     }
 
+    /// Returns a `segue` command of this build with the sidecar's config, which runs in the sidecar's folder.
+    #[must_use]
+    pub fn command(&self, words: &[&str]) -> Command {
+        let mut command = Command::new(binary());
+        command.args(words).arg("--config").arg(self.folder().join("segue.toml")).current_dir(self.folder());
+        command
+    }
+
     #[must_use]
     pub fn pid(&self) -> u32 {
-        self.child.pid()
+        self.child.lock().pid()
     }
 
-    /// # Errors
-    /// The process has ended.
     pub fn rss_bytes(&self) -> Result<Memory> {
-        self.child.memory()
+        self.child.lock().memory()
     }
 
-    /// # Errors
-    /// The process can't be waited for.
-    pub fn is_running(&mut self) -> Result<bool> {
-        Ok(self.child.exited()?.is_none())
+    pub fn is_running(&self) -> Result<bool> {
+        Ok(self.child.lock().exited()?.is_none())
     }
 
     /// Ends the sidecar with SIGTERM, as a service manager does.
-    ///
-    /// # Errors
-    /// The process can neither be signalled nor waited for.
-    pub fn stop(&mut self) -> Result<()> {
-        self.child.terminate().map(drop)
+    pub fn stop(&self) -> Result<()> {
+        self.child.lock().terminate().map(drop)
     }
 
     /// Ends the sidecar with SIGKILL.
-    ///
-    /// # Errors
-    /// Same as [`Self::stop`].
-    pub fn kill9(&mut self) -> Result<()> {
-        self.child.kill().map(drop)
+    pub fn kill9(&self) -> Result<()> {
+        self.child.lock().kill().map(drop)
+    }
+
+    /// Suspends the sidecar with SIGSTOP until the result is dropped.
+    pub fn freeze(&self) -> Result<Frozen> {
+        let pid = Pid::from_raw(self.pid().cast_signed()).context("no process ID")?;
+        kill_process(pid, Signal::STOP)?;
+        Ok(Frozen(pid))
     }
 
     /// Starts the sidecar again with the same config and folder. One that still runs is ended first.
-    ///
-    /// # Errors
-    /// Same as [`Self::start`].
-    pub fn restart(&mut self) -> Result<()> {
+    pub fn restart(&self) -> Result<()> {
         self.stop()?;
-        self.child = launch(&self.binary, self.folder.path(), &self.admin, &self.agent)?;
+        *self.child.lock() = launch(&self.binary.lock(), self.folder.path(), &self.admin, &self.agent)?;
         Ok(())
     }
 
     /// Replaces the sidecar by another `segue` program, with the same config and folder.
-    ///
-    /// # Errors
-    /// Same as [`Self::start`].
-    pub fn replace(&mut self, binary: &Path) -> Result<()> {
-        binary.clone_into(&mut self.binary);
+    pub fn replace(&self, binary: &Path) -> Result<()> {
+        *self.binary.lock() = binary.to_owned();
         self.restart()
     }
 
@@ -200,18 +252,18 @@ impl Sidecar {
     ///
     /// # Errors
     /// The successor ends, the old process does not end within [`READY_TIME_MAX`], or the sidecar is not ready then.
-    pub fn take_over(&mut self, binary: &Path) -> Result<()> {
+    pub fn take_over(&self, binary: &Path) -> Result<()> {
         let mut successor = spawn(binary, self.folder.path(), &["--takeover"])?;
         let replaced = wait_for(READY_TIME_MAX, || {
             if let Some(status) = successor.exited()? {
                 bail!("the successor ended, {status}\n{}", self.log_tail());
             }
-            self.child.exited()
+            self.child.lock().exited()
         })?;
         replaced.with_context(|| format!("the replaced sidecar does not end\n{}", self.log_tail()))?;
-        binary.clone_into(&mut self.binary);
-        self.child = successor;
-        await_ready(&mut self.child, self.folder.path(), &self.admin, &self.agent)
+        *self.binary.lock() = binary.to_owned();
+        *self.child.lock() = successor;
+        await_ready(&mut self.child.lock(), self.folder.path(), &self.admin, &self.agent)
     }
 
     /// Ends the sidecar but keeps its config and log. Returns their folder.
@@ -229,6 +281,16 @@ impl Sidecar {
 
     fn log_tail(&self) -> String {
         log_tail(self.folder.path())
+    }
+}
+
+/// A suspended sidecar, which resumes when this value is dropped.
+#[derive(Debug)]
+pub struct Frozen(Pid);
+
+impl Drop for Frozen {
+    fn drop(&mut self) {
+        let _may_be_gone = kill_process(self.0, Signal::CONT);
     }
 }
 
@@ -321,15 +383,8 @@ fn listen_address(config: &str, table: &str) -> Option<String> {
     line.split('"').nth(1).map(str::to_owned)
 }
 
-fn log_text(folder: &Path) -> String {
-    fs::read(folder.join("log")).map(|bytes| String::from_utf8_lossy(&bytes).into_owned()).unwrap_or_default()
-}
-
 fn log_tail(folder: &Path) -> String {
-    let text = log_text(folder);
-    let lines: Vec<&str> = text.lines().collect();
-    let tail = lines.get(lines.len().saturating_sub(LOG_TAIL_LINES)..).unwrap_or_default().join("\n");
-    format!("end of the sidecar's log:\n{tail}")
+    format!("end of the sidecar's log:\n{}", crate::tail(&crate::read_log(&folder.join("log"))))
 }
 
 #[cfg(test)]

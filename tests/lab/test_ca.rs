@@ -40,17 +40,11 @@ impl TestCa {
 
     /// Issues a certificate with the files `<name>.crt` and `<name>.key`. Files of an earlier certificate with this
     /// name are replaced.
-    ///
-    /// # Errors
-    /// Same as [`Self::new`].
     pub fn issue(&self, name: &str) -> Result<Certificate> {
         self.sign(name, params(name, &["127.0.0.1", "localhost"])?)
     }
 
     /// Issues a certificate that has expired.
-    ///
-    /// # Errors
-    /// Same as [`Self::new`].
     pub fn issue_expired(&self, name: &str) -> Result<Certificate> {
         let mut params = params(name, &["127.0.0.1", "localhost"])?;
         params.not_after = date_time_ymd(2001, 1, 1);
@@ -58,9 +52,6 @@ impl TestCa {
     }
 
     /// Issues a certificate that is not valid yet.
-    ///
-    /// # Errors
-    /// Same as [`Self::new`].
     pub fn issue_early(&self, name: &str) -> Result<Certificate> {
         let mut params = params(name, &["127.0.0.1", "localhost"])?;
         params.not_before = date_time_ymd(4000, 1, 1);
@@ -68,17 +59,11 @@ impl TestCa {
     }
 
     /// Issues a certificate for another host.
-    ///
-    /// # Errors
-    /// Same as [`Self::new`].
     pub fn issue_for_host(&self, name: &str, host: &str) -> Result<Certificate> {
         self.sign(name, params(name, &[host])?)
     }
 
     /// Issues a certificate that no client may use.
-    ///
-    /// # Errors
-    /// Same as [`Self::new`].
     pub fn issue_for_servers(&self, name: &str) -> Result<Certificate> {
         let mut params = params(name, &["127.0.0.1", "localhost"])?;
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];

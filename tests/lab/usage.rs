@@ -9,9 +9,6 @@ use rustix::thread::{CpuSet, sched_getaffinity, sched_setaffinity};
 
 /// Returns the user and system time that a process has used, in seconds: fields 14 and 15 of `/proc/<pid>/stat`,
 /// proc(5).
-///
-/// # Errors
-/// The process has ended.
 pub fn cpu_s(pid: u32) -> Result<f64> {
     let path = format!("/proc/{pid}/stat");
     let text = fs::read_to_string(&path).with_context(|| format!("cannot read {path}"))?;

@@ -10,9 +10,7 @@ use segue_lab::{
     stores::Store,
 };
 
-use crate::cluster::{
-    NO_PINGS, Plan, SYNC_TIME_MAX, WAIT_MS, await_acknowledged_by, beside, follow, link_is_up, syncs,
-};
+use crate::cluster::{NO_PINGS, Plan, SYNC_TIME_MAX, WAIT_MS, await_acknowledged_by, beside, syncs};
 
 const KEYS_PER_TYPE: u32 = 20;
 
@@ -21,13 +19,8 @@ fn start(store: &str) -> Result<Server> {
 }
 
 fn follow_until_up(replica: &Server, port: u16) -> Result<()> {
-    follow(replica, port)?;
-    await_up(replica)
-}
-
-fn await_up(replica: &Server) -> Result<()> {
-    wait_for(SYNC_TIME_MAX, || Ok(link_is_up(replica)?.then_some(())))?
-        .with_context(|| format!("the link stays down:\n{}", replica.log_text()))
+    replica.replicate_from(port)?;
+    replica.await_link_up()
 }
 
 /// Writes commands of all kinds, some with an expiry. Translated to 6.0 they change in length, which shifts the
@@ -67,12 +60,7 @@ fn await_same_position(server: &Server, like: &Server) -> Result<()> {
 }
 
 fn assert_equal(first: &Server, second: &Server) -> Result<()> {
-    let comparison = compare::compare(first.port(), second.port())?;
-    ensure!(
-        comparison.is_equal() && comparison.keys > 100,
-        "the data differ, or keys are missing: {comparison:#?}"
-    );
-    Ok(())
+    compare::assert_equal(first.port(), second.port(), 101).map(drop)
 }
 
 #[test]

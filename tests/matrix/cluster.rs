@@ -1,20 +1,18 @@
 //! Helpers for tests with a master, a sidecar beside it, and replicas that reach the master through it.
 
-use std::{path::Path, time::Duration};
-
 use anyhow::{Context, Result, ensure};
+pub use segue_lab::server::SYNC_TIME_MAX;
 use segue_lab::{
     child::wait_for,
     compare::{self, Comparison},
     port,
     server::{Options, Server},
-    sidecar::Sidecar,
+    sidecar::{Config, Sidecar},
     stores::Store,
+    tail,
 };
 use serde_json::Value;
 
-/// Time limit for a sync. A full sync of the tests' data takes a second or two, and longer on a busy machine.
-pub const SYNC_TIME_MAX: Duration = Duration::from_secs(120);
 /// Timeout of a `WAIT`, in milliseconds: long enough for a replica on a busy machine.
 pub const WAIT_MS: u32 = 60_000;
 /// Text that a replica logs when it rejects a command from its master.
@@ -68,50 +66,12 @@ impl Plan<'_> {
             Server::start(&Store::want(self.master)?, Options::new().arguments(self.master_arguments))?;
         let replica =
             Server::start(&Store::want(self.replica)?, Options::new().arguments(self.replica_arguments))?;
-        let [link_port, admin, metrics] = port::free_ports()?;
-        let config = format!(
-            r#"
-[node]
-id = "n1"
-protocol = "redis"
-store = "{master}"
-release = "{release}"
-{node}
-
-[[peer]]
-id = "n2"
-store = "{replica}"
-release = "auto"
-
-[[link]]
-listen = "127.0.0.1:{link_port}"
-to = "store"
-
-[translation]
-mode = "{mode}"
-loss = "{loss}"
-second_connection = "{second_connection}"
-
-[limits]
-pairing_timeout_ms = 30000
-{limits}
-
-[admin]
-listen = "127.0.0.1:{admin}"
-
-[metrics]
-listen = "127.0.0.1:{metrics}"
-"#,
-            master = master.address(),
-            replica = replica.address(),
-            release = self.release,
-            node = self.node,
-            limits = self.limits,
-            loss = self.loss,
-            mode = self.mode,
-            second_connection = self.second_connection,
-        );
-        let sidecar = Sidecar::start(Path::new(env!("CARGO_BIN_EXE_segue")), &config)?;
+        let link_port = port::free()?;
+        let config = Config::node("n1", master.address()).set("release", self.release).lines(self.node);
+        let config = config.peer("n2", replica.address()).set("release", "auto").link(link_port, "store");
+        let config = config.lines("[translation]").set("mode", self.mode).set("loss", self.loss);
+        let config = config.set("second_connection", self.second_connection);
+        let sidecar = config.lines("[limits]\npairing_timeout_ms = 30000").lines(self.limits).start()?;
         Ok(Cluster { master, sidecar, replica, link_port })
     }
 
@@ -126,36 +86,22 @@ listen = "127.0.0.1:{metrics}"
 
 impl Cluster {
     pub fn replicate(&self) -> Result<()> {
-        follow(&self.replica, self.link_port)
+        self.replica.replicate_from(self.link_port)
     }
 
     pub fn await_link_up(&self) -> Result<()> {
-        wait_for(SYNC_TIME_MAX, || Ok(link_is_up(&self.replica)?.then_some(())))?
-            .with_context(|| self.logs("the replica's link does not come up"))
+        self.replica.await_link_up().with_context(|| self.logs("the replica does not sync"))
     }
 
     /// Waits until the replica has acknowledged everything that the master has written.
     pub fn await_equal_offsets(&self) -> Result<()> {
-        wait_for(SYNC_TIME_MAX, || {
-            let info = self.master.info("replication")?;
-            let written = info.number("master_repl_offset")?;
-            let acknowledged = info.get("slave0").and_then(|replica| field(replica, "offset")?.parse().ok());
-            Ok((acknowledged == Some(written)).then_some(()))
-        })?
-        .with_context(|| self.logs("the acknowledged offset does not reach the master's"))
+        await_acknowledged_by(1, &self.master).with_context(|| self.logs("the replica lags"))
     }
 
     /// Waits for equal offsets, then compares all data and looks for rejected commands.
     pub fn assert_equal(&self) -> Result<Comparison> {
         self.await_equal_offsets()?;
-        let comparison = compare::compare(self.master.port(), self.replica.port())?;
-        ensure!(
-            comparison.is_equal(),
-            "{} of {} keys differ: {:#?}",
-            comparison.differences_total,
-            comparison.keys,
-            comparison.differences
-        );
+        let comparison = compare::assert_equal(self.master.port(), self.replica.port(), 0)?;
         self.assert_nothing_rejected()?;
         Ok(comparison)
     }
@@ -197,76 +143,28 @@ impl Cluster {
     }
 
     fn logs(&self, what: &str) -> String {
-        let tail = |text: String| {
-            let lines: Vec<_> = text.lines().rev().take(15).map(str::to_owned).collect();
-            lines.into_iter().rev().collect::<Vec<_>>().join("\n  ")
-        };
-        format!(
-            "{what}\nsidecar:\n  {}\nreplica:\n  {}\nmaster:\n  {}",
-            tail(self.sidecar.log_text()),
-            tail(self.replica.log_text()),
-            tail(self.master.log_text())
-        )
+        let [sidecar, replica, master] =
+            [self.sidecar.log_text(), self.replica.log_text(), self.master.log_text()].map(|log| tail(&log));
+        format!("{what}\nsidecar:\n{sidecar}\nreplica:\n{replica}\nmaster:\n{master}")
     }
 }
 
 /// Starts a sidecar beside a store, with `more` lines of config. Returns it and the port of its inbound link.
 pub fn beside(store: &Server, more: &str) -> Result<(Sidecar, u16)> {
-    let [link_port, admin, metrics] = port::free_ports()?;
-    let config = format!(
-        r#"
-[node]
-id = "n1"
-protocol = "redis"
-store = "{}"
-[[link]]
-listen = "127.0.0.1:{link_port}"
-to = "store"
-{more}
-[admin]
-listen = "127.0.0.1:{admin}"
-[metrics]
-listen = "127.0.0.1:{metrics}"
-"#,
-        store.address(),
-    );
-    Ok((Sidecar::start(Path::new(env!("CARGO_BIN_EXE_segue")), &config)?, link_port))
+    let link = port::free()?;
+    Ok((Config::node("n1", store.address()).link(link, "store").lines(more).start()?, link))
 }
 
 /// Starts a sidecar beside a master with many replicas, each configured as the peer [`peer`] of its index. Returns it
 /// and the port at which replicas follow the master.
 pub fn sidecar_of(master: &Server, replicas: &[Server], second_connection: &str) -> Result<(Sidecar, u16)> {
-    let [link_port, admin, metrics] = port::free_ports()?;
-    let mut config = format!(
-        r#"
-[node]
-id = "master"
-protocol = "redis"
-store = "{master}"
-release = "auto"
-
-[[link]]
-listen = "127.0.0.1:{link_port}"
-to = "store"
-
-[translation]
-mode = "auto"
-loss = "degrade"
-second_connection = "{second_connection}"
-
-[admin]
-listen = "127.0.0.1:{admin}"
-
-[metrics]
-listen = "127.0.0.1:{metrics}"
-"#,
-        master = master.address(),
-    );
+    let link = port::free()?;
+    let config = Config::node("master", master.address()).link(link, "store").lines("[translation]");
+    let mut config = config.set("loss", "degrade").set("second_connection", second_connection);
     for (at, replica) in replicas.iter().enumerate() {
-        let (id, store) = (peer(at), replica.address());
-        config += &format!("\n[[peer]]\nid = \"{id}\"\nstore = \"{store}\"\nrelease = \"auto\"\n");
+        config = config.peer(&peer(at), replica.address());
     }
-    Ok((Sidecar::start(Path::new(env!("CARGO_BIN_EXE_segue")), &config)?, link_port))
+    Ok((config.start()?, link))
 }
 
 /// Returns the ID that the config gives to the replica with this index.
@@ -274,13 +172,8 @@ pub fn peer(at: usize) -> String {
     format!("replica-{at}")
 }
 
-pub fn follow(replica: &Server, port: u16) -> Result<()> {
-    redis::cmd("REPLICAOF").arg("127.0.0.1").arg(port).exec(&mut replica.client()?)?;
-    Ok(())
-}
-
 pub fn link_is_up(replica: &Server) -> Result<bool> {
-    Ok(replica.info("replication")?.get("master_link_status") == Some("up"))
+    Ok(replica.info("replication")?.is_link_up())
 }
 
 /// Waits until this number of replicas have acknowledged everything that their master has written.

@@ -2,16 +2,13 @@
 
 use anyhow::{Context, Result, ensure};
 use segue_lab::{
-    child::wait_for,
     command, compare, data, port,
     server::{Options, Server},
     sidecar::Sidecar,
     stores::Store,
 };
 
-use crate::cluster::{
-    NO_PINGS, SYNC_TIME_MAX, WAIT_MS, await_acknowledged_by, beside, follow, link_is_up, syncs,
-};
+use crate::cluster::{NO_PINGS, WAIT_MS, await_acknowledged_by, beside, syncs};
 
 struct Site {
     /// The first master; `sibling` is another replica of the same release.
@@ -36,18 +33,15 @@ impl Site {
         let (sidecar, to_new) = beside(&new, &more)?;
         data::fill_core(&mut old.client()?, 1)?;
         let site = Self { old, sibling, new, sidecar, to_new };
-        follow(&site.sibling, site.old.port())?;
-        follow(&site.new, to_old)?;
+        site.sibling.replicate_from(site.old.port())?;
+        site.new.replicate_from(to_old)?;
         site.await_up(&site.sibling)?;
         site.await_up(&site.new)?;
         Ok(site)
     }
 
     fn await_up(&self, replica: &Server) -> Result<()> {
-        wait_for(SYNC_TIME_MAX, || Ok(link_is_up(replica)?.then_some(())))?.with_context(|| {
-            let logs = [self.sidecar.log_text(), replica.log_text(), self.new.log_text()];
-            format!("a link does not come up\n{}", logs.join("\n\n"))
-        })
+        replica.await_link_up().with_context(|| self.sidecar.log_text())
     }
 
     /// Restarts the old master from its snapshot file, as a replica of the new master.
@@ -69,11 +63,7 @@ impl Site {
         let replicas: u64 = command!("WAIT", 2, WAIT_MS).query(&mut client)?;
         ensure!(replicas == 2, "WAIT counts {replicas} of 2 replicas\n{}", self.sidecar.log_text());
         for replica in [&self.sibling, &self.old] {
-            let comparison = compare::compare(self.new.port(), replica.port())?;
-            ensure!(
-                comparison.is_equal() && comparison.keys > 500,
-                "the data differ, or keys are missing: {comparison:#?}"
-            );
+            compare::assert_equal(self.new.port(), replica.port(), 501)?;
         }
         Ok(())
     }
@@ -113,7 +103,7 @@ fn assert_replicas_resume_after_a_crash(release: &str) -> Result<()> {
 
     site.old.kill9()?;
     command!("REPLICAOF", "NO", "ONE").exec(&mut site.new.client()?)?;
-    follow(&site.sibling, site.to_new)?;
+    site.sibling.replicate_from(site.to_new)?;
     site.await_up(&site.sibling)?;
     write_newer(&site.new)?;
     site.return_old()?;
@@ -143,7 +133,7 @@ fn assert_diverged_stores_get_a_full_sync(release: &str) -> Result<()> {
 
     site.old.kill9()?;
     let (full, _) = syncs(&site.new)?;
-    follow(&site.sibling, site.to_new)?;
+    site.sibling.replicate_from(site.to_new)?;
     site.await_up(&site.sibling)?;
     site.return_old()?;
     write_newer(&site.new)?;

@@ -18,7 +18,7 @@ use segue_lab::{
     stores::Store,
 };
 
-use crate::cluster::{Cluster, Plan, SYNC_TIME_MAX, WAIT_MS, follow, link_is_up};
+use crate::cluster::{Cluster, Plan, SYNC_TIME_MAX, WAIT_MS, link_is_up};
 
 /// Finds the length after which to cut the bytes sent to a replica so far, once that position has come.
 type CutPoint = fn(&[u8]) -> Option<usize>;
@@ -78,7 +78,7 @@ fn a_replica_resumes_wherever_its_link_is_cut_after_the_snapshot() -> Result<()>
     for (what, cut_point) in CUT_POINTS {
         let replica = Server::start(&Store::want("redis-6.0")?, Options::new())?;
         let cutter = Cutter::start(cluster.link_port, *cut_point)?;
-        follow(&replica, cutter.port)?;
+        replica.replicate_from(cutter.port)?;
         cut.push((*what, replica, cutter));
     }
     for (what, replica, _) in &cut {

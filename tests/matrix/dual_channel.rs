@@ -14,7 +14,7 @@ use segue_lab::{
 };
 
 use crate::{
-    cluster::{Cluster, Plan, SYNC_TIME_MAX, WAIT_MS, follow, link_is_up, sidecar_of},
+    cluster::{Cluster, Plan, SYNC_TIME_MAX, WAIT_MS, link_is_up, sidecar_of},
     links::outbound,
     losses::{assert_snapshot_refused, expected},
     reload::reload,
@@ -164,7 +164,7 @@ fn assert_all_sync_at_once(master: &str, replicas: &[&str]) -> Result<()> {
     data::fill_core(&mut master.client()?, 1)?;
     set(&master, "rdb-key-save-delay", &SAVE_DELAY_US.to_string())?;
     let (sidecar, port) = sidecar_of(&master, &replicas, "translate")?;
-    replicas.iter().try_for_each(|replica| follow(replica, port))?;
+    replicas.iter().try_for_each(|replica| replica.replicate_from(port))?;
     for n in 0_u32..100 {
         redis::cmd("SET").arg("n").arg(n).arg("EX").arg(1000).exec(&mut master.client()?)?;
     }
@@ -297,7 +297,7 @@ fn assert_offsets_may_diverge_during_the_snapshot(master: &str, replica: &str) -
     data::fill_core(&mut master, 1)?;
     SnapshotGate::fill(&mut master)?;
     let gate = SnapshotGate::start(cluster.link_port)?;
-    follow(&cluster.replica, gate.port)?;
+    cluster.replica.replicate_from(gate.port)?;
     gate.await_held()?;
     redis::cmd("SET").arg("before").arg(1).exec(&mut master)?;
     redis::cmd("MSETEX").arg(2).arg(&["k", "1", "l", "2", "EX", "1000"]).exec(&mut master)?;
@@ -332,7 +332,7 @@ fn a_sidecar_that_stops_first_finishes_a_dual_channel_snapshot() -> Result<()> {
     data::fill_core(&mut master, 1)?;
     SnapshotGate::fill(&mut master)?;
     let gate = SnapshotGate::start(cluster.link_port)?;
-    follow(&cluster.replica, gate.port)?;
+    cluster.replica.replicate_from(gate.port)?;
     gate.await_held()?;
     redis::cmd("SET").arg("k").arg("v").exec(&mut master)?;
     ensure!(!link_is_up(&cluster.replica)?, "the replica's link is up before the snapshot was released");
@@ -381,7 +381,7 @@ fn the_replicas_sidecar_translates_both_connections_or_neither() -> Result<()> {
         let (older_end, link) = outbound(&cluster.replica, to, more)?;
         redis::cmd("REPLICAOF").arg("NO").arg("ONE").exec(&mut cluster.replica.client()?)?;
         redis::cmd("SET").arg("own").arg(n).exec(&mut cluster.replica.client()?)?;
-        follow(&cluster.replica, link)?;
+        cluster.replica.replicate_from(link)?;
         cluster.await_link_up()?;
         cluster.assert_equal()?;
         assert_dual_channel_syncs(&cluster.replica, n + 1)?;

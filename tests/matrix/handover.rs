@@ -6,11 +6,11 @@ use segue_lab::{
     child::wait_for,
     command, compare, data, port,
     server::{Options, Server},
-    sidecar::Sidecar,
+    sidecar::{Config, Sidecar},
     stores::Store,
 };
 
-use crate::cluster::{SYNC_TIME_MAX, WAIT_MS, follow, link_is_up, syncs};
+use crate::cluster::{SYNC_TIME_MAX, WAIT_MS, syncs};
 
 /// Timeout of a `FAILOVER`, in milliseconds: long enough for a busy machine.
 const FAILOVER_MS: u32 = 60_000;
@@ -27,7 +27,7 @@ struct Site {
 impl Site {
     /// Starts both stores, the old one as the master. Each announces the link that leads to it.
     fn start(old: &str) -> Result<Self> {
-        let [to_new, to_old, new_port, admin, metrics] = port::free_ports()?;
+        let [to_new, to_old, new_port] = port::free_ports()?;
         let old = Server::start(
             &Store::want(old)?,
             Options::new().arguments(&["--replica-announce-port", &to_old.to_string()]),
@@ -40,43 +40,17 @@ impl Site {
                 ..Options::new().arguments(&["--replica-announce-port", &announced])
             },
         )?;
-        let config = format!(
-            r#"
-[node]
-id = "new"
-protocol = "redis"
-store = "{new}"
-[[peer]]
-id = "old"
-store = "{old}"
-[[link]]
-listen = "127.0.0.1:{to_new}"
-to = "store"
-peer = "old"
-[[link]]
-listen = "127.0.0.1:{to_old}"
-to = "old"
-[admin]
-listen = "127.0.0.1:{admin}"
-[metrics]
-listen = "127.0.0.1:{metrics}"
-"#,
-            new = new.address(),
-            old = old.address(),
-        );
-        let sidecar = Sidecar::start(std::path::Path::new(env!("CARGO_BIN_EXE_segue")), &config)?;
+        let config = Config::node("new", new.address()).peer("old", old.address());
+        let sidecar = config.link(to_new, "store").set("peer", "old").link(to_old, "old").start()?;
         data::fill_core(&mut old.client()?, 1)?;
-        follow(&new, to_old)?;
+        new.replicate_from(to_old)?;
         let site = Self { old, new, sidecar, to_new, to_old };
         site.await_follows(&site.new, "at first")?;
         Ok(site)
     }
 
     fn await_follows(&self, replica: &Server, what: &str) -> Result<()> {
-        wait_for(SYNC_TIME_MAX, || Ok(link_is_up(replica)?.then_some(())))?.with_context(|| {
-            let logs = [self.sidecar.log_text(), self.old.log_text(), self.new.log_text()];
-            format!("{what}: the replica's link does not come up\n{}", logs.join("\n\n"))
-        })
+        replica.await_link_up().with_context(|| format!("{what}\n{}", self.sidecar.log_text()))
     }
 
     /// Moves the master's role with `FAILOVER` to the store that `port` leads to. The role stays if Segue refuses
@@ -105,12 +79,7 @@ listen = "127.0.0.1:{metrics}"
         command!("INCR", "compared").exec(&mut client)?;
         let replicas: u64 = command!("WAIT", 1, WAIT_MS).query(&mut client)?;
         ensure!(replicas == 1, "the replica does not acknowledge all");
-        let comparison = compare::compare(self.old.port(), self.new.port())?;
-        ensure!(
-            comparison.is_equal() && comparison.keys > 500,
-            "the data differ, or keys are missing: {comparison:#?}"
-        );
-        Ok(())
+        compare::assert_equal(self.old.port(), self.new.port(), 501).map(drop)
     }
 }
 
@@ -202,7 +171,7 @@ fn failover_to_a_6_2_is_refused_only_while_its_offsets_are_shifted() -> Result<(
 
     // The operator's way out is a full sync, which makes the offsets equal again.
     command!("REPLICAOF", "NO", "ONE").exec(&mut old.client()?)?;
-    follow(old, site.to_new)?;
+    old.replicate_from(site.to_new)?;
     site.await_follows(old, "after a full sync")?;
     write(&mut client, 31)?;
     site.assert_equal(new)?;

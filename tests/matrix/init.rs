@@ -14,6 +14,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use segue_lab::{
     child::{ChildProcess, wait_for},
     client::{self, Info},
+    cluster::{BUS_OFFSET, form_shards},
     port,
     test_ca::TestCa,
     workspace,
@@ -25,10 +26,6 @@ use crate::cluster::SYNC_TIME_MAX;
 
 const SEGUE: &str = env!("CARGO_BIN_EXE_segue");
 const WRITES: u64 = 200;
-/// Number of slots of every cluster.
-const SLOTS: usize = 16_384;
-/// Distance from a store's port to its bus port, which is fixed before 7.0.
-const BUS_OFFSET: u16 = 10_000;
 
 /// Stores that run as daemons from configuration files. They are ended when this value is dropped.
 struct Stores {
@@ -210,10 +207,6 @@ impl Node {
         Ok(cmd("CONFIG").arg(&["GET", "*"]).query(&mut self.connect()?)?)
     }
 
-    fn cluster<T: redis::FromRedisValue>(&self, words: &[&str]) -> Result<T> {
-        Ok(cmd("CLUSTER").arg(words).query(&mut self.connect()?)?)
-    }
-
     fn write(&self) -> Result<()> {
         let mut client = self.connect()?;
         for number in 0..WRITES {
@@ -344,31 +337,13 @@ fn a_cluster_with_shards_on_one_host_is_upgraded_with_what_init_has_written() ->
     let nodes = (0..2 * MASTERS).map(node).collect::<Result<Vec<_>>>()?;
     let stores =
         Stores::start("6.2.14", nodes, |_| "cluster-enabled yes\ncluster-node-timeout 5000\n".to_owned())?;
-    let (masters, replicas) = stores.nodes.split_at(MASTERS);
-    let first = masters[0].port.to_string();
-    for (at, master) in masters.iter().enumerate() {
-        let slots = at * SLOTS / MASTERS..(at + 1) * SLOTS / MASTERS;
-        let slots: Vec<String> = slots.map(|slot| slot.to_string()).collect();
-        let slots = slots.iter().map(String::as_str);
-        master.cluster::<()>(&["ADDSLOTS"].into_iter().chain(slots).collect::<Vec<_>>())?;
-        master.cluster::<()>(&["SET-CONFIG-EPOCH", &(at + 1).to_string()])?;
-    }
-    for other in &stores.nodes[1..] {
-        other.cluster::<()>(&["MEET", "127.0.0.1", &first])?;
-    }
-    for (master, replica) in masters.iter().zip(replicas) {
-        let id: String = master.cluster(&["MYID"])?;
-        let follows = wait_for(SYNC_TIME_MAX, || Ok(replica.cluster::<()>(&["REPLICATE", &id]).ok()))?;
-        follows.context("a replica does not find its master")?;
-    }
+    let server =
+        |node: &Node| Ok((node.connect()?, ([127, 0, 0, 1], node.port).into(), node.port + BUS_OFFSET));
+    let started =
+        wait_for(SYNC_TIME_MAX, || Ok(stores.nodes.iter().map(server).collect::<Result<_>>().ok()))?;
+    form_shards(started.context("the stores do not answer")?, MASTERS)?;
     stores.await_links(MASTERS)?;
-    let is_served = |node: &Node| {
-        let info = node.cluster::<String>(&["INFO"]);
-        info.is_ok_and(|info| info.contains("cluster_state:ok") && info.contains("cluster_known_nodes:4"))
-    };
-    let served = wait_for(SYNC_TIME_MAX, || Ok(stores.nodes.iter().all(is_served).then_some(())))?;
-    served.context("the cluster does not serve all slots")?;
-    masters[1].write()?;
+    stores.nodes[1].write()?;
 
     let sidecars = stores.bring_in_sidecars(&[])?;
     stores.upgrade(&sidecars, "6.2.")

@@ -125,7 +125,7 @@ fn memory_for_a_large_command_of_ten_replicas_is_limited_and_given_back() -> Res
     let (old, mut replicas) = (Store::want("redis-6.0")?, Vec::new());
     for _ in 0..REPLICAS {
         let replica = Server::start(&old, Options::new().arguments(&["--save", ""]))?;
-        cluster::follow(&replica, link)?;
+        replica.replicate_from(link)?;
         replicas.push(replica);
     }
     cluster::await_acknowledged_by(REPLICAS, &master)?;

@@ -1,17 +1,15 @@
 //! Kinds of links: unchanged, outbound, with a password, and of a client.
 
-use std::path::Path;
-
 use anyhow::{Context, Result, ensure};
 use segue_lab::{
     child::wait_for,
     client, compare, data, port,
     server::{Options, Server},
-    sidecar::Sidecar,
+    sidecar::{Config, Sidecar},
     stores::Store,
 };
 
-use crate::cluster::{Plan, SYNC_TIME_MAX, WAIT_MS, follow, link_is_up};
+use crate::cluster::{Plan, SYNC_TIME_MAX, WAIT_MS, link_is_up};
 
 #[test]
 fn a_link_between_equal_releases_passes_unchanged() -> Result<()> {
@@ -44,28 +42,8 @@ fn a_link_between_equal_releases_passes_unchanged() -> Result<()> {
 /// Starts a sidecar beside the replica, which is `n2` and reaches `n1` at `to` through it. Returns it and the port of
 /// that link.
 pub fn outbound(replica: &Server, to: &str, more: &str) -> Result<(Sidecar, u16)> {
-    let [link, admin, metrics] = port::free_ports()?;
-    let config = format!(
-        r#"
-[node]
-id = "n2"
-protocol = "redis"
-store = "{}"
-[[peer]]
-id = "n1"
-store = "{to}"
-[[link]]
-listen = "127.0.0.1:{link}"
-to = "n1"
-{more}
-[admin]
-listen = "127.0.0.1:{admin}"
-[metrics]
-listen = "127.0.0.1:{metrics}"
-"#,
-        replica.address(),
-    );
-    Ok((Sidecar::start(Path::new(env!("CARGO_BIN_EXE_segue")), &config)?, link))
+    let link = port::free()?;
+    Ok((Config::node("n2", replica.address()).peer("n1", to).link(link, "n1").lines(more).start()?, link))
 }
 
 #[test]
@@ -74,7 +52,7 @@ fn a_sidecar_beside_the_older_replica_translates_its_outbound_link() -> Result<(
     let replica = Server::start(&Store::want("redis-6.0")?, Options::new())?;
     data::fill_core(&mut master.client()?, 1)?;
     let (sidecar, link) = outbound(&replica, &master.address(), "")?;
-    follow(&replica, link)?;
+    replica.replicate_from(link)?;
     wait_for(SYNC_TIME_MAX, || Ok(link_is_up(&replica)?.then_some(())))?.context("the link stays down")?;
     let mut client = master.client()?;
     redis::cmd("SET").arg("k").arg("v").arg("EX").arg(1000).exec(&mut client)?;
@@ -96,7 +74,7 @@ fn of_two_sidecars_on_a_link_exactly_one_translates() -> Result<()> {
     let cluster = Plan::new("redis-8.0", "redis-6.0").start()?;
     data::fill_core(&mut cluster.master.client()?, 1)?;
     let (older_end, link) = outbound(&cluster.replica, &format!("127.0.0.1:{}", cluster.link_port), "")?;
-    follow(&cluster.replica, link)?;
+    cluster.replica.replicate_from(link)?;
     cluster.await_link_up()?;
     redis::cmd("SET").arg("k").arg("v").arg("EX").arg(1000).exec(&mut cluster.master.client()?)?;
     cluster.assert_equal()?;

@@ -10,7 +10,7 @@ use segue_lab::{
     child::wait_for,
     client, port,
     server::{Options, Server},
-    sidecar::Sidecar,
+    sidecar::Config,
     stores::Store,
 };
 
@@ -23,29 +23,17 @@ const LED_TIME_MAX: Duration = Duration::from_secs(20);
 fn clients_are_led_to_the_new_master() -> Result<()> {
     let store = Store::want("redis-8.0")?;
     let stores = [Server::start(&store, Options::new())?, Server::start(&store, Options::new())?];
-    let [link, admin, metrics] = port::free_ports::<3>()?;
-    let config = format!(
-        "[node]\nid = \"n1\"\nprotocol = \"redis\"\nstore = \"127.0.0.1:{}\"\n\
-         [[peer]]\nid = \"n2\"\nstore = \"127.0.0.1:{}\"\n\
-         [[link]]\nlisten = \"127.0.0.1:{link}\"\nto = \"master\"\n\
-         [admin]\nlisten = \"127.0.0.1:{admin}\"\n[metrics]\nlisten = \"127.0.0.1:{metrics}\"\n",
-        stores[0].port(),
-        stores[1].port()
-    );
-    let sidecar = Sidecar::start(std::path::Path::new(env!("CARGO_BIN_EXE_segue")), &config)?;
-    let follow = |replica: usize, master: usize| -> Result<()> {
-        let mut replicaof = redis::cmd("REPLICAOF");
-        replicaof.arg("127.0.0.1").arg(stores[master].port());
-        Ok(replicaof.exec(&mut stores[replica].client()?)?)
-    };
-    follow(1, 0)?;
+    let link = port::free()?;
+    let config = Config::node("n1", stores[0].address()).peer("n2", stores[1].address());
+    let sidecar = config.link(link, "master").start()?;
+    stores[1].replicate_from(stores[0].port())?;
     let mut led_to_first = client::connect(link)?;
     redis::cmd("SET").arg("k").arg("1").exec(&mut led_to_first)?;
     ensure!(exists(&stores[0], "k")?, "the client was led elsewhere");
 
     let moved_at = Instant::now();
     redis::cmd("REPLICAOF").arg("NO").arg("ONE").exec(&mut stores[1].client()?)?;
-    follow(0, 1)?;
+    stores[0].replicate_from(stores[1].port())?;
     let ended = wait_for(LED_TIME_MAX, || {
         let answer = redis::cmd("PING").exec(&mut led_to_first);
         Ok(answer.is_err_and(|error| error.is_connection_dropped() || error.is_io_error()).then_some(()))

@@ -1,7 +1,5 @@
 //! `MIGRATE`, which moves keys between masters.
 
-use std::path::Path;
-
 use anyhow::{Context, Result, ensure};
 use redis::Connection;
 use segue_lab::{
@@ -10,7 +8,7 @@ use segue_lab::{
     data::{self, Newer},
     port,
     server::{Options, Server},
-    sidecar::Sidecar,
+    sidecar::{Config, Sidecar},
     stores::Store,
 };
 
@@ -38,34 +36,10 @@ fn masters(loss: &str) -> Result<Masters> {
 
 /// Starts the sidecar beside the newer one of two masters.
 fn connect(newer: Server, older: Server, loss: &str) -> Result<Masters> {
-    let [outbound, inbound, admin, metrics] = port::free_ports()?;
-    let config = format!(
-        r#"
-[node]
-id = "n1"
-protocol = "redis"
-store = "{}"
-[[peer]]
-id = "n2"
-store = "{}"
-[[link]]
-listen = "127.0.0.1:{outbound}"
-to = "n2"
-[[link]]
-listen = "127.0.0.1:{inbound}"
-to = "store"
-peer = "n2"
-[translation]
-loss = "{loss}"
-[admin]
-listen = "127.0.0.1:{admin}"
-[metrics]
-listen = "127.0.0.1:{metrics}"
-"#,
-        newer.address(),
-        older.address(),
-    );
-    let sidecar = Sidecar::start(Path::new(env!("CARGO_BIN_EXE_segue")), &config)?;
+    let [outbound, inbound] = port::free_ports()?;
+    let config = Config::node("n1", newer.address()).peer("n2", older.address()).link(outbound, "n2");
+    let sidecar =
+        config.link(inbound, "store").set("peer", "n2").lines("[translation]").set("loss", loss).start()?;
     Ok(Masters { newer, older, sidecar, outbound, inbound })
 }
 

@@ -74,7 +74,9 @@ fn await_data<'a>(prometheus: &Prometheus, queries: impl Iterator<Item = &'a Que
 fn a_prometheus_accepts_every_alert_and_has_data_for_every_panel() -> Result<()> {
     let queries = dashboard()?;
     let lab = Lab::start(&Plan::new("redis-6.0", "redis-8.0"))?;
-    let prometheus = Prometheus::start(&lab.metrics_ports())?;
+    let prometheus = Prometheus::start(
+        &lab.nodes.iter().map(|node| node.sidecar.metrics_port()).collect::<Result<Vec<_>>>()?,
+    )?;
     let writers = Writers::start(lab.ports());
     lab.start_upgrade(0, "redis-8.0")?;
     lab.await_phase("upgraded")?;
@@ -128,9 +130,10 @@ fn cause_faults(lab: &Lab, master: usize) -> Result<()> {
         changed.map_err(|why| anyhow::anyhow!("the translation can't be changed: {why}"))
     };
     let await_metric = |sample: &str| {
-        let found =
-            wait_for(SYNC_TIME_MAX, || Ok(lab.sidecars[master].metrics()?.contains(sample).then_some(())))?;
-        found.with_context(|| format!("no {sample} in {}", lab.sidecars[master].log_text()))
+        let found = wait_for(SYNC_TIME_MAX, || {
+            Ok(lab.nodes[master].sidecar.metrics()?.contains(sample).then_some(()))
+        })?;
+        found.with_context(|| format!("no {sample} in {}", lab.nodes[master].sidecar.log_text()))
     };
     translate(&["--loss", "refuse"])?;
     let mut store = client::connect(lab.stores[master].port)?;

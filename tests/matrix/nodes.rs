@@ -1,14 +1,15 @@
 //! Helpers for tests with two nodes of a Redis Cluster on explicit links. Each node has a sidecar and announces its
 //! links.
 
-use std::{collections::BTreeMap, path::Path, time::Duration};
+use std::{collections::BTreeMap, time::Duration};
 
 use anyhow::{Context, Result, ensure};
 use segue_lab::{
     child::wait_for,
+    cluster::BUS_OFFSET,
     command, port,
     server::{Options, Server},
-    sidecar::Sidecar,
+    sidecar::{Config, Sidecar},
     stores::Store,
     test_ca::Certificate,
 };
@@ -16,8 +17,6 @@ use segue_lab::{
 use crate::cluster::WAIT_MS;
 
 pub const SETTLE_TIME_MAX: Duration = Duration::from_secs(180);
-/// Distance from a store's port to its bus port, which is fixed before 7.0.
-const BUS_OFFSET: u16 = 10_000;
 
 pub struct Node {
     pub server: Server,
@@ -80,35 +79,11 @@ fn start_node(
     let port = if keys.is_some() { Ports::free()?.store } else { own.store };
     let options = Options { port: Some(port), ..Options::new().arguments(&arguments) };
     let server = Server::start(&Store::want(release)?, options)?;
-    let [admin, metrics] = port::free_ports()?;
-    let config = format!(
-        r#"
-[node]
-id = "own"
-protocol = "redis"
-store = "127.0.0.1:{store}"
-[[peer]]
-id = "peer"
-store = "127.0.0.1:{}"
-bus_port = {}
-[[link]]
-listen = "127.0.0.1:{link}"
-to = "store"
-[[link]]
-listen = "127.0.0.1:{link_bus}"
-to = "store"
-bus = true
-[admin]
-listen = "127.0.0.1:{admin}"
-[metrics]
-listen = "127.0.0.1:{metrics}"
-{}
-"#,
-        peer.link,
-        peer.link_bus,
-        keys.map(Certificate::sidecar_table).unwrap_or_default(),
-    );
-    let sidecar = Sidecar::start(Path::new(env!("CARGO_BIN_EXE_segue")), &config)?;
+    let config =
+        Config::node("own", format!("127.0.0.1:{store}")).peer("peer", format!("127.0.0.1:{}", peer.link));
+    let config = config.lines(format!("bus_port = {}", peer.link_bus)).link(own.link, "store");
+    let config = config.link(own.link_bus, "store").lines("bus = true");
+    let sidecar = config.lines(keys.map(Certificate::sidecar_table).unwrap_or_default()).start()?;
     Ok(Node { server, sidecar, link: own.link, link_bus: own.link_bus })
 }
 

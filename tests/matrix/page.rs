@@ -33,7 +33,7 @@ fn an_operator_upgrades_the_cluster_in_a_browser() -> Result<()> {
     };
     let lab = Lab::start(&plan)?;
     let browser = Browser::start(1280, 900)?;
-    browser.open(&format!("http://{}/", lab.admin(0)))?;
+    browser.open(&format!("http://{}/", lab.nodes[0].sidecar.admin()))?;
     browser.await_text("#cluster", &["n1", "master", "n2", "n3", "in sync", "redis-6.0", "same"])?;
     browser.await_text("#upgrade", &["No upgrade was started yet"])?;
     assert_readable(&browser, "idle")?;
@@ -63,7 +63,7 @@ fn an_operator_upgrades_the_cluster_in_a_browser() -> Result<()> {
     )?;
     assert_readable(&browser, "paused")?;
 
-    lab.add_program(1, "redis-8.0")?;
+    lab.stores[1].add_release("redis-8.0")?;
     // The hook succeeds, and the store is still down.
     lab.override_hook(2, "start", "exit 0")?;
     answer_by_keyboard(&browser, "Resume…", "Resume the upgrade")?;
@@ -71,7 +71,7 @@ fn an_operator_upgrades_the_cluster_in_a_browser() -> Result<()> {
     assert_readable(&browser, "upgrading")?;
     answer_by_keyboard(&browser, "Pause…", "Pause the upgrade")?;
     browser.await_text("#upgrade", &["Paused (operator)"])?;
-    lab.stores[2].run("start", "redis-8.0", Some(lab.stores[0].link))?;
+    lab.stores[2].run("start", "redis-8.0", Some(lab.stores[0].dial_address()))?;
     lab.override_hook(2, "start", "")?;
     answer_by_keyboard(&browser, "Resume…", "Resume the upgrade")?;
     browser.await_text("#upgrade", &["All nodes run redis-8.0, but still send each other only"])?;

@@ -25,7 +25,7 @@ use segue_lab::{
 use serde_json::Value;
 
 use crate::{
-    cluster::{follow, link_is_up, peer, sidecar_of},
+    cluster::{link_is_up, peer, sidecar_of},
     masters,
 };
 
@@ -213,7 +213,7 @@ impl<'a> Lab<'a> {
     fn full_sync(&mut self) -> Result<()> {
         let before = self.full_syncs()?;
         for replica in self.replicas {
-            follow(replica, self.link_port)?;
+            replica.replicate_from(self.link_port)?;
         }
         let mut down = Vec::new();
         let up = wait_for(SYNC_TIME_MAX, || {

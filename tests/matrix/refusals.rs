@@ -22,7 +22,7 @@ use segue_lab::{
 
 use crate::{
     backups::back_up,
-    cluster::{Cluster, Plan, SYNC_TIME_MAX, follow, link_is_up},
+    cluster::{Cluster, Plan, SYNC_TIME_MAX, link_is_up},
     reload::reload,
 };
 
@@ -363,7 +363,7 @@ fn restart_replica(cluster: &mut Cluster, arguments: &[&str]) -> Result<()> {
     cluster.replica.stop()?;
     let options = Options { port: Some(cluster.replica.port()), ..Options::new().arguments(arguments) };
     cluster.replica = Server::start(cluster.replica.store(), options)?;
-    follow(&cluster.replica, cluster.link_port)
+    cluster.replica.replicate_from(cluster.link_port)
 }
 
 #[test]

@@ -3,7 +3,7 @@
 use std::{
     collections::BTreeMap,
     fs,
-    path::{Path, PathBuf},
+    path::PathBuf,
     process::{Child, Command, Output, Stdio},
     thread,
     time::Duration,
@@ -19,7 +19,7 @@ use segue_lab::{
     port,
     sentinel::{self, Sentinel},
     server::{Options, Server},
-    sidecar::Sidecar,
+    sidecar::Config,
     stores::Store,
     test_ca::TestCa,
 };
@@ -27,7 +27,7 @@ use serde_json::Value;
 use tempfile::TempDir;
 
 use crate::{
-    cluster::{SYNC_TIME_MAX, follow, link_is_up},
+    cluster::{SYNC_TIME_MAX, link_is_up},
     nodes,
     upgrade::lab::{Lab, Plan},
 };
@@ -308,14 +308,9 @@ fn a_reference_store_that_lacks_a_command_is_refused() -> Result<()> {
 fn the_sidecar_of_the_node_tells_the_last_result() -> Result<()> {
     let live = Server::start(&Store::want("redis-8.0")?, Options::new())?;
     command!("SET", "k", "v").exec(&mut live.client()?)?;
-    let [link, admin, metrics, mesh] = port::free_ports()?;
-    let config = format!(
-        "[node]\nid = \"n1\"\nprotocol = \"redis\"\nstore = \"{}\"\n\
-         [[link]]\nlisten = \"127.0.0.1:{link}\"\nto = \"store\"\n[mesh]\nlisten = \"127.0.0.1:{mesh}\"\n\
-         [admin]\nlisten = \"127.0.0.1:{admin}\"\n[metrics]\nlisten = \"127.0.0.1:{metrics}\"\n",
-        live.address()
-    );
-    let sidecar = Sidecar::start(Path::new(env!("CARGO_BIN_EXE_segue")), &config)?;
+    let [link, mesh] = port::free_ports()?;
+    let config = Config::node("n1", live.address()).link(link, "store");
+    let sidecar = config.lines("[mesh]").set("listen", format!("127.0.0.1:{mesh}")).start()?;
     wait_for(SYNC_TIME_MAX, || Ok(sidecar.upgrade().ok()))?.context("the sidecar does not join its mesh")?;
     let told = || -> Result<String> {
         let mut start = Command::new(env!("CARGO_BIN_EXE_segue"));
@@ -349,7 +344,7 @@ fn the_sidecar_of_the_node_tells_the_last_result() -> Result<()> {
 fn every_sidecar_tells_of_the_rehearsal_on_another_node() -> Result<()> {
     let lab = Lab::start(&Plan::new("redis-7.0", "redis-8.0"))?;
     let found = r#"{"at_ms":1766351000000,"release":"redis-6.0","keys":10,"differences":0,"losses":0}"#;
-    fs::write(lab.sidecars[1].folder().join("segue-state/rehearsal.json"), found)?;
+    fs::write(lab.nodes[1].sidecar.folder().join("segue-state/rehearsal.json"), found)?;
     let told = wait_for(SYNC_TIME_MAX, || {
         let plan = lab.upgrade(0, &["plan", "--to", "redis-8.0"])?;
         Ok(plan.is_ok_and(|plan| plan.contains("last rehearsal on n2, ")).then_some(()))
@@ -446,7 +441,7 @@ fn a_replica_with_tls_and_a_login_is_followed() -> Result<()> {
     let master = Server::start(&store, Options::new())?;
     command!("SET", "k", "v").exec(&mut master.client()?)?;
     let live = Server::start(&store, Options::new().arguments(&arguments))?;
-    follow(&live, master.port())?;
+    live.replicate_from(master.port())?;
     wait_for(SYNC_TIME_MAX, || Ok(link_is_up(&live)?.then_some(())))?
         .context("the replica does not follow")?;
     let mut client = live.client()?;

@@ -18,7 +18,7 @@ use segue_lab::{
 };
 
 use crate::{
-    cluster::{Cluster, Plan, SYNC_TIME_MAX, follow, link_is_up},
+    cluster::{Cluster, Plan, SYNC_TIME_MAX, link_is_up},
     resync::{await_syncs, under_load},
     snapshot_gate::SnapshotGate,
 };
@@ -92,7 +92,7 @@ fn a_sidecar_that_is_replaced_first_finishes_a_snapshot() -> Result<()> {
     data::fill_core(&mut cluster.master.client()?, 2)?;
     SnapshotGate::fill(&mut cluster.master.client()?)?;
     let gate = SnapshotGate::start(cluster.link_port)?;
-    follow(&cluster.replica, gate.port)?;
+    cluster.replica.replicate_from(gate.port)?;
     gate.await_held()?;
     ensure!(!link_is_up(&cluster.replica)?, "the replica's link is up before the snapshot was released");
 
@@ -123,7 +123,7 @@ fn a_sidecar_that_stops_cuts_a_snapshot_after_drain_ms() -> Result<()> {
     let mut plan = Plan::new("redis-8.0", "redis-6.0");
     plan.master_arguments = &["--rdb-key-save-delay", "20000", "--repl-diskless-sync", "yes"];
     plan.limits = "drain_ms = 300";
-    let mut cluster = plan.start()?;
+    let cluster = plan.start()?;
     data::fill_core(&mut cluster.master.client()?, 6)?;
     cluster.replicate()?;
     let decided = || Ok(cluster.sidecar.log_text().contains("link decided").then_some(()));

@@ -42,8 +42,8 @@ const TALKATIVE_HOOK: &str = r#"case $4 in redis-8*)
 esac"#;
 
 /// Gives the sidecars passwords, a token and keys, and restarts them.
-fn add_secrets(lab: &mut Lab, files: &Certificate) -> Result<()> {
-    for sidecar in &mut lab.sidecars {
+fn add_secrets(lab: &Lab, files: &Certificate) -> Result<()> {
+    for sidecar in lab.nodes.iter().map(|node| &node.sidecar) {
         let folder = sidecar.folder().to_owned();
         fs::write(folder.join("password"), format!("{SIDECAR}\n"))?;
         fs::write(folder.join("token"), format!("{TOKEN}\n"))?;
@@ -67,7 +67,7 @@ fn add_secrets(lab: &mut Lab, files: &Certificate) -> Result<()> {
         fs::write(folder.join("segue.toml"), config)?;
         sidecar.stop()?;
     }
-    for sidecar in &mut lab.sidecars {
+    for sidecar in lab.nodes.iter().map(|node| &node.sidecar) {
         sidecar.restart()?;
     }
     Ok(())
@@ -75,13 +75,7 @@ fn add_secrets(lab: &mut Lab, files: &Certificate) -> Result<()> {
 
 /// Runs a command with the config of a node. Returns everything that it prints.
 fn segue(lab: &Lab, number: usize, words: &[&str]) -> Result<String> {
-    let folder = lab.sidecars[number].folder();
-    let output = Command::new(SEGUE)
-        .args(words)
-        .arg("--config")
-        .arg(folder.join("segue.toml"))
-        .current_dir(folder)
-        .output()?;
+    let output = lab.nodes[number].sidecar.command(words).output()?;
     Ok(String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned())
 }
 
@@ -109,7 +103,7 @@ fn use_link(lab: &Lab) -> Result<()> {
 fn assert_tap_hides_values(lab: &Lab) -> Result<()> {
     segue(lab, 0, &["translate", "redis-6.0", "--loss", "degrade"])?;
     lab.await_in_sync()?;
-    let folder = lab.sidecars[0].folder();
+    let folder = lab.nodes[0].sidecar.folder();
     let mut tap = Command::new(SEGUE)
         .args(["tap", "--limit", "3", "--json", "--config"])
         .arg(folder.join("segue.toml"))
@@ -136,9 +130,10 @@ fn assert_tap_hides_values(lab: &Lab) -> Result<()> {
 fn cause_refusals(lab: &Lab) -> Result<()> {
     let mut master = client::connect(lab.stores[0].port)?;
     let await_text = |path: fn(&segue_lab::sidecar::Sidecar) -> Result<serde_json::Value>, text: &str| {
-        let found =
-            wait_for(SYNC_TIME_MAX, || Ok(path(&lab.sidecars[0])?.to_string().contains(text).then_some(())))?;
-        found.with_context(|| format!("{text} does not appear\n{}", lab.sidecars[0].log_text()))
+        let found = wait_for(SYNC_TIME_MAX, || {
+            Ok(path(&lab.nodes[0].sidecar)?.to_string().contains(text).then_some(()))
+        })?;
+        found.with_context(|| format!("{text} does not appear\n{}", lab.nodes[0].sidecar.log_text()))
     };
     segue(lab, 0, &["translate", "redis-6.0", "--loss", "refuse"])?;
     let code = format!("#!lua name=mine\nredis.register_function('f', function() return '{FUNCTION}' end)");
@@ -181,7 +176,7 @@ fn fail_hook(lab: &Lab) -> Result<()> {
 
 /// Returns everything that a node shows or stores, with its place.
 fn shown(lab: &Lab, number: usize) -> Result<Vec<(String, Vec<u8>)>> {
-    let sidecar = &lab.sidecars[number];
+    let sidecar = &lab.nodes[number].sidecar;
     let mut found = vec![
         ("the log".to_owned(), sidecar.log_text().into_bytes()),
         ("/v1/status".to_owned(), sidecar.status()?.to_string().into_bytes()),
@@ -234,7 +229,7 @@ fn contains(text: &[u8], secret: &str) -> bool {
 
 #[test]
 fn no_secret_is_logged_shown_or_stored() -> Result<()> {
-    let mut lab = Lab::start(&Plan {
+    let lab = Lab::start(&Plan {
         upgrade: "attempts_max = 1",
         tables: "[log]\nlevel = \"trace\"\n",
         options: STORE_OPTIONS,
@@ -242,7 +237,7 @@ fn no_secret_is_logged_shown_or_stored() -> Result<()> {
     })?;
     let ca = TestCa::new("mesh")?;
     let files = ca.issue("node")?;
-    add_secrets(&mut lab, &files)?;
+    add_secrets(&lab, &files)?;
     lab.await_in_sync()?;
     assert_tap_hides_values(&lab)?;
     cause_refusals(&lab)?;

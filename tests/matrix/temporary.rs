@@ -22,7 +22,7 @@ fn await_verdict(cluster: &Cluster, verdict: &str) -> Result<()> {
 
 #[test]
 fn a_temporary_mode_outlives_a_restart_of_the_sidecar_and_ends_by_itself() -> Result<()> {
-    let mut cluster = Plan::new("redis-8.0", "redis-8.0").link()?;
+    let cluster = Plan::new("redis-8.0", "redis-8.0").link()?;
     let change = json!({ "mode": "redis-6.0", "who": "operator", "reason": "drill", "for_s": 15 });
     let (code, answer) = cluster.sidecar.put_translation(&change)?;
     ensure!(code == 200, "the sidecar refuses the setting: {code} {answer}");
@@ -65,7 +65,7 @@ fn a_temporary_mode_of_all_nodes_ends_on_each_of_them() -> Result<()> {
     let await_all = |what: &str, is_it: &dyn Fn(&Value) -> bool| {
         wait_for(SYNC_TIME_MAX, || {
             let states =
-                lab.sidecars.iter().map(|sidecar| sidecar.translation()).collect::<Result<Vec<_>>>()?;
+                lab.nodes.iter().map(|node| node.sidecar.translation()).collect::<Result<Vec<_>>>()?;
             Ok(states.iter().all(is_it).then_some(()))
         })?
         .with_context(|| format!("not all nodes have {what}"))

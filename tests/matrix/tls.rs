@@ -8,7 +8,7 @@ use segue_lab::{
     child::wait_for,
     data, port,
     server::{Options, Server},
-    sidecar::Sidecar,
+    sidecar::{Config, Sidecar},
     stores::Store,
     test_ca::{Certificate, TestCa},
 };
@@ -39,37 +39,10 @@ impl TlsStore {
 
 /// Starts the sidecar of `n1`, whose store is at one port. `n2` is at another, and dials the link.
 fn sidecar(store: u16, peer: u16, certificate: &Certificate, more: &str) -> Result<(Sidecar, u16)> {
-    let [link, admin, metrics] = port::free_ports()?;
-    let config = format!(
-        r#"
-[node]
-id = "n1"
-protocol = "redis"
-store = "127.0.0.1:{store}"
-
-[[peer]]
-id = "n2"
-store = "127.0.0.1:{peer}"
-
-[[link]]
-listen = "127.0.0.1:{link}"
-to = "store"
-
-[admin]
-listen = "127.0.0.1:{admin}"
-
-[metrics]
-listen = "127.0.0.1:{metrics}"
-
-[log]
-level = "trace"
-
-{tls}
-{more}
-"#,
-        tls = certificate.sidecar_table(),
-    );
-    Ok((Sidecar::start(Path::new(env!("CARGO_BIN_EXE_segue")), &config)?, link))
+    let link = port::free()?;
+    let config = Config::node("n1", format!("127.0.0.1:{store}")).peer("n2", format!("127.0.0.1:{peer}"));
+    let config = config.link(link, "store").lines("[log]").set("level", "trace");
+    Ok((config.lines(certificate.sidecar_table()).lines(more).start()?, link))
 }
 
 /// Starts both stores and the sidecar between them, all with certificates of one CA. The replica does not follow yet.
@@ -191,29 +164,10 @@ fn of_two_sidecars_on_a_tls_link_exactly_one_translates() -> Result<()> {
     // This is the older node's own sidecar, for which the newer one's port is the master.
     let (_, own): (String, u16) =
         redis::cmd("CONFIG").arg("GET").arg("tls-port").query(&mut cluster.replica.client()?)?;
-    let [link, admin, metrics] = port::free_ports()?;
-    let config = format!(
-        r#"
-[node]
-id = "n2"
-protocol = "redis"
-store = "127.0.0.1:{own}"
-[[peer]]
-id = "n1"
-store = "127.0.0.1:{newer}"
-[[link]]
-listen = "127.0.0.1:{link}"
-to = "n1"
-[admin]
-listen = "127.0.0.1:{admin}"
-[metrics]
-listen = "127.0.0.1:{metrics}"
-{tls}
-"#,
-        newer = cluster.link_port,
-        tls = authority.issue("segue-2")?.sidecar_table(),
-    );
-    let older_end = Sidecar::start(Path::new(env!("CARGO_BIN_EXE_segue")), &config)?;
+    let link = port::free()?;
+    let config =
+        Config::node("n2", format!("127.0.0.1:{own}")).peer("n1", format!("127.0.0.1:{}", cluster.link_port));
+    let older_end = config.link(link, "n1").lines(authority.issue("segue-2")?.sidecar_table()).start()?;
     cluster.link_port = link;
     cluster.replicate()?;
     cluster.await_link_up()?;

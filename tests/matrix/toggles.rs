@@ -16,7 +16,7 @@ use segue_lab::{
 };
 use serde_json::{Value, json};
 
-use crate::cluster::{Plan, SYNC_TIME_MAX, await_acknowledged_by, follow, link_is_up, peer, sidecar_of};
+use crate::cluster::{Plan, SYNC_TIME_MAX, await_acknowledged_by, link_is_up, peer, sidecar_of};
 
 /// Changes `degrade` to `refuse` after a loss. The replica must then get complete data or be refused.
 fn assert_refused_after_losses(replica: &str) -> Result<()> {
@@ -187,7 +187,7 @@ fn a_mode_for_one_peer_leaves_the_others_alone() -> Result<()> {
     let replicas = [start("redis-8.0")?, start("redis-8.0")?, start("redis-6.0")?];
     let (sidecar, port) = sidecar_of(&master, &replicas, "strip")?;
     data::fill_core(&mut master.client()?, 1)?;
-    replicas.iter().try_for_each(|replica| follow(replica, port))?;
+    replicas.iter().try_for_each(|replica| replica.replicate_from(port))?;
     let await_targets = |expected: [&str; 3]| {
         wait_for(SYNC_TIME_MAX, || {
             let links = sidecar.status()?["links"].clone();

@@ -14,7 +14,7 @@ use segue_redis::Redis;
 use serde_json::json;
 
 use crate::{
-    cluster::{Cluster, SYNC_TIME_MAX, await_acknowledged_by, beside, follow, link_is_up},
+    cluster::{Cluster, SYNC_TIME_MAX, await_acknowledged_by, beside, link_is_up},
     refusals::{assert_returns, await_refusal},
 };
 
@@ -49,7 +49,7 @@ fn assert_linked(master: &Store, replica: &Store, end: &str) -> Result<()> {
     let (master, replica) = (master?, replica?);
     data::fill_core(&mut master.client()?, 1)?;
     let (sidecar, port) = beside(&master, "")?;
-    follow(&replica, port)?;
+    replica.replicate_from(port)?;
     wait_for(SYNC_TIME_MAX, || Ok(link_is_up(&replica)?.then_some(())))?
         .with_context(|| format!("the link stays down\n{}\n{}", sidecar.log_text(), replica.log_text()))?;
     redis::cmd("HSETEX").arg(&["h", "EX", "1000", "FIELDS", "1", "f", "v"]).exec(&mut master.client()?)?;
@@ -89,7 +89,7 @@ fn the_release_in_the_config_counts_for_a_store_that_no_table_has() -> Result<()
         replica.address()
     );
     let (sidecar, port) = beside(&master, &peer)?;
-    follow(&replica, port)?;
+    replica.replicate_from(port)?;
     wait_for(SYNC_TIME_MAX, || Ok(link_is_up(&replica)?.then_some(())))?
         .with_context(|| format!("the link stays down\n{}\n{}", sidecar.log_text(), replica.log_text()))?;
     let link = sidecar.status()?["links"][0].clone();
@@ -119,7 +119,7 @@ fn a_snapshot_in_an_unknown_form_is_refused_and_the_replica_keeps_its_data() -> 
         Ok::<u32, anyhow::Error>(redis::cmd("GET").arg("price").query(&mut store.client()?)?)
     };
     let (sidecar, port) = beside(&master, "")?;
-    follow(&replica, port)?;
+    replica.replicate_from(port)?;
     wait_for(SYNC_TIME_MAX, || {
         let status = sidecar.status()?;
         let mut refusals = status["refusals"].as_array().into_iter().flatten();
@@ -132,7 +132,7 @@ fn a_snapshot_in_an_unknown_form_is_refused_and_the_replica_keeps_its_data() -> 
 
     // The way out that `segue status` names: a replica of the master's release.
     let upgraded = Server::start(&next, Options::new())?;
-    follow(&upgraded, port)?;
+    upgraded.replicate_from(port)?;
     wait_for(SYNC_TIME_MAX, || Ok(link_is_up(&upgraded)?.then_some(())))?
         .with_context(|| format!("the link stays down\n{}\n{}", sidecar.log_text(), upgraded.log_text()))?;
     ensure!(price(&upgraded)? == 7, "the upgraded replica lacks the master's data");

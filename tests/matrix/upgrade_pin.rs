@@ -2,11 +2,7 @@
 //!
 //! The relay runs in this process, because only an upgrade can pin a release, and no request does.
 
-use std::{
-    net::{Ipv4Addr, SocketAddr},
-    path::Path,
-    sync::Arc,
-};
+use std::{path::Path, sync::Arc};
 
 use anyhow::{Context, Result, ensure};
 use segue::{
@@ -19,7 +15,6 @@ use segue::{
 use segue_core::{Protocol, Release, Verdict};
 use segue_lab::{
     child::wait_for,
-    compare::compare,
     data, port,
     server::{Options, Server},
     stores::Store,
@@ -29,7 +24,7 @@ use tempfile::TempDir;
 use tokio::{runtime::Runtime, task::JoinHandle};
 use tokio_util::sync::CancellationToken;
 
-use crate::cluster::{REJECTED, SYNC_TIME_MAX, field, follow, link_is_up, syncs};
+use crate::cluster::{REJECTED, SYNC_TIME_MAX, await_acknowledged_by, link_is_up, syncs};
 
 const WHO: &str = "upgrade transaction 7";
 
@@ -90,30 +85,11 @@ impl LinkedPair {
     }
 
     fn start_relay(&mut self) -> Result<()> {
-        let config = format!(
-            r#"
-[node]
-id = "n1"
-protocol = "redis"
-store = "{}"
-[[peer]]
-id = "n2"
-store = "{}"
-[[link]]
-listen = "{}"
-to = "store"
-[state]
-dir = "{}"
-[translation]
-{}
-"#,
-            self.master.address(),
-            self.replica.address(),
-            SocketAddr::from((Ipv4Addr::LOCALHOST, self.link_port)),
-            self.state.path().display(),
-            self.translation,
-        );
-        self.relay = Some(RunningRelay::start(&config)?);
+        let config =
+            segue_lab::sidecar::Config::node("n1", self.master.address()).peer("n2", self.replica.address());
+        let config =
+            config.link(self.link_port, "store").lines("[state]").set("dir", self.state.path().display());
+        self.relay = Some(RunningRelay::start(&config.lines("[translation]").lines(self.translation).0)?);
         Ok(())
     }
 
@@ -162,17 +138,8 @@ dir = "{}"
     }
 
     fn assert_equal(&self) -> Result<()> {
-        wait_for(SYNC_TIME_MAX, || {
-            let info = self.master.info("replication")?;
-            let written = info.number("master_repl_offset")?;
-            let acknowledged = info.get("slave0").and_then(|replica| field(replica, "offset")?.parse().ok());
-            Ok((acknowledged == Some(written)).then_some(()))
-        })?
-        .with_context(|| {
-            format!("the replica does not acknowledge the master's offset\n{}", self.replica.log_text())
-        })?;
-        let comparison = compare(self.master.port(), self.replica.port())?;
-        ensure!(comparison.is_equal(), "the data differ: {:#?}", comparison.differences);
+        await_acknowledged_by(1, &self.master).with_context(|| self.replica.log_text())?;
+        segue_lab::compare::assert_equal(self.master.port(), self.replica.port(), 0)?;
         let log = self.replica.log_text();
         ensure!(!log.contains(REJECTED), "the replica rejected a command: {log}");
         Ok(())
@@ -193,7 +160,7 @@ fn a_link_between_upgraded_stores_is_translated_to_the_old_release_until_it_is_u
     let processes = pair.processes()?;
     data::fill_core(&mut pair.master.client()?, 1)?;
     pair.pin(Some("redis-6.0"))?;
-    follow(&pair.replica, pair.link_port)?;
+    pair.replica.replicate_from(pair.link_port)?;
     pair.await_link(Verdict::Rewrite, "redis-6.0")?;
     pair.write("SET k v EX 1000")?;
     pair.assert_equal()?;
@@ -204,7 +171,7 @@ fn a_link_between_upgraded_stores_is_translated_to_the_old_release_until_it_is_u
     );
 
     pair.write("HSETEX h EX 1000 FIELDS 1 f v")?;
-    // Both stores can hold a TTL of a field, so the pin gives way to it.
+    // Both stores can hold a TTL of a await_acknowledged_by, so the pin gives way to it.
     pair.await_link(Verdict::Same, "redis-8.0")?;
     pair.assert_equal()?;
     let pin = pair.shared()?.translation().spoken.context("the status no longer names the pinned release")?;
@@ -246,7 +213,7 @@ fn a_pin_of_valkey_links_to_a_redis_release_survives_a_restart_of_the_relay() ->
     let processes = pair.processes()?;
     data::fill_core(&mut pair.master.client()?, 1)?;
     pair.pin(Some("redis-7.0"))?;
-    follow(&pair.replica, pair.link_port)?;
+    pair.replica.replicate_from(pair.link_port)?;
     pair.await_link(Verdict::Rewrite, "redis-7.0")?;
     pair.write("SET k v")?;
     pair.write("SET k w IFEQ v")?;
@@ -277,7 +244,7 @@ fn a_link_that_cannot_be_pinned_is_translated_as_usual_and_reported() -> Result<
     let pair = LinkedPair::start("redis-8.0", "valkey-9.1")?;
     data::fill_core(&mut pair.master.client()?, 1)?;
     pair.pin(Some("redis-8.0"))?;
-    follow(&pair.replica, pair.link_port)?;
+    pair.replica.replicate_from(pair.link_port)?;
     let link = pair.await_link(Verdict::Rewrite, "valkey-9.1")?;
     ensure!(
         link.unspoken.as_deref() == Some("redis-8.0"),
@@ -320,7 +287,7 @@ fn content_that_both_stores_understand_is_sent_under_either_policy() -> Result<(
     for translation in ["", DEGRADE] {
         let pair = LinkedPair::start_with("redis-8.0", "redis-8.0", translation)?;
         pair.pin(Some("redis-7.0"))?;
-        follow(&pair.replica, pair.link_port)?;
+        pair.replica.replicate_from(pair.link_port)?;
         pair.await_link(Verdict::Rewrite, "redis-7.0")?;
         pair.write("HSET h f v")?;
         pair.write("HPEXPIRE h 1000000 FIELDS 1 f")?;
@@ -339,7 +306,7 @@ fn a_snapshot_with_content_that_both_stores_understand_is_sent_under_either_poli
         let mut pair = LinkedPair::start_with("redis-8.0", "redis-8.0", translation)?;
         pair.write("VADD vectors VALUES 2 1 2 element")?;
         pair.pin(Some("redis-7.0"))?;
-        follow(&pair.replica, pair.link_port)?;
+        pair.replica.replicate_from(pair.link_port)?;
         pair.await_link(Verdict::Same, "redis-8.0")?;
         pair.assert_equal()?;
         assert_gave_way(&pair, 1)?;
@@ -359,7 +326,7 @@ fn a_snapshot_with_content_that_both_stores_understand_is_sent_under_either_poli
 fn a_release_that_an_operator_has_set_never_gives_way() -> Result<()> {
     let pair = LinkedPair::start_with("redis-8.0", "redis-8.0", "mode = \"redis-7.0\"\nloss = \"degrade\"")?;
     pair.pin(Some("redis-7.0"))?;
-    follow(&pair.replica, pair.link_port)?;
+    pair.replica.replicate_from(pair.link_port)?;
     pair.await_link(Verdict::Rewrite, "redis-7.0")?;
     pair.write("VADD vectors VALUES 2 1 2 element")?;
     pair.write("SET later 1")?;

@@ -28,7 +28,7 @@ fn with_on_failure_open_stores_replicate_without_a_killed_sidecar() -> Result<()
         lab::fill(n1, &master)?;
         let before = lab::traces(n1)?;
         let config = lab::config(mode, "open", &format!("{}:6379", n2.ipv4()), "");
-        let mut sidecar = lab::sidecar(n1, &config)?;
+        let sidecar = lab::sidecar(n1, &config)?;
         lab::follow(n2, &replica, &n1.ipv4())?;
         lab::await_link_up(n2, &replica, || lab::tail(&sidecar.log_text()))?;
         lab::replication_link(n1, &sidecar).with_context(|| format!("{mode}: not intercepted"))?;
@@ -105,7 +105,7 @@ fn with_on_failure_closed_links_stay_closed_after_the_sidecar_is_killed() -> Res
         let (one, two) = (lab::store(n1, "redis-8.0")?, lab::store(n2, "redis-8.0")?);
         let before = lab::traces(n1)?;
         let config = lab::config(mode, "closed", &format!("{}:6379", n2.ipv4()), "");
-        let mut sidecar = lab::sidecar(n1, &config)?;
+        let sidecar = lab::sidecar(n1, &config)?;
         lab::follow(n2, &two, &n1.ipv4())?;
         lab::await_link_up(n2, &two, || lab::tail(&sidecar.log_text()))?;
 

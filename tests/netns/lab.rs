@@ -8,17 +8,19 @@ use segue_lab::{
     compare, data,
     netns::{Host, Network},
     server::{Options, Server},
-    sidecar::Sidecar,
+    sidecar::{Config, Sidecar},
     stores::Store,
+};
+pub use segue_lab::{
+    cluster::{STORE_PORT, STORE_USER},
+    tail,
 };
 use serde_json::Value;
 
 pub const SYNC_TIME_MAX: Duration = Duration::from_secs(60);
-/// Port of every store, which can be the same one because each has its own host.
-pub const STORE_PORT: u16 = 6379;
-/// User of the stores. It must not be root, because the sidecar's own connections are root's.
-pub const STORE_USER: u32 = 64_321;
 
+/// The tables `[admin]` and `[metrics]` of a sidecar that has a host of its own.
+pub const LISTENERS: &str = "[admin]\nlisten = \"127.0.0.1:9901\"\n[metrics]\nlisten = \"127.0.0.1:9464\"\n";
 const SEGUE: &str = env!("CARGO_BIN_EXE_segue");
 
 /// Creates hosts that share a network.
@@ -48,30 +50,13 @@ pub fn store_with(host: &Host, release: &str, user: Option<u32>, arguments: &[&s
 
 /// Returns the config of a sidecar. `intercept` has more lines for that table.
 pub fn config(mode: &str, on_failure: &str, peer: &str, intercept: &str) -> String {
-    format!(
-        r#"
-[node]
-id = "n1"
-protocol = "redis"
-store = "127.0.0.1:{STORE_PORT}"
+    let config = Config::node("n1", Host::LOOPBACK.address(STORE_PORT)).peer("n2", peer);
+    intercepting(config, mode, on_failure).lines(intercept).0 + LISTENERS
+}
 
-[[peer]]
-id = "n2"
-store = "{peer}"
-
-[intercept]
-mode = "{mode}"
-on_failure = "{on_failure}"
-store_user = "{STORE_USER}"
-{intercept}
-
-[admin]
-listen = "127.0.0.1:9901"
-
-[metrics]
-listen = "127.0.0.1:9464"
-"#
-    )
+/// Adds `[intercept]` to a config.
+pub fn intercepting(config: Config, mode: &str, on_failure: &str) -> Config {
+    config.lines("[intercept]").set("mode", mode).set("on_failure", on_failure).set("store_user", STORE_USER)
 }
 
 /// Returns the node ID of a host: `n` and its number.
@@ -93,17 +78,13 @@ pub fn sidecar(host: &Host, config: &str) -> Result<Sidecar> {
 
 /// Runs `segue intercept <command>` with the sidecar's own config, and returns its output.
 pub fn segue(host: &Host, sidecar: &Sidecar, command: &str) -> Result<String> {
-    let file = sidecar.folder().join("segue.toml");
-    let mut words = command.split(' ');
-    let command = words.next().unwrap_or_default();
-    host.output(Command::new(SEGUE).args(["intercept", command, "--config"]).arg(file).args(words))
+    let words: Vec<_> = ["intercept"].into_iter().chain(command.split(' ')).collect();
+    host.output(&mut sidecar.command(&words))
 }
 
 /// Runs `segue intercept verify`. Returns whether it succeeded, and its output.
 pub fn verify(host: &Host, sidecar: &Sidecar) -> Result<(bool, String)> {
-    let file = sidecar.folder().join("segue.toml");
-    let output = host
-        .enter(|| Ok(Command::new(SEGUE).args(["intercept", "verify", "--config"]).arg(file).output()?))?;
+    let output = host.enter(|| Ok(sidecar.command(&["intercept", "verify"]).output()?))?;
     let text = [output.stdout, output.stderr].concat();
     Ok((output.status.success(), String::from_utf8_lossy(&text).into_owned()))
 }
@@ -167,12 +148,6 @@ pub fn await_link_up(host: &Host, replica: &Server, logs: impl Fn() -> String) -
         Ok(info.is_ok_and(|info| info.get("master_link_status") == Some("up")).then_some(()))
     })?;
     up.with_context(|| format!("no link comes up\nreplica:\n{}\n{}", tail(&replica.log_text()), logs()))
-}
-
-pub fn tail(text: &str) -> String {
-    const LINES: usize = 20;
-    let lines: Vec<&str> = text.lines().collect();
-    lines.get(lines.len().saturating_sub(LINES)..).unwrap_or_default().join("\n")
 }
 
 /// Waits until the replica has acknowledged everything, and compares all data.

@@ -28,7 +28,7 @@ fn rules_can_be_installed_verified_and_removed_twice() -> Result<()> {
         }
         let before = lab::traces(n1)?;
         let config = lab::config(mode, "closed", &format!("{}:6379", n2.ipv4()), INTERCEPT) + MORE_PEERS;
-        let mut sidecar = lab::sidecar(n1, &config)?;
+        let sidecar = lab::sidecar(n1, &config)?;
         let installed = lab::traces(n1)?;
         ensure!(installed.contains("table inet segue_n1 {"), "segue's table is missing: {installed}");
         let answer = lab::segue(n1, &sidecar, "install --json")?;

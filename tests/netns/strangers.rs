@@ -39,31 +39,11 @@ fn start_store(host: &Host, release: &str, arguments: &[&str]) -> Result<Server>
 
 fn config(own: &Host, peer: &Host) -> String {
     let store = lab::STORE_PORT;
-    format!(
-        r#"
-[node]
-id = "{}"
-protocol = "redis"
-store = "127.0.0.1:{store}"
-[[peer]]
-id = "{}"
-store = "{}:{INBOUND}"
-[[link]]
-listen = "0.0.0.0:{INBOUND}"
-to = "store"
-peer = "{1}"
-[[link]]
-listen = "0.0.0.0:{OUTBOUND}"
-to = "{1}"
-[admin]
-listen = "127.0.0.1:9901"
-[metrics]
-listen = "127.0.0.1:9464"
-"#,
-        lab::node_id(own),
-        lab::node_id(peer),
-        peer.ipv4()
-    )
+    let id = lab::node_id(peer);
+    let link = |port, to: &str| format!("[[link]]\nlisten = \"0.0.0.0:{port}\"\nto = \"{to}\"");
+    let config = segue_lab::sidecar::Config::node(&lab::node_id(own), Host::LOOPBACK.address(store));
+    let config = config.peer(&id, peer.address(INBOUND)).lines(link(INBOUND, "store")).set("peer", &id);
+    config.lines(link(OUTBOUND, &id)).0 + lab::LISTENERS
 }
 
 /// Asks for a key from another host. Returns the answer, or the error.

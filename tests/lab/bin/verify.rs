@@ -19,8 +19,8 @@ use segue_lab::{
     browser, cargo::cargo, earlier, kaitai, netns, programs::Programs, progress::Progress, stores, tier,
 };
 
-/// Tests that run at once on each core. Most of them wait for servers.
-const TESTS_PER_CORE: usize = 3;
+/// Tests that run at once on each core. Most of them wait for servers. With more, starved sidecars keep losing their leader.
+const TESTS_PER_CORE: usize = 2;
 /// Longest time without output.
 const PROGRESS_PERIOD: Duration = Duration::from_secs(5);
 
@@ -315,8 +315,7 @@ impl Tally {
     fn show_progress(&mut self) {
         if self.shown.elapsed() >= PROGRESS_PERIOD {
             let (seconds, passed) = (self.started.elapsed().as_secs(), self.passed + self.passing);
-            let state =
-                if passed == 0 { "compiling and fetching".to_owned() } else { format!("{passed} passed") };
+            let state = if passed == 0 { "preparing".to_owned() } else { format!("{passed} passed") };
             println!("verify: {seconds} s, {state}");
             self.shown = Instant::now();
         }

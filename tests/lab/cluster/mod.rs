@@ -1,6 +1,11 @@
-//! Lab for upgrades: each node is a real store with a `segue run` beside it, on a host of its own, joined in a mesh.
+//! The cluster builder: real servers with a sidecar each, joined in a mesh, on loopback or on hosts of their own.
+
+mod faults;
+mod plan;
+mod site;
 
 use std::{
+    fs,
     net::SocketAddr,
     path::Path,
     process::Command,
@@ -12,95 +17,48 @@ use std::{
 };
 
 use anyhow::{Context, Result, bail, ensure};
-use parking_lot::{Mutex, MutexGuard};
-use rustix::process::{Pid, Signal, kill_process};
-use segue_lab::{
+use serde_json::Value;
+
+pub use crate::server::SYNC_TIME_MAX;
+use crate::{
     acked_writes::{Finder, History, Writers},
     child::wait_for,
     compare,
     netns::{Host, Network},
-    sidecar::Sidecar,
+    port,
+    sidecar::{self, Sidecar},
+    tail,
     test_ca::TestCa,
 };
-use serde_json::Value;
+pub use faults::{Clock, Disk, Disks};
+use plan::Member;
+pub use plan::{Plan, Routing};
+pub use site::{BUS_OFFSET, Site, assert_all_run, await_in_sync, form_shards, master, script};
 
-use super::{
-    clock::Clock,
-    site::{Site, address, await_in_sync, master, script, tail, write, write_to},
-};
-use crate::lab::{STORE_PORT, STORE_USER, network, node_id};
-
-const SEGUE: &str = env!("CARGO_BIN_EXE_segue");
-const SYNC_TIME_MAX: Duration = Duration::from_secs(60);
 /// Time limit for a transaction of three nodes under load on a slow machine.
 pub const TRANSACTION_TIME_MAX: Duration = Duration::from_secs(240);
+/// Port of every server that has a host of its own.
+pub const STORE_PORT: u16 = 6379;
+/// User of the servers whose links are intercepted. It must not be root, because the sidecar's own connections are root's.
+pub const STORE_USER: u32 = 64_321;
+/// Port of the mesh on hosts.
 pub const MESH_PORT: u16 = 9902;
-const LINK_PORT: u16 = 7401;
-/// Port of the links that lead clients to the master.
-const CLIENT_PORT: u16 = 7402;
+/// Port of the links that lead clients to the master, on hosts.
+pub const CLIENT_PORT: u16 = 7402;
 const LOOK_PERIOD: Duration = Duration::from_millis(100);
 const LOST_SHOWN_MAX: usize = 10;
+const WRITES_PER_S: u32 = 300;
 
-/// Ways for the stores' connections to reach the sidecars.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Routing {
-    /// The kernel redirects them, by `[intercept]`.
-    Redirect,
-    /// The same, and the stores see each other's addresses.
-    Tproxy,
-    /// Each store connects to the other nodes' sidecars. Clients can connect to any sidecar.
-    Inbound,
-}
-
-/// Settings that differ from test to test.
-pub struct Plan {
-    pub nodes: u8,
-    pub witness: bool,
-    pub routing: Routing,
-    pub from: &'static str,
-    pub to: &'static str,
-    /// More lines of `[upgrade]`.
-    pub upgrade: &'static str,
-    /// More options of the stores.
-    pub options: &'static str,
-    /// Program and arguments of the hook `master_moved`. By default, it notes the move in the node's folder.
-    pub master_moved: Option<Vec<String>>,
-    /// True if each node's folders are on small disks of their own.
-    pub small_disks: bool,
-    /// True if the stores are to form a cluster with shards.
-    pub cluster: bool,
-    /// True if the sidecars are to log in as the user that the manual describes.
-    pub documented_user: bool,
-    /// True if the time of day of each sidecar can be moved.
-    pub own_clocks: bool,
-}
-
-impl Plan {
-    pub const fn new(from: &'static str, to: &'static str) -> Self {
-        Self {
-            nodes: 3,
-            witness: false,
-            routing: Routing::Inbound,
-            from,
-            to,
-            upgrade: "",
-            options: "",
-            master_moved: None,
-            small_disks: false,
-            cluster: false,
-            documented_user: false,
-            own_clocks: false,
-        }
-    }
-}
-
-pub struct Lab {
+/// A running cluster. The fields are dropped in this order, so that sidecars exit before servers, and those before their hosts.
+pub struct Cluster {
     pub plan: Plan,
-    /// All nodes in the order of their hosts, witnesses last. They are dropped before the network.
+    /// The nodes n1, n2, …, witnesses last.
     pub nodes: Vec<Node>,
+    /// The servers, in the order of their nodes.
+    pub stores: Vec<Arc<Site>>,
     /// Host of the clients.
     pub clients: Host,
-    pub network: Network,
+    network: Option<Network>,
     /// Time of the newest journal line that any node has shown, in milliseconds since the epoch.
     newest_ms: AtomicU64,
     _authority: TestCa,
@@ -109,64 +67,92 @@ pub struct Lab {
 pub struct Node {
     pub id: String,
     pub host: Host,
-    sidecar: Mutex<Arc<Sidecar>>,
-    /// The node's store. A witness has none.
+    pub mesh: SocketAddr,
+    pub sidecar: Sidecar,
+    /// The node's server. A witness has none.
     pub site: Option<Arc<Site>>,
     /// The sidecar's time of day, if it has one of its own.
     pub clock: Option<Clock>,
+    is_intercepted: bool,
 }
 
-impl Lab {
-    /// Starts all nodes, and waits until they are in sync. n1 is master, and the others follow it through sidecars.
+impl Cluster {
+    /// Starts all nodes, and waits until they are in sync. n1 is master, or the first half of the nodes if there are shards.
     pub fn start(plan: Plan) -> Result<Self> {
-        let lab = Self::prepare(plan)?;
-        let master = lab.node(0)?.dial_address(lab.plan.routing);
-        for site in lab.sites().skip(1) {
-            let mut store = site.await_connection()?;
-            redis::cmd("REPLICAOF").arg(master.ip().to_string()).arg(master.port()).exec(&mut store)?;
-        }
-        lab.await_in_sync()?;
-        lab.await_registered()?;
-        Ok(lab)
+        Self::start_behind(plan, Ok)
     }
 
-    /// Starts all nodes. Their stores don't know each other yet.
-    pub fn prepare(plan: Plan) -> Result<Self> {
-        let members = plan.nodes + u8::from(plan.witness);
-        let network = network(members + 1)?;
+    /// Starts a cluster whose sidecars query other nodes' servers through proxies. `proxy` returns one for a server's port.
+    pub fn start_behind(plan: Plan, mut proxy: impl FnMut(u16) -> Result<u16>) -> Result<Self> {
+        let count = plan.nodes + u8::from(plan.witness);
+        let network = plan.on_hosts.then(|| Network::new(count + 1)).transpose()?;
+        let host = |at: u8| {
+            network.as_ref().map_or(Host::LOOPBACK, |network| network.hosts[usize::from(at)].clone())
+        };
+        let mut members = Vec::new();
+        for at in 0..count {
+            let (id, host) = (format!("n{}", at + 1), host(at));
+            let site = (at < plan.nodes).then(|| Site::start(&plan, &host)).transpose()?;
+            let queried = host.address(site.as_ref().map_or(Ok(0), |site| proxy(site.port))?);
+            let mesh = host.address(if plan.on_hosts { MESH_PORT } else { port::free()? });
+            let binary = plan.programs.get(usize::from(at)).copied().unwrap_or(sidecar::binary());
+            members.push(Member { id, host, site, queried, mesh, binary });
+        }
+        let stores: Vec<_> = members.iter().filter_map(|member| member.site.clone()).collect();
+        let mut connections = Vec::new();
+        for site in &stores {
+            connections.push((site.await_connection()?, site.dial_address(), site.bus));
+        }
+
         let authority = TestCa::new("the mesh")?;
-        let mut hosts = network.hosts.clone();
-        let clients = hosts.pop().context("no host for clients")?;
         let mut nodes = Vec::new();
-        for (at, host) in hosts.iter().enumerate() {
-            let site = (at < plan.nodes.into()).then(|| Site::prepare(&plan, host).map(Arc::new));
-            let site = site.transpose()?;
-            if let Some(site) = &site {
-                site.run("install", plan.from, None)?;
-                site.run("start", plan.from, None)?;
+        for member @ Member { id, host, site, mesh, binary, .. } in &members {
+            if let Some(site) = site.as_ref().filter(|_| plan.without_program == Some(id)) {
+                fs::remove_file(site.folder().join("bin").join(plan.to))?;
             }
-            let config = config(&plan, &hosts, at, site.as_deref(), &authority)?;
-            let clock = plan.own_clocks.then(|| Clock::new(Path::new(SEGUE))).transpose()?;
-            let program = clock.as_ref().map_or_else(|| SEGUE.into(), Clock::program);
-            let sidecar = host.enter(|| Sidecar::start(&program, &config))?;
-            if plan.routing != Routing::Inbound && site.is_some() {
-                crate::lab::segue(host, &sidecar, "install")?;
-            }
-            let sidecar = Mutex::new(Arc::new(sidecar));
-            nodes.push(Node { id: node_id(host), host: host.clone(), sidecar, site, clock });
+            let config = plan.config(member, &members, &authority)?.finish()?;
+            let clock = plan.own_clocks.then(|| Clock::new(Path::new(binary))).transpose()?;
+            let binary = clock.as_ref().map_or_else(|| binary.into(), Clock::program);
+            let sidecar = host.enter(|| Sidecar::start(&binary, &config)).with_context(|| id.clone())?;
+            let is_intercepted = plan.routing != Routing::Inbound && site.is_some();
+            let (id, host, site) = (id.clone(), host.clone(), site.clone());
+            let node = Node { id, host, mesh: *mesh, sidecar, site, clock, is_intercepted };
+            node.intercept()?;
+            nodes.push(node);
         }
-        let newest_ms = AtomicU64::new(0);
-        Ok(Self { plan, nodes, clients, network, newest_ms, _authority: authority })
+        let (clients, newest_ms) = (host(count), AtomicU64::new(0));
+        let cluster = Self { plan, nodes, stores, clients, network, newest_ms, _authority: authority };
+        if cluster.plan.cluster {
+            form_shards(connections, cluster.plan.masters()).with_context(|| cluster.logs())?;
+        } else {
+            let master = cluster.stores[0].dial_address();
+            cluster.sites().skip(1).try_for_each(|replica| replica.replicate_from(master))?;
+            cluster.await_in_sync()?;
+        }
+        cluster.await_registered()?;
+        Ok(cluster)
     }
 
-    /// Waits until the agreed state has every store, in sync.
+    /// Waits until the agreed state has every server, in sync. Reports from before the replicas were linked don't count.
     pub fn await_registered(&self) -> Result<()> {
         let mut last = Value::Null;
+        let is_registered = |status: &Value| {
+            let nodes = status["nodes"].as_array().map(Vec::as_slice).unwrap_or_default();
+            let stores = nodes.iter().filter(|node| node["release"].is_string() && node["in_sync"] == true);
+            let masters = nodes.iter().filter(|node| node["role"] == "master");
+            (nodes.len(), stores.count(), masters.count())
+                == (self.nodes.len(), self.stores.len(), self.plan.masters())
+        };
         let registered = wait_for(SYNC_TIME_MAX, || {
+            std::thread::sleep(LOOK_PERIOD);
             last = self.status().unwrap_or_default();
-            Ok(self.are_registered(&last).then_some(()))
+            Ok(is_registered(&last).then_some(()))
         })?;
         registered.with_context(|| format!("not all nodes are registered: {last:#}\n{}", self.logs()))
+    }
+
+    pub fn network(&self) -> Result<&Network> {
+        self.network.as_ref().context("the cluster runs on loopback")
     }
 
     pub fn node(&self, at: usize) -> Result<&Node> {
@@ -178,18 +164,12 @@ impl Lab {
     }
 
     pub fn sites(&self) -> impl Iterator<Item = &Arc<Site>> + Clone {
-        self.nodes.iter().filter_map(|node| node.site.as_ref())
+        self.stores.iter()
     }
 
-    /// Starts clients that write to whichever store is master.
+    /// Starts clients that write to whichever server is master.
     pub fn write(&self) -> Result<Writers> {
-        write(self.sites(), &self.clients)
-    }
-
-    /// Starts clients that connect to the sidecars, which lead them to the master.
-    pub fn write_through_links(&self) -> Result<Writers> {
-        let links = self.sites().map(|site| address(&site.host, CLIENT_PORT));
-        write_to(Finder::Stores(links.collect()), &self.clients)
+        write(&self.stores, &self.clients)
     }
 
     /// Returns the status of the upgrade from the leader, because the other sidecars may lag behind it.
@@ -224,11 +204,16 @@ impl Lab {
 
     /// Runs `segue upgrade …` on the nodes in turn, until one accepts the command.
     pub fn command(&self, words: &[&str]) -> Result<String> {
+        self.command_at(&self.nodes, words)
+    }
+
+    /// Runs `segue upgrade …` like [`Self::command`], on these nodes only.
+    pub fn command_at(&self, nodes: &[Node], words: &[&str]) -> Result<String> {
         let number = |status: &Value| status["transaction"]["id"].as_u64();
         let before = self.status().ok().and_then(|status| number(&status));
         let mut last_error = String::new();
         let output = wait_for(SYNC_TIME_MAX, || {
-            for node in &self.nodes {
+            for node in nodes {
                 match node.command(words) {
                     Ok(output) => {
                         self.is_newest(&node.status()?);
@@ -278,32 +263,23 @@ impl Lab {
 
     /// Returns the only master, or an error if there is not exactly one.
     pub fn master(&self) -> Result<&Arc<Site>> {
-        master(self.sites())
+        master(&self.stores)
     }
 
-    /// Waits until all stores have the master's data, and returns the master. No client may write meanwhile.
+    /// Waits until all servers have the master's data, and returns the master. No client may write meanwhile.
     pub fn await_in_sync(&self) -> Result<&Arc<Site>> {
-        await_in_sync(self.sites()).with_context(|| self.logs())
+        await_in_sync(&self.stores).with_context(|| self.logs())
     }
 
-    /// Checks that all stores report this version.
+    /// Checks that all servers report a version with this prefix.
     pub fn assert_all_run(&self, version: &str) -> Result<()> {
-        for site in self.sites() {
-            let info = site.info("server")?;
-            let found = info.get("valkey_version").or_else(|| info.get("redis_version"));
-            ensure!(
-                found.is_some_and(|found| found.starts_with(version)),
-                "{} runs {found:?}, expected {version}",
-                site.host.ipv4()
-            );
-        }
-        Ok(())
+        assert_all_run(&self.stores, version)
     }
 
     /// Checks that the master has every acknowledged write, and every other store the same data.
     pub fn assert_nothing_lost(&self, history: &History) -> Result<()> {
         let master = self.await_in_sync()?;
-        let lost = master.host.enter(|| history.lost(STORE_PORT))?;
+        let lost = master.host.enter(|| history.lost(master.port))?;
         let shown: Vec<_> = lost.iter().take(LOST_SHOWN_MAX).map(ToString::to_string).collect();
         ensure!(
             lost.is_empty(),
@@ -315,99 +291,57 @@ impl Lab {
         for site in self.sites().filter(|site| !Arc::ptr_eq(site, master)) {
             let (one, other) = (master.connect()?, site.connect()?);
             let compared = compare::compare_connected(one, other, compare::Options::default())?;
-            ensure!(
-                compared.is_equal(),
-                "the data differ: {}: {:#?}",
-                site.host.ipv4(),
-                compared.differences
-            );
+            ensure!(compared.is_equal(), "the data differ: {}: {:#?}", site.address(), compared.differences);
         }
         Ok(())
     }
 
     pub fn logs(&self) -> String {
-        let log = |node: &Node| {
-            let sidecar = tail(&node.sidecar().log_text());
-            let store = node.site.as_ref().map(|site| site.log_tail()).unwrap_or_default();
-            format!("--- {}, sidecar:\n{sidecar}\n--- {}, store:\n{store}", node.id, node.id)
+        let log = |Node { id, sidecar, site, .. }: &Node| {
+            let store = site.as_ref().map(|site| tail(&site.log())).unwrap_or_default();
+            format!("--- {id}, sidecar:\n{}\n--- {id}, store:\n{store}", tail(&sidecar.log_text()))
         };
         self.nodes.iter().map(log).collect::<Vec<_>>().join("\n")
-    }
-
-    fn are_registered(&self, status: &Value) -> bool {
-        let nodes = status["nodes"].as_array().map(Vec::as_slice).unwrap_or_default();
-        let stores = nodes.iter().filter(|node| node["release"].is_string() && node["in_sync"] == true);
-        nodes.len() == self.nodes.len() && stores.count() == self.sites().count()
     }
 }
 
 impl Node {
-    pub fn sidecar(&self) -> Arc<Sidecar> {
-        self.slot().clone()
-    }
-
     pub fn status(&self) -> Result<Value> {
-        let sidecar = self.sidecar();
-        self.host.enter(|| sidecar.upgrade())
+        self.host.enter(|| self.sidecar.upgrade())
     }
 
+    /// Runs `segue upgrade …` once.
     pub fn command(&self, words: &[&str]) -> Result<String> {
-        let mut command = Command::new(SEGUE);
-        self.host.output(command.arg("upgrade").args(words).args(["--admin", "127.0.0.1:9901"]))
+        let mut command = Command::new(sidecar::binary());
+        self.host.output(command.arg("upgrade").args(words).args(["--admin", self.sidecar.admin()]))
     }
 
-    /// Runs `segue leave`.
-    pub fn leave(&self) -> Result<()> {
-        let config = self.sidecar().folder().join("segue.toml");
-        self.host.output(Command::new(SEGUE).args(["leave", "--config"]).arg(config)).map(drop)
-    }
-
-    pub fn stop_sidecar(&self) -> Result<()> {
-        self.with_sidecar(Sidecar::stop)
-    }
-
-    /// Kills the sidecar with SIGKILL.
-    pub fn kill_sidecar(&self) -> Result<()> {
-        self.with_sidecar(Sidecar::kill9)
-    }
-
-    /// Starts the sidecar again, and puts its interception rules back, as its unit does.
+    /// Starts the sidecar again, and restores its interception rules, as its unit does.
     pub fn restart_sidecar(&self) -> Result<()> {
-        self.with_sidecar(Sidecar::restart)?;
-        let sidecar = self.sidecar();
-        let is_intercepted =
-            std::fs::read_to_string(sidecar.folder().join("segue.toml"))?.contains("[intercept]");
-        if is_intercepted { crate::lab::segue(&self.host, &sidecar, "install").map(drop) } else { Ok(()) }
+        self.host.enter(|| self.sidecar.restart())?;
+        self.intercept()
     }
 
-    /// Returns the node's store.
-    ///
-    /// # Errors
-    /// Fails for a witness.
+    fn intercept(&self) -> Result<()> {
+        if self.is_intercepted {
+            self.host.output(&mut self.sidecar.command(&["intercept", "install"]))?;
+        }
+        Ok(())
+    }
+
     pub fn site(&self) -> Result<&Arc<Site>> {
-        self.site.as_ref().context("a witness has no store")
+        self.site.as_ref().context("a witness has no server")
     }
+}
 
-    fn with_sidecar(&self, act: impl FnOnce(&mut Sidecar) -> Result<()> + Send) -> Result<()> {
-        let mut slot = self.slot();
-        // Other threads use the sidecar only for a moment.
-        let alone = wait_for(SYNC_TIME_MAX, || Ok((Arc::strong_count(&slot) == 1).then_some(())))?;
-        alone.context("another thread does not stop using the sidecar")?;
-        let sidecar = Arc::get_mut(&mut slot).context("another thread uses the sidecar")?;
-        self.host.enter(|| act(sidecar))
-    }
+/// Starts clients that write to whichever server is master.
+pub fn write(sites: &[Arc<Site>], clients: &Host) -> Result<Writers> {
+    write_to(Finder::Stores(sites.iter().map(|site| site.address()).collect()), clients)
+}
 
-    fn slot(&self) -> MutexGuard<'_, Arc<Sidecar>> {
-        self.sidecar.lock()
-    }
-
-    /// Returns the address at which the other stores reach this one.
-    pub fn dial_address(&self, routing: Routing) -> SocketAddr {
-        SocketAddr::new(
-            address(&self.host, STORE_PORT).ip(),
-            if routing == Routing::Inbound { LINK_PORT } else { STORE_PORT },
-        )
-    }
+/// Starts clients that find the master this way.
+pub fn write_to(finder: Finder, clients: &Host) -> Result<Writers> {
+    clients.enter(|| Ok(Writers::start_with(finder, WRITES_PER_S)))
 }
 
 /// Returns true if a command has nothing left to do.
@@ -420,106 +354,4 @@ fn has_taken_effect(command: &str, transaction: &Value) -> bool {
         "finalize" => is_in(&["finalizing", "done"]),
         _ => false,
     }
-}
-
-/// A sidecar that is stopped by SIGSTOP until this value is dropped, unless it is killed.
-pub struct StoppedSidecar(Pid);
-
-impl StoppedSidecar {
-    pub fn new(node: &Node) -> Result<Self> {
-        let pid =
-            i32::try_from(node.sidecar().pid()).ok().and_then(Pid::from_raw).context("no such process")?;
-        kill_process(pid, Signal::STOP)?;
-        Ok(Self(pid))
-    }
-}
-
-impl Drop for StoppedSidecar {
-    fn drop(&mut self) {
-        let _may_be_gone = kill_process(self.0, Signal::CONT);
-    }
-}
-
-fn config(plan: &Plan, hosts: &[Host], at: usize, site: Option<&Site>, authority: &TestCa) -> Result<String> {
-    let host = hosts.get(at).context("no such host")?;
-    let id = node_id(host);
-    let keys = authority.issue(&id)?.sidecar_table().replace("[tls]\n", "");
-    let mut text = format!(
-        "[admin]\nlisten = \"127.0.0.1:9901\"\n[metrics]\nlisten = \"127.0.0.1:9464\"\n[mesh]\nlisten = \"{}:{MESH_PORT}\"\n{keys}\n[node]\nid = \"{id}\"\n",
-        host.ipv4()
-    );
-    let Some(site) = site else {
-        return Ok(text + "witness = true\n" + &peers(plan, hosts, at, ""));
-    };
-    let login = if plan.documented_user { site.login() } else { String::new() };
-    text += &format!("protocol = \"redis\"\nstore = \"127.0.0.1:{STORE_PORT}\"\n{login}");
-    if let Some(disks) = &site.disks {
-        text += &format!("[state]\ndir = {:?}\n", disks.state.folder);
-    }
-    text += &match plan.routing {
-        Routing::Redirect | Routing::Tproxy => {
-            let mode = if plan.routing == Routing::Tproxy { "tproxy" } else { "redirect" };
-            let bus = plan.cluster;
-            format!(
-                "[intercept]\nmode = \"{mode}\"\non_failure = \"open\"\nstore_user = \"{STORE_USER}\"\nbus = {bus}\n"
-            )
-        }
-        Routing::Inbound => [(LINK_PORT, "store"), (CLIENT_PORT, "master")]
-            .map(|(port, to)| format!("[[link]]\nlisten = \"{}:{port}\"\nto = \"{to}\"\n", host.ipv4()))
-            .concat(),
-    };
-    text += &peers(plan, hosts, at, &login);
-    text += &format!("[upgrade]\ndisk_free_bytes_min = 1000000\n{}\n", plan.upgrade);
-    if plan.small_disks {
-        text += &format!("data_dir = {:?}\n", site.folder());
-    }
-    text += "[upgrade.hooks]\n";
-    for what in ["stop", "install", "start", "set_aside"] {
-        let more = match what {
-            "set_aside" => r#", "{data}""#,
-            _ if plan.cluster => "",
-            _ => r#", "{master_host}", "{master_port}""#,
-        };
-        text += &format!(
-            "{what} = [{:?}, \"{what}\", {:?}, \"{{release}}\", \"{{store_port}}\"{more}]\n",
-            script(),
-            site.folder()
-        );
-    }
-    let note = || {
-        let words = [
-            "master_moved",
-            &site.folder().to_string_lossy(),
-            "-",
-            "{store_port}",
-            // The arguments of a `client-reconfig-script`, as docs/master.md lists them.
-            "mymaster",
-            "leader",
-            "start",
-            "{old_master_host}",
-            "{old_master_port}",
-            "{new_master_host}",
-            "{new_master_port}",
-        ];
-        [&*script().to_string_lossy()].into_iter().chain(words).map(str::to_owned).collect()
-    };
-    text += &format!("master_moved = {:?}\n", plan.master_moved.clone().unwrap_or_else(note));
-    Ok(text)
-}
-
-fn peers(plan: &Plan, hosts: &[Host], own: usize, login: &str) -> String {
-    let mut text = String::new();
-    for (at, host) in hosts.iter().enumerate().filter(|(at, _)| *at != own) {
-        let ip = host.ipv4();
-        text += &format!("[[peer]]\nid = \"{}\"\nmesh = \"{ip}:{MESH_PORT}\"\n", node_id(host));
-        if at >= plan.nodes.into() {
-            text += "witness = true\n";
-            continue;
-        }
-        text += &format!("store = \"{ip}:{STORE_PORT}\"\n{login}");
-        if plan.routing == Routing::Inbound {
-            text += &format!("dial = \"{ip}:{LINK_PORT}\"\n");
-        }
-    }
-    text
 }

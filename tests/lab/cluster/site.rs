@@ -1,4 +1,4 @@
-//! A node's store, with its folder and disks.
+//! A node's server with its directory, and operations on several of them.
 
 use std::{
     fs,
@@ -7,188 +7,167 @@ use std::{
     path::{Path, PathBuf},
     process::Command,
     sync::Arc,
-    time::Duration,
 };
 
 use anyhow::{Context, Result, bail, ensure};
-use redis::Connection;
+use redis::{Connection, FromRedisValue};
 use rustix::process::{Pid, Signal, kill_process};
-use segue_lab::{
-    acked_writes::{Finder, Writers},
-    child::wait_for,
-    client::{self, Info},
-    netns::Host,
-    stores::Store,
-    workspace,
-};
 use tempfile::TempDir;
 
-use super::{
-    disk::Disks,
-    lab::{Plan, Routing},
+use super::{Disks, Plan, Routing, STORE_PORT, STORE_USER, SYNC_TIME_MAX};
+use crate::{
+    child::{wait_for, write_script},
+    client::{self, Info},
+    command,
+    netns::Host,
+    port,
+    stores::Store,
 };
-use crate::lab::{STORE_PORT, STORE_USER};
 
-pub const SYNC_TIME_MAX: Duration = Duration::from_secs(60);
-const WRITES_PER_S: u32 = 300;
-const LOG_LINES: usize = 40;
+/// Distance from a server's port to its bus port, which is fixed before 7.0.
+pub const BUS_OFFSET: u16 = 10_000;
+const SLOTS: usize = 16_384;
 
-const CLUSTER_OPTIONS: &str =
-    "--cluster-enabled yes --cluster-node-timeout 5000 --cluster-replica-validity-factor 0";
-
-/// The store of a node. It is killed when this value is dropped.
+/// The server of a node, which `store.sh` installs, starts and stops. It is killed when this value is dropped.
 pub struct Site {
     pub host: Host,
-    /// The node's disks. They are dropped before the folder on which one is mounted.
+    pub port: u16,
+    /// Port that other servers connect to: the sidecar's link, or `port` if links are intercepted.
+    pub link: u16,
+    /// Port that other servers reach the cluster bus at.
+    pub bus: u16,
+    /// The node's disks. They are dropped before the directory on which one is mounted.
     pub disks: Option<Disks>,
     folder: TempDir,
 }
 
-/// Starts clients that write to whichever store is master.
-pub fn write<'a>(sites: impl Iterator<Item = &'a Arc<Site>>, clients: &Host) -> Result<Writers> {
-    write_to(Finder::Stores(sites.map(|site| site.address()).collect()), clients)
-}
-
-/// Starts clients that find the master this way.
-pub fn write_to(finder: Finder, clients: &Host) -> Result<Writers> {
-    clients.enter(|| Ok(Writers::start_with(finder, WRITES_PER_S)))
-}
-
-/// Returns the only master, or an error if there is not exactly one.
-pub fn master<'a>(sites: impl Iterator<Item = &'a Arc<Site>>) -> Result<&'a Arc<Site>> {
-    let mut masters = Vec::new();
-    for site in sites {
-        if site.info("replication")?.get("role") == Some("master") {
-            masters.push(site);
-        }
-    }
-    match &*masters {
-        [one] => Ok(one),
-        several => bail!("expected one master, found {}", several.len()),
-    }
-}
-
-/// Waits until all stores have the master's data, and returns the master. No client may write meanwhile.
-pub fn await_in_sync<'a>(sites: impl Iterator<Item = &'a Arc<Site>> + Clone) -> Result<&'a Arc<Site>> {
-    let mut last = String::new();
-    let in_sync = wait_for(SYNC_TIME_MAX, || match find_master_in_sync(sites.clone()) {
-        Ok(in_sync) => Ok(in_sync),
-        Err(error) => {
-            last = format!("{error:#}");
-            Ok(None)
-        }
-    })?;
-    in_sync.with_context(|| format!("the stores are not in sync: {last}"))
-}
-
-fn find_master_in_sync<'a>(
-    sites: impl Iterator<Item = &'a Arc<Site>> + Clone,
-) -> Result<Option<&'a Arc<Site>>> {
-    let master = master(sites.clone())?;
-    let info = master.info("replication")?;
-    let written = info.number("master_repl_offset")?;
-    let in_sync = info.fields().filter(|(name, value)| {
-        let offset = value.split(',').find_map(|part| part.strip_prefix("offset="));
-        name.starts_with("slave")
-            && value.contains("state=online")
-            && offset.and_then(|offset| offset.parse().ok()) == Some(written)
-    });
-    Ok((in_sync.count() + 1 == sites.count()).then_some(master))
-}
-
 impl Site {
-    /// Creates the store's folder with the programs of both releases. Nothing is installed yet.
-    pub fn prepare(plan: &Plan, host: &Host) -> Result<Self> {
+    /// Starts a server of the old release as a master, on the usual ports of a host or on free ones of loopback.
+    pub fn start(plan: &Plan, host: &Host) -> Result<Arc<Self>> {
+        let (port, link) = match plan.routing {
+            _ if !plan.on_hosts => (port::free_with_one_above(BUS_OFFSET)?, port::free()?),
+            Routing::Inbound => (STORE_PORT, 7401),
+            Routing::Redirect | Routing::Tproxy => (STORE_PORT, STORE_PORT),
+        };
+        let bus = if plan.bus_links { port::free()? } else { port + BUS_OFFSET };
         let folder = tempfile::Builder::new().prefix("segue-upgrade-").tempdir()?;
-        let path = folder.path();
-        let disks = plan.small_disks.then(|| Disks::mount(path)).transpose()?;
-        fs::create_dir(path.join("bin"))?;
-        for release in [plan.from, plan.to] {
-            // A link would not do, because some servers look for their libraries beside themselves.
-            let program = path.join("bin").join(release);
-            let server = Store::want(release)?.server;
-            write_program(&program, &format!("#!/bin/sh\nexec {server:?} \"$@\"\n"))?;
+        let site = Self::prepare(plan, host, [port, link, bus], folder)?;
+        if plan.cluster && !plan.on_hosts {
+            site.add_options(&format!("--cluster-announce-port {link} --cluster-announce-bus-port {bus}"))?;
         }
-        let mut options = format!("--bind 0.0.0.0 --protected-mode no {}", plan.options);
+        site.run("start", plan.from, None)?;
+        Ok(site)
+    }
+
+    /// Fills a directory with the binaries of both releases, and installs the old one.
+    pub fn prepare(
+        plan: &Plan,
+        host: &Host,
+        [port, link, bus]: [u16; 3],
+        folder: TempDir,
+    ) -> Result<Arc<Self>> {
+        let disks = plan.small_disks.then(|| Disks::mount(folder.path())).transpose()?;
+        let site = Self { host: host.clone(), port, link, bus, disks, folder };
+        let path = site.folder();
+        fs::create_dir(path.join("bin"))?;
+        [plan.from, plan.to].into_iter().try_for_each(|release| site.add_release(release))?;
+        site.add_options(if plan.on_hosts { "--bind 0.0.0.0 --protected-mode no" } else { "" })?;
+        site.add_options(plan.options)?;
         if plan.cluster {
-            options = format!("{options} {CLUSTER_OPTIONS}");
+            site.add_options("--cluster-enabled yes --cluster-node-timeout 5000")?;
+            let place = if plan.on_hosts { "replica-validity-factor 0" } else { "announce-ip 127.0.0.1" };
+            site.add_options(&format!("--cluster-{place}"))?;
         }
         if plan.documented_user {
-            let rules = segue_lab::documented_user()?;
-            fs::write(
-                path.join("users.acl"),
-                format!("user default on nopass ~* &* +@all\nuser segue {rules}\n"),
-            )?;
-            fs::write(path.join("password"), segue_lab::DOCUMENTED_PASSWORD)?;
-            options += " --aclfile users.acl";
+            let users =
+                format!("user default on nopass ~* &* +@all\nuser segue {}\n", crate::documented_user()?);
+            fs::write(path.join("users.acl"), users)?;
+            fs::write(path.join("password"), crate::DOCUMENTED_PASSWORD)?;
+            site.add_options("--aclfile users.acl")?;
         }
-        fs::write(path.join("options"), options)?;
         if plan.routing != Routing::Inbound {
             fs::write(path.join("as"), format!("setpriv --reuid={STORE_USER} --clear-groups --"))?;
             chown(path, Some(STORE_USER), None)?;
         }
-        Ok(Self { host: host.clone(), disks, folder })
+        site.run("install", plan.from, None)?;
+        Ok(Arc::new(site))
     }
 
-    /// Runs the script `store.sh` as a hook does.
-    pub fn run(&self, what: &str, release: &str, follows: Option<SocketAddr>) -> Result<()> {
+    /// Makes a release available for installation.
+    pub fn add_release(&self, release: &str) -> Result<()> {
+        // A symbolic link would not do, because some servers look for their libraries beside themselves.
+        let script = format!("#!/bin/sh\nexec {:?} \"$@\"\n", Store::want(release)?.server);
+        write_script(&self.folder().join("bin").join(release), &script)
+    }
+
+    /// Appends to the server's command line, from its next start on.
+    pub fn add_options(&self, options: &str) -> Result<()> {
+        let file = self.folder().join("options");
+        Ok(fs::write(&file, format!("{} {options}", crate::read_log(&file)))?)
+    }
+
+    /// Runs `store.sh` as a hook does.
+    pub fn run(&self, what: &str, release: &str, master: Option<SocketAddr>) -> Result<()> {
         let mut command = Command::new(script());
-        command.arg(what).arg(self.folder.path()).arg(release).arg(STORE_PORT.to_string());
-        if let Some(master) = follows {
-            command.args([master.ip().to_string(), master.port().to_string()]);
-        }
+        command.arg(what).arg(self.folder()).arg(release).arg(self.port.to_string());
+        command
+            .args(master.into_iter().flat_map(|master| [master.ip().to_string(), master.port().to_string()]));
         self.host.output(&mut command).map(drop)
     }
 
-    /// Returns the config lines by which a sidecar logs in as the documented user.
-    pub fn login(&self) -> String {
-        format!("username = \"segue\"\npassword_file = {:?}\n", self.folder.path().join("password"))
+    /// Makes a hook wait until [`Self::unblock`] is called.
+    pub fn block(&self, hook: &str) -> Result<()> {
+        Ok(fs::write(self.folder().join(format!("hold-{hook}")), "")?)
+    }
+
+    pub fn unblock(&self, hook: &str) -> Result<()> {
+        Ok(fs::remove_file(self.folder().join(format!("hold-{hook}")))?)
+    }
+
+    /// Kills the server with SIGKILL, and waits until it is gone. Returns false if it was not running.
+    pub fn kill(&self) -> bool {
+        let pid = crate::read_log(&self.folder().join("pid")).trim().parse().unwrap_or(0);
+        // The process ID may have been reused, but no other process works in this directory.
+        let is_running = || fs::read_link(format!("/proc/{pid}/cwd")).is_ok_and(|cwd| cwd == self.folder());
+        let killed = Pid::from_raw(pid).filter(|_| is_running()).map(|pid| kill_process(pid, Signal::KILL));
+        drop(wait_for(SYNC_TIME_MAX, || Ok((!is_running()).then_some(()))));
+        killed == Some(Ok(()))
+    }
+
+    pub fn address(&self) -> SocketAddr {
+        self.host.address(self.port)
+    }
+
+    /// Returns the address that the other servers replicate from.
+    pub fn dial_address(&self) -> SocketAddr {
+        self.host.address(self.link)
+    }
+
+    pub fn connect(&self) -> Result<Connection> {
+        self.host.enter(|| client::connect(self.port))
+    }
+
+    /// Connects once the server listens, because the start hook does not wait for that.
+    pub fn await_connection(&self) -> Result<Connection> {
+        let connected = wait_for(SYNC_TIME_MAX, || Ok(self.connect().ok()))?;
+        connected.with_context(|| format!("{} does not answer\n{}", self.address(), crate::tail(&self.log())))
+    }
+
+    pub fn replicate_from(&self, master: SocketAddr) -> Result<()> {
+        Ok(command!("REPLICAOF", master.ip().to_string(), master.port())
+            .exec(&mut self.await_connection()?)?)
+    }
+
+    /// Runs `CLUSTER …`.
+    pub fn cluster<T: FromRedisValue>(&self, words: &[&str]) -> Result<T> {
+        let answer = command!("CLUSTER", words).query(&mut self.connect()?);
+        answer.with_context(|| format!("CLUSTER {words:?} at {}", self.address()))
     }
 
     /// Returns what the store has refused to the sidecars.
     pub fn denied(&self) -> Result<Vec<String>> {
         let log: Vec<redis::Value> = redis::cmd("ACL").arg("LOG").query(&mut self.connect()?)?;
         Ok(log.iter().map(|entry| format!("{entry:?}")).collect())
-    }
-
-    /// Makes the start hook wait until [`Self::unblock_start`] is called.
-    pub fn block_start(&self) -> Result<()> {
-        Ok(fs::write(self.start_block(), "")?)
-    }
-
-    pub fn unblock_start(&self) -> Result<()> {
-        Ok(fs::remove_file(self.start_block())?)
-    }
-
-    /// Returns the path of the file that makes the script wait.
-    fn start_block(&self) -> PathBuf {
-        self.folder.path().join("hold-start")
-    }
-
-    /// Kills the store with SIGKILL, if it runs.
-    pub fn kill(&self) {
-        let pid = fs::read_to_string(self.folder.path().join("pid"));
-        let pid = pid.ok().and_then(|pid| pid.trim().parse().ok());
-        // The process must work in the store's folder, because its ID may belong to another process by now.
-        let is_it = |pid: &i32| {
-            fs::read_link(format!("/proc/{pid}/cwd")).is_ok_and(|folder| folder == self.folder.path())
-        };
-        let _may_be_down =
-            pid.filter(is_it).and_then(Pid::from_raw).map(|pid| kill_process(pid, Signal::KILL));
-    }
-
-    pub fn address(&self) -> SocketAddr {
-        address(&self.host, STORE_PORT)
-    }
-
-    pub fn connect(&self) -> Result<Connection> {
-        self.host.enter(|| client::connect(STORE_PORT))
-    }
-
-    /// Connects once the store listens, because the start hook does not wait for that.
-    pub fn await_connection(&self) -> Result<Connection> {
-        let connected = wait_for(SYNC_TIME_MAX, || Ok(self.connect().ok()))?;
-        connected.with_context(|| format!("{} does not answer\n{}", self.host.ipv4(), self.log_tail()))
     }
 
     /// Waits until the append-only file of a running store has every acknowledged write. After a full sync, the store
@@ -205,46 +184,107 @@ impl Site {
         Info::ask(&mut self.connect()?, section)
     }
 
+    /// Returns the version that the server reports, such as `6.0.16`.
+    pub fn version(&self) -> Result<String> {
+        let info = self.info("server")?;
+        Ok(info
+            .get("valkey_version")
+            .or(info.get("redis_version"))
+            .context("INFO has no version")?
+            .to_owned())
+    }
+
     pub fn folder(&self) -> &Path {
         self.folder.path()
     }
 
-    pub fn log_tail(&self) -> String {
-        let text = fs::read(self.folder.path().join("log")).unwrap_or_default();
-        tail(&String::from_utf8_lossy(&text))
+    pub fn log(&self) -> String {
+        crate::read_log(&self.folder().join("log"))
     }
 }
 
 impl Drop for Site {
     fn drop(&mut self) {
-        // A store that writes its append-only file anew does not end by SIGTERM.
+        // A server that is rewriting its append-only file ignores SIGTERM.
         self.kill();
     }
 }
 
-/// Writes a program with the help of another process. A file that this process has open for writing, or a child that
-/// it forks meanwhile, can't be executed.
-pub fn write_program(program: &Path, text: &str) -> Result<()> {
-    let script = "printf %s \"$1\" >\"$2\" && chmod 755 \"$2\"";
-    let written = Command::new("sh").args(["-c", script, "sh", text]).arg(program).output()?;
-    ensure!(
-        written.status.success(),
-        "writing the program fails: {}",
-        String::from_utf8_lossy(&written.stderr)
-    );
+/// Returns the path of `store.sh`.
+pub fn script() -> PathBuf {
+    crate::workspace().join("tests/lab/cluster/store.sh")
+}
+
+/// Returns the only master, or an error if there is not exactly one.
+pub fn master<'a>(sites: impl IntoIterator<Item = &'a Arc<Site>>) -> Result<&'a Arc<Site>> {
+    let mut masters = Vec::new();
+    for site in sites {
+        if site.info("replication")?.get("role") == Some("master") {
+            masters.push(site);
+        }
+    }
+    match &*masters {
+        [one] => Ok(one),
+        several => bail!("expected one master, found {}", several.len()),
+    }
+}
+
+/// Waits until all replicas have acknowledged the master's data, and returns the master. No client may write meanwhile.
+pub fn await_in_sync(sites: &[Arc<Site>]) -> Result<&Arc<Site>> {
+    let mut last = Ok(0);
+    let in_sync = wait_for(SYNC_TIME_MAX, || {
+        last = master(sites).and_then(|master| Ok(master.info("replication")?.replicas_caught_up()));
+        Ok(last
+            .as_ref()
+            .ok()
+            .filter(|replicas| *replicas + 1 == sites.len())
+            .and_then(|_| master(sites).ok()))
+    })?;
+    in_sync.with_context(|| format!("the servers are not in sync; replicas that have caught up: {last:?}"))
+}
+
+/// Checks that all servers report a version with this prefix.
+pub fn assert_all_run(sites: &[Arc<Site>], version: &str) -> Result<()> {
+    for site in sites {
+        let found = site.version()?;
+        ensure!(found.starts_with(version), "{} runs {found}, expected {version}", site.address());
+    }
     Ok(())
 }
 
-pub fn script() -> PathBuf {
-    workspace().join("tests/lab/cluster/store.sh")
-}
-
-#[allow(clippy::expect_used, reason = "the address comes from the lab itself")]
-pub fn address(host: &Host, port: u16) -> SocketAddr {
-    format!("{}:{port}", host.ipv4()).parse().expect("an address of the lab")
-}
-
-pub fn tail(text: &str) -> String {
-    let lines: Vec<&str> = text.lines().collect();
-    lines.get(lines.len().saturating_sub(LOG_LINES)..).unwrap_or_default().join("\n")
+/// Joins servers into a Redis Cluster. Each comes with a connection, its address and its bus port. The first `masters` share the
+/// slots evenly, and each of the others replicates the master at its index.
+pub fn form_shards(mut servers: Vec<(Connection, SocketAddr, u16)>, masters: usize) -> Result<()> {
+    let mut ids: Vec<String> = Vec::new();
+    for (at, (server, ..)) in servers.iter_mut().enumerate() {
+        ids.push(command!("CLUSTER", "MYID").query(server)?);
+        command!("CLUSTER", "SET-CONFIG-EPOCH", at + 1).exec(server)?;
+        if at < masters {
+            let slots: Vec<_> = (at * SLOTS / masters..(at + 1) * SLOTS / masters).collect();
+            command!("CLUSTER", "ADDSLOTS", slots).exec(server)?;
+        }
+    }
+    let ((first, ..), others) = servers.split_first_mut().context("no servers")?;
+    for (_, address, bus) in others {
+        command!("CLUSTER", "MEET", address.ip().to_string(), address.port(), *bus).exec(first)?;
+    }
+    for (server, address, _) in &mut servers {
+        let mut known = String::new();
+        let met = wait_for(SYNC_TIME_MAX, || {
+            known = command!("CLUSTER", "NODES").query(server)?;
+            Ok((known.lines().count() == ids.len() && !known.contains("handshake")).then_some(()))
+        })?;
+        met.with_context(|| format!("{address} does not meet all nodes:\n{known}"))?;
+    }
+    for ((replica, ..), master) in servers.iter_mut().skip(masters).zip(&ids) {
+        command!("CLUSTER", "REPLICATE", master).exec(replica)?;
+    }
+    for (server, address, _) in &mut servers {
+        let served = wait_for(SYNC_TIME_MAX, || {
+            let info = command!("CLUSTER", "INFO").query::<String>(server);
+            Ok(info.is_ok_and(|info| info.contains("cluster_state:ok")).then_some(()))
+        })?;
+        served.with_context(|| format!("{address} does not serve all slots"))?;
+    }
+    Ok(())
 }

@@ -19,9 +19,6 @@ pub const DATABASES: [u64; 3] = [0, 3, 9];
 /// Fills databases 0, 3 and 9 with every type and every encoding that all releases from 5.0 on know, using only
 /// commands of 5.0. The same `scale` gives the same data. A scale of 1 makes about a thousand keys and 12 MB; the
 /// number of keys and the length of the longest values grow with it. Returns the number of commands.
-///
-/// # Errors
-/// The store does not answer, or refuses a command.
 pub fn fill_core(connection: &mut Connection, scale: u32) -> Result<u64> {
     let mut writer = writer::Writer::new(connection);
     for db in DATABASES {

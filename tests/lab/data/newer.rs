@@ -36,9 +36,6 @@ impl Newer {
     ];
 
     /// Returns the kinds that this store can hold.
-    ///
-    /// # Errors
-    /// The store does not answer.
     pub fn known_to(connection: &mut Connection) -> Result<Vec<Self>> {
         let mut known = Vec::new();
         for newer in Self::ALL {

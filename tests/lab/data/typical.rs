@@ -15,9 +15,6 @@ const WORDS: usize = 2000;
 
 /// Fills the store with `keys` keys of 40 elements on average, about 2 KB each in a snapshot. The same number gives
 /// the same data. Returns the number of commands.
-///
-/// # Errors
-/// The store does not answer, or refuses a command.
 pub fn fill_typical(connection: &mut Connection, keys: u32) -> Result<u64> {
     let mut rng = Rng::with_seed(1);
     let word = |rng: &mut Rng| (0..rng.usize(3..12)).map(|_| rng.lowercase()).collect::<String>();

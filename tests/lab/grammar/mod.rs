@@ -64,9 +64,6 @@ impl Argument {
 impl Grammar {
     /// Asks a store of 7.0 or later. Words that are newer than `newest` are left out, which tells the grammar of
     /// older releases.
-    ///
-    /// # Errors
-    /// The store does not answer.
     pub fn ask(store: &mut Connection, newest: Version) -> Result<Self> {
         let commands: Vec<Value> = redis::cmd("COMMAND").query(store)?;
         let mut writing = BTreeSet::new();

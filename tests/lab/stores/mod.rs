@@ -45,9 +45,6 @@ pub fn fetch(names: &[StoreName], progress: &Progress) -> Result<Vec<Store>> {
 }
 
 /// Fetches stores like [`fetch()`], into a folder of the caller's choice.
-///
-/// # Errors
-/// Same as [`fetch()`].
 pub fn fetch_into(folder: &Path, names: &[StoreName], progress: &Progress) -> Result<Vec<Store>> {
     let present = |name: &StoreName| version_cache::find(folder, *name);
     if let Some(stores) = names.iter().map(present).collect() {
@@ -58,9 +55,6 @@ pub fn fetch_into(folder: &Path, names: &[StoreName], progress: &Progress) -> Re
 
 impl Store {
     /// Returns the store with a name such as `redis-8.0` or `redis-8.0.2`, and fetches it if it is missing.
-    ///
-    /// # Errors
-    /// Same as [`fetch()`], or `name` is not the name of a store.
     pub fn want(name: &str) -> Result<Self> {
         let progress = Progress::new("stores");
         let result = fetch(&[name.parse()?], &progress);

@@ -129,6 +129,11 @@ impl Server {
         self.members.iter().map(|member| self.url(member.client_port))
     }
 
+    /// Returns the lines of `[mesh]` for the sidecars of a cluster.
+    pub fn mesh_lines(&self) -> &'static str {
+        format!("etcd = {:?}\netcd_cluster = \"lab\"\n", self.endpoints().collect::<Vec<_>>()).leak()
+    }
+
     /// Runs etcdctl on the running members, and returns its output.
     pub fn ctl(&self, arguments: &[&str]) -> Result<String> {
         let running: Vec<_> = self

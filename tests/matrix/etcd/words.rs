@@ -1,9 +1,6 @@
 //! Status reports that a sidecar writes to etcd while no upgrade runs.
 
-use std::{
-    path::Path,
-    time::{Duration, Instant},
-};
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 use redis::cmd;
@@ -11,7 +8,7 @@ use segue_lab::{
     child::wait_for,
     port,
     server::{Options, Server as StoreServer},
-    sidecar::Sidecar,
+    sidecar::Config,
     stores::Store,
 };
 use serde_json::Value;
@@ -34,15 +31,9 @@ fn without_an_upgrade_a_sidecar_reports_news_at_once_and_writes_little_else() ->
     let (master, replica) =
         (StoreServer::start(&store, Options::new())?, StoreServer::start(&store, Options::new())?);
     replica.replicate_from(master.port())?;
-    let [link, admin] = port::free_ports()?;
-    let config = format!(
-        "[node]\nid = \"n1\"\nprotocol = \"redis\"\nstore = \"127.0.0.1:{}\"\n\
-         [[link]]\nlisten = \"127.0.0.1:{link}\"\nto = \"store\"\n\
-         [mesh]\netcd = [\"{}\"]\netcd_cluster = \"rest\"\n[admin]\nlisten = \"127.0.0.1:{admin}\"\n",
-        master.port(),
-        etcd.endpoints().next().context("no endpoint")?,
-    );
-    let _sidecar = Sidecar::start(Path::new(env!("CARGO_BIN_EXE_segue")), &config)?;
+    let endpoint = etcd.endpoints().next().context("no endpoint")?;
+    let mesh = format!("[mesh]\netcd = [\"{endpoint}\"]\netcd_cluster = \"rest\"");
+    let _sidecar = Config::node("n1", master.address()).link(port::free()?, "store").lines(mesh).start()?;
     await_report(&etcd, "the release", |store| store["release"].is_string())?;
 
     // On a slow machine a store may not answer for a second, or a lease may expire, and both are news.

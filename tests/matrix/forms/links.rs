@@ -16,7 +16,7 @@ use segue_lab::{
     sidecar::Sidecar,
 };
 
-use crate::cluster::{REJECTED, SYNC_TIME_MAX, WAIT_MS, follow, link_is_up, peer, sidecar_of};
+use crate::cluster::{REJECTED, SYNC_TIME_MAX, WAIT_MS, link_is_up, peer, sidecar_of};
 
 /// Forms that differ, with their first difference.
 pub type Differing = BTreeMap<String, Found>;
@@ -68,8 +68,8 @@ impl<'a> Links<'a> {
             logged_before_bytes,
             losses: RefCell::default(),
         };
-        replicas.iter().try_for_each(|replica| follow(replica, link_port))?;
-        direct.map(|direct| follow(direct, master.port())).transpose()?;
+        replicas.iter().try_for_each(|replica| replica.replicate_from(link_port))?;
+        direct.map(|direct| direct.replicate_from(master.port())).transpose()?;
         links.await_links_up()?;
         links.syncs_at_start = links.syncs()?;
         Ok(links)

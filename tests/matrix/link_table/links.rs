@@ -2,7 +2,6 @@
 
 use std::{
     fs,
-    path::Path,
     time::{Duration, Instant},
 };
 
@@ -14,8 +13,9 @@ use segue_lab::{
     compare::{self, Difference, Options as Compared, What},
     data, port,
     server::{Options, Server},
-    sidecar::Sidecar,
+    sidecar::{Config, Sidecar},
     stores::{Store, Version},
+    tail,
 };
 
 use super::{
@@ -84,37 +84,18 @@ impl Links {
     }
 
     fn start_sidecar(&self) -> Result<Sidecar> {
-        let [admin, metrics] = port::free_ports()?;
         let password = self.master.folder().join("password");
         fs::write(&password, SECRET)?;
         let login =
             if self.mode == Mode::Login { format!("password_file = {password:?}") } else { String::new() };
-        let (master, link, bus) = (self.master.address(), self.port, self.bus);
-        let mut config = format!(
-            r#"
-[node]
-id = "master"
-protocol = "redis"
-store = "{master}"
-{login}
-[[link]]
-listen = "127.0.0.1:{link}"
-to = "store"
-[translation]
-second_connection = "translate"
-[admin]
-listen = "127.0.0.1:{admin}"
-[metrics]
-listen = "127.0.0.1:{metrics}"
-"#
-        );
+        let mut config = Config::node("master", self.master.address()).lines(&login).link(self.port, "store");
         if self.mode == Mode::Cluster {
-            config += &format!("[[link]]\nlisten = \"127.0.0.1:{bus}\"\nto = \"store\"\nbus = true\n");
+            config = config.link(self.bus, "store").lines("bus = true");
         }
         for (name, replica) in &self.replicas {
-            config += &format!("[[peer]]\nid = \"{name}\"\nstore = \"{}\"\n{login}\n", replica.address());
+            config = config.peer(name, replica.address()).lines(&login);
         }
-        Sidecar::start(Path::new(env!("CARGO_BIN_EXE_segue")), &config)
+        config.lines("[translation]").set("second_connection", "translate").start()
     }
 
     /// Makes all replicas follow the master, and returns for each whether it has the master's data: what the snapshot
@@ -270,9 +251,4 @@ pub fn start(store: &Store, mode: Mode, arguments: Vec<String>) -> Result<Server
 
 pub fn first_line(error: &anyhow::Error) -> String {
     format!("{error:#}").lines().next().unwrap_or_default().to_owned()
-}
-
-fn tail(log: &str) -> String {
-    let lines: Vec<_> = log.lines().rev().take(8).collect();
-    lines.into_iter().rev().collect::<Vec<_>>().join("\n  ")
 }

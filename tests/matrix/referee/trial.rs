@@ -17,7 +17,7 @@ use segue_lab::{
 };
 
 use super::findings::Findings;
-use crate::cluster::{SYNC_TIME_MAX, WAIT_MS, await_acknowledged_by, follow, link_is_up, peer, sidecar_of};
+use crate::cluster::{SYNC_TIME_MAX, WAIT_MS, await_acknowledged_by, link_is_up, peer, sidecar_of};
 
 /// Channel to which the end of each episode is published. Masters replicate messages.
 const MARK: &str = "episode";
@@ -93,7 +93,7 @@ impl<'a> Trial<'a> {
                 .arg("no")
                 .exec(&mut replica.client()?);
             let recorder = Recorder::start(link_port)?;
-            follow(replica, recorder.port())?;
+            replica.replicate_from(recorder.port())?;
             recorders.push(recorder);
         }
         for replica in replicas {

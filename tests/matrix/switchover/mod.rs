@@ -26,7 +26,7 @@ use segue_lab::{
     child::wait_for,
     command, data, port,
     server::{Options, Server},
-    sidecar::Sidecar,
+    sidecar::{self, Sidecar},
     stores::Store,
     test_ca::Certificate,
 };
@@ -34,7 +34,7 @@ use segue_redis::Redis;
 use tempfile::TempDir;
 use tokio::runtime::{self, Runtime};
 
-use crate::cluster::{SYNC_TIME_MAX, follow, link_is_up, syncs};
+use crate::cluster::{SYNC_TIME_MAX, link_is_up, syncs};
 use writers::Writers;
 
 const PAUSE_TIME_MAX: Duration = Duration::from_secs(5);
@@ -86,7 +86,7 @@ impl Site {
         let stores = [start(0)?, start(1)?];
         let sidecar = sidecar(&stores, dials)?;
         data::fill_core(&mut stores[0].client()?, 1)?;
-        follow(&stores[1], dials[0])?;
+        stores[1].replicate_from(dials[0])?;
         let seen_at = [stores[0].port(), stores[1].port()];
         let runtime = runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
         let folders = [tempfile::tempdir()?, tempfile::tempdir()?];
@@ -112,7 +112,7 @@ impl Site {
         };
         let stores = [start(0)?, start(1)?];
         let sidecar = sidecar(&stores, port::free_ports()?)?;
-        follow(&stores[1], tls_ports[0])?;
+        stores[1].replicate_from(tls_ports[0])?;
         let runtime = runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
         let folders = [tempfile::tempdir()?, tempfile::tempdir()?];
         let drivers = drivers_with(tls_ports, &folders, "", &certificate.sidecar_table())?;
@@ -168,36 +168,9 @@ impl Site {
 }
 
 fn sidecar(stores: &[Server; 2], dials: [u16; 2]) -> Result<Sidecar> {
-    let [admin, metrics] = port::free_ports()?;
-    let config = format!(
-        r#"
-[node]
-id = "first"
-protocol = "redis"
-store = "{first}"
-[[peer]]
-id = "second"
-store = "{second}"
-[[link]]
-listen = "127.0.0.1:{to_first}"
-to = "store"
-peer = "second"
-[[link]]
-listen = "127.0.0.1:{to_second}"
-to = "second"
-[translation]
-loss = "degrade"
-[admin]
-listen = "127.0.0.1:{admin}"
-[metrics]
-listen = "127.0.0.1:{metrics}"
-"#,
-        first = stores[0].address(),
-        second = stores[1].address(),
-        to_first = dials[0],
-        to_second = dials[1],
-    );
-    Sidecar::start(Path::new(env!("CARGO_BIN_EXE_segue")), &config)
+    let config = sidecar::Config::node("first", stores[0].address()).peer("second", stores[1].address());
+    let config = config.link(dials[0], "store").set("peer", "second").link(dials[1], "second");
+    config.lines("[translation]").set("loss", "degrade").start()
 }
 
 /// Returns the driver of each store.
@@ -417,12 +390,12 @@ fn only_a_promotion_counts_as_one() -> Result<()> {
     };
     let has_followed = |driver: &RedisDriver, id: &str| site.runtime.block_on(driver.has_followed_since(id));
     let before = id(&driver)?;
-    follow(&site.stores[1], alone.port())?;
+    site.stores[1].replicate_from(alone.port())?;
     wait_for(SYNC_TIME_MAX, || Ok((id(&driver)? != before).then_some(())))?
         .context("the master keeps its replication ID")?;
     ensure!(!has_followed(&driver, &before), "the first replica counts as a promotion");
 
-    follow(&site.stores[1], site.dials[0])?;
+    site.stores[1].replicate_from(site.dials[0])?;
     site.await_follows(1)?;
     let before = id(&site.drivers[0])?;
     site.switch_to(1)?;

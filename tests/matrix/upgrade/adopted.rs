@@ -7,7 +7,6 @@ use segue_lab::{client, command};
 use super::{
     assert_nothing_lost, await_condition, is_master,
     lab::{Lab, NODES, Plan},
-    write,
 };
 
 /// Timeout of a `FAILOVER`, in milliseconds.
@@ -58,7 +57,7 @@ pub fn await_adopted(lab: &Lab, to: usize) -> Result<()> {
 fn an_upgrade_continues_with_a_master_that_an_operator_promoted() -> Result<()> {
     let lab =
         Lab::start(&Plan { upgrade: "hold_before_master = true", ..Plan::new("redis-7.0", "redis-8.0") })?;
-    let writers = write(&lab);
+    let writers = lab.write()?;
     lab.start_upgrade(1, "redis-8.0")?;
     lab.await_status("at the barrier", |status| status["transaction"]["paused"]["cause"] == "barrier")?;
     move_master_manually(&lab, 0, 1)?;

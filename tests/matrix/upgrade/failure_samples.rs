@@ -22,18 +22,18 @@ fn take_failures() -> Result<()> {
     let folder = workspace().join("tests/compat/format-1/failures");
     ensure!(!folder.exists(), "{} exists, and recorded samples are never changed", folder.display());
     let program = earlier::FORMAT_1.binary()?;
-    let mut lab = Lab::start(&Plan { programs: [program; 3], ..Plan::new("redis-7.0", "redis-8.0") })?;
+    let lab = Lab::start(&Plan { programs: [program; 3], ..Plan::new("redis-7.0", "redis-8.0") })?;
     let mut log = BTreeMap::new();
     lab.override_hook(2, "install", "case $4 in redis-8*) exit 7 ;; esac")?;
     fail_until_taken_back(&lab)?;
-    read(&mut lab, &mut log)?;
+    read(&lab, &mut log)?;
     roll_back_by_itself(&lab)?;
-    read(&mut lab, &mut log)?;
+    read(&lab, &mut log)?;
     lab.override_hook(2, "install", "")?;
     time_out_at_a_gate(&lab)?;
-    read(&mut lab, &mut log)?;
+    read(&lab, &mut log)?;
     finish_with_another_master(&lab)?;
-    read(&mut lab, &mut log)?;
+    read(&lab, &mut log)?;
 
     let last = *log.keys().next_back().context("the log is empty")?;
     let snapshot = wait_for(SYNC_TIME_MAX, || {
@@ -41,7 +41,7 @@ fn take_failures() -> Result<()> {
             // Without an upgrade, the command is an entry that changes nothing.
             drop(lab.upgrade(0, &["pause"])?);
         }
-        Ok(read(&mut lab, &mut log)?.filter(|(index, _)| *index >= last))
+        Ok(read(&lab, &mut log)?.filter(|(index, _)| *index >= last))
     })?;
     let (index, state) = snapshot.context("the sidecar makes no snapshot")?;
     let entries: Vec<String> = log.range(..=index).map(|(_, entry)| format!("{entry}\n")).collect();
@@ -52,11 +52,11 @@ fn take_failures() -> Result<()> {
 }
 
 /// Reads the log of n3. Returns its newest snapshot: the index of the last entry in it, and the state.
-fn read(lab: &mut Lab, log: &mut BTreeMap<u64, String>) -> Result<Option<(u64, Value)>> {
-    lab.sidecars[2].stop()?;
+fn read(lab: &Lab, log: &mut BTreeMap<u64, String>) -> Result<Option<(u64, Value)>> {
+    lab.nodes[2].sidecar.stop()?;
     read_log(&mesh(lab, 2), log)?;
     let kept = read_kept(&mesh(lab, 2))?;
-    lab.sidecars[2].restart()?;
+    lab.nodes[2].sidecar.restart()?;
     let index = kept["snapshot-meta"]["last_log_id"]["index"].as_u64();
     Ok(index.map(|index| (index, kept["snapshot"].clone())))
 }

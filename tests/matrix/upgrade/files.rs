@@ -22,12 +22,12 @@ save_snapshot = ["sh", "-c", ". ./save_snapshot", "{from}", "{store_port}"]"#;
 const UNLISTED: [&str; 3] = ["events-per-io-thread", "io-threads-do-reads", "sanitize-dump-payload"];
 
 fn config_file(lab: &Lab, number: usize) -> PathBuf {
-    lab.stores[number].folder.path().join("redis.conf")
+    lab.stores[number].folder().join("redis.conf")
 }
 
 /// Lets the store of a node start from a configuration file with these lines. `start` is the command before the server.
 fn use_config_file(lab: &Lab, number: usize, lines: &str, start: &str) -> Result<()> {
-    let (port, folder) = (lab.stores[number].port, lab.stores[number].folder.path().display());
+    let (port, folder) = (lab.stores[number].port, lab.stores[number].folder().display());
     let text = format!(
         "port {port}\nbind 127.0.0.1\ndir {folder}\npidfile {folder}/pid\nlogfile {folder}/log\ndaemonize yes\n\
          repl-diskless-sync-delay 0\n{lines}"
@@ -56,13 +56,13 @@ fn the_example_hooks_keep_the_way_back_open() -> Result<()> {
     let old = Store::want("redis-6.0")?;
     let (cli, check_rdb) = (old.cli.context("redis-6.0 has no client")?, old.check_rdb);
     for number in 0..NODES.len() {
-        let acl = lab.stores[number].folder.path().join("users.acl");
+        let acl = lab.stores[number].folder().join("users.acl");
         fs::write(&acl, "user default on nopass ~* +@all\n")?;
         let start = format!(
             r#"exec {scripts}/start-store.sh "$4" redis-6.0 "$6" "$7" "$3/redis.conf" "$3/bin/$4" "$3/redis.conf""#
         );
         use_config_file(&lab, number, "aclfile users.acl\nsave 3600 1\n", &start)?;
-        let folder = lab.stores[number].folder.path().display();
+        let folder = lab.stores[number].folder().display();
         let check = format!(r#"exec {scripts}/check-start.sh "$0" {folder}/redis.conf "{folder}/bin/$0""#);
         lab.override_hook(number, "check_start", &check)?;
         let save = format!(
@@ -74,10 +74,10 @@ fn the_example_hooks_keep_the_way_back_open() -> Result<()> {
     }
     lab.start_upgrade(0, "redis-8.0")?;
     let status = lab.await_phase("upgraded")?;
-    let place = lab.stores[1].folder.path().join("before-upgrade.rdb").display().to_string();
+    let place = lab.stores[1].folder().join("before-upgrade.rdb").display().to_string();
     let saved = status["transaction"]["snapshot"].as_str().unwrap_or_default();
     ensure!(saved.starts_with("n2: ") && saved.ends_with(&place), "the status names no snapshot: {saved:?}");
-    let kept = lab.stores.iter().map(|site| site.folder.path().join("before-upgrade.rdb").is_file());
+    let kept = lab.stores.iter().map(|site| site.folder().join("before-upgrade.rdb").is_file());
     let kept: Vec<bool> = kept.collect();
     ensure!(kept == [false, true, false], "not only the first secondary has kept a snapshot: {kept:?}");
     for number in 0..NODES.len() {
@@ -87,7 +87,7 @@ fn the_example_hooks_keep_the_way_back_open() -> Result<()> {
     lab.command(0, &["rollback"])?;
     lab.await_phase("rolled-back")?;
     for (number, node) in NODES.iter().enumerate() {
-        ensure!(lab.version(number)?.starts_with("6.0."), "{node} is not on 6.0");
+        ensure!(lab.stores[number].version()?.starts_with("6.0."), "{node} is not on 6.0");
         let left = fs::read_to_string(config_file(&lab, number).with_extension("conf.left"))?;
         ensure!(left.contains("latency-tracking-info-percentiles"), "{node} has lost the newer file: {left}");
     }
@@ -165,7 +165,7 @@ fn upgrade_and_rewrite(plan: &Plan) -> Result<Lab> {
 
 fn assert_all_on_8(lab: &Lab) -> Result<()> {
     for (number, node) in NODES.iter().enumerate() {
-        ensure!(lab.version(number)?.starts_with("8.0."), "{node} was touched");
+        ensure!(lab.stores[number].version()?.starts_with("8.0."), "{node} was touched");
     }
     Ok(())
 }
@@ -219,7 +219,7 @@ fn the_hook_check_start_refuses_an_upgrade_and_a_rollback() -> Result<()> {
         lab.await_status("a pause", |status| status["transaction"]["paused"] != serde_json::Value::Null)?;
     let why = status["transaction"]["paused"]["why"].as_str().context("the pause has no reason")?;
     ensure!(why.contains(expected), "the reason does not name what the hook says: {why}");
-    ensure!(lab.version(2)?.starts_with("8.0."), "n3 was stopped");
+    ensure!(lab.stores[2].version()?.starts_with("8.0."), "n3 was stopped");
     Ok(())
 }
 

@@ -10,7 +10,7 @@ use segue_lab::{
 use super::{
     await_condition,
     lab::{Lab, NODES, Plan},
-    stale::{Stopped, await_at},
+    stale::await_at,
 };
 
 /// Returns an upgraded cluster, and its master.
@@ -41,7 +41,7 @@ fn finalize_ends_when_a_replica_reconnects_to_another_node() -> Result<()> {
     let [former, replica] = [1, 2].map(|after| (master + after) % NODES.len());
     let port = lab.stores[replica].port;
     // Its sidecar would lead it back to the master at once.
-    let stopped = Stopped::new(&lab.sidecars[replica])?;
+    let stopped = lab.nodes[replica].sidecar.freeze()?;
     command!("REPLICAOF", "127.0.0.1", lab.stores[former].link).exec(&mut client::connect(port)?)?;
     lab.await_follows(replica, former)?;
     set_wrong_password(port, true)?;

@@ -9,14 +9,14 @@ const GIVEN_UP: &str = "the store is stopped, although only";
 
 /// Starts an upgrade, and waits until the stop hook of the first master has begun.
 fn upgrade_until_stop_of_n1(lab: &Lab) -> Result<()> {
-    lab.block_hook(0, "stop")?;
+    lab.stores[0].block("stop")?;
     lab.start_upgrade(0, "redis-8.0")?;
     wait_for(TRANSACTION_TIME_MAX, || Ok((lab.blocked_hooks(0) > 0).then_some(())))?
         .context("n1 is not stopped")
 }
 
 fn finish(lab: &Lab) -> Result<String> {
-    lab.unblock_hook(0, "stop")?;
+    lab.stores[0].unblock("stop")?;
     Ok(lab.await_phase("upgraded")?["journal"].to_string())
 }
 

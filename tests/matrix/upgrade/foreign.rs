@@ -27,28 +27,25 @@ fn a_wrong_address_lets_no_cluster_upgrade_another_one() -> Result<()> {
         let other = scope.spawn(|| Lab::start(&plan));
         (Lab::start(&plan), other.join())
     });
-    let (mut misled, other) = (misled?, other.map_err(|_| anyhow!("the start of a cluster panicked"))??);
+    let (misled, other) = (misled?, other.map_err(|_| anyhow!("the start of a cluster panicked"))??);
     let (own, foreign) = (leader(&misled)?, leader(&other)?);
     // A sidecar refuses requests in its own name for another reason.
     let node = (0..NODES.len()).find(|node| ![own, foreign].contains(node)).context("no third node")?;
-    let file = misled.sidecars[node].folder().join("segue.toml");
-    let [right, wrong] = [&misled.stores[own], &other.stores[foreign]]
-        .map(|site| format!("mesh = \"127.0.0.1:{}\"", site.mesh));
+    let file = misled.nodes[node].sidecar.folder().join("segue.toml");
+    let [right, wrong] =
+        [&misled.nodes[own], &other.nodes[foreign]].map(|node| format!("mesh = \"{}\"", node.mesh));
     let config = fs::read_to_string(&file)?;
     ensure!(config.contains(&right), "{right} is not in the config: {config}");
     fs::write(file, config.replace(&right, &wrong))?;
-    misled.sidecars[node].restart()?;
+    misled.nodes[node].sidecar.restart()?;
 
     await_condition("both ends name the wrong address", || {
-        let names = |lab: &Lab, at: usize| lab.sidecars[at].log_text().contains("belongs to another mesh");
+        let names =
+            |lab: &Lab, at: usize| lab.nodes[at].sidecar.log_text().contains("belongs to another mesh");
         Ok(names(&misled, node) && names(&other, foreign))
     })?;
     let answer = misled.upgrade(node, &["start", "--to", "redis-8.0"])?;
     let status = other.status(foreign)?;
     ensure!(status["transaction"].is_null(), "the other cluster is upgraded: {answer:?}\n{status:#}");
-    for (number, node) in NODES.iter().enumerate() {
-        let version = other.version(number)?;
-        ensure!(version.starts_with("6.0."), "{node} of the other cluster is on {version}");
-    }
-    Ok(())
+    other.assert_all_run("6.0.").context("the other cluster is upgraded")
 }

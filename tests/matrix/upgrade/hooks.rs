@@ -69,7 +69,7 @@ fn assert_tables_fit(lab: &Lab) -> Result<()> {
         let mut command = std::process::Command::new(super::lab::SEGUE);
         command.args(words.split(' '));
         if words != "verdicts redis" {
-            command.args(["--admin", &lab.admin(0)]);
+            command.args(["--admin", lab.nodes[0].sidecar.admin()]);
         }
         let text = String::from_utf8(command.output()?.stdout)?;
         let is_header = |line: &str| line.contains("  ") && !line.chars().any(char::is_lowercase);
@@ -91,7 +91,7 @@ fn assert_tables_fit(lab: &Lab) -> Result<()> {
 fn a_broken_hook_is_reported_and_its_node_restored() -> Result<()> {
     let plan = Plan { upgrade: "attempts_max = 1", ..Plan::new("redis-6.0", "redis-8.0") };
     let lab = Lab::start(&plan)?;
-    lab.add_program(1, "redis-7.0")?;
+    lab.stores[1].add_release("redis-7.0")?;
     for (round, broken) in BROKEN_HOOKS.iter().enumerate() {
         lab.override_hook(1, broken.hook, broken.lines)?;
         if round == 0 {
@@ -120,7 +120,7 @@ fn a_broken_hook_is_reported_and_its_node_restored() -> Result<()> {
             "segue upgrade explain lacks the reason or the way out: {explained}"
         );
         ensure!(
-            lab.version(1)?.starts_with("6.0.") && lab.await_in_sync()? == 0,
+            lab.stores[1].version()?.starts_with("6.0.") && lab.await_in_sync()? == 0,
             "n2 is not on 6.0 again, or n1 is not master: {status:#}"
         );
         lab.override_hook(1, broken.hook, "")?;
@@ -133,7 +133,7 @@ fn a_broken_hook_is_reported_and_its_node_restored() -> Result<()> {
     );
     lab.command(2, &["resume"])?;
     lab.await_upgraded("n2")?;
-    ensure!(lab.version(1)?.starts_with("8.0."), "n2 is not on 8.0 after its hooks were repaired");
+    ensure!(lab.stores[1].version()?.starts_with("8.0."), "n2 is not on 8.0 after its hooks were repaired");
     Ok(())
 }
 
@@ -205,7 +205,7 @@ fn the_old_master_is_stopped_once_the_hook_master_moved_succeeds() -> Result<()>
     }
     lab.command(0, &["pause"])?;
     lab.command(0, &["resume"])?;
-    ensure!(lab.version(0)?.starts_with("6.0."), "the store of the old master was stopped");
+    ensure!(lab.stores[0].version()?.starts_with("6.0."), "the store of the old master was stopped");
     for number in 0..NODES.len() {
         lab.override_hook(number, "master_moved", "exit 0")?;
     }
@@ -223,7 +223,7 @@ fn a_rollback_goes_on_although_the_hook_master_moved_fails() -> Result<()> {
     lab.command(0, &["rollback"])?;
     let status = lab.await_phase("rolled-back")?;
     for (number, node) in NODES.iter().enumerate() {
-        ensure!(lab.version(number)?.starts_with("6.0."), "{node} is not on 6.0");
+        ensure!(lab.stores[number].version()?.starts_with("6.0."), "{node} is not on 6.0");
     }
     let journal = status["journal"].to_string();
     ensure!(journal.contains("the rollback goes on, although clients may not find"), "{journal}");

@@ -9,14 +9,12 @@ use segue_lab::{client, command, earlier, port, sidecar::Sidecar};
 use super::{
     assert_nothing_lost, await_condition,
     lab::{Lab, NODES, Plan, SEGUE},
-    write,
 };
 use crate::etcd::lab::Server;
 
 /// Returns the lines of `[mesh]`, and all witnesses but this one as peers.
 fn mesh_lines(server: &Server, own: Option<usize>) -> Result<String> {
-    let endpoint = server.endpoints().next().context("no endpoint")?;
-    let mut text = format!("etcd = [\"{endpoint}\"]\netcd_cluster = \"lab\"\n");
+    let mut text = server.mesh_lines().to_owned();
     for number in (0..SMALL_MEMBERS_MAX).filter(|number| Some(*number) != own) {
         text += &format!("[[peer]]\nid = \"w{number}\"\nwitness = true\n");
     }
@@ -25,7 +23,7 @@ fn mesh_lines(server: &Server, own: Option<usize>) -> Result<String> {
 
 /// Upgrades and finalizes, and returns the new master.
 fn upgrade(lab: &Lab) -> Result<usize> {
-    let writers = write(lab);
+    let writers = lab.write()?;
     lab.start_upgrade(2, "redis-8.0")?;
     lab.await_phase("upgraded")?;
     lab.command(1, &["finalize"])?;

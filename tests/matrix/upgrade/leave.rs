@@ -1,9 +1,6 @@
 //! An upgrade by a script, from the check before it to the removal of Segue; and what `explain` knows of other nodes.
 
-use std::{
-    net::{Ipv4Addr, SocketAddr},
-    process::Command,
-};
+use std::net::{Ipv4Addr, SocketAddr};
 
 use anyhow::{Context, Result, ensure};
 use segue_lab::{
@@ -14,8 +11,7 @@ use segue_lab::{
 
 use super::{
     assert_nothing_lost, await_condition,
-    lab::{Lab, NODES, Plan, SEGUE},
-    write,
+    lab::{Lab, NODES, Plan},
 };
 
 /// Exit code of `segue upgrade … --wait` for a pause.
@@ -23,8 +19,7 @@ const PAUSED: i32 = 3;
 
 /// Runs a command with the config of a node. Returns its exit code and all that it prints.
 pub fn segue(lab: &Lab, number: usize, words: &[&str]) -> Result<(i32, String)> {
-    let config = lab.sidecars[number].folder().join("segue.toml");
-    let output = Command::new(SEGUE).args(words).arg("--config").arg(config).output()?;
+    let output = lab.nodes[number].sidecar.command(words).output()?;
     let text = [output.stdout, output.stderr].concat();
     Ok((output.status.code().context("segue was killed")?, String::from_utf8(text)?))
 }
@@ -47,7 +42,7 @@ fn after_an_upgrade_the_stores_leave_their_sidecars_without_a_full_sync() -> Res
         let (exit, text) = segue(&lab, number, &["check", "--live"])?;
         ensure!(exit == 0 && !text.contains("FAILED"), "the check failed with {exit}: {text}");
     }
-    let writers = write(&lab);
+    let writers = lab.write()?;
     run_to_goal(&lab, &["start", "--to", "redis-8.0"])?;
     let (exit, text) = segue(&lab, 0, &["leave"])?;
     ensure!(exit == 1 && text.contains("is not over (upgraded)"), "leave exited with {exit}: {text}");
@@ -67,8 +62,8 @@ fn after_an_upgrade_the_stores_leave_their_sidecars_without_a_full_sync() -> Res
         Ok(segue(&lab, master, &["leave"])?.0 == 0)
     })?;
 
-    let mut lab = lab;
-    for sidecar in &mut lab.sidecars {
+    let lab = lab;
+    for sidecar in lab.nodes.iter().map(|node| &node.sidecar) {
         sidecar.stop()?;
     }
     ensure!(lab.await_in_sync()? == master, "another store is master");
@@ -80,7 +75,7 @@ fn after_an_upgrade_the_stores_leave_their_sidecars_without_a_full_sync() -> Res
 /// prints make them watch the stores themselves, and without sidecars they still replace a master.
 #[test]
 fn sentinels_still_replace_the_master_after_the_sidecars_have_left() -> Result<()> {
-    let mut lab = Lab::start(&Plan::new("redis-8.0", "redis-8.0"))?;
+    let lab = Lab::start(&Plan::new("redis-8.0", "redis-8.0"))?;
     for (number, site) in lab.stores.iter().enumerate() {
         let mut store = client::connect(site.port)?;
         command!("CONFIG", "SET", "replica-announce-ip", "127.0.0.1").exec(&mut store)?;
@@ -135,11 +130,11 @@ fn sentinels_still_replace_the_master_after_the_sidecars_have_left() -> Result<(
             Ok(exit == 0)
         })?;
     }
-    for sidecar in &mut lab.sidecars {
+    for sidecar in lab.nodes.iter().map(|node| &node.sidecar) {
         sidecar.stop()?;
     }
     lab.await_in_sync()?;
-    lab.stores[0].kill()?;
+    ensure!(lab.stores[0].kill(), "the store was not running");
     await_condition("the sentinels replace the master", || Ok(lab.master_of(&[1, 2]).is_ok()))?;
     let port = lab.ports()[lab.master_of(&[1, 2])?];
     await_condition("all sentinels name the new master", || {

@@ -13,7 +13,7 @@ use super::lab::{Lab, NODES, Plan};
 
 /// Returns the number of data losses that a sidecar has counted.
 fn data_losses(lab: &Lab, number: usize) -> Result<u64> {
-    let losses = lab.sidecars[number].losses()?;
+    let losses = lab.nodes[number].sidecar.losses()?;
     let counts = losses["counts"].as_array().into_iter().flatten();
     Ok(counts.filter(|count| count["grade"] == "data").filter_map(|count| count["count"].as_u64()).sum())
 }
@@ -25,8 +25,8 @@ fn total(status: &Value) -> u64 {
 #[test]
 fn losses_stop_the_upgrade_at_its_gate_and_a_rollback_must_accept_them() -> Result<()> {
     let plan = Plan { tables: "[translation]\nloss = \"degrade\"\n", ..Plan::new("redis-6.0", "redis-8.0") };
-    let mut lab = Lab::start(&plan)?;
-    lab.block_hook(0, "stop")?;
+    let lab = Lab::start(&plan)?;
+    lab.stores[0].block("stop")?;
     lab.start_upgrade(0, "redis-8.0")?;
     lab.await_blocked_hook("n1", "stop")?;
     let master = lab.master()?;
@@ -57,15 +57,16 @@ fn losses_stop_the_upgrade_at_its_gate_and_a_rollback_must_accept_them() -> Resu
     );
 
     // The sidecar that counted the losses is killed. The total must survive, with the other sidecars' help.
-    lab.sidecars[number].kill9()?;
-    lab.sidecars[number].restart()?;
+    lab.nodes[number].sidecar.kill9()?;
+    lab.nodes[number].sidecar.restart()?;
     let before = total(&status);
     lab.await_status("all sidecars are reachable", |status| {
         let mut nodes = status["nodes"].as_array().into_iter().flatten();
         nodes.all(|node| node["reachable"] == true)
     })?;
     lab.await_follows(0, master)?;
-    let kept = fs::read_to_string(lab.sidecars[number].folder().join("segue-state/upgrade-losses.json"))?;
+    let kept =
+        fs::read_to_string(lab.nodes[number].sidecar.folder().join("segue-state/upgrade-losses.json"))?;
     let kept: Value = serde_json::from_str(&kept)?;
     ensure!(
         kept["transaction"] == 1 && kept["count"] == by_node[number],
@@ -75,7 +76,7 @@ fn losses_stop_the_upgrade_at_its_gate_and_a_rollback_must_accept_them() -> Resu
         .and_then(|mut client| data::fill_newer(&mut client, Newer::VectorSets))?;
     lab.await_status("more losses", |status| total(status) > before)?;
 
-    lab.unblock_hook(0, "stop")?;
+    lab.stores[0].unblock("stop")?;
     let closed = lab.await_status("a gate that waits because of losses", |status| {
         let mut pending = status["transaction"]["pending"].as_array().into_iter().flatten();
         let waits = |action: &Value| {
@@ -99,7 +100,7 @@ fn losses_stop_the_upgrade_at_its_gate_and_a_rollback_must_accept_them() -> Resu
     lab.await_phase("rolled-back")?;
     let master = lab.await_in_sync()?;
     for (number, node) in NODES.iter().enumerate() {
-        ensure!(lab.version(number)?.starts_with("6.0."), "{node} is not on 6.0 again");
+        ensure!(lab.stores[number].version()?.starts_with("6.0."), "{node} is not on 6.0 again");
     }
     let newest: Option<String> =
         redis::cmd("GET").arg("newest").query(&mut client::connect(lab.ports()[master])?)?;

@@ -28,12 +28,12 @@ impl Lab {
     fn reported_writes(&self, node: usize) -> Result<f64> {
         let counted = |name: &str| {
             let name = format!("segue_upgrade_second_master{name}_total");
-            self.sidecars[node].metric(&name)?.with_context(|| format!("no {name}"))
+            self.nodes[node].sidecar.metric(&name)?.with_context(|| format!("no {name}"))
         };
         let times = counted("s")?;
         ensure!(times == 1.0, "the sidecar counts {times} second masters, expected 1");
         ensure!(
-            self.sidecars[node].log_text().contains("this node's store was a second master"),
+            self.nodes[node].sidecar.log_text().contains("this node's store was a second master"),
             "the sidecar's log does not name the second master"
         );
         counted("_writes")
@@ -42,22 +42,19 @@ impl Lab {
 
 #[test]
 fn an_old_master_that_restarts_as_a_master_is_made_to_follow_the_new_one() -> Result<()> {
-    let plan = Plan {
-        gated: true,
-        options: "--appendonly yes --appendfsync always",
-        ..Plan::new("redis-6.0", "redis-8.0")
-    };
-    let mut lab = Lab::start(&plan)?;
+    let plan =
+        Plan { options: "--appendonly yes --appendfsync always", ..Plan::new("redis-6.0", "redis-8.0") };
+    let lab = Lab::start_gated(&plan)?;
     let writers = Writers::start(lab.ports());
     lab.start_upgrade(1, "redis-8.0")?;
 
     // The whole node dies, and its store is back before its sidecar.
     let [old, new] = await_interrupted_switchover(&lab)?;
-    lab.sidecars[old].kill9()?;
-    lab.stores[old].kill()?;
+    lab.nodes[old].sidecar.kill9()?;
+    ensure!(lab.stores[old].kill(), "the store was not running");
     let from = lab.start_as_master(old)?;
     await_condition("the old master takes writes", || is_master(&lab, old))?;
-    lab.sidecars[old].restart()?;
+    lab.nodes[old].sidecar.restart()?;
     let first = lab.await_demotion(old, from)?;
     ensure!(is_master(&lab, new)?, "the new master lost its role to the restarted one");
     lab.await_phase("upgraded")?;
@@ -67,7 +64,7 @@ fn an_old_master_that_restarts_as_a_master_is_made_to_follow_the_new_one() -> Re
     // Only the store dies.
     lab.command(1, &["rollback"])?;
     let [old, new] = await_interrupted_switchover(&lab)?;
-    lab.stores[old].kill()?;
+    ensure!(lab.stores[old].kill(), "the store was not running");
     let from = lab.start_as_master(old)?;
     let second = lab.await_demotion(old, from)?;
     ensure!(is_master(&lab, new)?, "the new master lost its role to the restarted one");

@@ -35,7 +35,6 @@ use lab::{Lab, NODES, Plan, SYNC_TIME_MAX, TRANSACTION_TIME_MAX};
 
 /// Pause between a failed try of a step and the next one.
 const RETRY_PAUSE_MS: u64 = 5000;
-const WRITES_PER_S: u32 = 300;
 
 fn await_condition(what: &str, mut condition: impl FnMut() -> Result<bool>) -> Result<()> {
     wait_for(SYNC_TIME_MAX, || Ok(condition().unwrap_or(false).then_some(())))?
@@ -44,11 +43,6 @@ fn await_condition(what: &str, mut condition: impl FnMut() -> Result<bool>) -> R
 
 fn is_master(lab: &Lab, store: usize) -> Result<bool> {
     Ok(lab.replication(store)?.get("role") == Some("master"))
-}
-
-/// Starts clients that write at a fixed rate, so that pauses of the service can be measured.
-fn write(lab: &Lab) -> paced::Writers {
-    paced::Writers::start(lab.ports().map(|port| ([127, 0, 0, 1], port).into()).to_vec(), WRITES_PER_S)
 }
 
 /// Stops the clients, and checks that the master has every acknowledged write. Returns the master.
@@ -80,13 +74,6 @@ fn await_interrupted_switchover(lab: &Lab) -> Result<[usize; 2]> {
 fn an_upgrade_a_rollback_and_a_second_upgrade_lose_no_write() -> Result<()> {
     let lab = Lab::start(&Plan::new("redis-6.0", "redis-8.0"))?;
     let writers = Writers::start(lab.ports());
-    let assert_all_run = |version: &str| -> Result<()> {
-        for (number, node) in NODES.iter().enumerate() {
-            let found = lab.version(number)?;
-            ensure!(found.starts_with(version), "{node} is on {found}");
-        }
-        Ok(())
-    };
     lab.start_upgrade(2, "redis-8.0")?;
     let mut second = String::new();
     await_condition("a second upgrade is refused while one runs", || {
@@ -95,10 +82,10 @@ fn an_upgrade_a_rollback_and_a_second_upgrade_lose_no_write() -> Result<()> {
     })
     .with_context(|| second.clone())?;
     lab.await_phase("upgraded")?;
-    assert_all_run("8.0.")?;
+    lab.assert_all_run("8.0.")?;
     lab.command(0, &["rollback"])?;
     let status = lab.await_phase("rolled-back")?;
-    assert_all_run("6.0.")?;
+    lab.assert_all_run("6.0.")?;
     // The shared state must show the old release at once, so that the next upgrade can start.
     for node in status["nodes"].as_array().context("no nodes")? {
         ensure!(
@@ -115,7 +102,7 @@ fn an_upgrade_a_rollback_and_a_second_upgrade_lose_no_write() -> Result<()> {
     lab.command(1, &["finalize"])?;
     lab.await_phase("done")?;
     secondaries.assert_never_all_down()?;
-    assert_all_run("8.0.")?;
+    lab.assert_all_run("8.0.")?;
     let master = lab.await_in_sync()?;
     let full_syncs = lab.full_syncs(master)? - before;
     ensure!(full_syncs == 2, "{full_syncs} full syncs after finalize, expected one for each secondary");
@@ -133,7 +120,7 @@ fn lifecycle(log: &str) -> String {
 fn assert_rolled_back_with_data(lab: &Lab) -> Result<()> {
     let mut resumed = 0;
     for (number, node) in NODES.iter().enumerate() {
-        let log = lab.log(number)?;
+        let log = lab.stores[number].log();
         let (_, since) =
             log.rsplit_once("Redis version=6.0.").context("the store's log has no start of 6.0")?;
         // A store of 8.0 that is stopped while it loads a full sync keeps its master's snapshot, which may be one of 6.0.
@@ -141,7 +128,7 @@ fn assert_rolled_back_with_data(lab: &Lab) -> Result<()> {
             since.contains("Loading RDB produced by version "),
             "{node} started without the converted data: {}\n{}",
             lifecycle(&log),
-            lab.sidecars[number].log_text()
+            lab.nodes[number].sidecar.log_text()
         );
         resumed += u32::from(since.contains("Successful partial resynchronization with master"));
     }
@@ -252,7 +239,7 @@ fn a_node_whose_new_program_is_missing_is_restored_with_the_reason() -> Result<(
         "the reason does not name the missing program: {why}"
     );
     ensure!(
-        lab.version(1)?.starts_with("8.0.") && lab.version(2)?.starts_with("6.0."),
+        lab.stores[1].version()?.starts_with("8.0.") && lab.stores[2].version()?.starts_with("6.0."),
         "expected n2 on 8.0 and n3 on 6.0: {status:#}"
     );
     let journal = status["journal"].as_array().context("no journal")?;
@@ -268,7 +255,7 @@ fn a_node_whose_new_program_is_missing_is_restored_with_the_reason() -> Result<(
     );
     lab.command(1, &["rollback"])?;
     lab.await_phase("rolled-back")?;
-    ensure!(lab.version(1)?.starts_with("6.0."), "n2 is not on 6.0 after the rollback");
+    ensure!(lab.stores[1].version()?.starts_with("6.0."), "n2 is not on 6.0 after the rollback");
     Ok(())
 }
 
@@ -283,13 +270,13 @@ fn a_hook_that_hangs_is_killed_and_its_node_restored() -> Result<()> {
         ..Plan::new("redis-6.0", "redis-8.0")
     };
     let lab = Lab::start(&plan)?;
-    let before = lab.sidecars[1].rss_bytes()?.resident_bytes;
+    let before = lab.nodes[1].sidecar.rss_bytes()?.resident_bytes;
     lab.start_upgrade(0, "redis-8.0")?;
     let status = lab.await_status("n2 is restored, and the upgrade paused", |status| {
         status["transaction"]["paused"]["node"] == "n2"
             && status["transaction"]["pending"] == serde_json::json!([])
     })?;
-    let peak = lab.sidecars[1].rss_bytes()?.resident_peak_bytes;
+    let peak = lab.nodes[1].sidecar.rss_bytes()?.resident_peak_bytes;
     ensure!(
         peak < before + GROWTH_BYTES_MAX,
         "the sidecar went from {before} to {peak} bytes for the hook's output"
@@ -305,7 +292,7 @@ fn a_hook_that_hangs_is_killed_and_its_node_restored() -> Result<()> {
         "the reason lacks the end of the hook's output: {why}"
     );
     ensure!(
-        lab.version(1)?.starts_with("6.0.") && lab.await_in_sync()? == 0,
+        lab.stores[1].version()?.starts_with("6.0.") && lab.await_in_sync()? == 0,
         "n2 is not on 6.0 again, or n1 is not master"
     );
     lab.command(2, &["rollback"])?;
@@ -336,7 +323,7 @@ fn an_upgrade_pauses_while_a_node_cannot_catch_up_and_can_be_resumed() -> Result
         "the reason does not name the step that took too long: {why}"
     );
     ensure!(
-        lab.version(1)?.starts_with("8.0.") && lab.version(2)?.starts_with("6.0."),
+        lab.stores[1].version()?.starts_with("8.0.") && lab.stores[2].version()?.starts_with("6.0."),
         "expected n2 on 8.0 and n3 on 6.0: {status:#}"
     );
     set_sync_rules(["+psync", "+sync"])?;

@@ -38,7 +38,7 @@ fn upgraded_nodes_exchange_content_that_the_old_release_lacks_and_a_rollback_mus
         status["transaction"]["losses"].as_u64().is_some_and(|losses| losses > 0)
     })?;
     ensure!(status["transaction"]["phase"] == "upgraded", "the upgrade did not stay complete: {status:#}");
-    let counted = lab.sidecars[master].metric("segue_upgrade_rollback_losses")?;
+    let counted = lab.nodes[master].sidecar.metric("segue_upgrade_rollback_losses")?;
     ensure!(counted > Some(0.0), "the metric does not tell the cost: {counted:?}");
     let explained = lab.upgrade(master, &["explain"])?.unwrap_or_default();
     ensure!(
@@ -50,7 +50,7 @@ fn upgraded_nodes_exchange_content_that_the_old_release_lacks_and_a_rollback_mus
         named.contains("a rollback to redis-7.0 would lose it"),
         "segue losses does not tell the cost: {named}"
     );
-    let pin: Value = lab.sidecars[master].translation()?["spoken"].clone();
+    let pin: Value = lab.nodes[master].sidecar.translation()?["spoken"].clone();
     ensure!(pin["in_force"] == false && pin["exceeded_by"].is_string(), "the pin is still in force: {pin}");
 
     let refused = lab.upgrade(1, &["rollback"])?;
@@ -62,7 +62,7 @@ fn upgraded_nodes_exchange_content_that_the_old_release_lacks_and_a_rollback_mus
     lab.await_phase("rolled-back")?;
     lab.await_in_sync()?;
     for (number, node) in NODES.iter().enumerate() {
-        ensure!(lab.version(number)?.starts_with("7.0."), "{node} is not on 7.0 again");
+        ensure!(lab.stores[number].version()?.starts_with("7.0."), "{node} is not on 7.0 again");
     }
     await_everywhere(&lab, "session")?;
     await_everywhere(&lab, "later")
@@ -72,7 +72,7 @@ fn upgraded_nodes_exchange_content_that_the_old_release_lacks_and_a_rollback_mus
 fn content_that_only_a_rollback_would_lose_does_not_pause_the_upgrade() -> Result<()> {
     let plan = Plan { tables: "[translation]\nloss = \"degrade\"\n", ..Plan::new("redis-7.0", "redis-8.0") };
     let lab = Lab::start(&plan)?;
-    lab.block_hook(0, "install")?;
+    lab.stores[0].block("install")?;
     lab.start_upgrade(0, "redis-8.0")?;
     lab.await_blocked_hook("n1", "install")?;
     let master = lab.master_of(&[1, 2])?;
@@ -80,12 +80,12 @@ fn content_that_only_a_rollback_would_lose_does_not_pause_the_upgrade() -> Resul
     let mut client = client::connect(lab.ports()[master])?;
     command!("VADD", "vectors", "VALUES", 2, 1, 2, "element").exec(&mut client)?;
     lab.await_status("the loss that a rollback would cause", |status| status["transaction"]["losses"] == 1)?;
-    for sidecar in [&lab.sidecars[0], &lab.sidecars[3 - master]] {
+    for sidecar in [&lab.nodes[0].sidecar, &lab.nodes[3 - master].sidecar] {
         await_condition("the other sidecars let their pins give way too", || {
             Ok(sidecar.translation()?["spoken"]["exceeded_by"].is_string())
         })?;
     }
-    lab.unblock_hook(0, "install")?;
+    lab.stores[0].unblock("install")?;
     let status = lab.await_phase("upgraded")?;
     let journal = status["journal"].to_string();
     ensure!(!journal.contains("items were left out"), "a gate waited for the losses: {journal}");
@@ -96,15 +96,15 @@ fn content_that_only_a_rollback_would_lose_does_not_pause_the_upgrade() -> Resul
 #[test]
 fn links_are_pinned_to_the_patch_release_that_the_nodes_run() -> Result<()> {
     let lab = Lab::start(&Plan::new("redis-8.0.6", "redis-8.2"))?;
-    lab.block_hook(1, "stop")?;
+    lab.stores[1].block("stop")?;
     lab.start_upgrade(0, "redis-8.2")?;
     lab.await_blocked_hook("n2", "stop")?;
-    let pin = lab.sidecars[0].translation()?["spoken"].clone();
+    let pin = lab.nodes[0].sidecar.translation()?["spoken"].clone();
     ensure!(pin["release"] == "redis-8.0.6", "the links are pinned to another release: {pin}");
     let mut client = client::connect(lab.ports()[0])?;
     command!("VADD", "vectors", "VALUES", 2, 1, 2, "element").exec(&mut client)?;
     await_everywhere(&lab, "vectors")?;
-    let pin = lab.sidecars[0].translation()?["spoken"].clone();
+    let pin = lab.nodes[0].sidecar.translation()?["spoken"].clone();
     ensure!(pin["in_force"] == true, "the pin gave way to content that all nodes know: {pin}");
-    lab.unblock_hook(1, "stop")
+    lab.stores[1].unblock("stop")
 }

@@ -50,20 +50,22 @@ fn take_samples() -> Result<()> {
 
 /// Compares the answers of the current sidecars with the stored ones, whose fields scripts may read.
 #[test]
-fn answers_still_have_every_field_of_format_1() -> Result<()> {
-    let mut lab = Lab::start(&Plan { tables: TABLES, ..Plan::new("redis-6.0", "redis-8.0") })?;
+fn answers_still_have_every_field_of_the_releases() -> Result<()> {
+    let lab = Lab::start(&Plan { tables: TABLES, ..Plan::new("redis-6.0", "redis-8.0") })?;
     let plan = await_plan(&lab)?;
     upgrade_and_roll_back(&lab)?;
-    let answers = with_upgrade_half_done(&mut lab, |lab| answers(lab, plan))?;
-    let file = workspace().join("tests/compat/format-1/answers.json");
-    let stored: BTreeMap<String, Value> = serde_json::from_str(&fs::read_to_string(file)?)?;
+    let answers = with_upgrade_half_done(&lab, |lab| answers(lab, plan))?;
     let mut missing = Vec::new();
-    for (request, stored) in &stored {
-        let now = answers.get(request).with_context(|| format!("nothing answers {request}"))?;
-        let shape =
-            |answer: &Value| if request == "metrics" { answer.clone() } else { outline::fields(answer) };
-        let found = outline::missing(&shape(stored), &shape(now));
-        missing.extend(found.into_iter().map(|what| format!("{request}{what}")));
+    for format in ["format-1", "format-8"] {
+        let file = workspace().join("tests/compat").join(format).join("answers.json");
+        let stored: BTreeMap<String, Value> = serde_json::from_str(&fs::read_to_string(file)?)?;
+        for (request, stored) in &stored {
+            let now = answers.get(request).with_context(|| format!("nothing answers {request}"))?;
+            let shape =
+                |answer: &Value| if request == "metrics" { answer.clone() } else { outline::fields(answer) };
+            let found = outline::missing(&shape(stored), &shape(now));
+            missing.extend(found.into_iter().map(|what| format!("{format}: {request}{what}")));
+        }
     }
     ensure!(missing.is_empty(), "scripts that read these break:\n{}", missing.join("\n"));
     Ok(())
@@ -71,21 +73,21 @@ fn answers_still_have_every_field_of_format_1() -> Result<()> {
 
 fn sample_raft(program: &'static str, folder: &Path) -> Result<()> {
     let plan = Plan { tables: TABLES, programs: [program; 3], ..Plan::new("redis-6.0", "redis-8.0") };
-    let mut lab = Lab::start(&plan)?;
+    let lab = Lab::start(&plan)?;
     let upgrade_plan = await_plan(&lab)?;
     upgrade_and_roll_back(&lab)?;
     let mut log = BTreeMap::new();
     // The log must be read before a snapshot replaces its first entries.
-    lab.sidecars[2].stop()?;
+    lab.nodes[2].sidecar.stop()?;
     read_log(&mesh(&lab, 2), &mut log)?;
-    lab.sidecars[2].restart()?;
+    lab.nodes[2].sidecar.restart()?;
 
-    let answers = with_upgrade_half_done(&mut lab, |lab| {
+    let answers = with_upgrade_half_done(&lab, |lab| {
         let answers = answers(lab, upgrade_plan)?;
         // The samples come from a sidecar that had no time to save anything, and from one that had.
-        lab.sidecars[0].kill9()?;
-        lab.sidecars[1].stop()?;
-        lab.sidecars[2].stop()?;
+        lab.nodes[0].sidecar.kill9()?;
+        lab.nodes[1].sidecar.stop()?;
+        lab.nodes[2].sidecar.stop()?;
         Ok(answers)
     })?;
     write_json(&folder.join("answers.json"), &json!(answers))?;
@@ -94,7 +96,7 @@ fn sample_raft(program: &'static str, folder: &Path) -> Result<()> {
         if copy.exists() {
             fs::remove_dir_all(&copy)?;
         }
-        copy_state(&lab.sidecars[number].folder().join("segue-state"), &copy)?;
+        copy_state(&lab.nodes[number].sidecar.folder().join("segue-state"), &copy)?;
     }
     read_log(&mesh(&lab, 1), &mut log)?;
     write_log(&log, folder)?;
@@ -103,16 +105,15 @@ fn sample_raft(program: &'static str, folder: &Path) -> Result<()> {
 
 fn sample_etcd(program: &'static str, folder: &Path) -> Result<()> {
     let server = Server::start(1, None)?;
-    let endpoint = server.endpoints().next().context("no endpoint")?;
-    let etcd = format!("etcd = [\"{endpoint}\"]\netcd_cluster = \"lab\"").leak();
+    let etcd = server.mesh_lines();
     let plan = Plan { tables: TABLES, programs: [program; 3], etcd, ..Plan::new("redis-6.0", "redis-8.0") };
     let lab = Lab::start(&plan)?;
-    lab.block_hook(2, "install")?;
+    lab.stores[2].block("install")?;
     let found = lab
         .start_upgrade(0, "redis-8.0")
         .and_then(|()| lab.await_blocked_hook("n3", "install"))
         .and_then(|()| server.ctl(&["get", "/segue/", "--prefix", "--write-out", "json"]));
-    lab.unblock_hook(2, "install")?;
+    lab.stores[2].unblock("install")?;
     let found = found?;
     let found: Value =
         serde_json::from_str(found.lines().next().unwrap_or_default()).context(found.clone())?;
@@ -144,11 +145,11 @@ fn await_plan(lab: &Lab) -> Result<Value> {
 fn upgrade_and_roll_back(lab: &Lab) -> Result<()> {
     let translate = ["translate", "auto", "--loss", "degrade", "--all", "--reason", "an upgrade is planned"];
     lab.segue(0, &translate)?.map_err(anyhow::Error::msg)?;
-    lab.block_hook(1, "install")?;
+    lab.stores[1].block("install")?;
     lab.start_upgrade(0, "redis-8.0")?;
     lab.await_blocked_hook("n2", "install")?;
     lab.command(1, &["pause"])?;
-    lab.unblock_hook(1, "install")?;
+    lab.stores[1].unblock("install")?;
     lab.await_upgraded("n2")?;
     lab.command(2, &["resume"])?;
     lab.command(1, &["rollback"])?;
@@ -158,10 +159,10 @@ fn upgrade_and_roll_back(lab: &Lab) -> Result<()> {
 
 /// Does something once all nodes but n1 are upgraded. The hook is released in any case, because the lab can't end
 /// while it is blocked.
-fn with_upgrade_half_done<T>(lab: &mut Lab, work: impl FnOnce(&mut Lab) -> Result<T>) -> Result<T> {
-    lab.block_hook(0, "stop")?;
+fn with_upgrade_half_done<T>(lab: &Lab, work: impl FnOnce(&Lab) -> Result<T>) -> Result<T> {
+    lab.stores[0].block("stop")?;
     let done = upgrade_halfway(lab).and_then(|()| work(lab));
-    lab.unblock_hook(0, "stop")?;
+    lab.stores[0].unblock("stop")?;
     done
 }
 
@@ -186,7 +187,7 @@ fn answers(lab: &Lab, plan: Value) -> Result<BTreeMap<String, Value>> {
     let mut answers = BTreeMap::from([("segue upgrade plan --json".to_owned(), plan)]);
     let master = lab.master_of(&[1, 2])?;
     for (node, number) in [("old master", 0), ("new master", master)] {
-        let sidecar = &lab.sidecars[number];
+        let sidecar = &lab.nodes[number].sidecar;
         answers.insert(format!("{node} GET /v1/status"), sidecar.status()?);
         answers.insert(format!("{node} GET /v1/losses"), sidecar.losses()?);
         answers.insert(format!("{node} GET /v1/translation"), sidecar.translation()?);
@@ -205,7 +206,7 @@ fn answers(lab: &Lab, plan: Value) -> Result<BTreeMap<String, Value>> {
     }
     // Metrics are taken from all nodes, because some belong to the tasks of one node.
     let mut text = String::new();
-    for sidecar in &lab.sidecars {
+    for sidecar in lab.nodes.iter().map(|node| &node.sidecar) {
         text += &sidecar.metrics()?;
     }
     let mut metrics = outline::metrics(&text, false)?;
@@ -216,7 +217,7 @@ fn answers(lab: &Lab, plan: Value) -> Result<BTreeMap<String, Value>> {
 }
 
 pub fn mesh(lab: &Lab, number: usize) -> PathBuf {
-    lab.sidecars[number].folder().join("segue-state/mesh/mesh.redb")
+    lab.nodes[number].sidecar.folder().join("segue-state/mesh/mesh.redb")
 }
 
 /// Copies the state of a sidecar without the lock files, which only a running one needs.

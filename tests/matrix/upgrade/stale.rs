@@ -3,33 +3,13 @@
 use std::collections::BTreeMap;
 
 use anyhow::{Context, Result, ensure};
-use rustix::process::{Pid, Signal, kill_process};
-use segue_lab::{child::wait_for, sidecar::Sidecar};
+use segue_lab::child::wait_for;
 use serde_json::Value;
 
 use super::{
     assert_nothing_lost, await_interrupted_switchover, is_master,
     lab::{Lab, NODES, Plan, TRANSACTION_TIME_MAX},
-    write,
 };
-
-/// A sidecar that is stopped by SIGSTOP until this value is dropped.
-pub struct Stopped(Pid);
-
-impl Stopped {
-    pub fn new(sidecar: &Sidecar) -> Result<Self> {
-        let pid = Pid::from_raw(i32::try_from(sidecar.pid())?).context("no pid")?;
-        kill_process(pid, Signal::STOP)?;
-        Ok(Self(pid))
-    }
-}
-
-impl Drop for Stopped {
-    fn drop(&mut self) {
-        // A process that has ended needs no signal.
-        let _ = kill_process(self.0, Signal::CONT);
-    }
-}
 
 /// Waits until a node's own sidecar reports a status that fits, and returns it.
 pub fn await_at(lab: &Lab, at: usize, what: &str, condition: impl Fn(&Value) -> bool) -> Result<Value> {
@@ -77,8 +57,8 @@ fn assert_once(lab: &Lab, steps: &[&str]) -> Result<()> {
 #[test]
 fn a_leader_that_was_stopped_for_a_while_repeats_no_step() -> Result<()> {
     let lab = Lab::start(&Plan::new("redis-6.0", "redis-8.0"))?;
-    let writers = write(&lab);
-    lab.block_hook(1, "install")?;
+    let writers = lab.write()?;
+    lab.stores[1].block("install")?;
     lab.start_upgrade(0, "redis-8.0")?;
     let is_installed = |status: &Value| {
         let leader = &status["mesh"]["leader"];
@@ -89,12 +69,12 @@ fn a_leader_that_was_stopped_for_a_while_repeats_no_step() -> Result<()> {
     let stopped_node = NODES.iter().position(|node| *node == leader).context("no such leader")?;
     let other = (0..NODES.len()).find(|node| *node != stopped_node).context("no other")?;
 
-    let stopped = Stopped::new(&lab.sidecars[stopped_node])?;
+    let stopped = lab.nodes[stopped_node].sidecar.freeze()?;
     await_at(&lab, other, "another node leads", |status| {
         status["mesh"]["leader"].as_str().is_some_and(|now| now != leader)
     })?;
     lab.command(other, &["pause"])?;
-    lab.unblock_hook(1, "install")?;
+    lab.stores[1].unblock("install")?;
     await_at(&lab, other, "n2's install step has ended", |status| {
         pending(status, "n2", "install").is_none()
     })?;
@@ -112,30 +92,27 @@ fn a_leader_that_was_stopped_for_a_while_repeats_no_step() -> Result<()> {
 
 #[test]
 fn a_sidecar_that_was_stopped_past_its_deadlines_changes_nothing_afterwards() -> Result<()> {
-    let plan = Plan {
-        gated: true,
-        upgrade: "step_time_max = \"8s\"\nattempts_max = 16",
-        ..Plan::new("redis-6.0", "redis-8.0")
-    };
-    let lab = Lab::start(&plan)?;
-    let writers = write(&lab);
-    lab.block_hook(1, "install")?;
+    let plan =
+        Plan { upgrade: "step_time_max = \"8s\"\nattempts_max = 16", ..Plan::new("redis-6.0", "redis-8.0") };
+    let lab = Lab::start_gated(&plan)?;
+    let writers = lab.write()?;
+    lab.stores[1].block("install")?;
     lab.start_upgrade(0, "redis-8.0")?;
     let claimed = |status: &Value| pending(status, "n2", "install").is_some_and(|it| it["claimed"] == true);
     let status = await_at(&lab, 0, "n2 has claimed its install step", claimed)?;
     let first = pending(&status, "n2", "install")
         .context("the install step of n2 is not pending any more")?["id"]
         .clone();
-    let stopped = Stopped::new(&lab.sidecars[1])?;
+    let stopped = lab.nodes[1].sidecar.freeze()?;
     // The hook itself goes on to its end while the sidecar is stopped.
-    lab.unblock_hook(1, "install")?;
+    lab.stores[1].unblock("install")?;
     let second = |status: &Value| pending(status, "n2", "install").is_some_and(|it| it["id"] != first);
     await_at(&lab, 0, "n2 gets a new install step", second)?;
     drop(stopped);
 
     // The old master's sidecar is stopped when the new master has just got the role.
     let [old, new] = await_interrupted_switchover(&lab)?;
-    let stopped = Stopped::new(&lab.sidecars[old])?;
+    let stopped = lab.nodes[old].sidecar.freeze()?;
     let at = (0..NODES.len()).find(|node| *node != old).context("no other")?;
     await_at(&lab, at, "the old master's step move-master is not pending any more", |status| {
         pending(status, NODES[old], "move-master").is_none()

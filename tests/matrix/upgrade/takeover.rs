@@ -17,7 +17,7 @@ type Successors = [Option<Successor>; 3];
 
 /// Sends SIGUSR2, and waits until the process has ended and its successor runs.
 fn take_over(lab: &Lab, successors: &mut Successors, number: usize) -> Result<()> {
-    let sidecar = &lab.sidecars[number];
+    let sidecar = &lab.nodes[number].sidecar;
     let ends = || sidecar.log_text().matches("sidecar stopped").count();
     let before = ends();
     let running = successors[number].as_ref().map_or(sidecar.pid().cast_signed(), |running| running.pid);
@@ -33,7 +33,7 @@ fn take_over(lab: &Lab, successors: &mut Successors, number: usize) -> Result<()
 fn await_install(lab: &Lab, begun: usize) -> Result<()> {
     wait_for(END_TIME_MAX, || Ok((lab.blocked_hooks(1) == begun).then_some(())))?
         .with_context(|| format!("the hook has not begun {begun} times"))?;
-    let noted = fs::read_to_string(lab.stores[1].folder.path().join("begun"))?;
+    let noted = fs::read_to_string(lab.stores[1].folder().join("begun"))?;
     let runs = |pid: &&str| fs::read(format!("/proc/{pid}/cmdline")).is_ok_and(|words| !words.is_empty());
     let running: Vec<_> = noted.lines().filter(runs).collect();
     ensure!(noted.lines().count() == begun && running.len() == 1, "of the hooks {noted:?}, {running:?} run");
@@ -72,17 +72,17 @@ fn syncs(lab: &Lab) -> Result<(u64, u64)> {
 
 #[test]
 fn every_sidecar_can_be_replaced_during_an_upgrade_without_a_full_sync_or_a_lost_write() -> Result<()> {
-    let mut lab = Lab::start(&Plan::new("redis-6.0", "redis-8.0"))?;
+    let lab = Lab::start(&Plan::new("redis-6.0", "redis-8.0"))?;
     let mut successors = Successors::default();
     let writers = Writers::start(lab.ports());
     lab.override_hook(1, "install", "echo $$ >>\"$3/begun\"")?;
-    lab.block_hook(1, "install")?;
+    lab.stores[1].block("install")?;
     lab.start_upgrade(0, "redis-8.0")?;
     lab.await_blocked_hook("n2", "install")?;
     await_install(&lab, 1)?;
     // A sidecar that is killed can't end its hook. The next one does, before it runs the hook again.
-    lab.sidecars[1].kill9()?;
-    lab.sidecars[1].restart()?;
+    lab.nodes[1].sidecar.kill9()?;
+    lab.nodes[1].sidecar.restart()?;
     await_install(&lab, 2)?;
     // The sidecar is replaced while its hook runs, so the hook is killed and run again.
     take_over(&lab, &mut successors, 1)?;
@@ -93,7 +93,7 @@ fn every_sidecar_can_be_replaced_during_an_upgrade_without_a_full_sync_or_a_lost
     })?;
     let leader = leader.context("no node leads")?;
     take_over(&lab, &mut successors, leader)?;
-    lab.unblock_hook(1, "install")?;
+    lab.stores[1].unblock("install")?;
     lab.await_phase("upgraded")?;
 
     await_mesh(&lab)?;
@@ -108,7 +108,7 @@ fn every_sidecar_can_be_replaced_during_an_upgrade_without_a_full_sync_or_a_lost
         after.0 == full && after.1 >= partial + 2,
         "full and partial syncs went from ({full}, {partial}) to {after:?}, expected at least two more partial ones only"
     );
-    for sidecar in &lab.sidecars {
+    for sidecar in lab.nodes.iter().map(|node| &node.sidecar) {
         let log = sidecar.log_text();
         for problem in [
             "takes no part in the mesh",

@@ -6,9 +6,10 @@ use anyhow::{Context, Result, ensure};
 use redis::{Connection, FromRedisValue, Value};
 use segue_lab::{
     child::wait_for,
+    cluster::{BUS_OFFSET, form_shards},
     netns::{Host, Network},
     server::Server,
-    sidecar::Sidecar,
+    sidecar::{Config, Sidecar},
     stores::Store,
 };
 
@@ -19,7 +20,6 @@ use crate::lab::{self, STORE_PORT, STORE_USER};
 pub const SETTLE_TIME_MAX: Duration = Duration::from_secs(120);
 /// Node timeout with which no node is declared dead because a busy machine delays its answers.
 pub const LONG_NODE_TIMEOUT_MS: u32 = 30_000;
-const SLOTS: u32 = 16_384;
 
 /// Settings of a cluster.
 pub struct Plan<'a> {
@@ -101,34 +101,12 @@ impl Cluster {
             nodes.push(node);
         }
         let cluster = Self { nodes, outside: outside.clone(), _network: network };
-        cluster.join(plan.masters.len())?;
+        let server =
+            |node: &Node| Ok((node.client()?, node.host.address(STORE_PORT), STORE_PORT + BUS_OFFSET));
+        let servers = cluster.nodes.iter().map(server).collect::<Result<_>>()?;
+        form_shards(servers, plan.masters.len()).with_context(|| cluster.logs())?;
+        cluster.await_ok()?;
         Ok(cluster)
-    }
-
-    fn join(&self, masters: usize) -> Result<()> {
-        let share = SLOTS.div_ceil(u32::try_from(masters)?);
-        for (index, node) in (0_u32..).zip(&self.nodes) {
-            node.cluster::<()>(&["SET-CONFIG-EPOCH", &(index + 1).to_string()])?;
-            if (index as usize) < masters {
-                let slots = index * share..SLOTS.min((index + 1) * share);
-                let slots: Vec<String> = slots.map(|slot| slot.to_string()).collect();
-                let mut words = vec!["ADDSLOTS"];
-                words.extend(slots.iter().map(String::as_str));
-                node.cluster::<()>(&words)?;
-            }
-        }
-        let (first, others) = self.nodes.split_first().context("no nodes")?;
-        for node in others {
-            first.cluster::<()>(&["MEET", &node.host.ipv4(), &STORE_PORT.to_string()])?;
-        }
-        self.await_all("all nodes know each other", |node| {
-            let known = node.nodes_text()?;
-            Ok(known.lines().count() == self.nodes.len() && !known.contains("handshake"))
-        })?;
-        for (index, node) in self.nodes.iter().enumerate().skip(masters) {
-            node.cluster::<()>(&["REPLICATE", &self.nodes[index - masters].id])?;
-        }
-        self.await_ok()
     }
 
     pub fn set_node_timeout(&self, milliseconds: u32) -> Result<()> {
@@ -267,31 +245,9 @@ fn strings(answer: &Value) -> Vec<String> {
 }
 
 fn config(host: &Host, hosts: &[Host], Plan { mode, bus, .. }: &Plan<'_>) -> String {
-    let name = |host: &Host| format!("n{}", host.ipv4().rsplit('.').next().unwrap_or_default());
-    let peers: String = hosts
-        .iter()
-        .filter(|peer| peer.ipv4() != host.ipv4())
-        .map(|peer| format!("[[peer]]\nid = \"{}\"\nstore = \"{}:{STORE_PORT}\"\n", name(peer), peer.ipv4()))
-        .collect();
-    let own = name(host);
-    format!(
-        r#"
-[node]
-id = "{own}"
-protocol = "redis"
-store = "127.0.0.1:{STORE_PORT}"
-{peers}
-[intercept]
-mode = "{mode}"
-on_failure = "open"
-store_user = "{STORE_USER}"
-bus = {bus}
-
-[admin]
-listen = "127.0.0.1:9901"
-
-[metrics]
-listen = "127.0.0.1:9464"
-"#
-    )
+    let mut config = Config::node(&lab::node_id(host), Host::LOOPBACK.address(STORE_PORT));
+    for peer in hosts.iter().filter(|peer| peer.ipv4() != host.ipv4()) {
+        config = config.peer(&lab::node_id(peer), peer.address(STORE_PORT));
+    }
+    lab::intercepting(config, mode, "open").lines(format!("bus = {bus}")).0 + lab::LISTENERS
 }

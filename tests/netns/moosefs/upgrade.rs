@@ -76,7 +76,7 @@ fn add_programs(folder: &Path, name: &str, programs: &[(&str, &Programs)]) -> Re
         let words: Vec<_> = words.map(|word| word.to_string_lossy().into_owned()).collect();
         let file = folder.join("programs").join(major).join(name);
         fs::create_dir_all(file.parent().context("no folder")?)?;
-        crate::upgrade::site::write_program(&file, &format!("#!/bin/sh\nexec {} \"$@\"\n", words.join(" ")))?;
+        segue_lab::child::write_script(&file, &format!("#!/bin/sh\nexec {} \"$@\"\n", words.join(" ")))?;
     }
     Ok(())
 }

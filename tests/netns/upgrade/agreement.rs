@@ -13,9 +13,9 @@ use std::{
 
 use anyhow::{Context, Result, anyhow, ensure};
 use redis::cmd;
-use segue_lab::sentinel;
+use segue_lab::{cluster::Cluster, sentinel};
 
-use super::{lab::Lab, masters::Watched, sentinels::Sentinels};
+use super::{masters::Watched, sentinels::Sentinels};
 use crate::lab::STORE_PORT;
 
 const LOOK_PERIOD: Duration = Duration::from_millis(50);
@@ -78,11 +78,11 @@ impl Agreement {
         agreement
     }
 
-    pub fn of_cluster(lab: &Lab) -> Self {
+    pub fn of_cluster(lab: &Cluster) -> Self {
         Self::start(lab, stores(lab), named_by_node)
     }
 
-    fn start(lab: &Lab, mut managers: Vec<Watched>, ask: Ask) -> Self {
+    fn start(lab: &Cluster, mut managers: Vec<Watched>, ask: Ask) -> Self {
         let (stop, mut stores) = (Arc::new(AtomicBool::new(false)), stores(lab));
         let stopped = stop.clone();
         let watcher = thread::spawn(move || watch(&mut stores, &mut managers, ask, &stopped));
@@ -139,7 +139,7 @@ fn moves(masters: &[Switch]) -> usize {
     masters.len().saturating_sub(1)
 }
 
-fn stores(lab: &Lab) -> Vec<Watched> {
+fn stores(lab: &Cluster) -> Vec<Watched> {
     lab.sites().map(|site| Watched::new(&site.host, STORE_PORT)).collect()
 }
 

@@ -1,69 +1,19 @@
-//! A time of day that belongs to one sidecar, so that a test can let it jump.
+//! Upgrades while the clocks of the sidecars differ and jump.
 
-use std::{
-    fs::File,
-    os::unix::fs::FileExt,
-    path::{Path, PathBuf},
-    process::Command,
-    thread::sleep,
-    time::Duration,
-};
+use std::{process::Command, thread::sleep, time::Duration};
 
 use anyhow::{Context, Result, ensure};
-use segue_lab::workspace;
+use segue_lab::cluster::{Cluster, Node, Plan};
 use serde_json::Value;
-use tempfile::TempDir;
 
-use super::{
-    lab::{Lab, Node, Plan},
-    site::write_program,
-    upgrade,
-};
+use super::upgrade;
 
 /// Longer than the leader needs to notice that a time is over.
 const JUMPED_TIME: Duration = Duration::from_secs(4);
 
-pub struct Clock {
-    /// Has the library, the file that moves the time, and the program.
-    folder: TempDir,
-}
-
-impl Clock {
-    /// Makes a clock for the program at `segue`.
-    pub fn new(segue: &Path) -> Result<Self> {
-        let clock = Self { folder: tempfile::Builder::new().prefix("segue-clock-").tempdir()? };
-        let library = clock.folder.path().join("clock.so");
-        let source = workspace().join("tests/lab/cluster/clock.c");
-        let built =
-            Command::new("cc").args(["-O2", "-shared", "-fPIC", "-o"]).args([&library, &source]).output()?;
-        ensure!(built.status.success(), "cc fails: {}", String::from_utf8_lossy(&built.stderr));
-        clock.set_ahead(0)?;
-        let file = clock.file();
-        let script =
-            format!("#!/bin/sh\nexec env LD_PRELOAD={library:?} SEGUE_LAB_CLOCK={file:?} {segue:?} \"$@\"\n");
-        write_program(&clock.program(), &script)?;
-        Ok(clock)
-    }
-
-    /// Returns the program that runs with this clock.
-    pub fn program(&self) -> PathBuf {
-        self.folder.path().join("segue")
-    }
-
-    /// Sets how many seconds the clock is ahead of the kernel's.
-    pub fn set_ahead(&self, seconds: i64) -> Result<()> {
-        let file = File::options().create(true).truncate(false).write(true).open(self.file())?;
-        Ok(file.write_all_at(&seconds.to_ne_bytes(), 0)?)
-    }
-
-    fn file(&self) -> PathBuf {
-        self.folder.path().join("seconds-ahead")
-    }
-}
-
 /// Checks that `segue check --live` on a node whose clock is ahead names the difference.
 fn assert_named(node: &Node) -> Result<()> {
-    let config = node.sidecar().folder().join("segue.toml");
+    let config = node.sidecar.folder().join("segue.toml");
     let mut command = Command::new(node.clock.as_ref().context("no clock")?.program());
     command.args(["check", "--live", "--json", "--config"]).arg(config);
     // It fails because of the clocks.
@@ -81,9 +31,12 @@ fn assert_named(node: &Node) -> Result<()> {
 /// Hosts whose clocks differ by minutes are upgraded, and a clock that jumps closes no way back, whoever leads then.
 #[test]
 fn clocks_that_differ_and_jump_delay_and_finalize_nothing() -> Result<()> {
-    let plan =
-        Plan { own_clocks: true, upgrade: "finalize = \"after 1h\"", ..Plan::new("redis-6.0", "redis-8.0") };
-    let lab = Lab::start(plan)?;
+    let plan = Plan {
+        own_clocks: true,
+        upgrade: "finalize = \"after 1h\"",
+        ..Plan::on_hosts("redis-6.0", "redis-8.0")
+    };
+    let lab = Cluster::start(plan)?;
     let set_ahead = |node: &Node, seconds| node.clock.as_ref().context("no clock")?.set_ahead(seconds);
     set_ahead(lab.node(1)?, 600)?;
     set_ahead(lab.node(2)?, -600)?;
@@ -100,10 +53,10 @@ fn clocks_that_differ_and_jump_delay_and_finalize_nothing() -> Result<()> {
         set_ahead(node, 7200)?;
     }
     assert_waits("a jump by two hours")?;
-    lab.leader()?.kill_sidecar()?;
+    lab.leader()?.sidecar.kill9()?;
     assert_waits("the death of the leader")?;
     for node in &lab.nodes {
-        node.stop_sidecar()?;
+        node.sidecar.stop()?;
     }
     for node in &lab.nodes {
         node.restart_sidecar()?;

@@ -12,9 +12,7 @@ use std::{
 
 use anyhow::{Context, Result, anyhow, ensure};
 use redis::{Connection, cmd};
-use segue_lab::{netns::Host, sentinel};
-
-use super::lab::Lab;
+use segue_lab::{cluster::Cluster, netns::Host, sentinel};
 
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(1);
 const WAIT_MS: u32 = 500;
@@ -57,7 +55,7 @@ impl ConfirmedWriter {
 
 impl Written {
     /// Checks that the master has every confirmed write.
-    pub fn assert_kept(&self, lab: &Lab) -> Result<()> {
+    pub fn assert_kept(&self, lab: &Cluster) -> Result<()> {
         let lost = self.lost(&mut lab.master()?.connect()?)?;
         let all = self.confirmed.len();
         ensure!(

@@ -7,13 +7,14 @@
 use std::{fmt, sync::Arc, thread::sleep, time::Duration};
 
 use anyhow::{Context, Result, ensure};
-use segue_lab::{acked_writes::Writers, child::wait_for, netns::Host};
-
-use super::{
-    lab::{Lab, Plan},
-    masters::Watch,
-    site::{Site, await_in_sync, master, write},
+use segue_lab::{
+    acked_writes::Writers,
+    child::wait_for,
+    cluster::{Cluster, Plan, Site, await_in_sync, master, write},
+    netns::Host,
 };
+
+use super::masters::Watch;
 use crate::lab::{STORE_PORT, network};
 
 const NODES: u8 = 3;
@@ -54,7 +55,7 @@ fn plan(persistence: Persistence) -> Plan {
             Persistence::EachWrite => "--appendonly yes --appendfsync always",
             Persistence::Snapshots => "--appendonly no",
         },
-        ..Plan::new("redis-6.0", "redis-8.0")
+        ..Plan::on_hosts("redis-6.0", "redis-8.0")
     }
 }
 
@@ -62,26 +63,23 @@ fn without_segue(persistence: Persistence) -> Result<Cost> {
     let network = network(NODES + 1)?;
     let (clients, hosts) = network.hosts.split_last().context("no hosts")?;
     let plan = plan(persistence);
-    let sites = hosts.iter().map(|host| Site::prepare(&plan, host).map(Arc::new));
-    let sites = sites.collect::<Result<Vec<_>>>()?;
-    let master = sites.first().context("no stores")?.address();
-    for (at, site) in sites.iter().enumerate() {
-        site.run("install", plan.from, None)?;
-        site.run("start", plan.from, (at > 0).then_some(master))?;
-    }
-    await_in_sync(sites.iter())?;
+    let sites = hosts.iter().map(|host| Site::start(&plan, host)).collect::<Result<Vec<_>>>()?;
+    let (master, replicas) = sites.split_first().context("no stores")?;
+    master.await_connection()?;
+    replicas.iter().try_for_each(|replica| replica.replicate_from(master.address()))?;
+    await_in_sync(&sites)?;
     let cost = crash(persistence, &sites, clients, || Ok(()), || Ok(()))?;
     Ok(cost)
 }
 
 fn in_an_upgrade(persistence: Persistence) -> Result<Cost> {
-    let lab = Lab::start(plan(persistence))?;
+    let lab = Cluster::start(plan(persistence))?;
     let sites: Vec<_> = lab.sites().cloned().collect();
     let upgraded = lab.node(1)?;
-    upgraded.site()?.block_start()?;
+    upgraded.site()?.block("start")?;
     let until_one_is_down = || begin_until_a_store_is_started(&lab);
     let until_all_are_upgraded = || {
-        upgraded.site()?.unblock_start()?;
+        upgraded.site()?.unblock("start")?;
         lab.await_phase("upgraded")?;
         lab.assert_all_run("8.0.")
     };
@@ -90,7 +88,7 @@ fn in_an_upgrade(persistence: Persistence) -> Result<Cost> {
 }
 
 /// Begins an upgrade, and waits until the first secondary has been stopped and is to start as the new release.
-fn begin_until_a_store_is_started(lab: &Lab) -> Result<()> {
+fn begin_until_a_store_is_started(lab: &Cluster) -> Result<()> {
     lab.command(&["start", "--to", lab.plan.to])?;
     let begun = lab.await_status("a store is started", |status| {
         let pending = &status["transaction"]["pending"][0];
@@ -106,7 +104,7 @@ fn crash(
     before: impl FnOnce() -> Result<()>,
     after: impl FnOnce() -> Result<()>,
 ) -> Result<Cost> {
-    let (writers, watch) = (write(sites.iter(), clients)?, Watch::start(sites.iter()));
+    let (writers, watch) = (write(sites, clients)?, Watch::start(sites.iter()));
     await_more(&writers)?;
     let crashed = master(sites.iter())?;
     before()?;
@@ -128,7 +126,7 @@ fn crash(
     after()?;
     let history = writers.stop()?;
     watch.assert_never_two_masters()?;
-    let master = await_in_sync(sites.iter())?;
+    let master = await_in_sync(sites)?;
     let lost = master.host.enter(|| history.lost(STORE_PORT))?.len();
     let begun_before = history.writes.iter().filter(|write| write.at < killed_at).count();
     let at_risk = match persistence {
@@ -162,19 +160,19 @@ fn assert_same_cost(persistence: Persistence) -> Result<()> {
 /// All hosts lose their power at once while a node is upgraded. The stores come back as they were, and the upgrade goes on.
 #[test]
 fn an_upgrade_continues_after_all_hosts_have_crashed_at_once() -> Result<()> {
-    let lab = Lab::start(plan(Persistence::EachWrite))?;
+    let lab = Cluster::start(plan(Persistence::EachWrite))?;
     let writers = lab.write()?;
     await_more(&writers)?;
     let (master, upgraded) = (lab.node(0)?.site()?, lab.node(1)?.site()?);
-    upgraded.block_start()?;
+    upgraded.block("start")?;
     begin_until_a_store_is_started(&lab)?;
     for node in &lab.nodes {
-        node.kill_sidecar()?;
+        node.sidecar.kill9()?;
     }
     let running = || lab.sites().filter(|site| !Arc::ptr_eq(site, upgraded));
-    running().for_each(|site| site.kill());
-    upgraded.unblock_start()?;
-    let follows = lab.node(0)?.dial_address(lab.plan.routing);
+    running().for_each(|site| _ = site.kill());
+    upgraded.unblock("start")?;
+    let follows = lab.node(0)?.site()?.dial_address();
     for site in running() {
         site.run("start", lab.plan.from, (!Arc::ptr_eq(site, master)).then_some(follows))?;
     }

@@ -1,91 +1,19 @@
 //! Upgrades with full disks, of a store's data or of a sidecar's state.
 
-use std::{
-    fs::{self, File},
-    io::{ErrorKind, Write},
-    path::{Path, PathBuf},
-    process::Command,
-    thread::sleep,
-    time::Duration,
-};
+use std::{thread::sleep, time::Duration};
 
 use anyhow::{Context, Result, bail, ensure};
-use segue_lab::child::wait_for;
-use serde_json::Value;
-use tempfile::TempDir;
-
-use super::{
-    finalize,
-    lab::{Lab, Node, Plan, TRANSACTION_TIME_MAX},
-    under_load,
+use segue_lab::{
+    child::wait_for,
+    cluster::{Cluster, Disk, Disks, Node, Plan, TRANSACTION_TIME_MAX},
 };
+use serde_json::Value;
 
-const DISK_BYTES: u64 = 64 << 20;
+use super::{finalize, under_load};
+
 /// Free space that is less than `disk_free_bytes_min`, and enough for what is written during the test.
 const LITTLE_BYTES: u64 = 700_000;
 const LOOK_PERIOD: Duration = Duration::from_millis(200);
-const BALLAST: &str = "ballast";
-
-/// A small file system in memory, mounted on a folder. It is unmounted when this value is dropped.
-pub struct Disk {
-    pub folder: PathBuf,
-}
-
-impl Disk {
-    fn mount(folder: &Path) -> Result<Self> {
-        let size = format!("size={DISK_BYTES}");
-        let mounted =
-            Command::new("mount").args(["-t", "tmpfs", "-o", &size, "tmpfs"]).arg(folder).output()?;
-        ensure!(
-            mounted.status.success(),
-            "mounting a tmpfs fails: {}",
-            String::from_utf8_lossy(&mounted.stderr)
-        );
-        Ok(Self { folder: folder.to_owned() })
-    }
-
-    /// Fills the disk until at most `left` bytes are free.
-    pub fn fill(&self, left: u64) -> Result<()> {
-        let mut ballast = File::create(self.folder.join(BALLAST))?;
-        let block = [1; 4096];
-        loop {
-            let stat = rustix::fs::statvfs(&self.folder)?;
-            if stat.f_bavail * stat.f_frsize <= left {
-                return Ok(());
-            }
-            match ballast.write_all(&block) {
-                Err(error) if error.kind() == ErrorKind::StorageFull => return Ok(()),
-                written => written?,
-            }
-        }
-    }
-
-    pub fn make_room(&self) -> Result<()> {
-        Ok(fs::remove_file(self.folder.join(BALLAST))?)
-    }
-}
-
-impl Drop for Disk {
-    fn drop(&mut self) {
-        // An error can't be reported here.
-        drop(Command::new("umount").arg("--lazy").arg(&self.folder).output());
-    }
-}
-
-/// The disks of a node, for its store's data and its sidecar's state.
-pub struct Disks {
-    pub data: Disk,
-    pub state: Disk,
-    /// The mount point of the state's disk, which must be removed after it.
-    _state: TempDir,
-}
-
-impl Disks {
-    pub fn mount(data: &Path) -> Result<Self> {
-        let folder = tempfile::Builder::new().prefix("segue-state-").tempdir()?;
-        Ok(Self { data: Disk::mount(data)?, state: Disk::mount(folder.path())?, _state: folder })
-    }
-}
 
 pub fn disks(node: &Node) -> Result<&Disks> {
     node.site
@@ -95,7 +23,7 @@ pub fn disks(node: &Node) -> Result<&Disks> {
 }
 
 /// Checks that an upgrade fails because this disk of the node is full, before any node is touched.
-fn assert_refused(lab: &Lab, node: &Node, disk: &Disk) -> Result<()> {
+fn assert_refused(lab: &Cluster, node: &Node, disk: &Disk) -> Result<()> {
     let mut reason = String::new();
     // On a slow machine another reason may come first, such as a store that does not answer in time.
     let found = wait_for(TRANSACTION_TIME_MAX, || {
@@ -119,7 +47,7 @@ fn assert_refused(lab: &Lab, node: &Node, disk: &Disk) -> Result<()> {
 
 /// Waits until the upgrade is paused for the expected reason, and returns the pause. Resumes it after other pauses,
 /// which a slow machine can cause.
-fn await_pause(lab: &Lab, is_it: impl Fn(&Value) -> bool) -> Result<Value> {
+fn await_pause(lab: &Cluster, is_it: impl Fn(&Value) -> bool) -> Result<Value> {
     let paused = wait_for(TRANSACTION_TIME_MAX, || {
         sleep(LOOK_PERIOD);
         let Ok(status) = lab.status() else { return Ok(None) };
@@ -137,12 +65,12 @@ fn await_pause(lab: &Lab, is_it: impl Fn(&Value) -> bool) -> Result<Value> {
 }
 
 /// Resumes the upgrade through any node. An error is ignored, because it may have gone on by itself.
-fn resume(lab: &Lab) {
+fn resume(lab: &Cluster) {
     let _any = lab.nodes.iter().any(|node| node.command(&["resume"]).is_ok());
 }
 
 /// Waits for a phase, and resumes the upgrade when it is paused.
-fn await_phase_with_resumes(lab: &Lab, phase: &str) -> Result<()> {
+fn await_phase_with_resumes(lab: &Cluster, phase: &str) -> Result<()> {
     let met = wait_for(TRANSACTION_TIME_MAX, || {
         sleep(LOOK_PERIOD);
         let Ok(status) = lab.status() else { return Ok(None) };
@@ -157,7 +85,7 @@ fn await_phase_with_resumes(lab: &Lab, phase: &str) -> Result<()> {
 
 /// Returns the mesh as the node's own sidecar reports it, and the sidecar's metric of its membership.
 fn membership(node: &Node) -> Result<(Value, Option<f64>)> {
-    let sidecar = node.sidecar();
+    let sidecar = &node.sidecar;
     let metric = node.host.enter(|| sidecar.metric("segue_mesh_member"))?;
     Ok((node.status()?["mesh"].clone(), metric))
 }
@@ -165,7 +93,7 @@ fn membership(node: &Node) -> Result<(Value, Option<f64>)> {
 /// Fills the disk of a sidecar's state, so that the log of the mesh can't be written. The sidecar must leave the mesh
 /// and report that, while links stay up, and join again once there is room. `write_entries` makes the mesh write log
 /// entries.
-fn assert_survives_full_state_disk(lab: &Lab, node: &Node, write_entries: impl Fn()) -> Result<()> {
+fn assert_survives_full_state_disk(lab: &Cluster, node: &Node, write_entries: impl Fn()) -> Result<()> {
     disks(node)?.state.fill(0)?;
     let failed = wait_for(TRANSACTION_TIME_MAX, || {
         write_entries();
@@ -208,7 +136,7 @@ fn assert_survives_full_state_disk(lab: &Lab, node: &Node, write_entries: impl F
         Ok((mesh["failed"].is_null() && mesh["leader"].is_string() && metric == Some(1.0)).then_some(()))
     })?;
     back.with_context(|| format!("{} does not join the mesh again\n{}", node.id, lab.logs()))?;
-    let log = node.sidecar().log_text();
+    let log = node.sidecar.log_text();
     ensure!(!log.contains("panicked"), "a task of the sidecar panicked: {log}");
     Ok(())
 }
@@ -219,9 +147,9 @@ fn full_disks_are_reported_and_links_and_the_upgrade_continue() -> Result<()> {
         small_disks: true,
         upgrade: "hold_before_master = true\ngate_time_max = \"15s\"",
         options: "--stop-writes-on-bgsave-error no",
-        ..Plan::new("redis-6.0", "redis-8.0")
+        ..Plan::on_hosts("redis-6.0", "redis-8.0")
     };
-    let lab = Lab::start(plan)?;
+    let lab = Cluster::start(plan)?;
     let [n1, n2, n3] = &*lab.nodes else { bail!("three nodes were asked for") };
     for (node, disk, left) in [(n2, &disks(n2)?.data, 0), (n3, &disks(n3)?.state, LITTLE_BYTES)] {
         disk.fill(left)?;

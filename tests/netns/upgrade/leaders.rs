@@ -12,7 +12,9 @@ use std::{
 use anyhow::{Context, Result, ensure};
 use segue_lab::{
     acked_writes::Finder,
+    child::write_script,
     child::{ChildProcess, wait_for},
+    cluster::{Cluster, Plan, Site, write_to},
     dns,
     netns::Host,
     programs::Programs,
@@ -21,12 +23,7 @@ use segue_lab::{
 };
 use tempfile::TempDir;
 
-use super::{
-    lab::{Lab, Plan},
-    masters::Watch,
-    site::{Site, write_program, write_to},
-    upgrade,
-};
+use super::{masters::Watch, upgrade};
 use crate::lab::STORE_PORT;
 
 /// Longest pause of writes on a machine under load.
@@ -59,7 +56,7 @@ impl Script {
         }
         let redis_cli = Store::want("redis-8.0")?.folder.join("bin/redis-cli");
         let text = format!("#!/bin/sh\nexec {redis_cli:?} \"$@\"\n");
-        write_program(&script.folder.path().join("redis-cli"), &text)?;
+        write_script(&script.folder.path().join("redis-cli"), &text)?;
         Ok(script)
     }
 
@@ -68,7 +65,7 @@ impl Script {
         let words = [command.get_program()].into_iter().chain(command.get_args());
         let words: Vec<_> = words.map(|word| format!("{word:?}")).collect();
         let text = format!("#!/bin/sh\nexec {} \"$@\"\n", words.join(" "));
-        write_program(&self.folder.path().join(name), &text)
+        write_script(&self.folder.path().join(name), &text)
     }
 
     /// Returns the program and the arguments of a call.
@@ -88,7 +85,7 @@ impl Script {
 }
 
 /// Upgrades the cluster and rolls it back, while clients find the master only this way. Both move its role.
-fn assert_clients_are_led(lab: &Lab, finder: Finder) -> Result<()> {
+fn assert_clients_are_led(lab: &Cluster, finder: Finder) -> Result<()> {
     let (writers, watch) = (write_to(finder, &lab.clients)?, Watch::start(lab.sites()));
     for goes_back in [false, true] {
         let master = lab.master()?;
@@ -118,7 +115,7 @@ fn haproxy_leads_clients_to_the_new_master() -> Result<()> {
     let script = Script::new()?;
     let api = format!("tcp:{RUNTIME_API}");
     let hook = script.call(&["haproxy", "redis", "{node}", &api]);
-    let lab = Lab::start(Plan { master_moved: Some(hook), ..Plan::new("redis-6.0", "redis-8.0") })?;
+    let lab = Cluster::start(Plan { master_moved: Some(hook), ..Plan::on_hosts("redis-6.0", "redis-8.0") })?;
     // The checks come too late to lead clients, so that only the hook does.
     let mut config = format!(
         "global\n stats socket ipv4@{RUNTIME_API} level admin\n\
@@ -150,7 +147,7 @@ fn haproxy_leads_clients_to_the_new_master() -> Result<()> {
 fn a_virtual_address_moves_to_the_new_master() -> Result<()> {
     let script = Script::new()?;
     let hook = script.call(&["address", VIRTUAL_ADDRESS, "eth0"]);
-    let lab = Lab::start(Plan { master_moved: Some(hook), ..Plan::new("redis-6.2", "redis-8.0") })?;
+    let lab = Cluster::start(Plan { master_moved: Some(hook), ..Plan::on_hosts("redis-6.2", "redis-8.0") })?;
     let port = STORE_PORT.to_string();
     let guards = lab.sites().map(|site| {
         let mut guard = script.command(&["give-up", VIRTUAL_ADDRESS, "127.0.0.1", &port]);
@@ -206,7 +203,7 @@ fn lead(script: &Script, host: &Host, call: &[&str]) -> Result<()> {
 fn consul_names_the_new_master() -> Result<()> {
     let script = Script::new()?;
     let hook = script.call(&["consul", CONSUL_SERVICE, "{new_master_host}", "{new_master_port}"]);
-    let lab = Lab::start(Plan { master_moved: Some(hook), ..Plan::new("redis-7.0", "redis-8.0") })?;
+    let lab = Cluster::start(Plan { master_moved: Some(hook), ..Plan::on_hosts("redis-7.0", "redis-8.0") })?;
     let hosts = [&lab.clients].into_iter().chain(lab.sites().map(|site| &site.host));
     let _agents = hosts.map(|host| start_consul(&script, host)).collect::<Result<Vec<_>>>()?;
     for site in lab.sites() {
@@ -245,7 +242,7 @@ fn a_dns_server_names_the_new_master() -> Result<()> {
     );
     fs::write(file("named.conf"), config)?;
     let hook = script.call(&["dns", MASTER_NAME, "{new_master_host}", &key, NAME_SERVER]);
-    let lab = Lab::start(Plan { master_moved: Some(hook), ..Plan::new("redis-6.0", "redis-7.0") })?;
+    let lab = Cluster::start(Plan { master_moved: Some(hook), ..Plan::on_hosts("redis-6.0", "redis-7.0") })?;
     let _server = lab.clients.enter(|| {
         let mut command = programs.command("named")?;
         command.args(["-f", "-c"]).arg(file("named.conf"));
@@ -261,7 +258,7 @@ fn a_dns_server_names_the_new_master() -> Result<()> {
 /// restart of the sidecar, it runs again.
 #[test]
 fn a_hook_that_hangs_delays_writes_by_a_second_and_runs_again_after_a_restart() -> Result<()> {
-    let lab = Lab::start(Plan::new("redis-6.2", "redis-8.0"))?;
+    let lab = Cluster::start(Plan::on_hosts("redis-6.2", "redis-8.0"))?;
     let hold = |site: &Arc<Site>| site.folder().join("hold-master_moved");
     for site in lab.sites() {
         fs::write(hold(site), "")?;
@@ -279,7 +276,7 @@ fn a_hook_that_hangs_delays_writes_by_a_second_and_runs_again_after_a_restart() 
     let master = lab.master()?;
     let node = lab.nodes.iter().find(|node| node.site.as_ref().is_some_and(|site| Arc::ptr_eq(site, master)));
     let node = node.context("the master has no node")?;
-    node.kill_sidecar()?;
+    node.sidecar.kill9()?;
     ensure!(!master.folder().join("moved").exists(), "the hook has ended although it hangs");
     for site in lab.sites() {
         fs::remove_file(hold(site))?;

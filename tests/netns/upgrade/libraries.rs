@@ -7,9 +7,10 @@ use redis::cmd;
 use segue_lab::{
     child::wait_for,
     client_libraries::{Access, Library, LibraryWriter},
+    cluster::{Cluster, Site},
 };
 
-use super::{lab::Lab, limits::is_idle, site::Site};
+use super::limits::is_idle;
 
 /// Time for which a library may not write, on a machine under load. Sentinels and clusters that replace a master by themselves
 /// cost it longer.
@@ -21,20 +22,20 @@ const WRITES: usize = 100;
 
 /// Libraries that write on the host of the clients.
 pub struct Libraries<'a> {
-    lab: &'a Lab,
+    lab: &'a Cluster,
     access: Access<'a>,
     writers: Vec<LibraryWriter>,
 }
 
 /// The time in which each library could not write.
 pub struct Served<'a> {
-    lab: &'a Lab,
+    lab: &'a Cluster,
     access: Access<'a>,
     pauses: Vec<(Library, Duration)>,
 }
 
 impl<'a> Libraries<'a> {
-    pub fn start(lab: &'a Lab, libraries: &[Library], access: Access<'a>) -> Result<Self> {
+    pub fn start(lab: &'a Cluster, libraries: &[Library], access: Access<'a>) -> Result<Self> {
         let start = |library: &Library| LibraryWriter::start(*library, &access, &lab.clients);
         let writers = libraries.iter().map(start).collect::<Result<_>>()?;
         Ok(Self { lab, access, writers })
@@ -107,14 +108,14 @@ impl Served<'_> {
     }
 }
 
-fn masters(lab: &Lab) -> Vec<&Arc<Site>> {
+fn masters(lab: &Cluster) -> Vec<&Arc<Site>> {
     let is_master =
         |site: &&Arc<Site>| site.info("replication").is_ok_and(|info| info.get("role") == Some("master"));
     lab.sites().filter(is_master).collect()
 }
 
 /// Returns the number of keys that a library has written, as far as masters that are up have them.
-fn count(lab: &Lab, library: Library) -> usize {
+fn count(lab: &Cluster, library: Library) -> usize {
     let prefix = match library {
         Library::RedisPy => "redis-py",
         Library::Ioredis => "ioredis",

@@ -13,15 +13,14 @@ use anyhow::{Context, Result, anyhow, ensure};
 use parking_lot::Mutex;
 use segue_lab::{
     child::wait_for,
+    cluster::{Cluster, Plan, Routing, Site},
     sentinel::{GROUP, Sentinel},
     stores::Store,
     workspace,
 };
 
 use super::{
-    lab::{Lab, Plan, Routing},
     sentinels::{Sentinels, lock},
-    site::Site,
     under_load, upgrade,
 };
 
@@ -103,9 +102,9 @@ fn a_majority_of_the_sentinels_answers_while_nodes_are_upgraded_in_batches() -> 
         nodes: 4,
         routing: Routing::Tproxy,
         upgrade: "batch = 2",
-        ..Plan::new("redis-6.0", "redis-8.0")
+        ..Plan::on_hosts("redis-6.0", "redis-8.0")
     };
-    let lab = Lab::start(plan)?;
+    let lab = Cluster::start(plan)?;
     let sentinels = Sentinels::start_some(&lab, "redis-6.0", SENTINELS)?;
     let (mut planned, mut status) = (String::new(), String::new());
     let watched = format!("watched by {SENTINELS} sentinels of \"{GROUP}\"");
@@ -120,7 +119,7 @@ fn a_majority_of_the_sentinels_answers_while_nodes_are_upgraded_in_batches() -> 
     are_apart.with_context(|| format!("the sentinels are not planned for or shown: {planned}\n{status}"))?;
     // A sidecar that was just started has heard no sentinel when the upgrade begins.
     for node in &lab.nodes {
-        node.kill_sidecar()?;
+        node.sidecar.kill9()?;
         node.restart_sidecar()?;
     }
     under_load(&lab, || {
@@ -142,7 +141,7 @@ fn a_majority_of_the_sentinels_answers_while_nodes_are_upgraded_in_batches() -> 
 
 #[test]
 fn a_rollback_waits_for_a_sentinel_that_does_not_come_back() -> Result<()> {
-    let lab = Lab::start(Plan { routing: Routing::Tproxy, ..Plan::new("redis-7.0", "redis-8.0") })?;
+    let lab = Cluster::start(Plan { routing: Routing::Tproxy, ..Plan::on_hosts("redis-7.0", "redis-8.0") })?;
     let sentinels = Sentinels::start(&lab, "redis-7.0")?;
     upgrade(&lab)?;
     // The old master's node goes back first.

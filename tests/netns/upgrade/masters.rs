@@ -12,9 +12,8 @@ use std::{
 
 use anyhow::{Context, Result, anyhow, ensure};
 use redis::Connection;
-use segue_lab::netns::Host;
+use segue_lab::{cluster::Site, netns::Host};
 
-use super::site::{Site, address};
 use crate::lab::STORE_PORT;
 
 const LOOK_PERIOD: Duration = Duration::from_millis(10);
@@ -79,7 +78,7 @@ impl Watched {
     }
 
     pub fn address(&self) -> SocketAddr {
-        address(&self.host, self.port)
+        self.host.address(self.port)
     }
 
     pub fn ask<T: redis::FromRedisValue>(&mut self, command: &redis::Cmd) -> Result<T> {

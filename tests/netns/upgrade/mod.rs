@@ -6,8 +6,6 @@ mod confirmed;
 mod crashes;
 mod disk;
 mod faults;
-#[path = "../../lab/cluster/mod.rs"]
-mod lab;
 mod leaders;
 mod libraries;
 mod limits;
@@ -16,18 +14,16 @@ mod masters;
 mod restarts;
 mod sentinels;
 mod shards;
-#[path = "../../lab/cluster/site.rs"]
-pub mod site;
 
 use std::{process::Command, sync::Arc, time::Duration};
 
 use anyhow::{Context, Result, ensure};
 use segue_lab::{
-    acked_writes::{History, Writers},
+    acked_writes::{Finder, History, Writers},
     child::wait_for,
+    cluster::{CLIENT_PORT, Cluster, Plan, Routing, TRANSACTION_TIME_MAX, write_to},
 };
 
-use lab::{Lab, Plan, Routing, TRANSACTION_TIME_MAX};
 use limits::limit;
 use masters::Watch;
 
@@ -36,13 +32,13 @@ use masters::Watch;
 const LED_PAUSE_TIME_MAX: [Duration; 2] = [Duration::from_millis(300), Duration::from_secs(15)];
 
 /// Runs `transactions` while clients write, and checks that no write is lost and there are never two masters.
-fn under_load(lab: &Lab, transactions: impl FnOnce() -> Result<()>) -> Result<()> {
+fn under_load(lab: &Cluster, transactions: impl FnOnce() -> Result<()>) -> Result<()> {
     history_under_load(lab, lab.write()?, transactions).map(drop)
 }
 
 /// Does the same with these clients, and returns what they have written.
 fn history_under_load(
-    lab: &Lab,
+    lab: &Cluster,
     writers: Writers,
     transactions: impl FnOnce() -> Result<()>,
 ) -> Result<History> {
@@ -55,28 +51,32 @@ fn history_under_load(
     Ok(history)
 }
 
-fn upgrade(lab: &Lab) -> Result<()> {
+fn upgrade(lab: &Cluster) -> Result<()> {
     lab.command(&["start", "--to", lab.plan.to])?;
     lab.await_phase("upgraded").map(drop)
 }
 
-fn finalize(lab: &Lab) -> Result<()> {
+fn finalize(lab: &Cluster) -> Result<()> {
     lab.command(&["finalize"])?;
     lab.await_phase("done").map(drop)
 }
 
 /// Lets the stores of intercepted links reach each other directly again, ends all sidecars, and waits until clients have written
 /// again. `acknowledged` counts their writes.
-fn leave(lab: &Lab, acknowledged: impl Fn() -> u64) -> Result<()> {
+fn leave(lab: &Cluster, acknowledged: impl Fn() -> u64) -> Result<()> {
     for node in &lab.nodes {
         let mut refusal = String::new();
         let left = wait_for(TRANSACTION_TIME_MAX, || {
-            Ok(node.leave().inspect_err(|error| refusal = format!("{error:#}")).ok())
+            Ok(node
+                .host
+                .output(&mut node.sidecar.command(&["leave"]))
+                .inspect_err(|error| refusal = format!("{error:#}"))
+                .ok())
         })?;
         left.with_context(|| format!("{} can't leave: {refusal}\n{}", node.id, lab.logs()))?;
     }
     for node in &lab.nodes {
-        node.stop_sidecar()?;
+        node.sidecar.stop()?;
     }
     let enough = acknowledged() + 200;
     let written = wait_for(TRANSACTION_TIME_MAX, || Ok((acknowledged() > enough).then_some(())))?;
@@ -85,8 +85,8 @@ fn leave(lab: &Lab, acknowledged: impl Fn() -> u64) -> Result<()> {
 
 #[test]
 fn a_cluster_with_intercepted_links_is_upgraded_without_a_lost_write() -> Result<()> {
-    let plan = Plan { routing: Routing::Redirect, ..Plan::new("redis-6.0", "redis-8.0") };
-    let lab = Lab::start(plan)?;
+    let plan = Plan { routing: Routing::Redirect, ..Plan::on_hosts("redis-6.0", "redis-8.0") };
+    let lab = Cluster::start(plan)?;
     under_load(&lab, || {
         upgrade(&lab)?;
         lab.assert_all_run("8.0.")?;
@@ -96,11 +96,11 @@ fn a_cluster_with_intercepted_links_is_upgraded_without_a_lost_write() -> Result
 
 /// Upgrades two nodes, the first of which is master. After the preflight, its store can't reach the other node any more, and keeps its
 /// role until it can.
-fn upgrade_after_a_refused_move(lab: &Lab) -> Result<()> {
+fn upgrade_after_a_refused_move(lab: &Cluster) -> Result<()> {
     let (master, next) = (lab.node(0)?, lab.node(1)?);
     lab.command(&["start", "--to", lab.plan.to])?;
     lab.await_status("the barrier", |status| status["transaction"]["paused"]["cause"] == "barrier")?;
-    let port = next.dial_address(lab.plan.routing).port();
+    let port = next.site()?.dial_address().port();
     let cut = format!(
         "table inet cut {{ chain in {{ type filter hook input priority 0; tcp dport {port} drop; }}; }}"
     );
@@ -124,15 +124,15 @@ fn two_nodes_and_a_witness_finish_an_upgrade_after_one_node_was_cut_off() -> Res
         nodes: 2,
         witness: true,
         upgrade: "hold_before_master = true",
-        ..Plan::new("redis-6.0", "redis-8.0")
+        ..Plan::on_hosts("redis-6.0", "redis-8.0")
     };
-    let lab = Lab::start(plan)?;
+    let lab = Cluster::start(plan)?;
     under_load(&lab, || {
         upgrade_after_a_refused_move(&lab)?;
         // The clients must still reach the master, so the other node is cut off.
         let (cut, other) = (lab.node(0)?, lab.node(1)?);
         ensure!(Arc::ptr_eq(lab.master()?, other.site()?), "{} must be master after the upgrade", other.id);
-        lab.network.cut_off(&cut.host)?;
+        lab.network()?.cut_off(&cut.host)?;
         let led = wait_for(TRANSACTION_TIME_MAX, || {
             let leader =
                 other.status().ok().and_then(|status| Some(status["mesh"]["leader"].as_str()?.to_owned()));
@@ -140,7 +140,7 @@ fn two_nodes_and_a_witness_finish_an_upgrade_after_one_node_was_cut_off() -> Res
         })?;
         led.with_context(|| format!("no sidecar leads without {}\n{}", cut.id, lab.logs()))?;
         lab.command(&["pause"])?;
-        lab.network.rejoin(&cut.host)?;
+        lab.network()?.rejoin(&cut.host)?;
         lab.command(&["resume"])?;
         finalize(&lab)?;
         lab.assert_all_run("8.0.")
@@ -149,7 +149,7 @@ fn two_nodes_and_a_witness_finish_an_upgrade_after_one_node_was_cut_off() -> Res
 
 /// Goes up, back, up again, and finalizes, while these clients write. Returns their longest pause.
 fn assert_upgrade_rollback_and_upgrade(
-    lab: &Lab,
+    lab: &Cluster,
     writers: Writers,
     [before, after]: [&str; 2],
 ) -> Result<Duration> {
@@ -168,14 +168,15 @@ fn assert_upgrade_rollback_and_upgrade(
 
 #[test]
 fn a_cluster_goes_from_redis_7_0_to_valkey_8_1_and_back_without_a_lost_write() -> Result<()> {
-    let lab = Lab::start(Plan::new("redis-7.0", "valkey-8.1"))?;
+    let lab = Cluster::start(Plan::on_hosts("redis-7.0", "valkey-8.1"))?;
     assert_upgrade_rollback_and_upgrade(&lab, lab.write()?, ["7.0.", "8.1."]).map(drop)
 }
 
 /// Checks that clients can write while links with `to = "master"` are their only way to the master.
 fn assert_links_lead_clients() -> Result<()> {
-    let lab = Lab::start(Plan::new("redis-8.0", "valkey-9.1"))?;
-    let writers = lab.write_through_links()?;
+    let lab = Cluster::start(Plan::on_hosts("redis-8.0", "valkey-9.1"))?;
+    let links = lab.sites().map(|site| site.host.address(CLIENT_PORT));
+    let writers = write_to(Finder::Stores(links.collect()), &lab.clients)?;
     let pause = assert_upgrade_rollback_and_upgrade(&lab, writers, ["8.0.", "9.1."])?;
     println!("longest pause of clients that links lead: {pause:?}");
     ensure!(pause <= limit(LED_PAUSE_TIME_MAX), "clients could not write for {pause:?}\n{}", lab.logs());

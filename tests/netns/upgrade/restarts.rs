@@ -3,16 +3,13 @@
 use std::{fs, process::Command, sync::Arc, thread::sleep, time::Duration};
 
 use anyhow::{Context, Result, bail, ensure};
-use segue_lab::{child::wait_for, sentinel::Sentinel};
-
-use super::{
-    confirmed::ConfirmedWriter,
-    finalize,
-    lab::{Lab, Node, Plan, Routing, TRANSACTION_TIME_MAX},
-    sentinels::Sentinels,
-    site::Site,
-    under_load, upgrade,
+use segue_lab::{
+    child::wait_for,
+    cluster::{Cluster, Node, Plan, Routing, Site, TRANSACTION_TIME_MAX},
+    sentinel::Sentinel,
 };
+
+use super::{confirmed::ConfirmedWriter, finalize, sentinels::Sentinels, under_load, upgrade};
 use crate::lab::STORE_PORT;
 
 /// Time within which the cluster has a master again.
@@ -24,7 +21,7 @@ const GIVEN_UP_TIME: Duration = Duration::from_secs(16);
 
 /// Restarts the master's host. The service manager starts the store with the options of the start hook, which made it a secondary
 /// of `follows`. That one follows it in turn.
-fn assert_a_restarted_master_is_replaced(lab: &Lab, release: &str, follows: &Node) -> Result<()> {
+fn assert_a_restarted_master_is_replaced(lab: &Cluster, release: &str, follows: &Node) -> Result<()> {
     let master = lab.master()?.clone();
     ensure!(!Arc::ptr_eq(follows.site()?, &master), "{} must have given its role away", follows.id);
     let mut client = master.connect()?;
@@ -35,9 +32,9 @@ fn assert_a_restarted_master_is_replaced(lab: &Lab, release: &str, follows: &Nod
     let restarted =
         lab.nodes.iter().find(|node| node.site.as_ref().is_some_and(|site| Arc::ptr_eq(site, &master)));
     let restarted = restarted.context("the master has no node")?;
-    restarted.kill_sidecar()?;
+    restarted.sidecar.kill9()?;
     master.kill();
-    master.run("start", release, Some(follows.dial_address(lab.plan.routing)))?;
+    master.run("start", release, Some(follows.site()?.dial_address()))?;
     restarted.restart_sidecar()?;
     let master = wait_for(MASTER_TIME_MAX, || Ok(lab.master().ok()))?;
     let master = master.with_context(|| format!("no store becomes master\n{}", lab.logs()))?;
@@ -48,7 +45,7 @@ fn assert_a_restarted_master_is_replaced(lab: &Lab, release: &str, follows: &Nod
 
 #[test]
 fn a_cluster_has_a_master_again_after_the_new_ones_host_was_restarted() -> Result<()> {
-    let lab = Lab::start(Plan::new("redis-6.0", "redis-8.0"))?;
+    let lab = Cluster::start(Plan::on_hosts("redis-6.0", "redis-8.0"))?;
     upgrade(&lab)?;
     assert_a_restarted_master_is_replaced(&lab, lab.plan.to, lab.node(0)?)?;
     finalize(&lab)?;
@@ -57,7 +54,7 @@ fn a_cluster_has_a_master_again_after_the_new_ones_host_was_restarted() -> Resul
 
 #[test]
 fn a_cluster_has_a_master_again_after_a_restart_when_its_upgrade_is_over() -> Result<()> {
-    let lab = Lab::start(Plan::new("redis-6.0", "redis-8.0"))?;
+    let lab = Cluster::start(Plan::on_hosts("redis-6.0", "redis-8.0"))?;
     upgrade(&lab)?;
     lab.command(&["rollback"])?;
     lab.await_phase("rolled-back")?;
@@ -77,7 +74,7 @@ fn a_cluster_has_a_master_again_after_a_restart_when_its_upgrade_is_over() -> Re
 /// The store that has the last write is cut off, while the master loses it by its restart.
 #[test]
 fn no_store_becomes_master_before_one_with_newer_data_answers() -> Result<()> {
-    let lab = Lab::start(Plan::new("redis-6.0", "redis-8.0"))?;
+    let lab = Cluster::start(Plan::on_hosts("redis-6.0", "redis-8.0"))?;
     upgrade(&lab)?;
     let (old, master) = (lab.node(0)?, lab.master()?.clone());
     let is_master = |node: &&Node| node.site().is_ok_and(|site| Arc::ptr_eq(site, &master));
@@ -90,11 +87,11 @@ fn no_store_becomes_master_before_one_with_newer_data_answers() -> Result<()> {
     let confirmed: u64 = redis::cmd("WAIT").arg(1).arg(20_000).query(&mut client)?;
     ensure!(confirmed == 1, "{} does not have the write", newest.id);
 
-    lab.network.cut_off(&newest.host)?;
-    restarted.kill_sidecar()?;
+    lab.network()?.cut_off(&newest.host)?;
+    restarted.sidecar.kill9()?;
     master.kill();
-    old.site()?.run("start", lab.plan.to, Some(restarted.dial_address(lab.plan.routing)))?;
-    master.run("start", lab.plan.to, Some(old.dial_address(lab.plan.routing)))?;
+    old.site()?.run("start", lab.plan.to, Some(restarted.site()?.dial_address()))?;
+    master.run("start", lab.plan.to, Some(old.site()?.dial_address()))?;
     restarted.restart_sidecar()?;
     let expected = format!("[no-master] No store is master, and that of {}", newest.id);
     let mut last = String::new();
@@ -113,7 +110,7 @@ fn no_store_becomes_master_before_one_with_newer_data_answers() -> Result<()> {
     })?;
     explained.with_context(|| format!("the missing store is not named: {last}\n{}", lab.logs()))?;
 
-    lab.network.rejoin(&newest.host)?;
+    lab.network()?.rejoin(&newest.host)?;
     let master = wait_for(MASTER_TIME_MAX, || Ok(lab.master().ok()))?;
     let master = master.with_context(|| format!("no store becomes master\n{}", lab.logs()))?;
     let kept: Option<u32> = redis::cmd("GET").arg("newest").query(&mut master.connect()?)?;
@@ -125,14 +122,14 @@ fn no_store_becomes_master_before_one_with_newer_data_answers() -> Result<()> {
 #[test]
 #[ignore = "too long for every change: takes a minute, as an upgrade under sentinels"]
 fn sentinels_replace_the_new_master_while_its_host_restarts() -> Result<()> {
-    let lab = Lab::start(Plan { routing: Routing::Tproxy, ..Plan::new("redis-6.0", "redis-8.0") })?;
+    let lab = Cluster::start(Plan { routing: Routing::Tproxy, ..Plan::on_hosts("redis-6.0", "redis-8.0") })?;
     let sentinels = Sentinels::start(&lab, "redis-6.0")?;
     let client = ConfirmedWriter::start(&lab.clients, sentinels.addresses())?;
     upgrade(&lab)?;
     let (old, gone) = (lab.node(0)?.site()?.clone(), lab.master()?.clone());
     let node = lab.nodes.iter().find(|node| node.site.as_ref().is_some_and(|site| Arc::ptr_eq(site, &gone)));
     let node = node.context("the master has no node")?;
-    node.kill_sidecar()?;
+    node.sidecar.kill9()?;
     gone.kill();
     let is_master =
         |site: &&Arc<Site>| site.info("replication").is_ok_and(|info| info.get("role") == Some("master"));
@@ -173,7 +170,7 @@ fn restart_at_once(sentinels: &Sentinels<'_>, loses_data: bool) -> Result<()> {
 #[test]
 #[ignore = "too long for every change: takes a minute, as an upgrade under sentinels"]
 fn a_master_that_restarts_before_its_sentinels_miss_it_is_replaced_at_once() -> Result<()> {
-    let lab = Lab::start(Plan { routing: Routing::Tproxy, ..Plan::new("redis-6.0", "redis-8.0") })?;
+    let lab = Cluster::start(Plan { routing: Routing::Tproxy, ..Plan::on_hosts("redis-6.0", "redis-8.0") })?;
     let sentinels = Sentinels::start(&lab, "redis-6.0")?;
     let client = ConfirmedWriter::start(&lab.clients, sentinels.addresses())?;
     upgrade(&lab)?;
@@ -193,7 +190,7 @@ fn a_master_that_restarts_before_its_sentinels_miss_it_is_replaced_at_once() -> 
 /// secondary, which has every write.
 #[test]
 fn a_secondary_that_its_master_has_given_up_does_not_take_over_without_the_latest_writes() -> Result<()> {
-    let lab = Lab::start(Plan { routing: Routing::Tproxy, ..Plan::new("redis-6.0", "redis-8.0") })?;
+    let lab = Cluster::start(Plan { routing: Routing::Tproxy, ..Plan::on_hosts("redis-6.0", "redis-8.0") })?;
     under_load(&lab, || {
         upgrade(&lab)?;
         let master = lab.master()?.clone();
@@ -202,7 +199,7 @@ fn a_secondary_that_its_master_has_given_up_does_not_take_over_without_the_lates
         let [next, other] = secondaries[..] else { bail!("there are {} secondaries", secondaries.len()) };
         let options = other.folder().join("options");
         fs::write(&options, fs::read_to_string(&options)? + " --replica-priority 0")?;
-        other.block_start()?;
+        other.block("start")?;
         lab.command(&["rollback"])?;
         lab.await_status("the other secondary is about to start", |status| {
             let pending = &status["transaction"]["pending"][0];
@@ -210,7 +207,7 @@ fn a_secondary_that_its_master_has_given_up_does_not_take_over_without_the_lates
         })?;
         // It goes on to its end, and the role does not move meanwhile.
         lab.command(&["pause"])?;
-        other.unblock_start()?;
+        other.unblock("start")?;
         let version = next.info("server")?.get("redis_version").unwrap_or_default().to_owned();
         ensure!(version.starts_with("6.0"), "the next master runs {version}");
         // Until the restarts have been observed, the reserve would be elected by its offset from before.

@@ -7,20 +7,19 @@ use parking_lot::{Mutex, MutexGuard};
 use segue_lab::{
     child::wait_for,
     client_libraries::{Access, Library},
+    cluster::{Cluster, Node, Plan, Routing, Site, TRANSACTION_TIME_MAX},
     sentinel::{self, Sentinel},
     stores::Store,
+    tail,
 };
 
 use super::{
     agreement::{AGREE_TIME_MAX, Agreement},
     confirmed::ConfirmedWriter,
-    finalize,
-    lab::{Lab, Node, Plan, Routing, TRANSACTION_TIME_MAX},
-    leave,
+    finalize, leave,
     libraries::Libraries,
     limits::{limit, pause_time_max},
     masters::{Watch, Watched},
-    site::{Site, address, tail},
     upgrade,
 };
 use crate::lab::{STORE_PORT, STORE_USER};
@@ -38,20 +37,20 @@ const INTERFERENCE: [&str; 4] = ["+try-failover", "+convert-to-slave", "+fix-sla
 
 /// Sentinels on the hosts of the first nodes, or of all.
 pub struct Sentinels<'a> {
-    pub lab: &'a Lab,
+    pub lab: &'a Cluster,
     all: Vec<Mutex<Sentinel>>,
 }
 
 impl<'a> Sentinels<'a> {
     /// Starts a sentinel on the host of each node.
-    pub fn start(lab: &'a Lab, release: &str) -> Result<Self> {
+    pub fn start(lab: &'a Cluster, release: &str) -> Result<Self> {
         Self::start_some(lab, release, lab.sites().count())
     }
 
     /// Starts this many sentinels.
-    pub fn start_some(lab: &'a Lab, release: &str, count: usize) -> Result<Self> {
+    pub fn start_some(lab: &'a Cluster, release: &str, count: usize) -> Result<Self> {
         let store = Store::want(release)?;
-        let master = address(&lab.master()?.host, STORE_PORT);
+        let master = lab.master()?.host.address(STORE_PORT);
         let start = |host: &segue_lab::netns::Host| {
             let options = sentinel::Options {
                 port: SENTINEL_PORT,
@@ -75,7 +74,7 @@ impl<'a> Sentinels<'a> {
     }
 
     pub fn addresses(&self) -> Vec<SocketAddr> {
-        self.pairs().map(|(site, _)| address(&site.host, SENTINEL_PORT)).collect()
+        self.pairs().map(|(site, _)| site.host.address(SENTINEL_PORT)).collect()
     }
 
     /// Returns all sentinels for questions that a killed one does not answer.
@@ -109,7 +108,7 @@ impl<'a> Sentinels<'a> {
 
     /// Checks that all sentinels name the store that is master.
     pub fn assert_agree(&self) -> Result<()> {
-        let master: SocketAddr = address(&self.lab.master()?.host, STORE_PORT);
+        let master: SocketAddr = self.lab.master()?.host.address(STORE_PORT);
         let mut named = Vec::new();
         let agree = wait_for(limit(AGREE_TIME_MAX), || {
             named = self.each(Sentinel::master)?;
@@ -139,7 +138,7 @@ impl<'a> Sentinels<'a> {
 /// Goes up, back, up again, finalizes, and leaves, while plain clients and these libraries write.
 fn assert_sentinels_follow(plan: Plan, libraries: &[Library]) -> Result<()> {
     let (from, to) = (plan.from, plan.to);
-    let lab = Lab::start(Plan { routing: Routing::Tproxy, ..plan })?;
+    let lab = Cluster::start(Plan { routing: Routing::Tproxy, ..plan })?;
     let sentinels = Sentinels::start(&lab, from)?;
     let (writers, watch) = (lab.write()?, Watch::start(lab.sites()));
     let agreement = Agreement::of_sentinels(&sentinels);
@@ -195,21 +194,21 @@ pub fn lock(sentinel: &Mutex<Sentinel>) -> MutexGuard<'_, Sentinel> {
 }
 
 /// Returns what the sidecars say about the pauses of writes.
-fn pauses(lab: &Lab) -> Result<Vec<String>> {
+fn pauses(lab: &Cluster) -> Result<Vec<String>> {
     let status = lab.status()?;
     let lines = status["journal"].as_array().into_iter().flatten().filter_map(|line| line["text"].as_str());
     Ok(lines.filter(|line| line.contains("writes were paused")).map(str::to_owned).collect())
 }
 
 /// Checks that operators read how long clients could not write.
-fn assert_pause_is_shown(lab: &Lab) -> Result<()> {
+fn assert_pause_is_shown(lab: &Cluster) -> Result<()> {
     let shown = lab.leader()?.command(&["status"])?;
     ensure!(shown.contains("longest pause of writes: "), "the status does not tell the pause:\n{shown}");
     Ok(())
 }
 
 /// Checks that the hook of the new master's node was told both addresses, as Sentinel tells them to its scripts.
-fn assert_hook_ran(lab: &Lab) -> Result<()> {
+fn assert_hook_ran(lab: &Cluster) -> Result<()> {
     let (old, new) = (lab.node(0)?.site()?.address(), lab.master()?);
     let told = std::fs::read_to_string(new.folder().join("moved")).unwrap_or_default();
     let address = |address: SocketAddr| format!("{} {}", address.ip(), address.port());
@@ -222,16 +221,16 @@ fn assert_hook_ran(lab: &Lab) -> Result<()> {
 /// their choice.
 #[test]
 fn an_upgrade_goes_on_with_the_master_that_sentinels_have_chosen() -> Result<()> {
-    let lab = Lab::start(Plan { routing: Routing::Tproxy, ..Plan::new("redis-6.0", "redis-8.0") })?;
+    let lab = Cluster::start(Plan { routing: Routing::Tproxy, ..Plan::on_hosts("redis-6.0", "redis-8.0") })?;
     let sentinels = Sentinels::start(&lab, "redis-6.0")?;
     let client = ConfirmedWriter::start(&lab.clients, sentinels.addresses())?;
     let (first, second) = (lab.node(0)?, lab.node(1)?);
-    second.site()?.block_start()?;
+    second.site()?.block("start")?;
     lab.command(&["start", "--to", lab.plan.to])?;
     let is_starting = |status: &serde_json::Value| status["transaction"]["pending"][0]["step"] == "start";
     lab.await_status("start of the first secondary", is_starting)?;
 
-    first.kill_sidecar()?;
+    first.sidecar.kill9()?;
     first.site()?.kill();
     let successor = wait_for(SETTLE_TIME_MAX, || {
         Ok(lab
@@ -239,7 +238,7 @@ fn an_upgrade_goes_on_with_the_master_that_sentinels_have_chosen() -> Result<()>
             .find(|site| site.info("replication").is_ok_and(|info| info.get("role") == Some("master"))))
     })?;
     let successor = successor.with_context(|| sentinels.logs())?;
-    second.site()?.unblock_start()?;
+    second.site()?.unblock("start")?;
     // As its service manager does.
     first.site()?.run("start", lab.plan.from, Some(successor.address()))?;
     first.restart_sidecar()?;
@@ -267,14 +266,14 @@ fn an_upgrade_goes_on_with_the_master_that_sentinels_have_chosen() -> Result<()>
 }
 
 /// Promotes a secondary behind the sentinels' back. They make it a secondary again.
-fn assert_disagreement_is_measured(lab: &Lab) -> Result<()> {
+fn assert_disagreement_is_measured(lab: &Cluster) -> Result<()> {
     let master = lab.await_in_sync()?.address();
     let promoted = lab.sites().position(|site| site.address() != master).context("there is no secondary")?;
     let promoted = lab.node(promoted)?;
     let await_metric = |value: u8| {
         let sample = format!("segue_store_manager_disagrees{{manager=\"{}\"}} {value}", sentinel::GROUP);
         let found = wait_for(SETTLE_TIME_MAX, || {
-            let metrics = promoted.host.enter(|| promoted.sidecar().metrics())?;
+            let metrics = promoted.host.enter(|| promoted.sidecar.metrics())?;
             Ok(metrics.contains(&sample).then_some(()))
         })?;
         found.with_context(|| format!("no {sample}\n{}", lab.logs()))
@@ -289,7 +288,8 @@ fn assert_disagreement_is_measured(lab: &Lab) -> Result<()> {
 #[test]
 fn what_would_make_a_master_its_own_replica_is_found_before_the_upgrade() -> Result<()> {
     const REMEDY: &str = "replica-announce-ip";
-    let lab = Lab::start(Plan { routing: Routing::Redirect, ..Plan::new("redis-6.0", "redis-8.0") })?;
+    let lab =
+        Cluster::start(Plan { routing: Routing::Redirect, ..Plan::on_hosts("redis-6.0", "redis-8.0") })?;
     let announce = |announces: bool| {
         lab.sites().try_for_each(|site| -> Result<()> {
             let address = if announces { site.host.ipv4() } else { String::new() };
@@ -305,7 +305,7 @@ fn what_would_make_a_master_its_own_replica_is_found_before_the_upgrade() -> Res
     announce(false)?;
 
     let master = lab.node(0)?;
-    let config = master.sidecar().folder().join("segue.toml");
+    let config = master.sidecar.folder().join("segue.toml");
     let mut check = Command::new(env!("CARGO_BIN_EXE_segue"));
     check.args(["check", "--live", "--config"]).arg(config);
     let checked = master.host.enter(|| Ok(check.output()?))?;
@@ -320,29 +320,29 @@ fn what_would_make_a_master_its_own_replica_is_found_before_the_upgrade() -> Res
 
 #[test]
 fn sentinels_follow_an_upgrade_from_6_0_and_its_rollback() -> Result<()> {
-    assert_sentinels_follow(Plan::new("redis-6.0", "redis-8.0"), &[Library::RedisPy])
+    assert_sentinels_follow(Plan::on_hosts("redis-6.0", "redis-8.0"), &[Library::RedisPy])
 }
 
 #[test]
 #[ignore = "too long for every change: measures pauses, for which the machine must be idle"]
 fn clients_of_sentinels_hardly_notice_an_upgrade_from_6_0_and_its_rollback() -> Result<()> {
-    assert_sentinels_follow(Plan::new("redis-6.0", "redis-8.0"), &Library::ALL)
+    assert_sentinels_follow(Plan::on_hosts("redis-6.0", "redis-8.0"), &Library::ALL)
 }
 
 #[test]
 #[ignore = "too long for every change: measures pauses, for which the machine must be idle"]
 fn sentinels_follow_an_upgrade_from_8_0_and_its_rollback() -> Result<()> {
-    assert_sentinels_follow(Plan::new("redis-8.0", "valkey-9.1"), &Library::ALL)
+    assert_sentinels_follow(Plan::on_hosts("redis-8.0", "valkey-9.1"), &Library::ALL)
 }
 
 #[test]
 #[ignore = "too long for every change: measures pauses, for which the machine must be idle"]
 fn sentinels_of_valkey_follow_an_upgrade_and_its_rollback() -> Result<()> {
-    assert_sentinels_follow(Plan::new("valkey-8.1", "valkey-9.1"), &Library::ALL)
+    assert_sentinels_follow(Plan::on_hosts("valkey-8.1", "valkey-9.1"), &Library::ALL)
 }
 
 #[test]
 #[ignore = "too long for every change: measures pauses, for which the machine must be idle"]
 fn sentinels_follow_an_upgrade_by_the_documented_user() -> Result<()> {
-    assert_sentinels_follow(Plan { documented_user: true, ..Plan::new("redis-7.0", "redis-8.0") }, &[])
+    assert_sentinels_follow(Plan { documented_user: true, ..Plan::on_hosts("redis-7.0", "redis-8.0") }, &[])
 }

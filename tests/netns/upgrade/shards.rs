@@ -6,29 +6,21 @@ use anyhow::{Context, Result, ensure};
 use segue_lab::{
     child::wait_for,
     client_libraries::{Access, Library},
+    cluster::{Cluster, Plan, Routing, SYNC_TIME_MAX},
     shard_writes::Writers,
 };
 use serde_json::Value;
 
 use super::{
     agreement::{AGREE_TIME_MAX, Agreement},
-    finalize,
-    lab::{Lab, Plan, Routing},
-    leave,
+    finalize, leave,
     libraries::Libraries,
     limits::{limit, pause_time_max},
-    site::{SYNC_TIME_MAX, Site},
     upgrade,
 };
 use crate::lab::STORE_PORT;
 
 const SHARDS: usize = 3;
-const SLOTS: usize = 16_384;
-
-fn ask<T: redis::FromRedisValue>(site: &Site, words: &[String]) -> Result<T> {
-    let answer = redis::cmd("CLUSTER").arg(words).query(&mut site.connect()?);
-    answer.with_context(|| format!("CLUSTER {words:?} at {}", site.host.ipv4()))
-}
 
 /// Returns the plan of a cluster whose shards are upgraded together.
 pub fn plan(from: &'static str, to: &'static str) -> Plan {
@@ -37,43 +29,15 @@ pub fn plan(from: &'static str, to: &'static str) -> Plan {
         routing: Routing::Redirect,
         upgrade: "batch = 3\nstart_as_secondary = true",
         cluster: true,
-        ..Plan::new(from, to)
+        ..Plan::on_hosts(from, to)
     }
 }
 
 /// Returns whether two nodes belong to the same shard.
-pub fn are_together(lab: &Lab, one: &str, other: &str) -> bool {
+pub fn are_together(lab: &Cluster, one: &str, other: &str) -> bool {
     // A failover moves a role, but no node to another shard.
     let shard = |id: &str| lab.nodes.iter().position(|node| node.id == id).map(|at| at % SHARDS);
     shard(one) == shard(other)
-}
-
-/// Starts a cluster. n1 to n3 are masters, n4 to n6 their replicas.
-pub fn start(plan: Plan) -> Result<Lab> {
-    let lab = Lab::prepare(plan)?;
-    let sites: Vec<_> = lab.sites().collect();
-    let words = |words: &[&str]| words.iter().map(|word| (*word).to_owned()).collect::<Vec<_>>();
-    let mut ids: Vec<String> = Vec::new();
-    for (number, site) in sites.iter().enumerate() {
-        site.await_connection()?;
-        ids.push(ask(site, &words(&["MYID"]))?);
-        ask::<()>(site, &words(&["SET-CONFIG-EPOCH", &(number + 1).to_string()]))?;
-        if number < SHARDS {
-            let slots = number * SLOTS / SHARDS..(number + 1) * SLOTS / SHARDS;
-            let add = words(&["ADDSLOTS"]).into_iter().chain(slots.map(|slot| slot.to_string()));
-            ask::<()>(site, &add.collect::<Vec<_>>())?;
-        }
-        if number > 0 {
-            ask::<()>(sites[0], &words(&["MEET", &site.host.ipv4(), &STORE_PORT.to_string()]))?;
-        }
-    }
-    for (site, master) in sites.iter().skip(SHARDS).zip(&ids) {
-        let replicate = || Ok(ask::<()>(site, &words(&["REPLICATE", master])).ok());
-        wait_for(SYNC_TIME_MAX, replicate)?
-            .with_context(|| format!("{} follows no master\n{}", site.host.ipv4(), lab.logs()))?;
-    }
-    lab.await_registered()?;
-    Ok(lab)
 }
 
 #[test]
@@ -99,13 +63,13 @@ fn assert_nothing_lost(
     [before, after]: [&str; 2],
     libraries: &[Library],
 ) -> Result<()> {
-    let lab = start(plan(from, to))?;
+    let lab = Cluster::start(plan(from, to))?;
     let stores = lab.sites().map(|site| site.address()).collect();
     let access = Access::Cluster(lab.sites().map(|site| site.address()).collect());
     let libraries = Libraries::start(&lab, libraries, access)?;
     let writers = lab.clients.enter(|| Ok::<_, anyhow::Error>(Writers::start(stores)))?;
     let agreement = Agreement::of_cluster(&lab);
-    let own_ids = || lab.sites().map(|site| ask(site, &["MYID".to_owned()])).collect::<Result<Vec<String>>>();
+    let own_ids = || lab.sites().map(|site| site.cluster(&["MYID"])).collect::<Result<Vec<String>>>();
     let ids = own_ids()?;
     upgrade(&lab)?;
     lab.assert_all_run(after)?;
@@ -132,7 +96,7 @@ fn assert_nothing_lost(
 /// A link that is made while a sidecar is down may go past it for good. That sidecar then can't tell at which offset the replica has
 /// everything. Rolls back while the link of n1 to n4 goes past the sidecar of one of them, at this hook of its host.
 fn assert_rolls_back_with_a_link_past(passed: &str, hook: &str, translating: &str) -> Result<()> {
-    let lab = start(plan("redis-6.0", "redis-8.0"))?;
+    let lab = Cluster::start(plan("redis-6.0", "redis-8.0"))?;
     let stores = lab.sites().map(|site| site.address()).collect();
     let writers = lab.clients.enter(|| Ok::<_, anyhow::Error>(Writers::start_confirmed(stores)))?;
     upgrade(&lab)?;
@@ -146,7 +110,7 @@ fn assert_rolls_back_with_a_link_past(passed: &str, hook: &str, translating: &st
     ))?;
     lab.command(&["rollback"])?;
     let is_past = || {
-        let status = translating.host.enter(|| translating.sidecar().status())?;
+        let status = translating.host.enter(|| translating.sidecar.status())?;
         let mut links = status["links"].as_array().into_iter().flatten();
         let is_old = |link: &Value| {
             link["dialer"]["release"]["release"].as_str().is_some_and(|name| name.starts_with("redis-6.0"))

@@ -1,264 +1,160 @@
-//! The demo's cluster: three nodes with a store, a sidecar and a sentinel each, on loopback.
+//! The demo's clusters on loopback. As on real hosts, the servers run first, and `segue init` writes the sidecars' files.
+//!
+//! The hooks run the lab's `store.sh`. On a real host, they would call the service manager and the package manager.
 
-use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
-use std::time::Duration;
-use std::{env, fs};
+use std::sync::Arc;
 
 use anyhow::{Context, Result, ensure};
-use redis::cmd;
 use segue_lab::child::wait_for;
-use segue_lab::client::{self, Info};
-use segue_lab::port;
+use segue_lab::cluster::{self, Plan, SYNC_TIME_MAX, Site};
+use segue_lab::netns::Host;
 use segue_lab::sentinel::{self, Sentinel};
 use segue_lab::sidecar::Sidecar;
 use segue_lab::stores::Store;
+use segue_lab::{command, port};
 use tempfile::TempDir;
 
-use crate::{host::Host, show};
+use crate::show;
 
-pub const NODES: usize = 3;
-/// Time limit for the first sync of all secondaries.
-const SYNC_TIME_MAX: Duration = Duration::from_secs(40);
-/// Time limit for the secondaries to receive the last writes.
-const CATCH_UP_TIME_MAX: Duration = Duration::from_secs(20);
-
-/// Number of ports of a sidecar.
-const SIDECAR_PORTS: u16 = 4;
-/// Time without an answer after which a sentinel counts a store as down.
+/// Time without an answer after which a Sentinel considers a server down.
 const SENTINEL_DOWN_AFTER_MS: u32 = 5000;
 
+/// The fields are dropped in this order, so that no Sentinel or sidecar reacts when the servers exit.
 pub struct Cluster {
-    /// Dropped first, so that no sentinel acts while the stores are stopped.
-    pub sentinels: Vec<Sentinel>,
-    pub nodes: Vec<Node>,
+    sentinels: Vec<Sentinel>,
+    pub sidecars: Vec<Sidecar>,
+    pub sites: Vec<Arc<Site>>,
+    plan: Plan,
     folder: TempDir,
 }
 
-pub struct Node {
-    pub sidecar: Sidecar,
-    pub host: RunningHost,
-    pub port: u16,
-}
-
-/// A node's host. Its store is stopped when this value is dropped.
-pub struct RunningHost(pub Host);
-
-/// Ports of one node.
-struct Ports {
-    store: u16,
-    /// Port on which the node's sidecar accepts connections to the store.
-    link: u16,
-    sentinel: u16,
-}
-
 impl Cluster {
-    /// Starts stores on the first of the given releases, and sidecars with the files that `segue init` writes for them. The first
-    /// node is the master and is filled by `fill`. When this returns, the others replicate from it through their sidecars.
-    pub fn start(
-        binary: &Path,
-        stores: &[(&str, &Store)],
-        fill: impl FnOnce(u16) -> Result<()>,
-    ) -> Result<Self> {
+    /// Starts the servers as a master with replicas, or as a Redis Cluster. They have no sidecars yet.
+    pub fn start(plan: Plan) -> Result<Self> {
         let folder = tempfile::Builder::new().prefix("segue-demo-").tempdir()?;
-        let first_port = port::free_row(SIDECAR_PORTS * NODES as u16)?;
-        let ports = ports(first_port)?;
-        let mut hosts = Vec::new();
-        for (at, own) in ports.iter().enumerate() {
-            let host = RunningHost(Host::create(folder.path().join(id(at)), own.store, stores)?);
-            host.0.start(None)?;
-            hosts.push(host);
+        // `segue init` numbers the nodes in the order of their ports, and gives each sidecar consecutive ports. The first is its
+        // link, and the fifth its bus link.
+        let sidecar_ports = if plan.cluster { 5 } else { 4 };
+        let links = (port::free_row(sidecar_ports * u16::from(plan.nodes))?..).step_by(sidecar_ports.into());
+        let ports = (port::free_row(plan.nodes.into())?..).zip(links);
+        let mut sites = Vec::new();
+        for (number, (port, link)) in (1..=plan.nodes).zip(ports) {
+            let own =
+                tempfile::Builder::new().prefix(&format!("n{number}")).rand_bytes(0).tempdir_in(&folder)?;
+            let site = Site::prepare(&plan, &Host::LOOPBACK, [port, link, port::free()?], own)?;
+            site.add_options("--loglevel notice")?;
+            if plan.cluster {
+                site.add_options(&format!("--cluster-port {}", site.bus))?;
+            }
+            site.run("start", plan.from, None)?;
+            sites.push(site);
         }
-        let master = ports.first().context("no node")?;
-        fill(master.store)?;
-        follow(&ports, master.store)?;
-        let linked = wait_for(SYNC_TIME_MAX, || {
-            let master = Info::ask(&mut client::connect(master.store)?, "replication")?;
-            Ok((master.number("connected_slaves")? == NODES as u64 - 1).then_some(()))
-        })?;
-        linked.context("the secondaries do not follow the first node")?;
+        let server = |site: &Arc<Site>| Ok((site.await_connection()?, site.address(), site.bus));
+        let servers = sites.iter().map(server).collect::<Result<_>>()?;
+        if plan.cluster {
+            cluster::form_shards(servers, plan.masters())?;
+        } else {
+            sites[1..].iter().try_for_each(|replica| replica.replicate_from(sites[0].address()))?;
+            cluster::await_in_sync(&sites)?;
+        }
+        Ok(Self { sentinels: Vec::new(), sidecars: Vec::new(), sites, plan, folder })
+    }
 
-        let written = folder.path().join("sidecars");
-        let start = ["start", "{master_host}:{master_port}"];
-        init(binary, master.store, first_port, folder.path(), &written, &start)?;
-        let mut nodes = Vec::with_capacity(hosts.len());
-        for ((at, own), host) in ports.iter().enumerate().zip(hosts) {
-            let sidecar = Sidecar::start_from(binary, &written.join(id(at)))?;
-            host.0.announce(own.link)?;
-            let mut store = client::connect(own.store)?;
-            cmd("CONFIG").arg(&["SET", "replica-announce-ip", "127.0.0.1"]).exec(&mut store)?;
-            cmd("CONFIG").arg(&["SET", "replica-announce-port"]).arg(own.link).exec(&mut store)?;
-            nodes.push(Node { sidecar, host, port: own.store });
-        }
-        let to_master = master.link;
-        follow(&ports, to_master)?;
-        let (_, old) = stores.first().context("no store")?;
-        let sentinel = |own: &Ports| {
-            let options = sentinel::Options {
-                port: own.sentinel,
-                bind: None,
-                master: (Ipv4Addr::LOCALHOST, to_master).into(),
-                down_after_ms: SENTINEL_DOWN_AFTER_MS,
-                user: None,
+    /// Starts the sidecars, and waits until the replicas are linked through them.
+    pub fn add_sidecars(&mut self, binary: &Path) -> Result<()> {
+        let written = self.init(binary)?;
+        for (number, site) in (1..).zip(&self.sites) {
+            self.sidecars.push(Sidecar::start_from(binary, &written.join(format!("n{number}")))?);
+            let (link, bus_link) = (site.link.to_string(), (site.link + 4).to_string());
+            let announced = if self.plan.cluster {
+                [("cluster-announce-port", &*link), ("cluster-announce-bus-port", &bus_link)]
+            } else {
+                [("replica-announce-ip", "127.0.0.1"), ("replica-announce-port", &link)]
             };
-            Sentinel::start(old, &options)
-        };
-        let sentinels = ports.iter().map(sentinel).collect::<Result<Vec<_>>>()?;
-        let cluster = Self { sentinels, nodes, folder };
-        let synced = wait_for(SYNC_TIME_MAX, || Ok((cluster.offsets()?.len() == NODES).then_some(())))?;
-        synced.with_context(|| {
-            format!("the secondaries do not follow the first node\n{}", cluster.log_tails())
-        })?;
-        let know_all = || cluster.sentinels.iter().all(|sentinel| sentinel.knows(NODES - 1, NODES - 1));
-        let watched = wait_for(SYNC_TIME_MAX, || Ok(know_all().then_some(())))?;
-        watched.with_context(|| format!("the sentinels do not find each other\n{}", cluster.log_tails()))?;
-        Ok(cluster)
-    }
-
-    pub fn stores(&self) -> Vec<SocketAddr> {
-        self.nodes.iter().map(|node| (Ipv4Addr::LOCALHOST, node.port).into()).collect()
-    }
-
-    /// Returns the only master.
-    pub fn master(&self) -> Result<&Node> {
-        let mut masters = Vec::new();
-        for node in &self.nodes {
-            if node.info("replication")?.get("role") == Some("master") {
-                masters.push(node);
+            for (name, value) in announced {
+                command!("CONFIG", "SET", name, value).exec(&mut site.connect()?)?;
+                site.add_options(&format!("--{name} {value}"))?;
             }
         }
-        match &*masters {
-            [master] => Ok(master),
-            several => anyhow::bail!("{} stores are master", several.len()),
-        }
-    }
-
-    /// Checks that every sentinel leads clients to the master.
-    pub fn check_sentinels(&self) -> Result<()> {
-        let link = fs::read_to_string(self.master()?.host.0.folder().join("link"))?;
-        for sentinel in &self.sentinels {
-            let named = sentinel.master()?;
-            anyhow::ensure!(
-                named.port().to_string() == link,
-                "a sentinel leads clients to port {}, and the master is behind port {link}",
-                named.port()
-            );
+        let (masters, replicas) = self.sites.split_at(self.plan.masters());
+        for (replica, master) in replicas.iter().zip(masters.iter().cycle()) {
+            if !self.plan.cluster {
+                replica.replicate_from(master.dial_address())?;
+            }
+            let linked = wait_for(SYNC_TIME_MAX, || {
+                let info = replica.info("replication")?;
+                Ok((info.is_link_up() && info.number("master_port")? == u64::from(master.link)).then_some(()))
+            })?;
+            linked.with_context(|| {
+                format!("a replica does not sync through the sidecars\n{}", replica.log())
+            })?;
         }
         Ok(())
     }
 
-    /// Waits until all secondaries have acknowledged everything that the master has written.
-    pub fn wait_until_caught_up(&self) -> Result<()> {
-        let mut offsets = Vec::new();
-        let caught_up = wait_for(CATCH_UP_TIME_MAX, || {
-            offsets = self.offsets()?;
-            let is_level = offsets.len() == NODES && offsets.iter().min() == offsets.iter().max();
-            Ok(is_level.then_some(()))
-        })?;
-        caught_up.with_context(|| {
-            format!("the replication offsets {offsets:?} still differ after {CATCH_UP_TIME_MAX:?}")
-        })
+    /// Runs `segue init`, and returns the directory that it has written.
+    fn init(&self, binary: &Path) -> Result<PathBuf> {
+        let (first, out) = (&self.sites[0], self.folder.path().join("sidecars"));
+        let shown = format!("segue init --store {}", first.address());
+        let mut command = Command::new(binary);
+        command
+            .args(shown.split(' ').skip(1))
+            .args(["--ports", &first.link.to_string()])
+            .arg("--out")
+            .arg(&out);
+        let master = if self.plan.cluster { "" } else { r#", "{master_host}", "{master_port}""# };
+        let (script, folder) = (cluster::script(), self.folder.path().join("{node}"));
+        for (name, more) in [("stop", ""), ("install", ""), ("start", master), ("set_aside", r#", "{data}""#)]
+        {
+            let hook = format!(
+                r#"{name}=[{script:?}, "{name}", {folder:?}, "{{release}}", "{{store_port}}"{more}]"#
+            );
+            command.args(["--hook", &hook]);
+        }
+        let output = command.stdin(Stdio::null()).output()?;
+        ensure!(output.status.success(), "{shown}: {}", String::from_utf8_lossy(&output.stderr).trim_end());
+        show(&format!("$ {shown}"));
+        // The table of the servers. The next steps that follow it are carried out here.
+        for line in String::from_utf8_lossy(&output.stdout).lines().take_while(|line| !line.is_empty()) {
+            println!("demo:   {line}");
+        }
+        Ok(out)
     }
 
-    /// Returns the replication offset of the master, and the acknowledged offset of each secondary that is online,
-    /// from lines such as `slave0:ip=127.0.0.1,port=6402,state=online,offset=1234,lag=0`.
-    fn offsets(&self) -> Result<Vec<u64>> {
-        let info = self.master()?.info("replication")?;
-        let online = info
-            .fields()
-            .filter(|(name, value)| name.starts_with("slave") && value.contains("state=online"))
-            .filter_map(|(_, value)| {
-                value.split(',').find_map(|part| part.strip_prefix("offset="))?.parse().ok()
-            });
-        Ok(std::iter::once(info.number("master_repl_offset")?).chain(online).collect())
+    /// Starts a Sentinel for each node, and waits until they have discovered each other and the replicas.
+    pub fn add_sentinels(&mut self, store: &Store) -> Result<()> {
+        let (master, others) = (self.sites[0].dial_address(), self.sites.len() - 1);
+        for _ in 0..self.sites.len() {
+            let (port, down_after_ms) = (port::free()?, SENTINEL_DOWN_AFTER_MS);
+            let options = sentinel::Options { port, bind: None, master, down_after_ms, user: None };
+            self.sentinels.push(Sentinel::start(store, &options)?);
+        }
+        let know_all = || self.sentinels.iter().all(|sentinel| sentinel.knows(others, others));
+        wait_for(SYNC_TIME_MAX, || Ok(know_all().then_some(())))?
+            .context("the Sentinels do not find each other")
     }
 
-    /// Returns the last log lines of all stores.
-    fn log_tails(&self) -> String {
-        let tail = |node: &Node| format!("end of the log of port {}:\n{}", node.port, node.host.0.log_tail());
-        self.nodes.iter().map(tail).collect::<Vec<_>>().join("\n")
+    /// Checks that every server reports this version, and that every Sentinel leads clients to the master.
+    pub fn check(&self, version: &str) -> Result<()> {
+        for sentinel in &self.sentinels {
+            let (named, link) = (sentinel.master()?, cluster::master(&self.sites)?.dial_address());
+            ensure!(named == link, "a Sentinel leads clients to {named}, and the master is behind {link}");
+        }
+        cluster::assert_all_run(&self.sites, version)
     }
 
-    /// Stops everything, keeps data and logs, and returns their folders.
+    /// Stops everything, keeps data and logs, and returns their directories.
     pub fn keep_folders(self) -> Vec<PathBuf> {
-        let Self { sentinels, nodes, mut folder } = self;
-        drop(sentinels);
-        folder.disable_cleanup(true);
-        let sidecars = nodes.into_iter().map(|node| node.sidecar.keep_folder());
-        sidecars.chain([folder.path().to_owned()]).collect()
+        drop(self.sentinels);
+        let mut folders: Vec<_> = self.sidecars.into_iter().map(Sidecar::keep_folder).collect();
+        for site in self.sites {
+            drop(site.run("stop", "", None));
+            // Dropping it would remove its directory.
+            std::mem::forget(site);
+        }
+        folders.push(self.folder.keep());
+        folders
     }
-}
-
-impl Node {
-    pub fn info(&self, section: &str) -> Result<Info> {
-        Info::ask(&mut client::connect(self.port)?, section)
-    }
-
-    pub fn version(&self) -> Result<String> {
-        Ok(self.info("server")?.get("redis_version").context("INFO has no redis_version")?.to_owned())
-    }
-}
-
-impl Drop for RunningHost {
-    fn drop(&mut self) {
-        // An error can't be reported from here.
-        drop(self.0.stop());
-    }
-}
-
-pub fn id(at: usize) -> String {
-    format!("n{}", at + 1)
-}
-
-/// Returns the ports of all nodes. `segue init` names the nodes in the order of their stores' ports.
-fn ports(first: u16) -> Result<Vec<Ports>> {
-    let mut stores: [u16; NODES] = port::free_ports()?;
-    stores.sort_unstable();
-    let sentinels: [u16; NODES] = port::free_ports()?;
-    let links = (first..).step_by(usize::from(SIDECAR_PORTS));
-    let of_node = |((store, sentinel), link)| Ports { store, link, sentinel };
-    Ok(stores.into_iter().zip(sentinels).zip(links).map(of_node).collect())
-}
-
-/// Makes all stores but the first replicas of the one behind this port.
-fn follow(ports: &[Ports], master: u16) -> Result<()> {
-    for own in ports.iter().skip(1) {
-        cmd("REPLICAOF").arg("127.0.0.1").arg(master).exec(&mut client::connect(own.store)?)?;
-    }
-    Ok(())
-}
-
-/// Lets `segue init` write the files of all sidecars. The hooks are this program's own, because no package manager installs the
-/// stores. `start` is the one that starts a store.
-pub fn init(
-    binary: &Path,
-    store: u16,
-    first_port: u16,
-    hosts: &Path,
-    out: &Path,
-    start: &[&str],
-) -> Result<()> {
-    let program = env::current_exe()?;
-    let folder = hosts.join("{node}");
-    let shown = format!("segue init --store 127.0.0.1:{store}");
-    let mut command = Command::new(binary);
-    command.args(["init", "--store", &format!("127.0.0.1:{store}"), "--ports", &first_port.to_string()]);
-    command.arg("--out").arg(out);
-    for (name, words) in [
-        ("stop", &["stop"][..]),
-        ("install", &["install", "{release}"]),
-        ("start", start),
-        ("set_aside", &["set-aside", "{data}"]),
-    ] {
-        command.arg("--hook").arg(format!("{name}={}", Host::hook(&folder, &program, words)));
-    }
-    let output = command.stdin(Stdio::null()).output()?;
-    ensure!(output.status.success(), "{shown}: {}", String::from_utf8_lossy(&output.stderr).trim_end());
-    show(&format!("$ {shown}"));
-    // The table of the stores. What an operator would do next is done here.
-    for line in String::from_utf8_lossy(&output.stdout).lines().take_while(|line| !line.is_empty()) {
-        println!("demo:   {line}");
-    }
-    Ok(())
 }

@@ -7,7 +7,6 @@
 //! else went wrong.
 
 mod cluster;
-mod host;
 mod operator;
 mod refused;
 mod shards;
@@ -16,16 +15,16 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, bail};
-use clap::{Parser, Subcommand};
+use anyhow::{Context, Result};
+use clap::Parser;
 use segue_lab::acked_writes::{History, Writers};
+use segue_lab::cluster::{Plan, await_in_sync};
 use segue_lab::progress::Progress;
 use segue_lab::server::{Options, Server};
 use segue_lab::stores::{self, Store};
-use segue_lab::{build, client, compare, data};
+use segue_lab::{build, compare, data};
 
 use cluster::Cluster;
-use host::HookArguments;
 use operator::Operator;
 
 const FROM: &str = "redis-6.0";
@@ -39,8 +38,6 @@ const LOST_SHOWN_MAX: usize = 10;
 #[derive(Parser)]
 #[command(name = "cargo demo")]
 struct Arguments {
-    #[command(subcommand)]
-    hook: Option<InternalCommand>,
     /// Writes a second
     #[arg(long, default_value_t = 2000, value_parser = clap::value_parser!(u32).range(1..=100_000))]
     rate: u32,
@@ -55,32 +52,14 @@ struct Arguments {
     sidecar: Option<PathBuf>,
 }
 
-/// Command that the sidecars' hooks run.
-#[derive(Subcommand)]
-enum InternalCommand {
-    #[command(hide = true)]
-    Hook(HookArguments),
-}
-
 fn main() -> ExitCode {
-    let arguments = Arguments::parse();
-    if let Some(InternalCommand::Hook(hook)) = &arguments.hook {
-        return exit_code(host::run(hook), "hook");
-    }
-    match run(&arguments) {
+    match run(&Arguments::parse()) {
         Ok(outcome) => {
             println!("{outcome}");
             if outcome.is_good() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
         }
-        error => exit_code(error.map(drop), "demo"),
-    }
-}
-
-fn exit_code(result: Result<()>, what: &str) -> ExitCode {
-    match result {
-        Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            eprintln!("{what}: {error:#}");
+            eprintln!("demo: {error:#}");
             ExitCode::FAILURE
         }
     }
@@ -135,14 +114,13 @@ fn run(arguments: &Arguments) -> Result<Outcome> {
     drop(newer);
 
     show(&format!("with Segue: three nodes with {}, each with a sidecar and a sentinel", old.name()));
-    let cluster = Cluster::start(&binary, &[(FROM, &old), (TO, &new)], |master| {
-        let commands = data::fill_core(&mut client::connect(master)?, DATA_SCALE)?;
-        show(&format!("  n1 is the master, filled by {commands} commands"));
-        Ok(())
-    })?;
-    let first = cluster.nodes.first().context("no node")?;
-    let operator = Operator::at(&binary, &first.sidecar, cluster.nodes.len());
-    let writers = Writers::start(cluster.stores(), arguments.rate);
+    let mut cluster = Cluster::start(Plan::new(FROM, TO))?;
+    let commands = data::fill_core(&mut cluster.sites[0].connect()?, DATA_SCALE)?;
+    show(&format!("  n1 is the master, filled by {commands} commands"));
+    cluster.add_sidecars(&binary)?;
+    cluster.add_sentinels(&old)?;
+    let operator = Operator::at(&binary, &cluster.sidecars[0], cluster.sites.len());
+    let writers = Writers::start(cluster.sites.iter().map(|site| site.address()).collect(), arguments.rate);
     let soak = format!("{}s", arguments.soak_seconds);
     let outcome = upgrade_and_roll_back(&operator, &cluster, &writers, &soak).and_then(|()| {
         let history = writers.stop()?;
@@ -182,43 +160,28 @@ fn upgrade_and_roll_back(
     operator.run_and_show(&["plan", "--to", TO])?;
     operator.run_and_show(&start)?;
     operator.wait_for_phase("upgraded", writers)?;
-    check_versions(cluster, "8.0.")?;
-    cluster.check_sentinels()?;
+    cluster.check("8.0.")?;
     operator.run_and_show(&["rollback"])?;
     operator.wait_for_phase("rolled-back", writers)?;
-    check_versions(cluster, "6.0.")?;
-    cluster.check_sentinels()?;
+    cluster.check("6.0.")?;
     operator.wait_for_release(FROM)?;
     operator.run_and_show(&start)?;
     operator.wait_for_phase("upgraded", writers)?;
     operator.run_and_show(&["finalize"])?;
     operator.wait_for_phase("done", writers)?;
     operator.wait_for_release(TO)?;
-    cluster.check_sentinels()?;
-    check_versions(cluster, "8.0.")
-}
-
-/// Checks that every store reports this version.
-fn check_versions(cluster: &Cluster, version: &str) -> Result<()> {
-    for node in &cluster.nodes {
-        let found = node.version()?;
-        if !found.starts_with(version) {
-            bail!("the store on port {} reports version {found} instead of {version}x", node.port);
-        }
-    }
-    Ok(())
+    cluster.check("8.0.")
 }
 
 /// Looks up every acknowledged write in the master, and compares all data of the secondaries with the master's.
 fn compare(cluster: &Cluster, history: &History) -> Result<Outcome> {
-    cluster.wait_until_caught_up().context("the secondaries have not received all writes")?;
-    let master = cluster.master()?;
+    let master = await_in_sync(&cluster.sites).context("the replicas have not received all writes")?;
     let lost = history.lost(master.port)?;
     for write in lost.iter().take(LOST_SHOWN_MAX) {
         show(&format!("  lost write: {write}"));
     }
     let mut differences: u64 = 0;
-    for node in cluster.nodes.iter().filter(|node| node.port != master.port) {
+    for node in cluster.sites.iter().filter(|node| node.port != master.port) {
         let comparison = compare::compare(master.port, node.port)?;
         show(&format!("  the store on port {} compared with the master: {comparison}", node.port));
         differences = differences.saturating_add(comparison.differences_total);

@@ -8,14 +8,13 @@ use std::{
 };
 
 use anyhow::{Context, Result, ensure};
-use segue_lab::child::wait_for;
+use segue_lab::{
+    child::wait_for,
+    cluster::{Cluster, MESH_PORT, Node, TRANSACTION_TIME_MAX},
+};
 
 use super::{
-    super::{
-        lab::{Lab, MESH_PORT, Node, TRANSACTION_TIME_MAX},
-        sentinels::Sentinels,
-        shards,
-    },
+    super::{sentinels::Sentinels, shards},
     pending_steps,
 };
 
@@ -58,7 +57,7 @@ impl Fault {
 
 /// A fault and the node that it affects.
 pub struct Injection<'a> {
-    lab: &'a Lab,
+    lab: &'a Cluster,
     sentinels: Option<&'a Sentinels<'a>>,
     fault: Fault,
     node: &'a Node,
@@ -68,7 +67,7 @@ pub struct Injection<'a> {
 
 impl<'a> Injection<'a> {
     /// Chooses the node of a fault. `pending` is the node with the pending step.
-    pub fn new(fault: Fault, lab: &'a Lab, pending: &str, leader: Option<&str>) -> Result<Self> {
+    pub fn new(fault: Fault, lab: &'a Cluster, pending: &str, leader: Option<&str>) -> Result<Self> {
         let kills_store = matches!(fault, Fault::Store | Fault::Master);
         let masters = if kills_store { masters(lab) } else { BTreeSet::new() };
         let is_other_master = |node: &&Node| {
@@ -95,13 +94,13 @@ impl<'a> Injection<'a> {
     /// Injects the fault. Returns the time after it, in milliseconds since the epoch.
     pub fn inject(&self) -> Result<u64> {
         match self.fault {
-            Fault::Coordinator | Fault::OwnSidecar => self.node.kill_sidecar()?,
+            Fault::Coordinator | Fault::OwnSidecar => self.node.sidecar.kill9()?,
             Fault::Store | Fault::Master => {
                 self.node.site()?.await_file()?;
                 self.node.site()?.kill();
             }
             Fault::Sentinel => self.sentinels()?.kill(self.node)?,
-            Fault::CutOff => self.lab.network.cut_off(&self.node.host)?,
+            Fault::CutOff => self.lab.network()?.cut_off(&self.node.host)?,
             Fault::CutMesh => self.node.host.block(MESH_PORT)?,
         }
         Ok(u64::try_from(SystemTime::now().duration_since(UNIX_EPOCH)?.as_millis())?)
@@ -128,7 +127,7 @@ impl<'a> Injection<'a> {
             }
             Fault::CutOff => {
                 sleep(CUT_OFF_TIME);
-                self.lab.network.rejoin(&self.node.host)
+                self.lab.network()?.rejoin(&self.node.host)
             }
             Fault::CutMesh => {
                 self.await_new_leader()?;
@@ -185,7 +184,11 @@ impl<'a> Injection<'a> {
             info.is_ok_and(|info| info.get("role") == Some("master"))
         };
         let master = self.lab.nodes.iter().find(is_master);
-        self.node.site()?.run("start", "", master.map(|master| master.dial_address(self.lab.plan.routing)))
+        self.node.site()?.run(
+            "start",
+            "",
+            master.map(|master| master.site().map(|site| site.dial_address())).transpose()?,
+        )
     }
 
     /// Waits until another sidecar leads, and checks that the isolated one knows that it does not, and accepts no
@@ -210,7 +213,7 @@ impl<'a> Injection<'a> {
     }
 }
 
-fn masters(lab: &Lab) -> BTreeSet<SocketAddr> {
+fn masters(lab: &Cluster) -> BTreeSet<SocketAddr> {
     let is_master = |info: segue_lab::client::Info| info.get("role") == Some("master");
     lab.sites()
         .filter(|site| site.info("replication").is_ok_and(is_master))

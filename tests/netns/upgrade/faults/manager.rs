@@ -3,14 +3,13 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use segue_lab::child::wait_for;
+use segue_lab::{
+    child::wait_for,
+    cluster::{Cluster, TRANSACTION_TIME_MAX},
+};
 
 use super::{
-    super::{
-        lab::{Lab, TRANSACTION_TIME_MAX},
-        limits::limit,
-        sentinels::Sentinels,
-    },
+    super::{limits::limit, sentinels::Sentinels},
     blow::{Fault, Injection},
 };
 
@@ -30,7 +29,7 @@ pub struct Manager<'a> {
 impl<'a> Manager<'a> {
     /// Kills a master while no upgrade is under way, and measures for how long clients can't write.
     pub fn measure(
-        lab: &'a Lab,
+        lab: &'a Cluster,
         sentinels: Option<&'a Sentinels<'a>>,
         longest_pause: &'a dyn Fn() -> Duration,
     ) -> Result<Self> {

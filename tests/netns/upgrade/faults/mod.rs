@@ -21,16 +21,15 @@ use std::{
 
 use anyhow::{Context, Result, ensure};
 use fastrand::Rng;
-use segue_lab::{child::wait_for, shard_writes::Writers, tier};
+use segue_lab::{
+    child::wait_for,
+    cluster::{Cluster, Plan, Routing, TRANSACTION_TIME_MAX},
+    shard_writes::Writers,
+    tier,
+};
 use serde_json::Value;
 
-use super::{
-    agreement::Agreement,
-    confirmed::ConfirmedWriter,
-    lab::{Lab, Plan, Routing, StoppedSidecar, TRANSACTION_TIME_MAX},
-    sentinels::Sentinels,
-    shards, under_load,
-};
+use super::{agreement::Agreement, confirmed::ConfirmedWriter, sentinels::Sentinels, shards, under_load};
 use blow::{Fault, Injection};
 use manager::Manager;
 
@@ -157,10 +156,10 @@ fn an_upgrade_ends_without_a_lost_write_whatever_is_killed_or_cut_off() -> Resul
     let (at_finalize, mut cases): (Vec<_>, Vec<_>) =
         cases.into_iter().partition(|case| case.state == FINALIZE);
     for last in at_finalize {
-        let mut plan = Plan::new("redis-6.0", "redis-8.0");
+        let mut plan = Plan::on_hosts("redis-6.0", "redis-8.0");
         plan.upgrade = "soak = \"2s\"\ngate_time_max = \"20s\"\nstep_time_max = \"60s\"";
         plan.options = DURABLE;
-        let lab = Lab::start(plan)?;
+        let lab = Cluster::start(plan)?;
         let mut fault_run = FaultRun::new(&lab, std::mem::take(&mut cases));
         let run = under_load(&lab, || fault_run.run(last, time_max));
         let happened = list(&fault_run.happened);
@@ -180,10 +179,10 @@ fn kills(chosen: &[Case]) -> Result<Choice> {
 /// has confirmed survive that.
 fn assert_kept_under_sentinels(from: &'static str, to: &'static str) -> Result<()> {
     let choice = kills(&CHOSEN_WITH_SENTINELS)?;
-    let mut plan = Plan { routing: Routing::Tproxy, ..Plan::new(from, to) };
+    let mut plan = Plan { routing: Routing::Tproxy, ..Plan::on_hosts(from, to) };
     plan.upgrade = "soak = \"2s\"\ngate_time_max = \"20s\"\nstep_time_max = \"60s\"";
     plan.options = DURABLE;
-    let lab = Lab::start(plan)?;
+    let lab = Cluster::start(plan)?;
     let sentinels = Sentinels::start(&lab, from)?;
     let client = ConfirmedWriter::start(&lab.clients, sentinels.addresses())?;
     let longest_pause = || client.longest_pause();
@@ -217,7 +216,7 @@ fn assert_kept_in_shards(from: &'static str, to: &'static str, strategy: &'stati
     });
     let mut plan = shards::plan(from, to);
     (plan.upgrade, plan.options) = (strategy, DURABLE);
-    let lab = shards::start(plan)?;
+    let lab = Cluster::start(plan)?;
     let stores = lab.sites().map(|site| site.address()).collect();
     let writers = lab.clients.enter(|| Ok::<_, anyhow::Error>(Writers::start_confirmed(stores)))?;
     let longest_pause = || writers.longest_pause();
@@ -277,7 +276,7 @@ struct PendingStep {
 }
 
 struct FaultRun<'a> {
-    lab: &'a Lab,
+    lab: &'a Cluster,
     manager: Option<Manager<'a>>,
     left: Vec<Case>,
     happened: Vec<Case>,
@@ -288,7 +287,7 @@ struct FaultRun<'a> {
 }
 
 impl<'a> FaultRun<'a> {
-    fn new(lab: &'a Lab, left: Vec<Case>) -> Self {
+    fn new(lab: &'a Cluster, left: Vec<Case>) -> Self {
         Self {
             lab,
             manager: None,
@@ -410,7 +409,7 @@ impl<'a> FaultRun<'a> {
         let leader = &self.lab.leader()?.id;
         let stopped_node = self.lab.nodes.iter().rfind(|node| node.id != *leader);
         let stopped_node = stopped_node.context("no node without the lead")?;
-        let stopped = StoppedSidecar::new(stopped_node)?;
+        let stopped = stopped_node.sidecar.freeze()?;
         self.lab.command(&["finalize"])?;
         let is_pending = wait_for(TRANSACTION_TIME_MAX, || {
             let status = self.lab.status().unwrap_or_default();

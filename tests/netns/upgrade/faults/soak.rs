@@ -14,15 +14,14 @@ use std::{
 
 use anyhow::{Context, Result, bail, ensure};
 use fastrand::Rng;
-use segue_lab::child::wait_for;
+use segue_lab::{
+    child::wait_for,
+    cluster::{Cluster, Node, Plan, Routing, TRANSACTION_TIME_MAX},
+};
 use serde_json::Value;
 
 use super::{
-    super::{
-        disk::disks,
-        history_under_load,
-        lab::{Lab, Node, Plan, Routing, TRANSACTION_TIME_MAX},
-    },
+    super::{disk::disks, history_under_load},
     DURABLE, LEAD_TIME_MAX,
     blow::{Fault, Injection},
 };
@@ -76,10 +75,10 @@ fn upgrades_without_end_lose_no_write_and_need_no_hand() -> Result<()> {
         Err(_) => TIME,
     };
     let seed = segue_lab::tier::seed()?.unwrap_or(SEED);
-    let mut plan = Plan { routing: Routing::Tproxy, ..Plan::new("redis-6.0", "redis-8.0") };
+    let mut plan = Plan { routing: Routing::Tproxy, ..Plan::on_hosts("redis-6.0", "redis-8.0") };
     (plan.small_disks, plan.own_clocks, plan.options) = (true, true, DURABLE);
     plan.upgrade = "attempts_max = 5";
-    let lab = Lab::start(plan)?;
+    let lab = Cluster::start(plan)?;
     let mut soak = Soak::new(&lab, seed);
     while soak.rounds == 0 || soak.begun.elapsed() < time {
         soak.round().with_context(|| format!("SEGUE_SEED={seed}, round {}", soak.rounds))?;
@@ -88,7 +87,7 @@ fn upgrades_without_end_lose_no_write_and_need_no_hand() -> Result<()> {
 }
 
 struct Soak<'a> {
-    lab: &'a Lab,
+    lab: &'a Cluster,
     rng: Rng,
     begun: Instant,
     rounds: usize,
@@ -107,7 +106,7 @@ struct Size {
 }
 
 impl<'a> Soak<'a> {
-    fn new(lab: &'a Lab, seed: u64) -> Self {
+    fn new(lab: &'a Cluster, seed: u64) -> Self {
         let (rng, begun) = (Rng::with_seed(seed), Instant::now());
         Self {
             lab,
@@ -299,7 +298,7 @@ impl<'a> Soak<'a> {
 
 impl Size {
     fn of(node: &Node) -> Result<Self> {
-        let sidecar = node.sidecar();
+        let sidecar = &node.sidecar;
         let descriptors = fs::read_dir(format!("/proc/{}/fd", sidecar.pid()))?.count();
         Ok(Self { resident_bytes: sidecar.rss_bytes()?.resident_bytes, descriptors })
     }

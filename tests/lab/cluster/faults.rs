@@ -1,0 +1,117 @@
+//! Disks that can fill up and clocks that can jump, each for a single node.
+
+use std::{
+    fs::{self, File},
+    io::{ErrorKind, Write},
+    os::unix::fs::FileExt,
+    path::{Path, PathBuf},
+    process::Command,
+};
+
+use anyhow::{Result, ensure};
+use tempfile::TempDir;
+
+use crate::{child::write_script, workspace};
+
+const DISK_BYTES: u64 = 64 << 20;
+const BALLAST: &str = "ballast";
+
+/// A small file system in memory, mounted on a folder. It is unmounted when this value is dropped.
+pub struct Disk {
+    pub folder: PathBuf,
+}
+
+impl Disk {
+    fn mount(folder: &Path) -> Result<Self> {
+        let size = format!("size={DISK_BYTES}");
+        let mounted =
+            Command::new("mount").args(["-t", "tmpfs", "-o", &size, "tmpfs"]).arg(folder).output()?;
+        ensure!(
+            mounted.status.success(),
+            "mounting a tmpfs fails: {}",
+            String::from_utf8_lossy(&mounted.stderr)
+        );
+        Ok(Self { folder: folder.to_owned() })
+    }
+
+    /// Fills the disk until at most `left` bytes are free.
+    pub fn fill(&self, left: u64) -> Result<()> {
+        let mut ballast = File::create(self.folder.join(BALLAST))?;
+        let block = [1; 4096];
+        loop {
+            let stat = rustix::fs::statvfs(&self.folder)?;
+            if stat.f_bavail * stat.f_frsize <= left {
+                return Ok(());
+            }
+            match ballast.write_all(&block) {
+                Err(error) if error.kind() == ErrorKind::StorageFull => return Ok(()),
+                written => written?,
+            }
+        }
+    }
+
+    pub fn make_room(&self) -> Result<()> {
+        Ok(fs::remove_file(self.folder.join(BALLAST))?)
+    }
+}
+
+impl Drop for Disk {
+    fn drop(&mut self) {
+        // An error can't be reported here.
+        drop(Command::new("umount").arg("--lazy").arg(&self.folder).output());
+    }
+}
+
+/// The disks of a node, for its store's data and its sidecar's state.
+pub struct Disks {
+    pub data: Disk,
+    pub state: Disk,
+    /// The mount point of the state's disk, which must be removed after it.
+    _state: TempDir,
+}
+
+impl Disks {
+    pub fn mount(data: &Path) -> Result<Self> {
+        let folder = tempfile::Builder::new().prefix("segue-state-").tempdir()?;
+        Ok(Self { data: Disk::mount(data)?, state: Disk::mount(folder.path())?, _state: folder })
+    }
+}
+
+/// A time of day that belongs to one sidecar.
+pub struct Clock {
+    /// Has the library, the file that moves the time, and the program.
+    folder: TempDir,
+}
+
+impl Clock {
+    /// Makes a clock for the program at `segue`.
+    pub fn new(segue: &Path) -> Result<Self> {
+        let clock = Self { folder: tempfile::Builder::new().prefix("segue-clock-").tempdir()? };
+        let library = clock.folder.path().join("clock.so");
+        let source = workspace().join("tests/lab/cluster/clock.c");
+        let built =
+            Command::new("cc").args(["-O2", "-shared", "-fPIC", "-o"]).args([&library, &source]).output()?;
+        ensure!(built.status.success(), "cc fails: {}", String::from_utf8_lossy(&built.stderr));
+        clock.set_ahead(0)?;
+        let file = clock.file();
+        let script =
+            format!("#!/bin/sh\nexec env LD_PRELOAD={library:?} SEGUE_LAB_CLOCK={file:?} {segue:?} \"$@\"\n");
+        write_script(&clock.program(), &script)?;
+        Ok(clock)
+    }
+
+    /// Returns the program that runs with this clock.
+    pub fn program(&self) -> PathBuf {
+        self.folder.path().join("segue")
+    }
+
+    /// Sets how many seconds the clock is ahead of the kernel's.
+    pub fn set_ahead(&self, seconds: i64) -> Result<()> {
+        let file = File::options().create(true).truncate(false).write(true).open(self.file())?;
+        Ok(file.write_all_at(&seconds.to_ne_bytes(), 0)?)
+    }
+
+    fn file(&self) -> PathBuf {
+        self.folder.path().join("seconds-ahead")
+    }
+}
