@@ -55,6 +55,7 @@ pub struct Lab {
     listeners: Vec<Option<TcpListener>>,
     pub metrics: Vec<raft::Metrics>,
     pub verify_name: bool,
+    pub election_timeout: Duration,
     pub propose_timeout: Duration,
 }
 
@@ -68,6 +69,7 @@ impl Lab {
             listeners: Vec::new(),
             metrics: Vec::new(),
             verify_name: false,
+            election_timeout: Duration::from_secs(1),
             propose_timeout: Duration::from_secs(30),
         };
         for number in 1..=count {
@@ -127,7 +129,7 @@ impl Lab {
                 keys: self.keys[at].clone(),
                 verify_name: self.verify_name,
                 members: self.members.clone(),
-                election_timeout: Duration::from_secs(1),
+                election_timeout: self.election_timeout,
                 propose_timeout: self.propose_timeout,
             },
             listener,

@@ -94,6 +94,7 @@ async fn a_stopped_leader_is_replaced_and_no_agreed_entry_is_lost() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_member_with_a_new_disk_does_not_undo_what_was_agreed() {
     let mut lab = Lab::new(3);
+    lab.election_timeout = Duration::from_millis(500);
     let mut members = lab.start_all().await;
     leader(&members).await;
     propose(&members[0], "known to all").await;
@@ -110,7 +111,7 @@ async fn a_member_with_a_new_disk_does_not_undo_what_was_agreed() {
     members[1] = lab.start(1).await;
     members[2] = lab.start(2).await;
     // Several elections take place meanwhile.
-    tokio::time::sleep(Duration::from_secs(8)).await;
+    tokio::time::sleep(lab.election_timeout * 8).await;
     for at in [1, 2] {
         assert_eq!(members[at].status().borrow().leader, None, "n{} sees a leader", at + 1);
     }
@@ -300,7 +301,7 @@ fn a_witness_runs_without_a_store() {
          mesh = \"127.0.0.1:{other}\"\n[mesh]\nlisten = \"127.0.0.1:{mesh}\"\n\
          [admin]\nlisten = \"127.0.0.1:{admin}\"\n[metrics]\nlisten = \"127.0.0.1:{metrics}\"\n"
     );
-    let mut sidecar = Sidecar::start(Path::new(env!("CARGO_BIN_EXE_segue")), &config).unwrap();
+    let sidecar = Sidecar::start(Path::new(env!("CARGO_BIN_EXE_segue")), &config).unwrap();
     assert_eq!(sidecar.status().unwrap()["node"]["store"], Value::Null);
     sidecar.stop().unwrap();
 }
@@ -308,12 +309,14 @@ fn a_witness_runs_without_a_store() {
 #[test]
 fn a_member_that_is_down_fills_no_log() {
     const LINES_MAX: usize = 20;
+    const ELECTION_TIMEOUT_MS: u64 = 500;
     let mesh = [(); 3].map(|()| port::free().unwrap());
-    let mut sidecars = [0, 1, 2].map(|own| {
+    let sidecars = [0, 1, 2].map(|own| {
         let [admin, metrics] = [(); 2].map(|()| port::free().unwrap());
         let mut config = format!(
             "[node]\nid = \"n{own}\"\nprotocol = \"passthrough\"\nstore = \"127.0.0.1:1\"\n\
              [[link]]\nlisten = \"127.0.0.1:0\"\nto = \"store\"\n[mesh]\nlisten = \"127.0.0.1:{}\"\n\
+             election_timeout_ms = {ELECTION_TIMEOUT_MS}\n\
              [admin]\nlisten = \"127.0.0.1:{admin}\"\n[metrics]\nlisten = \"127.0.0.1:{metrics}\"\n",
             mesh[own]
         );
@@ -333,8 +336,8 @@ fn a_member_that_is_down_fills_no_log() {
     let follower = sidecars.iter().position(|sidecar| !is_leader(sidecar)).unwrap();
     let before = sidecars.each_ref().map(|sidecar| sidecar.log_text().lines().count());
     sidecars[follower].kill9().unwrap();
-    // Each second, the leader tries several times to reach the missing member.
-    std::thread::sleep(Duration::from_secs(5));
+    // In each election timeout, the leader tries several times to reach the missing member.
+    std::thread::sleep(Duration::from_millis(5 * ELECTION_TIMEOUT_MS));
     for (sidecar, before) in sidecars.iter().zip(before) {
         let log = sidecar.log_text();
         assert!(log.lines().count() <= before + LINES_MAX, "{log}");
