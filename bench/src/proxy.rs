@@ -14,7 +14,7 @@ use segue_lab::{
     child::{ChildProcess, wait_for},
     port,
     programs::Programs,
-    sidecar::Sidecar,
+    sidecar::{Config, Sidecar},
     usage,
 };
 use serde_json::json;
@@ -87,13 +87,13 @@ impl Proxy {
     /// # Errors
     /// The program does not start.
     pub fn start(rival: Rival, targets: Targets, links_max: u64, segue: &Path) -> Result<Self> {
-        let [redis, tool, admin, metrics] = port::free_ports()?;
+        let [redis, tool] = port::free_ports()?;
         let ports = Targets { redis, tool };
         let folder = tempfile::Builder::new().prefix(&format!("segue-{rival}-")).tempdir()?;
         let (running, ports) = match rival {
             Rival::Direct => (Running::Nothing, targets),
             Rival::Segue => {
-                let config = segue_config(ports, targets, links_max, [admin, metrics]);
+                let config = segue_config(ports, targets, links_max)?;
                 (Running::Sidecar(Box::new(Sidecar::start(segue, &config)?)), ports)
             }
             Rival::Haproxy => {
@@ -172,33 +172,11 @@ fn launch(rival: Rival, command: &mut Command, folder: &Path, ports: Targets) ->
     Ok(child)
 }
 
-fn segue_config(ports: Targets, targets: Targets, links_max: u64, [admin, metrics]: [u16; 2]) -> String {
-    format!(
-        r#"
-[node]
-id = "n1"
-protocol = "redis"
-store = "127.0.0.1:{}"
-[[peer]]
-id = "tool"
-store = "127.0.0.1:{}"
-[[link]]
-listen = "127.0.0.1:{}"
-to = "store"
-[[link]]
-listen = "127.0.0.1:{}"
-to = "tool"
-[limits]
-links_max = {links_max}
-[log]
-level = "error"
-[admin]
-listen = "127.0.0.1:{admin}"
-[metrics]
-listen = "127.0.0.1:{metrics}"
-"#,
-        targets.redis, targets.tool, ports.redis, ports.tool
-    )
+fn segue_config(ports: Targets, targets: Targets, links_max: u64) -> Result<String> {
+    let config = Config::node("n1", format!("127.0.0.1:{}", targets.redis));
+    let config = config.peer("tool", format!("127.0.0.1:{}", targets.tool));
+    let config = config.link(ports.redis, "store").link(ports.tool, "tool");
+    config.lines(format!("[limits]\nlinks_max = {links_max}")).lines("[log]").set("level", "error").finish()
 }
 
 /// Returns a configuration with forced splicing, because HAProxy never splices here with `splice-auto`.

@@ -2,7 +2,11 @@
 
 use std::{path::Path, process::Command, time::Duration};
 
-use segue_lab::{child::wait_for, port, sidecar::Sidecar};
+use segue_lab::{
+    child::wait_for,
+    port,
+    sidecar::{Config, Sidecar},
+};
 use serde_json::Value;
 use tempfile::TempDir;
 
@@ -33,47 +37,23 @@ pub fn ports() -> [Ports; 3] {
 
 /// Starts the sidecar of a node on this state folder. Its hooks do nothing.
 pub fn start(program: &Path, node: &str, ports: &[Ports; 3], state: &TempDir) -> Sidecar {
-    let mut peers = String::new();
-    let mut own = None;
-    for (id, ports) in NODES.into_iter().zip(ports) {
-        if id == node {
-            own = Some(ports);
-            continue;
-        }
-        let Ports { store, mesh, .. } = ports;
-        peers +=
-            &format!("[[peer]]\nid = \"{id}\"\nstore = \"127.0.0.1:{store}\"\nmesh = \"127.0.0.1:{mesh}\"\n");
+    let at = |port: u16| format!("127.0.0.1:{port}");
+    let own = &ports[NODES.iter().position(|id| *id == node).unwrap()];
+    let mut config = Config::node(node, at(own.store)).link(own.link, "store");
+    for (id, peer) in NODES.into_iter().zip(ports).filter(|(id, _)| *id != node) {
+        config = config.peer(id, at(peer.store)).set("mesh", at(peer.mesh));
     }
-    let Ports { store, link, mesh, admin, metrics } = own.unwrap();
-    let config = format!(
-        r#"[node]
-id = "{node}"
-protocol = "redis"
-store = "127.0.0.1:{store}"
-{peers}
-[[link]]
-listen = "127.0.0.1:{link}"
-to = "store"
-[mesh]
-listen = "127.0.0.1:{mesh}"
-[translation]
-loss = "degrade"
-[upgrade]
-start_as_secondary = true
-[upgrade.hooks]
-stop = ["true"]
-install = ["true"]
-start = ["true"]
-set_aside = ["true"]
-[admin]
-listen = "127.0.0.1:{admin}"
-[metrics]
-listen = "127.0.0.1:{metrics}"
-[state]
-dir = "{}"
-"#,
-        state.path().display()
-    );
+    for (table, port) in [("[mesh]", own.mesh), ("[admin]", own.admin), ("[metrics]", own.metrics)] {
+        config = config.lines(table).set("listen", at(port));
+    }
+    config = config
+        .lines("[translation]")
+        .set("loss", "degrade")
+        .lines("[state]")
+        .set("dir", state.path().display());
+    config = config.lines("[upgrade]\nstart_as_secondary = true\n[upgrade.hooks]");
+    let hooks = ["stop", "install", "start", "set_aside"].map(|hook| format!("{hook} = [\"true\"]"));
+    let config = config.lines(hooks.join("\n")).0;
     let sidecar = Sidecar::start(program, &config).unwrap_or_else(|error| {
         panic!("{} does not start on the recorded state of {node}: {error:#}", program.display())
     });

@@ -10,7 +10,11 @@ use std::{
     time::Duration,
 };
 
-use segue_lab::{child::wait_for, port, sidecar::Sidecar};
+use segue_lab::{
+    child::wait_for,
+    port,
+    sidecar::{Config, Sidecar},
+};
 
 const WAIT_MAX: Duration = Duration::from_secs(60);
 
@@ -59,33 +63,12 @@ struct Running {
 /// Starts a sidecar. Its own store has the name `a`, and that of its only peer `b`.
 fn run() -> Running {
     let [link, other, admin, metrics] = port::free_ports().unwrap();
-    let config = format!(
-        r#"[node]
-id = "n1"
-protocol = "redis"
-store = "127.0.0.1:{a}"
-release = "redis-8.0"
-[[peer]]
-id = "n2"
-store = "127.0.0.1:{b}"
-release = "redis-6.0"
-[[link]]
-listen = "127.0.0.1:{link}"
-to = "store"
-[translation]
-mode = "auto"
-[limits]
-probe_timeout_ms = 100
-[log]
-level = "info"
-[admin]
-listen = "127.0.0.1:{admin}"
-[metrics]
-listen = "127.0.0.1:{metrics}"
-"#,
-        a = store(b'a'),
-        b = store(b'b'),
-    );
+    let at = |port: u16| format!("127.0.0.1:{port}");
+    let config = Config::node("n1", at(store(b'a'))).set("release", "redis-8.0");
+    let config = config.peer("n2", at(store(b'b'))).set("release", "redis-6.0").link(link, "store");
+    let config = config.lines("[translation]").set("mode", "auto").lines("[limits]\nprobe_timeout_ms = 100");
+    let config = config.lines("[log]").set("level", "info").lines("[admin]").set("listen", at(admin));
+    let config = config.lines("[metrics]").set("listen", at(metrics)).0;
     let sidecar = Sidecar::start(Path::new(env!("CARGO_BIN_EXE_segue")), &config).unwrap();
     Running { sidecar, config, link, other, admin }
 }

@@ -135,12 +135,7 @@ fn contents(aof: &Path) -> Result<Vec<(String, Vec<u8>)>> {
 }
 
 fn assert_equal(original: &Server, other: &Server) -> Result<()> {
-    let comparison = compare::compare(original.port(), other.port())?;
-    ensure!(
-        comparison.is_equal() && comparison.keys > 500,
-        "the data differ, or keys are missing: {}: {comparison:#?}",
-        other.store().name()
-    );
+    compare::assert_equal(original.port(), other.port(), 501).with_context(|| other.store().name())?;
     Ok(())
 }
 

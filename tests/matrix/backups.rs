@@ -37,11 +37,8 @@ fn a_backup_through_a_pinned_link_loads_in_the_pinned_release() -> Result<()> {
         let backup = back_up(client, cluster.link_port, folder.path())?;
         let options = Options { snapshot: Some(backup), ..Options::new() };
         let restored = Server::start(&Store::want("redis-6.0")?, options)?;
-        let comparison = compare::compare(cluster.master.port(), restored.port())?;
-        ensure!(
-            comparison.is_equal() && comparison.keys > 0,
-            "the backup by {client} differs: {comparison:#?}"
-        );
+        compare::assert_equal(cluster.master.port(), restored.port(), 1)
+            .with_context(|| format!("the backup by {client}"))?;
     }
     ensure!(
         cluster.link_status()?["id"] == link,
@@ -95,8 +92,7 @@ fn a_backup_after_other_commands_has_the_form_of_the_pinned_release() -> Result<
     let backup = back_up_by(&requests, 2, cluster.link_port, folder.path())?;
     let restored =
         Server::start(&Store::want("redis-6.0")?, Options { snapshot: Some(backup), ..Options::new() })?;
-    let comparison = compare::compare(cluster.master.port(), restored.port())?;
-    ensure!(comparison.is_equal() && comparison.keys > 0, "the backup differs: {comparison:#?}");
+    compare::assert_equal(cluster.master.port(), restored.port(), 1)?;
     Ok(())
 }
 
@@ -114,8 +110,8 @@ fn a_tool_that_copies_the_data_gets_them_as_on_a_direct_link() -> Result<()> {
         ensure!(fs::read(&backup)?.starts_with(header), "{mode}: the snapshot has the wrong form");
         let options = Options { snapshot: Some(backup), ..Options::new() };
         let restored = Server::start(&Store::want(loads)?, options)?;
-        let comparison = compare::compare(cluster.master.port(), restored.port())?;
-        ensure!(comparison.is_equal() && comparison.keys > 0, "{mode}: the copy differs: {comparison:#?}");
+        compare::assert_equal(cluster.master.port(), restored.port(), 1)
+            .with_context(|| format!("the copy in mode {mode}"))?;
     }
     Ok(())
 }

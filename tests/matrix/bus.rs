@@ -1,7 +1,5 @@
 //! The cluster bus on explicit links: between Redis and Valkey, and with TLS.
 
-use std::process::Command;
-
 use anyhow::{Context, Result, ensure};
 use segue_lab::test_ca::TestCa;
 use serde_json::Value;
@@ -51,9 +49,7 @@ fn the_nodes_of_a_cluster_leave_their_sidecars() -> Result<()> {
     let mut nodes = nodes::start(["redis-8.0", "redis-8.0"], None)?;
     nodes::join_as_shard(&nodes)?;
     let leave = |node: &Node| -> Result<(bool, String)> {
-        let config = node.sidecar.folder().join("segue.toml");
-        let output =
-            Command::new(env!("CARGO_BIN_EXE_segue")).args(["leave", "--config"]).arg(config).output()?;
+        let output = node.sidecar.command(&["leave"]).output()?;
         Ok((output.status.success(), String::from_utf8([output.stdout, output.stderr].concat())?))
     };
     for node in &nodes {

@@ -52,11 +52,7 @@ fn assert_loads(release: &str, store: &str) -> Result<()> {
     let report = String::from_utf8_lossy(&checked.stdout).into_owned();
     ensure!(checked.status.success() && report.contains("RDB looks OK"), "redis-check-rdb: {report}");
     let older = Server::start(&store, Options { snapshot: Some(file), ..Options::new() })?;
-    let comparison = compare::compare(newest.server.port(), older.port())?;
-    ensure!(
-        comparison.is_equal() && comparison.keys > 500,
-        "the data differ, or keys are missing: {comparison:#?}"
-    );
+    compare::assert_equal(newest.server.port(), older.port(), 501)?;
     Ok(())
 }
 
@@ -164,11 +160,8 @@ fn every_old_version_of_a_snapshot_is_converted() -> Result<()> {
                 "version {version}: {}",
                 String::from_utf8_lossy(&output.stderr)
             );
-            let comparison = compare::compare(original.port(), load(store, &converted)?.port())?;
-            ensure!(
-                comparison.is_equal() && comparison.keys >= 6,
-                "the data differ, or keys are missing: version {version} for {to}: {comparison:#?}"
-            );
+            compare::assert_equal(original.port(), load(store, &converted)?.port(), 6)
+                .with_context(|| format!("version {version} for {to}"))?;
         }
     }
     Ok(())
@@ -219,8 +212,7 @@ fn is_converted(original: &Server, file: &Path, to: &str) -> Result<bool> {
         return Ok(false);
     }
     ensure!(output.status.success(), "{report}");
-    let comparison = compare::compare(original.port(), load(to, &converted)?.port())?;
-    ensure!(comparison.is_equal(), "the data differ: {comparison}");
+    compare::assert_equal(original.port(), load(to, &converted)?.port(), 0)?;
     Ok(true)
 }
 

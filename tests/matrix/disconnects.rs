@@ -111,11 +111,7 @@ fn assert_resumed(cluster: &Cluster, replica: &Server, cutter: &Cutter, needs_fu
         (full_syncs, partial_syncs) == expected,
         "{full_syncs} full and {partial_syncs} partial syncs, expected {expected:?}"
     );
-    let comparison = compare::compare(cluster.master.port(), replica.port())?;
-    ensure!(
-        comparison.is_equal() && comparison.keys > KEYS,
-        "the data differ, or keys are missing: {comparison:#?}"
-    );
+    compare::assert_equal(cluster.master.port(), replica.port(), KEYS + 1)?;
     Ok(())
 }
 

@@ -169,10 +169,7 @@ fn assert_all_sync_at_once(master: &str, replicas: &[&str]) -> Result<()> {
         redis::cmd("SET").arg("n").arg(n).arg("EX").arg(1000).exec(&mut master.client()?)?;
     }
     for replica in &replicas {
-        let up = wait_for(SYNC_TIME_MAX, || Ok(link_is_up(replica)?.then_some(())))?;
-        up.with_context(|| {
-            format!("the replica's link is down\n{}\n{}", replica.log_text(), sidecar.log_text())
-        })?;
+        replica.await_link_up().with_context(|| sidecar.log_text())?;
         assert_dual_channel_syncs(replica, 1)?;
     }
     let all: usize = redis::cmd("WAIT").arg(replicas.len()).arg(WAIT_MS).query(&mut master.client()?)?;

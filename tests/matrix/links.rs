@@ -9,7 +9,7 @@ use segue_lab::{
     stores::Store,
 };
 
-use crate::cluster::{Plan, SYNC_TIME_MAX, WAIT_MS, link_is_up};
+use crate::cluster::{Plan, SYNC_TIME_MAX, WAIT_MS};
 
 #[test]
 fn a_link_between_equal_releases_passes_unchanged() -> Result<()> {
@@ -53,13 +53,12 @@ fn a_sidecar_beside_the_older_replica_translates_its_outbound_link() -> Result<(
     data::fill_core(&mut master.client()?, 1)?;
     let (sidecar, link) = outbound(&replica, &master.address(), "")?;
     replica.replicate_from(link)?;
-    wait_for(SYNC_TIME_MAX, || Ok(link_is_up(&replica)?.then_some(())))?.context("the link stays down")?;
+    replica.await_link_up()?;
     let mut client = master.client()?;
     redis::cmd("SET").arg("k").arg("v").arg("EX").arg(1000).exec(&mut client)?;
     let acknowledged: u64 = redis::cmd("WAIT").arg(1).arg(WAIT_MS).query(&mut client)?;
     ensure!(acknowledged == 1, "the replica does not acknowledge a write");
-    let comparison = compare::compare(master.port(), replica.port())?;
-    ensure!(comparison.is_equal(), "the data differ: {comparison:#?}");
+    compare::assert_equal(master.port(), replica.port(), 0)?;
     let link = sidecar.status()?["links"][0].clone();
     ensure!(
         link["dialer"]["peer"] == "n2" && link["listener"]["peer"] == "n1",

@@ -94,11 +94,7 @@ fn migrate_moves_all_types_to_an_older_master_and_back() -> Result<()> {
     );
 
     let compare = |server: &Server| -> Result<()> {
-        let comparison = compare::compare(original.port(), server.port())?;
-        ensure!(
-            comparison.is_equal() && comparison.keys > 500,
-            "the data differ, or keys are missing: {comparison:#?}"
-        );
+        compare::assert_equal(original.port(), server.port(), 501)?;
         Ok(())
     };
     ensure!(migrate_all(&newer, outbound)? > 500, "too few keys moved");

@@ -5,7 +5,6 @@ use std::{
     fs,
     io::Write,
     net::TcpStream,
-    process::Command,
     time::{Duration, Instant},
 };
 
@@ -164,9 +163,7 @@ pub fn await_refusal(sidecar: &Sidecar, reason: &str, detail: &str, advice: &str
 
 /// Runs a command of `segue` that asks the sidecar, and returns its output.
 fn segue(sidecar: &Sidecar, words: &[&str]) -> Result<String> {
-    let config = sidecar.folder().join("segue.toml");
-    let output =
-        Command::new(env!("CARGO_BIN_EXE_segue")).args(words).arg("--config").arg(config).output()?;
+    let output = sidecar.command(words).output()?;
     ensure!(output.status.success(), "segue {words:?} failed: {output:?}");
     Ok(String::from_utf8(output.stdout)?)
 }

@@ -27,7 +27,7 @@ use serde_json::Value;
 use tempfile::TempDir;
 
 use crate::{
-    cluster::{SYNC_TIME_MAX, link_is_up},
+    cluster::SYNC_TIME_MAX,
     nodes,
     upgrade::lab::{Lab, Plan},
 };
@@ -442,8 +442,7 @@ fn a_replica_with_tls_and_a_login_is_followed() -> Result<()> {
     command!("SET", "k", "v").exec(&mut master.client()?)?;
     let live = Server::start(&store, Options::new().arguments(&arguments))?;
     live.replicate_from(master.port())?;
-    wait_for(SYNC_TIME_MAX, || Ok(link_is_up(&live)?.then_some(())))?
-        .context("the replica does not follow")?;
+    live.await_link_up()?;
     let mut client = live.client()?;
     let reads = ["+@read", "+@connection", "+info", "+command", "+config", "+module|list", "+multi", "+exec"];
     command!("ACL", "SETUSER", "segue", "on", ">of-the-test", "~*", &reads[..]).exec(&mut client)?;

@@ -8,7 +8,7 @@ use segue_lab::{
     stores::Store,
 };
 
-use crate::cluster::{Cluster, Plan, SYNC_TIME_MAX, await_acknowledged_by, beside, link_is_up};
+use crate::cluster::{Cluster, Plan, SYNC_TIME_MAX, await_acknowledged_by, beside};
 
 const RENAMED: &[&str] = &[
     "--rename-command",
@@ -77,7 +77,7 @@ fn a_second_sidecar_understands_the_scripts_of_the_first_one() -> Result<()> {
     let (_sidecar, through) = beside(&cluster.replica, "")?;
     let last = Server::start(&Store::want("redis-5.0")?, Options::new())?;
     last.replicate_from(through)?;
-    wait_for(SYNC_TIME_MAX, || Ok(link_is_up(&last)?.then_some(())))?.context("the link stays down")?;
+    last.await_link_up()?;
     run(&cluster, &["zap old", "rank z 1 a 2 b", "rank z GT 3 a 1 b", "SET end 1"])?;
     cluster.assert_equal()?;
     await_acknowledged_by(1, &cluster.replica)?;

@@ -1,7 +1,5 @@
 //! Changes of the translation that end by themselves.
 
-use std::process::Command;
-
 use anyhow::{Context, Result, ensure};
 use segue_lab::{child::wait_for, command};
 use serde_json::{Value, json};
@@ -47,9 +45,7 @@ fn a_temporary_mode_outlives_a_restart_of_the_sidecar_and_ends_by_itself() -> Re
     );
     ensure!(cluster.syncs()?.0 == 1, "the replica needed a full sync: {:?}", cluster.syncs()?);
 
-    let config = cluster.sidecar.folder().join("segue.toml");
-    let audit = Command::new(env!("CARGO_BIN_EXE_segue")).args(["audit", "--config"]).arg(config).output()?;
-    let audit = String::from_utf8(audit.stdout)?;
+    let audit = String::from_utf8(cluster.sidecar.command(&["audit"]).output()?.stdout)?;
     ensure!(
         ["operator", "redis-6.0", "drill"].iter().all(|word| audit.contains(word)),
         "the audit log lacks who has changed what before the restart, or why:\n{audit}"

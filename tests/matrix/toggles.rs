@@ -156,8 +156,7 @@ fn mode_off_needs_no_force_between_equal_releases() -> Result<()> {
     let cluster = Plan::new("redis-8.0", "redis-8.0").link()?;
     let (code, answer) = cluster.sidecar.put_translation(&json!({ "mode": "off" }))?;
     ensure!(code == 200, "the sidecar refuses the setting: {code} {answer}");
-    wait_for(SYNC_TIME_MAX, || Ok(link_is_up(&cluster.replica)?.then_some(())))?
-        .context("the link stays down")?;
+    cluster.replica.await_link_up()?;
     cluster.assert_equal()?;
     Ok(())
 }

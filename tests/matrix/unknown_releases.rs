@@ -14,7 +14,7 @@ use segue_redis::Redis;
 use serde_json::json;
 
 use crate::{
-    cluster::{Cluster, SYNC_TIME_MAX, await_acknowledged_by, beside, link_is_up},
+    cluster::{Cluster, SYNC_TIME_MAX, await_acknowledged_by, beside},
     refusals::{assert_returns, await_refusal},
 };
 
@@ -50,8 +50,7 @@ fn assert_linked(master: &Store, replica: &Store, end: &str) -> Result<()> {
     data::fill_core(&mut master.client()?, 1)?;
     let (sidecar, port) = beside(&master, "")?;
     replica.replicate_from(port)?;
-    wait_for(SYNC_TIME_MAX, || Ok(link_is_up(&replica)?.then_some(())))?
-        .with_context(|| format!("the link stays down\n{}\n{}", sidecar.log_text(), replica.log_text()))?;
+    replica.await_link_up().with_context(|| sidecar.log_text())?;
     redis::cmd("HSETEX").arg(&["h", "EX", "1000", "FIELDS", "1", "f", "v"]).exec(&mut master.client()?)?;
     await_acknowledged_by(1, &master)?;
     let comparison = segue_lab::compare::compare(master.port(), replica.port())?;
@@ -90,8 +89,7 @@ fn the_release_in_the_config_counts_for_a_store_that_no_table_has() -> Result<()
     );
     let (sidecar, port) = beside(&master, &peer)?;
     replica.replicate_from(port)?;
-    wait_for(SYNC_TIME_MAX, || Ok(link_is_up(&replica)?.then_some(())))?
-        .with_context(|| format!("the link stays down\n{}\n{}", sidecar.log_text(), replica.log_text()))?;
+    replica.await_link_up().with_context(|| sidecar.log_text())?;
     let link = sidecar.status()?["links"][0].clone();
     let release = &link["dialer"]["release"];
     ensure!(
@@ -133,8 +131,7 @@ fn a_snapshot_in_an_unknown_form_is_refused_and_the_replica_keeps_its_data() -> 
     // The way out that `segue status` names: a replica of the master's release.
     let upgraded = Server::start(&next, Options::new())?;
     upgraded.replicate_from(port)?;
-    wait_for(SYNC_TIME_MAX, || Ok(link_is_up(&upgraded)?.then_some(())))?
-        .with_context(|| format!("the link stays down\n{}\n{}", sidecar.log_text(), upgraded.log_text()))?;
+    upgraded.await_link_up().with_context(|| sidecar.log_text())?;
     ensure!(price(&upgraded)? == 7, "the upgraded replica lacks the master's data");
     Ok(())
 }

@@ -8,7 +8,6 @@ use std::{
 use anyhow::{Context, Result, anyhow, ensure};
 use redis::{Cmd, Connection, ConnectionLike, Value};
 use segue_lab::{
-    child::wait_for,
     compare::{self, Difference, What},
     grammar::{Episode, Word},
     recorder::{Command, Recorder},
@@ -17,7 +16,7 @@ use segue_lab::{
 };
 
 use super::findings::Findings;
-use crate::cluster::{SYNC_TIME_MAX, WAIT_MS, await_acknowledged_by, link_is_up, peer, sidecar_of};
+use crate::cluster::{WAIT_MS, await_acknowledged_by, peer, sidecar_of};
 
 /// Channel to which the end of each episode is published. Masters replicate messages.
 const MARK: &str = "episode";
@@ -97,10 +96,7 @@ impl<'a> Trial<'a> {
             recorders.push(recorder);
         }
         for replica in replicas {
-            let up = wait_for(SYNC_TIME_MAX, || Ok(link_is_up(replica)?.then_some(())))?;
-            up.with_context(|| {
-                format!("{} stays without its master: {}", replica.store().name(), sidecar.log_text())
-            })?;
+            replica.await_link_up().with_context(|| sidecar.log_text())?;
         }
         let (client, reader) = (master.client()?, master.client()?);
         let (losses_seen, declared, ahead) = (0, Declared::new(), 0);

@@ -50,22 +50,20 @@ fn take_samples() -> Result<()> {
 
 /// Compares the answers of the current sidecars with the stored ones, whose fields scripts may read.
 #[test]
-fn answers_still_have_every_field_of_the_releases() -> Result<()> {
+fn answers_still_have_every_field_of_format_1() -> Result<()> {
     let lab = Lab::start(&Plan { tables: TABLES, ..Plan::new("redis-6.0", "redis-8.0") })?;
     let plan = await_plan(&lab)?;
     upgrade_and_roll_back(&lab)?;
     let answers = with_upgrade_half_done(&lab, |lab| answers(lab, plan))?;
+    let file = workspace().join("tests/compat/format-1/answers.json");
+    let stored: BTreeMap<String, Value> = serde_json::from_str(&fs::read_to_string(file)?)?;
     let mut missing = Vec::new();
-    for format in ["format-1", "format-8"] {
-        let file = workspace().join("tests/compat").join(format).join("answers.json");
-        let stored: BTreeMap<String, Value> = serde_json::from_str(&fs::read_to_string(file)?)?;
-        for (request, stored) in &stored {
-            let now = answers.get(request).with_context(|| format!("nothing answers {request}"))?;
-            let shape =
-                |answer: &Value| if request == "metrics" { answer.clone() } else { outline::fields(answer) };
-            let found = outline::missing(&shape(stored), &shape(now));
-            missing.extend(found.into_iter().map(|what| format!("{format}: {request}{what}")));
-        }
+    for (request, stored) in &stored {
+        let now = answers.get(request).with_context(|| format!("nothing answers {request}"))?;
+        let shape =
+            |answer: &Value| if request == "metrics" { answer.clone() } else { outline::fields(answer) };
+        let found = outline::missing(&shape(stored), &shape(now));
+        missing.extend(found.into_iter().map(|what| format!("{request}{what}")));
     }
     ensure!(missing.is_empty(), "scripts that read these break:\n{}", missing.join("\n"));
     Ok(())

@@ -1,6 +1,6 @@
 //! Upgrades of a master and its secondaries that are watched by three sentinels.
 
-use std::{net::SocketAddr, process::Command, sync::Arc, time::Duration};
+use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use anyhow::{Context, Result, ensure};
 use parking_lot::{Mutex, MutexGuard};
@@ -305,9 +305,7 @@ fn what_would_make_a_master_its_own_replica_is_found_before_the_upgrade() -> Res
     announce(false)?;
 
     let master = lab.node(0)?;
-    let config = master.sidecar.folder().join("segue.toml");
-    let mut check = Command::new(env!("CARGO_BIN_EXE_segue"));
-    check.args(["check", "--live", "--config"]).arg(config);
+    let mut check = master.sidecar.command(&["check", "--live"]);
     let checked = master.host.enter(|| Ok(check.output()?))?;
     let text = String::from_utf8_lossy(&checked.stdout).into_owned();
     ensure!(!checked.status.success() && text.contains(REMEDY), "the check does not name the remedy: {text}");
