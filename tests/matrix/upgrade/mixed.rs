@@ -67,7 +67,8 @@ fn replace_sidecars(release: earlier::Release, etcd: &'static str) -> Result<()>
     let refused = lab.nodes[2].sidecar.replace(Path::new(earlier)).and_then(|()| {
         if release.format_level == NEWEST {
             // No level has been added since that release, so its sidecar may join again.
-            return lab.command(2, &["pause"]).and_then(|_| lab.command(2, &["resume"])).map(drop);
+            let command = |word| lab.command_at(&lab.nodes[2..], &[word]).map(drop);
+            return command("pause").and_then(|()| command("resume"));
         }
         let is_refused = || Ok(lab.nodes[2].sidecar.log_text().contains("newer ").then_some(()));
         wait_for(SYNC_TIME_MAX, is_refused)?.context("an earlier sidecar takes part again")
