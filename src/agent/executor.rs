@@ -5,7 +5,10 @@ use std::{
     time::{Duration, Instant},
 };
 
+use segue_api::code::Code;
+use segue_store::cause::{Cause, StepError};
 use segue_upgrade::{
+    format,
     state::{Entry, State},
     steps::{Action, Outcome, Step},
     transaction::Transaction,
@@ -13,7 +16,7 @@ use segue_upgrade::{
 
 use super::{
     Agent, PERIOD,
-    steps::{REPORT_TIME, StepContext, StepError, StepRun},
+    steps::{REPORT_TIME, StepContext, StepRun},
 };
 
 /// Longest pause before another attempt at a failed step, because its cause may take a moment to go away.
@@ -65,11 +68,11 @@ impl Agent {
             // Only the deadline interrupts a try, so that a running hook is not killed for less.
             let Some(left) = self.time_left(&action) else { return };
             let reserve = self.time_to_return(&action) / 2;
-            let outcome =
+            let (outcome, code) =
                 match tokio::time::timeout(left.saturating_sub(reserve), self.try_step(&mut run)).await {
-                    Ok(outcome) => outcome,
+                    Ok(tried) => tried,
                     Err(_) if !reserve.is_zero() => {
-                        Outcome::Failed("the store did not answer in time".to_owned())
+                        (Outcome::Failed("the store did not answer in time".to_owned()), None)
                     }
                     Err(_) => {
                         tracing::warn!(action = %action.id, step, "upgrade step interrupted at its deadline");
@@ -86,7 +89,7 @@ impl Agent {
                     if !output.is_empty() || !reported.as_ref().is_some_and(is_reported) {
                         tracing::info!(action = %action.id, step, why, "upgrade step waits");
                         reported = Some((why.clone(), Instant::now()));
-                        self.report_outcome(&action, Outcome::NotYet(why), output).await;
+                        self.report_outcome(&action, Outcome::NotYet(why), code, output).await;
                     }
                     tokio::time::sleep(PERIOD).await;
                     if !self.is_pending(&action) {
@@ -101,7 +104,7 @@ impl Agent {
                         }
                         _ => tracing::info!(action = %action.id, step, "upgrade step done"),
                     }
-                    self.report_outcome(&action, outcome, output).await;
+                    self.report_outcome(&action, outcome, code, output).await;
                     return;
                 }
             }
@@ -109,13 +112,18 @@ impl Agent {
     }
 
     /// Proposes an action's outcome until it is agreed on, or the action is no longer pending.
-    async fn report_outcome(&self, action: &Action, outcome: Outcome, output: Vec<String>) {
+    async fn report_outcome(
+        &self,
+        action: &Action,
+        outcome: Outcome,
+        code: Option<Code>,
+        output: Vec<String>,
+    ) {
         while self.is_pending(action) {
-            let entry = Entry::Ended {
-                at: self.now(),
-                id: action.id,
-                outcome: outcome.clone(),
-                output: output.clone(),
+            let (at, id, outcome, output) = (self.now(), action.id, outcome.clone(), output.clone());
+            let entry = match code.filter(|_| self.state().format >= format::CODES) {
+                Some(code) => Entry::Obstructed { at, id, outcome, output, code },
+                None => Entry::Ended { at, id, outcome, output },
             };
             if self.propose(entry).await.is_ok() {
                 return;
@@ -124,24 +132,22 @@ impl Agent {
         }
     }
 
-    async fn try_step(&self, run: &mut StepRun<'_>) -> Outcome {
+    async fn try_step(&self, run: &mut StepRun<'_>) -> (Outcome, Option<Code>) {
         let result = match self.step_context() {
             Ok(context) => self.do_step(&context, run).await,
             Err(error) => Err(error),
         };
-        let (why, has_failed) = match result {
-            Ok(()) => return Outcome::Done,
-            Err(StepError::NotYet(why)) => (why, false),
-            Err(StepError::Failed(why)) => (why, true),
-        };
-        let why = self.config().hide_secrets(&why);
+        let Err(error) = result else { return (Outcome::Done, None) };
+        let has_failed = matches!(error, StepError::Failed(_));
+        let cause = error.into_cause();
+        let why = self.config().hide_secrets(&cause.to_string());
         let reserve = self.time_to_return(run.action);
         let is_late = self.time_left(run.action).is_some_and(|left| left < reserve);
         // After a failure, the old release starts with data from before the new one. What clients have written since would be lost.
         if (has_failed || is_late) && !self.serves_for_good(run.action).await {
-            Outcome::Failed(why)
+            (Outcome::Failed(why), cause.code())
         } else {
-            Outcome::NotYet(why)
+            (Outcome::NotYet(why), cause.code())
         }
     }
 
@@ -163,14 +169,13 @@ impl Agent {
 
     fn step_context(&self) -> Result<StepContext, StepError> {
         let Some(driver) = self.driver.clone() else {
-            return Err(StepError::Failed(format!("{} is a witness, and has no store", self.node)));
+            return Err(StepError::failed(format!("{} is a witness, and has no store", self.node)));
         };
         let Some(upgrade) = self.config().upgrade.clone() else {
-            let why = format!("the config of {} has no [upgrade]: add it, and reload the config", self.node);
-            return Err(StepError::Failed(why));
+            return Err(StepError::Failed(Cause::MissingUpgrade(self.node.clone())));
         };
         let Some(transaction) = self.state().running().cloned() else {
-            return Err(StepError::NotYet("the upgrade is over".to_owned()));
+            return Err(StepError::not_yet("the upgrade is over"));
         };
         // A reload may have changed it.
         driver.set_manager_login(self.config().node.sentinel_login.as_ref());

@@ -10,12 +10,9 @@ use std::{
 
 use segue_core::PeerName;
 use segue_relay::ReplicationStatus;
+use segue_store::cause::StepError;
 
-use super::{
-    Agent,
-    lasting::Lasting,
-    steps::{StepContext, StepError},
-};
+use super::{Agent, lasting::Lasting, steps::StepContext};
 
 /// Time without a link here after which a replica is not expected back. A store notices the end of its link sooner, and tries
 /// again every second.
@@ -69,7 +66,7 @@ impl Agent {
         let names: Vec<_> =
             reconnecting.keys().map(|replica| replica.as_deref().unwrap_or("a replica")).collect();
         let more = if left.is_empty() { String::new() } else { format!(", then {} more", left.len()) };
-        Err(StepError::NotYet(format!("waits for {} to reconnect{more}", names.join(", "))))
+        Err(StepError::not_yet(format!("waits for {} to reconnect{more}", names.join(", "))))
     }
 
     /// Returns whether a replica's links are up to date and its store is in sync again. It need not come back here: the master

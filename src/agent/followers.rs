@@ -6,14 +6,14 @@
 use std::time::Duration;
 
 use segue_core::PeerName;
-use segue_store::driver::StoreStatus;
+use segue_store::{cause::StepError, driver::StoreStatus};
 use segue_upgrade::transaction::Transaction;
 use tokio::time::timeout;
 
 use super::{
     Agent,
     report::STATUS_TIME_MAX,
-    steps::{StepContext, StepError, StepRun},
+    steps::{StepContext, StepRun},
 };
 
 /// Time after which the store is stopped anyway, because a rollback must go on. The sidecars tell their stores within a second,
@@ -48,7 +48,7 @@ impl Agent {
         }
         let why = format!("only {followers} of {expected} secondaries follow {master}");
         if self.time_waited(run.action, context) < WAIT_MAX.min(transaction.strategy.step_time_max / 4) {
-            return Err(StepError::NotYet(why));
+            return Err(StepError::not_yet(why));
         }
         run.output.push(format!("the store is stopped, although {why}"));
         Ok(())

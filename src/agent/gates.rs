@@ -3,17 +3,20 @@
 use std::{io, path::Path, time::Duration};
 
 use rustix::fs::statvfs;
-use segue_api::RefusalStatus;
+use segue_api::{RefusalStatus, code::Code};
 use segue_config::Upgrade;
 use segue_consensus::ConsensusStatus;
-use segue_core::PeerName;
-use segue_store::driver::StoreStatus;
+use segue_store::{
+    cause::{Cause, StepError},
+    driver::StoreStatus,
+};
 use segue_upgrade::{steps::Step, topology::Topology, transaction::Transaction};
 
-use super::{
-    Agent,
-    steps::{StepContext, StepError},
-};
+use super::{Agent, steps::StepContext};
+
+#[doc(hidden)]
+#[allow(deprecated)]
+pub use crate::legacy::{check_cluster, check_disk, check_keys, check_store, full_disk};
 
 /// Age up to which a refused link keeps a gate closed. A store tries again every second, so an older refusal is no longer
 /// in force.
@@ -25,16 +28,16 @@ impl Agent {
         let StepContext { driver, upgrade, transaction } = context;
         let consensus = self.consensus.status().borrow().clone();
         let refused = self.relay.refused_peers(REFUSAL_AGE_MAX);
-        pass(check_cluster(transaction, &consensus, upgrade.losses_max, &refused))?;
+        pass(cluster_obstacle(transaction, &consensus, upgrade.losses_max, &refused))?;
         pass(self.full_disk(upgrade))?;
         // The parts of a manager are often upgraded with the stores, and only a majority could replace a master that dies.
         let hook_ended_at = if gate == Step::GateAfter { self.hook_ended_at() } else { None };
-        pass(driver.silent_manager(hook_ended_at))?;
+        pass(driver.silent_manager(hook_ended_at).map(|why| Cause::Family(Code::GateManager, why)))?;
         self.check_shards(context, gate).await?;
         let master = transaction.topology.master_of(&self.node);
         let is_master = master == Some(&self.node);
         let own = driver.status().await?;
-        pass(check_store(&own, is_master))?;
+        pass(store_obstacle(&own, is_master))?;
         if is_master {
             return Ok(());
         }
@@ -46,27 +49,27 @@ impl Agent {
             && upgrade.sample_keys > 0
         {
             let differing = driver.compare(&master, upgrade.sample_keys).await?;
-            pass(check_keys(&differing, gate))?;
+            pass(keys_obstacle(&differing, gate))?;
         }
         Ok(())
     }
 
     /// Returns the reason why the state folder or the store's data folder has too little room, if one has.
-    pub(super) fn full_disk(&self, upgrade: &Upgrade) -> Option<String> {
-        full_disk(&self.config().state.dir, upgrade)
+    pub(super) fn full_disk(&self, upgrade: &Upgrade) -> Option<Cause> {
+        space_obstacle(&self.config().state.dir, upgrade)
     }
 }
 
 /// Returns the reason why the state folder or the store's data folder has too little room, if one has.
-pub fn full_disk(state_dir: &Path, upgrade: &Upgrade) -> Option<String> {
+pub fn space_obstacle(state_dir: &Path, upgrade: &Upgrade) -> Option<Cause> {
     let mut folders = std::iter::once(state_dir).chain(upgrade.data_dir.as_deref());
     folders.find_map(|folder| {
-        check_disk(&folder.display().to_string(), free_bytes(folder), upgrade.disk_free_bytes_min)
+        disk_obstacle(&folder.display().to_string(), free_bytes(folder), upgrade.disk_free_bytes_min)
     })
 }
 
 /// Turns the reason that keeps a gate closed, if there is one, into a reason to wait.
-fn pass(closed: Option<String>) -> Result<(), StepError> {
+fn pass(closed: Option<Cause>) -> Result<(), StepError> {
     closed.map_or(Ok(()), |why| Err(StepError::NotYet(why)))
 }
 
@@ -75,98 +78,78 @@ fn free_bytes(folder: &Path) -> io::Result<u64> {
     Ok(stat.f_bavail.saturating_mul(stat.f_frsize))
 }
 
-/// Largest number of differing keys that a reason names, so that it stays readable.
-const KEYS_NAMED_MAX: usize = 3;
-
-/// Returns the reason why the cluster as a whole keeps a gate closed, or `None` if it doesn't. The other `check_…`
+/// Returns the reason why the cluster as a whole keeps a gate closed, or `None` if it doesn't. The other `…_obstacle`
 /// functions return the same for their part.
-pub fn check_cluster(
+pub(crate) fn cluster_obstacle(
     transaction: &Transaction,
     consensus: &ConsensusStatus,
     losses_max: u64,
     refused: &[RefusalStatus],
-) -> Option<String> {
-    check_nodes(transaction)
-        .or_else(|| check_voters(consensus))
-        .or_else(|| check_losses(&transaction.topology, losses_max))
-        .or_else(|| check_refusals(refused))
+) -> Option<Cause> {
+    nodes_obstacle(transaction)
+        .or_else(|| voters_obstacle(consensus))
+        .or_else(|| losses_obstacle(&transaction.topology, losses_max))
+        .or_else(|| refusals_obstacle(refused))
 }
 
 /// Checks the nodes that are not being upgraded. Those that are have gates of their own.
-fn check_nodes(transaction: &Transaction) -> Option<String> {
+fn nodes_obstacle(transaction: &Transaction) -> Option<Cause> {
     if let Some(shard) = transaction.topology.masters().iter().find(|(_, master)| master.is_none()) {
-        return Some(match shard.0 {
-            None => "there is no single master among the nodes".to_owned(),
-            Some(shard) => format!("shard {shard} has no single master"),
-        });
+        return Some(Cause::NoSingleMaster { shard: *shard.0 });
     }
     let mut others = transaction.topology.members.iter().filter(|(name, _)| !transaction.is_changing(name));
     others.find_map(|(name, member)| match member {
-        member if !member.reachable => Some(format!("{name} does not answer")),
-        member if !member.in_sync => Some(format!("{name} is not in sync")),
+        member if !member.reachable => Some(Cause::NodeSilent(name.clone())),
+        member if !member.in_sync => Some(Cause::NodeBehind(name.clone())),
         _ => None,
     })
 }
 
-fn check_voters(consensus: &ConsensusStatus) -> Option<String> {
+fn voters_obstacle(consensus: &ConsensusStatus) -> Option<Cause> {
     let voters = consensus.members.iter().filter(|member| member.votes).count();
     let reachable = consensus.members.iter().filter(|member| member.votes && member.reachable).count();
     // Only the leader is connected to all members; the others know whether there is a leader.
     if !consensus.leads {
-        return consensus.leader.is_none().then(|| "the mesh has no leader".to_owned());
+        return consensus.leader.is_none().then_some(Cause::NoLeader);
     }
     // With etcd no sidecar votes, and a leader has recently renewed its lease.
-    (voters > 0 && reachable * 2 <= voters)
-        .then(|| format!("only {reachable} of {voters} voters of the mesh answer"))
+    (voters > 0 && reachable * 2 <= voters).then_some(Cause::NoQuorum { reachable, voters })
 }
 
 /// Checks what nodes of the old release have lost. Losses that only a rollback causes are no reason to stop on the way
 /// forward.
-fn check_losses(topology: &Topology, losses_max: u64) -> Option<String> {
+fn losses_obstacle(topology: &Topology, losses_max: u64) -> Option<Cause> {
     let total = topology.forward_losses().fold(0, |total: u64, (_, losses)| total.saturating_add(losses));
-    let of_node = |(node, losses): (&PeerName, u64)| format!("{losses} on {node}");
-    let by_node = topology.forward_losses().map(of_node).collect::<Vec<_>>().join(", ");
-    (total > losses_max).then(|| {
-        format!("{total} items were left out (losses_max = {losses_max}): {by_node}; see segue losses there")
-    })
+    let by_node = topology.forward_losses().map(|(node, losses)| (node.clone(), losses)).collect();
+    (total > losses_max).then_some(Cause::Losses { by_node, total, max: losses_max })
 }
 
-fn check_refusals(refused: &[RefusalStatus]) -> Option<String> {
-    let refused = refused.first()?;
-    let peer = refused.peer.as_deref().unwrap_or("a peer");
-    Some(format!("a link of {peer} was refused ({}): {}", refused.reason, refused.detail))
+fn refusals_obstacle(refused: &[RefusalStatus]) -> Option<Cause> {
+    let RefusalStatus { peer, reason, detail, .. } = refused.first()?.clone();
+    Some(Cause::LinkRefused { peer, reason, detail })
 }
 
 /// Checks the free space at a folder, in bytes.
-pub fn check_disk(folder: &str, free: io::Result<u64>, min: u64) -> Option<String> {
+pub(crate) fn disk_obstacle(folder: &str, free: io::Result<u64>, min: u64) -> Option<Cause> {
     match free {
-        Err(error) => Some(format!("{folder}: {error}")),
-        Ok(free) => (free < min)
-            .then(|| format!("{free} bytes are free at {folder} (disk_free_bytes_min = {min}): make room")),
+        Err(error) => Some(Cause::Other(format!("{folder}: {error}"))),
+        Ok(free) => (free < min).then(|| Cause::DiskFull { directory: folder.to_owned(), free, min }),
     }
 }
 
 /// Checks the status of this node's store.
-pub fn check_store(own: &StoreStatus, is_agreed_master: bool) -> Option<String> {
-    let why = match own {
-        StoreStatus { loading: true, .. } => "the store is loading its data",
-        StoreStatus { is_master: true, .. } if is_agreed_master => return None,
-        StoreStatus { is_master: true, .. } => {
-            "the store is master, but the sidecars have agreed on another one"
-        }
-        StoreStatus { link_up: false, .. } => "the store is not linked with its master",
-        _ => return None,
-    };
-    Some(why.to_owned())
+pub(crate) fn store_obstacle(own: &StoreStatus, is_agreed_master: bool) -> Option<Cause> {
+    match own {
+        StoreStatus { loading: true, .. } => Some(Cause::Loading),
+        StoreStatus { is_master: true, .. } => (!is_agreed_master).then_some(Cause::UnagreedMaster),
+        StoreStatus { link_up, .. } => (!link_up).then_some(Cause::Unlinked { is_starting: false }),
+    }
 }
 
 /// Checks the sampled keys that differ from the master's.
-pub fn check_keys(differing: &[String], gate: Step) -> Option<String> {
-    let named = differing.iter().take(KEYS_NAMED_MAX).cloned().collect::<Vec<_>>().join(", ");
-    let when = if gate == Step::GateBefore { "before" } else { "after" };
-    (!differing.is_empty()).then(|| {
-        format!("{} keys differ from the master's {when} the upgrade of the node: {named}", differing.len())
-    })
+pub(crate) fn keys_obstacle(differing: &[String], gate: Step) -> Option<Cause> {
+    (!differing.is_empty())
+        .then(|| Cause::KeysDiffer { keys: differing.to_vec(), is_upgraded: gate != Step::GateBefore })
 }
 
 #[cfg(test)]

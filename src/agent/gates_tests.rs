@@ -1,3 +1,5 @@
+#![expect(deprecated, reason = "the text form of each cause is what older sidecars read")]
+
 use segue_consensus::MemberStatus;
 use segue_upgrade::{
     plan::Event,

@@ -43,6 +43,7 @@ mod followers;
 pub mod gates;
 mod lasting;
 mod leader;
+mod legacy;
 pub mod loss_counter;
 mod managers;
 mod master_moved;

@@ -18,19 +18,23 @@ use std::{
 use async_trait::async_trait;
 use parking_lot::MutexGuard;
 use segue_api::upgrade::NodeProblem;
-use segue_base::{atomic_file, net, process};
+use segue_base::{atomic_file, net};
 use segue_config::{
     StoreAddress,
     hook::{Hook, Placeholder},
 };
-use segue_store::driver::{RoleListener, StoreStatus};
+use segue_hosts::hooks;
+use segue_store::{
+    cause::{Cause, StepError},
+    driver::{RoleListener, StoreStatus},
+};
 use segue_upgrade::transaction::Phase;
 use serde::{Deserialize, Serialize};
 use tokio::sync::Mutex;
 
 use super::{
     Agent, PERIOD,
-    steps::{StepContext, StepError, StepRun},
+    steps::{StepContext, StepRun},
 };
 
 const FILE: &str = "master-moved.json";
@@ -239,12 +243,11 @@ impl Agent {
             };
             value.unwrap_or_default()
         };
-        let (program, arguments) = hook.render(value);
+
         let time_max = config.upgrade.as_ref().map_or(RETRY_PERIOD, |upgrade| upgrade.hooks.time_max);
-        let result =
-            process::run_noted(&self.hook_note("master-moved"), &program, &arguments, time_max).await;
-        let output = config.hide_secrets(&result.output.join("\n"));
-        let ended = result.explained().map_err(|why| config.hide_secrets(&why));
+        let (output, ended) = hooks::run("master-moved", hook, value, &config.state.dir, time_max).await;
+        let output = config.hide_secrets(&output.join("\n"));
+        let ended = ended.map_err(|cause| config.hide_secrets(&cause.to_string()));
         match &ended {
             Ok(()) => {
                 tracing::info!(output, "this node's store is master, and the hook master_moved has ended");
@@ -282,11 +285,11 @@ impl Agent {
     }
 
     /// Returns the same for the master that this node's store follows, by the reports of its sidecar.
-    async fn master_hook_obstacle(&self, context: &StepContext) -> Option<String> {
+    async fn master_hook_obstacle(&self, context: &StepContext) -> Option<Cause> {
         let StepContext { driver, upgrade, transaction } = context;
         let master = transaction.topology.master_of(&self.node).filter(|master| **master != self.node)?;
         if !self.consensus.fetch_reports(Some(master)).await {
-            return Some(format!("the report of {master} can't be read from etcd"));
+            return Some(Cause::Other(format!("the report of {master} can't be read from etcd")));
         }
         let received = self.idle_reports().into_iter().find(|received| received.node == *master);
         let report = received.map(|received| received.report).unwrap_or_default();
@@ -305,7 +308,7 @@ impl Agent {
             }
             None => return None,
         };
-        Some(format!("clients may not find the new master {master}: {why}"))
+        Some(Cause::ClientsMisled { master: master.clone(), why })
     }
 }
 

@@ -14,7 +14,10 @@ use async_trait::async_trait;
 use parking_lot::Mutex;
 use segue_api::upgrade::NodeProblem;
 use segue_core::PeerName;
-use segue_store::driver::{Driver, DriverError, Manager, StoreStatus, Switchover, SwitchoverControl};
+use segue_store::{
+    cause::Cause,
+    driver::{Driver, DriverError, Manager, StoreStatus, Switchover, SwitchoverControl},
+};
 use segue_upgrade::{state::Entry, transaction::Transaction};
 use tokio::time::timeout;
 
@@ -180,8 +183,8 @@ impl Agent {
             return driver.promote().await;
         }
         let (Some(to), Some(dial)) = (self.store_of(newest), self.dial(newest)) else {
-            let why = format!("the config of {} names no [[peer]] {newest}", self.node);
-            return Err(DriverError::Failed(why));
+            let cause = Cause::MissingPeer { node: self.node.clone(), peer: newest.clone() };
+            return Err(DriverError::Failed(cause.to_string()));
         };
         // The switchover continues from where this node's store follows the next master.
         self.follow(driver, newest, &dial).await?;

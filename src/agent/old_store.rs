@@ -3,16 +3,15 @@
 use std::path::{Path, PathBuf};
 
 use segue_base::atomic_file;
+use segue_store::cause::{Cause, StepError};
 use serde::{Deserialize, Serialize};
 
 use super::{
     Agent,
-    steps::{StepContext, StepError, StepRun},
+    steps::{StepContext, StepRun},
 };
 
 const FILE: &str = "upgrade-before.json";
-/// Number of users whose lost rights a reason names, so that it stays readable.
-const USERS_NAMED_MAX: usize = 3;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OldStore {
@@ -58,18 +57,7 @@ impl Agent {
             return Ok(());
         }
         let lost = context.driver.lost_rights(&old.rights).await?;
-        if lost.is_empty() {
-            return Ok(());
-        }
-        let named: Vec<&str> = lost.iter().take(USERS_NAMED_MAX).map(String::as_str).collect();
-        let more = match lost.len().saturating_sub(USERS_NAMED_MAX) {
-            0 => String::new(),
-            more => format!("; and {more} more"),
-        };
-        Err(StepError::NotYet(format!(
-            "users have fewer rights than before the upgrade: {}{more}",
-            named.join("; ")
-        )))
+        if lost.is_empty() { Ok(()) } else { Err(StepError::NotYet(Cause::RightsLost(lost))) }
     }
 }
 

@@ -13,7 +13,10 @@ use async_trait::async_trait;
 use parking_lot::Mutex;
 use segue_config::StoreAddress;
 use segue_core::{PeerName, StreamPosition};
-use segue_store::driver::{ClusterDriver, ClusterLimits, ClusterNode, Driver, Shard, SwitchoverControl};
+use segue_store::{
+    cause::{Cause, StepError},
+    driver::{ClusterDriver, ClusterLimits, ClusterNode, Driver, Shard, SwitchoverControl},
+};
 use segue_upgrade::{
     steps::{Action, Step},
     topology::{SMALL_NODES_MAX, Topology},
@@ -23,7 +26,7 @@ use segue_upgrade::{
 use super::{
     Agent,
     report::{REPORT_AGE_MAX, ReceivedReport, StoreReport},
-    steps::{StepContext, StepError, StepRun},
+    steps::{StepContext, StepRun},
 };
 
 /// Number of times that a step may ask the cluster in vain to move a role. Elections of two shards can collide once or twice.
@@ -174,10 +177,10 @@ impl Agent {
         nodes.retain(|(name, _)| transaction.topology.members.contains_key(name));
         let known: BTreeSet<_> = nodes.iter().map(|(name, _)| name).collect();
         if let Some(unknown) = transaction.topology.members.keys().find(|name| !known.contains(name)) {
-            return Err(StepError::Failed(format!(
-                "the config of {} names no [[peer]] {unknown}",
-                self.node
-            )));
+            return Err(StepError::Failed(Cause::MissingPeer {
+                node: self.node.clone(),
+                peer: unknown.clone(),
+            }));
         }
         let all = nodes.len();
         if matches!(step, Step::Stop | Step::GateAfter) {
@@ -186,7 +189,7 @@ impl Agent {
         let limits =
             ClusterLimits { nodes: all, away: all - nodes.len(), lag_bytes_max: upgrade.lag_bytes_max };
         let nodes = to_ask(nodes, &self.node, &transaction.topology);
-        Ok(cluster(&**driver)?.check(&nodes, limits).await?)
+        cluster(&**driver)?.check_health(&nodes, limits).await
     }
 
     /// Moves the master's role from this node's store to a replica of its shard.
@@ -207,7 +210,7 @@ impl Agent {
         self.tell_pauses(run, claimed.pauses, moved.is_ok()).await;
         run.vain_pauses += u32::from(has_paused && moved.is_err());
         match moved {
-            Err(error) if run.vain_pauses >= VAIN_PAUSES_MAX => Err(StepError::Failed(format!(
+            Err(error) if run.vain_pauses >= VAIN_PAUSES_MAX => Err(StepError::failed(format!(
                 "{error}; no more than {VAIN_PAUSES_MAX} tries are made, because each may pause the writes of the shard for 5 s"
             ))),
             moved => Ok(moved?),
@@ -238,9 +241,9 @@ fn to_ask(mut nodes: Vec<ClusterNode>, own: &PeerName, topology: &Topology) -> V
 }
 
 fn cluster(driver: &dyn Driver) -> Result<&dyn ClusterDriver, StepError> {
-    driver.cluster().ok_or_else(|| {
-        StepError::Failed("the driver of this node controls no cluster with shards".to_owned())
-    })
+    driver
+        .cluster()
+        .ok_or_else(|| StepError::failed("the driver of this node controls no cluster with shards"))
 }
 
 /// Lets a role move only if all sidecars agree that this is still to be done.

@@ -1,16 +1,20 @@
 //! Checks that a release would start on this node, while the store still runs.
 //!
 //! The hook `check_start` tries it. Without that hook, the sidecar looks for options that the old release doesn't know in the
-//! files that the store names: a newer store writes them by `CONFIG REWRITE`, and a sentinel calls that at each failover.
+//! files that the store names: a newer server adds them when it rewrites its config, which a manager requests at each failover.
 
 use segue_core::Release;
-use segue_store::{config_file, driver::StoreStatus};
+use segue_store::{
+    cause::{Cause, StepError},
+    config_file,
+    driver::StoreStatus,
+};
 use segue_upgrade::steps::Generation;
 
 use super::{
     Agent, is_release,
     old_store::OldStore,
-    steps::{StepContext, StepError, StepRun, release_of},
+    steps::{StepContext, StepRun, release_of},
 };
 
 impl Agent {
@@ -24,7 +28,7 @@ impl Agent {
             // The old release runs with these files, so an objection may be about a change that is meant for the new one.
             let checked = self.check_files(context, &context.transaction.from, run).await;
             if let Err(StepError::Failed(why) | StepError::NotYet(why)) = checked {
-                run.output.push(why);
+                run.output.push(why.to_string());
             }
             return Ok(());
         }
@@ -64,11 +68,16 @@ impl Agent {
         let Some(hook) = &context.upgrade.hooks.check_start else { return Ok(()) };
         let checked = self.run_hook_for(generation, hook, context, run).await;
         checked.map_err(|error| match error {
-            StepError::Failed(why) => {
-                let release = release_of(&context.transaction, generation);
-                StepError::Failed(format!("{release} would not start on {}: {why}", self.node))
-            }
-            StepError::NotYet(why) => StepError::NotYet(why),
+            StepError::Failed(why) => self.would_not_start(release_of(&context.transaction, generation), why),
+            waits => waits,
+        })
+    }
+
+    fn would_not_start(&self, release: &Release, why: Cause) -> StepError {
+        StepError::Failed(Cause::WouldNotStart {
+            release: release.clone(),
+            node: self.node.clone(),
+            why: Box::new(why),
         })
     }
 
@@ -99,14 +108,8 @@ impl Agent {
                 }
             };
             if let Some(unknown) = self.relay.protocol().unknown_setting(&text, release) {
-                return Err(StepError::Failed(format!(
-                    "{release} would not start on {}: it does not know {}, which is in the configuration file {}, line {}; \
-                     remove that, or keep a file for each release and set the hook check_start",
-                    self.node,
-                    unknown.name,
-                    file.display(),
-                    unknown.line
-                )));
+                let why = Cause::UnknownSetting { name: unknown.name, file, line: unknown.line };
+                return Err(self.would_not_start(release, why));
             }
         }
         Ok(())

@@ -4,18 +4,21 @@
 //! sidecar that was restarted can continue.
 
 use std::{
-    path::PathBuf,
     sync::{Arc, atomic::Ordering::Relaxed},
     time::{Duration, Instant},
 };
 
-use segue_base::process;
+use segue_api::code::Code;
 use segue_config::{
     StoreAddress, Upgrade,
     hook::{Hook, Placeholder},
 };
 use segue_core::{Protocol, Release, Verdict};
-use segue_store::driver::{Driver, DriverError, StoreStatus};
+use segue_hosts::hooks;
+use segue_store::{
+    cause::{Cause, StepError},
+    driver::{Driver, StoreStatus},
+};
 use segue_upgrade::{
     steps::{Action, Generation},
     transaction::Transaction,
@@ -29,7 +32,7 @@ pub(super) const REPORT_TIME: Duration = Duration::from_secs(3);
 /// gone down, or may never have come up.
 const POLLS_BEFORE_RESTART: u32 = 15;
 
-/// Time after a hook within which sentinels that it has replaced are back. Each speaks every 2 s.
+/// Time after a hook within which the managers that it restarted are back.
 const MANAGER_TIME_MAX: Duration = Duration::from_secs(20);
 
 /// The state of one attempt at a step, across its tries.
@@ -49,12 +52,6 @@ pub struct StepRun<'a> {
     pub vain_pauses: u32,
 }
 
-/// Reason why a try ended before the step was done.
-pub enum StepError {
-    NotYet(String),
-    Failed(String),
-}
-
 impl<'a> StepRun<'a> {
     pub const fn new(action: &'a Action) -> Self {
         Self {
@@ -65,16 +62,6 @@ impl<'a> StepRun<'a> {
             failed_polls: 0,
             write_pause: None,
             vain_pauses: 0,
-        }
-    }
-}
-
-impl From<DriverError> for StepError {
-    fn from(error: DriverError) -> Self {
-        match error {
-            // An operator can change the store's settings meanwhile.
-            DriverError::NotYet(why) | DriverError::NoLogin(why) => Self::NotYet(why),
-            DriverError::Failed(why) => Self::Failed(why),
         }
     }
 }
@@ -101,29 +88,23 @@ impl Agent {
         }
         match context.driver.status().await {
             Ok(own) if own.is_master && !self.keeps_role(context) => {
-                let why = format!(
-                    "the store of {} is still master, and is not stopped, because writes would be lost",
-                    self.node
-                );
-                return Err(StepError::Failed(why));
+                return Err(StepError::Failed(Cause::StillMaster(self.node.clone())));
             }
             Ok(own) if own.is_saving && self.is_early(run.action, context) => {
-                let why = "the store has to write its data out before it can stop";
-                return Err(StepError::NotYet(why.to_owned()));
+                return Err(StepError::not_yet("the store has to write its data out before it can stop"));
             }
             Ok(own) if !run.hook_done => {
                 // Without its store, the manager would have to find out by itself where clients can write.
                 if let Some(manager) = context.driver.managers().iter().find(|m| m.names_own_store) {
-                    let who = &manager.description;
-                    return Err(StepError::NotYet(format!(
-                        "the {who} still lead clients to this store, which is no longer master"
-                    )));
+                    return Err(StepError::NotYet(Cause::ManagerBehind {
+                        manager: manager.description.clone(),
+                    }));
                 }
                 // On the way up, a gate waits for all of them.
                 if self.target_generation(&context.transaction) == Generation::Old
                     && let Some(why) = context.driver.needed_manager()
                 {
-                    return Err(StepError::NotYet(why));
+                    return Err(StepError::NotYet(Cause::Family(Code::GateManager, why)));
                 }
                 self.check_shards(context, run.action.step).await?;
                 self.await_master_moved(context, run).await?;
@@ -134,9 +115,7 @@ impl Agent {
         }
         self.run_once(&context.upgrade.hooks.stop, context, run).await?;
         match context.driver.status().await {
-            Ok(_) => {
-                Err(StepError::NotYet("the stop hook has ended, and the store still answers".to_owned()))
-            }
+            Ok(_) => Err(StepError::NotYet(Cause::StillRuns)),
             Err(_) => Ok(()),
         }
     }
@@ -147,9 +126,7 @@ impl Agent {
         run: &mut StepRun<'_>,
     ) -> Result<(), StepError> {
         if !run.hook_done && context.driver.status().await.is_ok() {
-            let why =
-                format!("the store of {} runs again: disable what starts it besides the hooks", self.node);
-            return Err(StepError::Failed(why));
+            return Err(StepError::Failed(Cause::RunsAgain(self.node.clone())));
         }
         self.run_once(&context.upgrade.hooks.set_aside, context, run).await
     }
@@ -180,15 +157,12 @@ impl Agent {
         if !(own.is_master || self.was_second_master.load(Relaxed)) {
             return Ok(());
         }
-        let why = format!(
-            "the start hook started the store as a second master; it now replicates from {master}, and what clients \
-             wrote to it meanwhile is lost; change the hook so that it starts the store as a secondary"
-        );
+        let cause = Cause::SecondMaster { master: master.clone() };
         match generation {
-            Generation::New => Err(StepError::Failed(why)),
+            Generation::New => Err(StepError::Failed(cause)),
             // A rollback must not fail because of it: the node is needed on the old release.
             Generation::Old => {
-                run.output.push(why);
+                run.output.push(cause.to_string());
                 Ok(())
             }
         }
@@ -205,23 +179,21 @@ impl Agent {
             && *master == self.node
         {
             return match own {
-                StoreStatus { loading: true, .. } => {
-                    Err(StepError::NotYet("the store is loading its data".to_owned()))
-                }
+                StoreStatus { loading: true, .. } => Err(StepError::NotYet(Cause::Loading)),
                 StoreStatus { is_master: false, .. } if self.keeps_role(context) => {
-                    Err(StepError::NotYet("the store is not master yet".to_owned()))
+                    Err(StepError::not_yet("the store is not master yet"))
                 }
                 _ => Ok(()),
             };
         }
         self.follow_master(context, &own).await?;
         let own = context.driver.status().await?;
-        let not_yet = |why: &str| Err(StepError::NotYet(why.to_owned()));
+
         if own.loading {
-            return not_yet("the store is loading its data");
+            return Err(StepError::NotYet(Cause::Loading));
         }
         if own.is_master || !own.link_up {
-            return not_yet("the store is not linked with its master yet");
+            return Err(StepError::NotYet(Cause::Unlinked { is_starting: true }));
         }
         self.check_lag(context, &own).await
     }
@@ -234,7 +206,7 @@ impl Agent {
             return Ok(());
         };
         let master = context.driver.status_of(&store).await?;
-        if master.replication_id != own.replication_id {
+        if behind_bytes(own, &master).is_none() {
             return Ok(());
         }
         // This node's store is asked again after its master, so that it does not seem to be behind when it is not.
@@ -242,9 +214,7 @@ impl Agent {
         let behind = behind_bytes(&own, &master).unwrap_or(0);
         if behind > context.upgrade.lag_bytes_max {
             let max = context.upgrade.lag_bytes_max;
-            return Err(StepError::NotYet(format!(
-                "the store is {behind} bytes behind its master (lag_bytes_max = {max})"
-            )));
+            return Err(StepError::NotYet(Cause::Lag { behind, max }));
         }
         Ok(())
     }
@@ -268,7 +238,7 @@ impl Agent {
         let expected = release_of(&context.transaction, generation);
         match registered {
             Some(registered) if is_release(&registered, expected) => self.await_managers(context, run),
-            _ => Err(StepError::NotYet(format!(
+            _ => Err(StepError::not_yet(format!(
                 "the other sidecars don't know yet that the store runs {expected}"
             ))),
         }
@@ -283,7 +253,7 @@ impl Agent {
         }
         let Some(why) = context.driver.silent_manager(Some(hook_ended_at)) else { return Ok(()) };
         if hook_ended_at.elapsed() < MANAGER_TIME_MAX {
-            return Err(StepError::NotYet(why));
+            return Err(StepError::NotYet(Cause::Family(Code::GateManager, why)));
         }
         run.output.push(why);
         Ok(())
@@ -300,9 +270,7 @@ impl Agent {
             Some(found) if is_release(&found, expected) => Ok(()),
             found => {
                 let found = found.map_or_else(|| format!("{} {}", own.store, own.version), |r| r.to_string());
-                Err(StepError::Failed(format!(
-                    "the store is {found} and not {expected}: see the install and start hooks"
-                )))
+                Err(StepError::Failed(Cause::NotInstalledRelease { found, expected: expected.clone() }))
             }
         }
     }
@@ -325,21 +293,26 @@ impl Agent {
                     run.output.push("the store does not answer: it is started again".to_owned());
                     self.run_hook(&context.upgrade.hooks.start, context, run).await?;
                 }
-                Err(StepError::NotYet(format!("the store does not answer: {error}")))
+                Err(StepError::NotYet(Cause::StoreSilent(error)))
             }
         }
     }
 
     async fn follow_master(&self, context: &StepContext, own: &StoreStatus) -> Result<(), StepError> {
         let Some(master) = context.transaction.topology.master_of(&self.node) else {
-            return Err(StepError::NotYet("the sidecars have not agreed on a master yet".to_owned()));
+            return Err(StepError::not_yet("the sidecars have not agreed on a master yet"));
         };
         if context.transaction.topology.has_shards() {
             return self.follow_in_shard(context, master).await;
         }
         let Some(dial) = self.dial(master).filter(|_| *master != self.node) else { return Ok(()) };
         if own.is_master || own.follows.as_ref() != Some(&dial) {
-            self.follow(&*context.driver, master, &dial).await?;
+            self.follow(&*context.driver, master, &dial).await.map_err(|error| match error.into() {
+                StepError::NotYet(why) if own.loading => {
+                    StepError::NotYet(Cause::Family(Code::GateLoading, why.to_string()))
+                }
+                error => error,
+            })?;
         }
         Ok(())
     }
@@ -369,8 +342,8 @@ impl Agent {
             let is_known =
                 context.transaction.topology.master_of(&self.node).is_some_and(|master| *master != self.node);
             if !is_known {
-                return Err(StepError::NotYet(
-                    "the sidecars have not agreed on another node as the master yet".to_owned(),
+                return Err(StepError::not_yet(
+                    "the sidecars have not agreed on another node as the master yet",
                 ));
             }
         }
@@ -386,19 +359,13 @@ impl Agent {
         run: &mut StepRun<'_>,
     ) -> Result<(), StepError> {
         let value = |placeholder| self.placeholder_value(placeholder, &context.transaction, generation);
-        let (program, arguments) = hook.render(value);
+
         let left = self.time_left(run.action).unwrap_or_default();
         let time_max = context.upgrade.hooks.time_max.min(left.saturating_sub(REPORT_TIME).max(left / 2));
-        let result = process::run_noted(&self.hook_note("hook"), &program, &arguments, time_max).await;
+        let (output, ended) = hooks::run("hook", hook, value, &self.config().state.dir, time_max).await;
         *self.hook_ended_at.lock() = Some(Instant::now());
-        let ended = result.explained().map_err(StepError::Failed);
-        run.output.extend(result.output);
-        ended
-    }
-
-    /// Returns the file that notes a running hook.
-    pub(super) fn hook_note(&self, name: &str) -> PathBuf {
-        self.config().state.dir.join(format!("{name}.running"))
+        run.output.extend(output);
+        ended.map_err(StepError::Failed)
     }
 
     fn placeholder_value(

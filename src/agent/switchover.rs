@@ -6,12 +6,15 @@ use async_trait::async_trait;
 use parking_lot::Mutex;
 use segue_config::StoreAddress;
 use segue_core::{PeerName, StreamPosition};
-use segue_store::driver::{StoreStatus, Switchover, SwitchoverControl};
+use segue_store::{
+    cause::{Cause, StepError},
+    driver::{StoreStatus, Switchover, SwitchoverControl},
+};
 use segue_upgrade::{format, state::Entry, steps::Action, transaction::Transaction};
 
 use super::{
     Agent,
-    steps::{StepContext, StepError, StepRun},
+    steps::{StepContext, StepRun},
 };
 
 impl Agent {
@@ -22,11 +25,13 @@ impl Agent {
     ) -> Result<(), StepError> {
         let action = run.action;
         let Some(target) = &action.new_master else {
-            return Err(StepError::Failed(format!("action {} names no new master", action.id)));
+            return Err(StepError::failed(format!("action {} names no new master", action.id)));
         };
         let (Some(store), Some(dial)) = (self.store_of(target), self.dial(target)) else {
-            let why = format!("the config of {} names no [[peer]] {target}", self.node);
-            return Err(StepError::Failed(why));
+            return Err(StepError::Failed(Cause::MissingPeer {
+                node: self.node.clone(),
+                peer: target.clone(),
+            }));
         };
         if context.transaction.topology.has_shards() {
             return self.move_in_shard(context, run, &store).await;
@@ -35,8 +40,8 @@ impl Agent {
         let StepContext { driver, upgrade, transaction } = context;
         let own = driver.status().await?;
         if self.yield_role(&**driver, transaction, &own).await? {
-            return Err(StepError::NotYet(
-                "the store was restarted as a master; it now replicates from the new master".to_owned(),
+            return Err(StepError::not_yet(
+                "the store was restarted as a master; it now replicates from the new master",
             ));
         }
         // An interrupted move must go on, also if this fails: there may be no master.
@@ -48,13 +53,13 @@ impl Agent {
             && let Some(store) = self.store_of(&earlier)
             && driver.status_of(&store).await.is_ok_and(|status| status.is_master)
         {
-            return Err(StepError::NotYet(format!(
+            return Err(StepError::not_yet(format!(
                 "{earlier} is master already, but the sidecars have not agreed on that yet"
             )));
         }
         let switchover = Switchover { to: store, dial, pause_time_max: upgrade.pause_time_max };
         let fence = Fence { agent: self, action, target, own, transaction, pauses: Mutex::default() };
-        let moved = driver.switch_over(&switchover, &fence).await;
+        let moved = driver.move_role(&switchover, &fence).await;
         self.tell_pauses(run, fence.pauses, moved.is_ok()).await;
         let moved = moved?;
         if moved.had_moved && run.write_pause.is_none() {
@@ -71,13 +76,12 @@ impl Agent {
     ///
     /// # Errors
     /// The reason, with the remedy.
-    pub(super) async fn check_dial(&self, node: &PeerName, dial: &StoreAddress) -> Result<(), String> {
-        self.relay.try_dial(dial).await.map_err(|error| {
-            format!(
-                "the store of {} could not follow {node} at {dial} ({error}): start the sidecar of {node}, or correct \
-                 dial in [[peer]] {node} on {}",
-                self.node, self.node
-            )
+    pub(super) async fn check_dial(&self, node: &PeerName, dial: &StoreAddress) -> Result<(), Cause> {
+        self.relay.try_dial(dial).await.map_err(|error| Cause::DialSilent {
+            node: self.node.clone(),
+            peer: node.clone(),
+            dial: dial.clone(),
+            error: error.to_string(),
         })
     }
 

@@ -6,6 +6,7 @@
 //! Internal crate. It may depend on `segue-core` and serde. It does no I/O, because the planner uses it.
 
 pub mod agreement;
+pub mod code;
 pub mod strategy;
 pub mod tap;
 pub mod upgrade;

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::TranslationAuditEntry;
+use super::{TranslationAuditEntry, code::Codes};
 
 /// Response of `GET /v1/upgrade`: the upgrade as this node knows it.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -198,6 +198,9 @@ pub struct TransactionStatus {
     pub left_is_at_least: bool,
     /// Next step, for an operator.
     pub next: Option<String>,
+    /// Codes of the reasons in this status. Absent if the upgrade began below format level 9.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub codes: Option<Codes>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -48,6 +48,14 @@ pub struct CommandResult {
     pub errors: Vec<String>,
 }
 
+/// The way in which a command failed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Fault {
+    NotStarted,
+    Failed,
+    TimedOut,
+}
+
 impl CommandResult {
     /// Returns the reason of a failure with what the program said about it: the end of its standard error, or else the last
     /// line of its output.
@@ -74,6 +82,16 @@ pub async fn run_noted(
     arguments: &[String],
     time_max: Duration,
 ) -> CommandResult {
+    run_noted_with_fault(note, program, arguments, time_max).await.0
+}
+
+/// Does what [`run_noted`] does, and also returns the kind of a failure.
+pub async fn run_noted_with_fault(
+    note: &Path,
+    program: &str,
+    arguments: &[String],
+    time_max: Duration,
+) -> (CommandResult, Option<Fault>) {
     end_noted(note).await;
     let result = run_with(program, arguments, time_max, Some(note)).await;
     remove_note(note);
@@ -147,7 +165,7 @@ impl Noted {
 /// Runs a program. If it exceeds `time_max`, or if the returned future is dropped, the program and all that it started
 /// are killed.
 pub async fn run(program: &str, arguments: &[String], time_max: Duration) -> CommandResult {
-    run_with(program, arguments, time_max, None).await
+    run_with(program, arguments, time_max, None).await.0
 }
 
 async fn run_with(
@@ -155,17 +173,17 @@ async fn run_with(
     arguments: &[String],
     time_max: Duration,
     note: Option<&Path>,
-) -> CommandResult {
+) -> (CommandResult, Option<Fault>) {
     let mut command = Command::new(program);
     command.args(arguments).stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
     let (mut child, mut group) = match ProcessGroup::spawn(&mut command) {
         Ok(spawned) => spawned,
         Err(error) => {
-            return CommandResult {
-                ended: Err(format!("cannot run {program}: {error}")),
-                output: Vec::new(),
-                errors: Vec::new(),
-            };
+            let ended = Err(format!("cannot run {program}: {error}"));
+            return (
+                CommandResult { ended, output: Vec::new(), errors: Vec::new() },
+                Some(Fault::NotStarted),
+            );
         }
     };
     if let Some(note) = note {
@@ -173,6 +191,7 @@ async fn run_with(
     }
     let mut output = Output::from_child(&mut child);
     let ended = timeout(time_max, output.read_until_exit(&mut child)).await;
+    let fault = if ended.is_ok() { Fault::Failed } else { Fault::TimedOut };
     let ended = match ended {
         Ok(Ok(status)) => outcome(program, status),
         Ok(Err(error)) => Err(format!("cannot wait for {program}: {error}")),
@@ -187,7 +206,8 @@ async fn run_with(
     group.release();
     let _closed = timeout(OUTPUT_GRACE, output.read_until_closed()).await;
     let (output, errors) = output.finish();
-    CommandResult { ended, output, errors }
+    let fault = ended.is_err().then_some(fault);
+    (CommandResult { ended, output, errors }, fault)
 }
 
 fn outcome(program: &str, status: ExitStatus) -> Result<(), String> {

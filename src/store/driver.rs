@@ -13,6 +13,8 @@ use segue_base::tls::Keys;
 use segue_config::{Credentials, StoreAddress};
 use segue_core::{Capabilities, Content, Held, PeerName, StreamPosition};
 
+use crate::cause::StepError;
+
 /// Options for a connection to a store.
 #[derive(Clone)]
 pub struct ConnectOptions {
@@ -291,6 +293,11 @@ pub trait Driver: Send + Sync + 'static {
         Ok(Vec::new())
     }
 
+    /// Does what [`Driver::check_supported`] does. A driver overrides this if its causes have codes.
+    async fn preflight(&self) -> Result<Vec<String>, StepError> {
+        Ok(self.check_supported().await?)
+    }
+
     /// Finds out what a store would refuse in an upgrade, without changing it. With `compares_keys`, reading keys counts as
     /// needed. A driver that can't tell returns an empty survey.
     async fn survey(&self, _store: &StoreAddress, _compares_keys: bool) -> Result<Survey, DriverError> {
@@ -316,6 +323,12 @@ pub trait Driver: Send + Sync + 'static {
     /// as the sidecar may ask for them. Names of hosts end with `-ip`, names of ports with `-port`.
     async fn announced(&self) -> Result<Vec<(&'static str, String)>, DriverError> {
         Ok(Vec::new())
+    }
+
+    /// Explains why managers need the server to announce its address while interception hides it.
+    fn hidden_address(&self) -> &'static str {
+        "managers watch the servers, and [intercept] mode = \"redirect\" shows a master its replicas at its own address, so \
+         they would make it a replica of itself: use mode = \"tproxy\""
     }
 
     /// Returns the status of another node's store, at the address by which the sidecar reaches it.
@@ -346,6 +359,15 @@ pub trait Driver: Send + Sync + 'static {
         switchover: &Switchover,
         control: &(dyn SwitchoverControl + '_),
     ) -> Result<Moved, DriverError>;
+
+    /// Does what [`Driver::switch_over`] does. A driver overrides this if its causes have codes.
+    async fn move_role(
+        &self,
+        switchover: &Switchover,
+        control: &(dyn SwitchoverControl + '_),
+    ) -> Result<Moved, StepError> {
+        Ok(self.switch_over(switchover, control).await?)
+    }
 
     /// Returns who else decides which store is master, as [`Driver::watch_managers`] has found out.
     fn managers(&self) -> Vec<Manager> {
@@ -438,6 +460,11 @@ pub trait ClusterDriver: Send + Sync {
     /// # Errors
     /// [`DriverError::NotYet`] names the node and what is wrong there.
     async fn check(&self, nodes: &[ClusterNode], limits: ClusterLimits) -> Result<(), DriverError>;
+
+    /// Does what [`ClusterDriver::check`] does. A driver overrides this if its causes have codes.
+    async fn check_health(&self, nodes: &[ClusterNode], limits: ClusterLimits) -> Result<(), StepError> {
+        Ok(self.check(nodes, limits).await?)
+    }
 
     /// Makes this node's store a replica in the shard of `master`, unless the cluster has made it a replica by itself.
     ///

@@ -13,6 +13,9 @@
 //! | 6 | 0.2.0 | nodes that host a part of a manager, of which one is upgraded at a time ([`NodeView::hosts_manager`]); changes of the translation that end by themselves ([`Entry::EndTranslation`]) |
 //! | 7 | 0.3.0 | a master that keeps its role while it is upgraded ([`UpgradeStrategy::master_restart`]) |
 //! | 8 | 0.3.0 | the state of a large cluster as a log in an etcd; no offsets of such a cluster while their master answers ([`Topology::level_offsets`]) |
+//! | 9 | after 0.3.0 | the code of each reason ([`Entry::Obstructed`]) |
+//!
+//! A release adds at most one level.
 //!
 //! A sidecar announces the highest level that it knows inside its version (`0.2.0+format.2`), because that text has
 //! always been part of the registry: sidecars of level 1 keep it, also in the snapshots that they send.
@@ -40,7 +43,7 @@ use super::{
 /// Level of a state that says none.
 pub const FIRST: u32 = 1;
 /// Highest level that this sidecar knows.
-pub const NEWEST: u32 = 8;
+pub const NEWEST: u32 = 9;
 
 /// Level from which on [`Entry::Observe`] takes the place of [`Entry::Seen`].
 pub const OBSERVE: u32 = 2;
@@ -80,6 +83,9 @@ pub const ETCD_LOG: u32 = 8;
 
 /// Level from which on a large cluster agrees on offsets only where a master is down. Earlier sidecars would show the others as a lag of 0.
 pub const LEVEL_OFFSETS: u32 = 8;
+
+/// First level at which a transaction stores the codes of its reasons.
+pub const CODES: u32 = 9;
 
 /// Field that a state begins with from level 2 on. Sidecars of level 1 don't know it and refuse such a state, which
 /// they would misread otherwise.

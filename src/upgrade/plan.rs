@@ -15,6 +15,7 @@
 
 use std::collections::BTreeMap;
 
+use segue_api::code::Code;
 use segue_core::{PeerName, Release};
 use serde::{Deserialize, Serialize};
 
@@ -158,6 +159,7 @@ impl Transaction {
             started_at: now,
             steps: 0,
             barrier_open: false,
+            codes: None,
         };
         let mut actions = Vec::new();
         for name in transaction.nodes.keys().cloned().collect::<Vec<_>>() {
@@ -205,6 +207,7 @@ impl Transaction {
             Command::Abort => {
                 self.pending.clear();
                 self.paused = None;
+                self.note_halt(None);
                 self.phase = Phase::Failed { reason: "the operator aborted it".to_owned() };
             }
             Command::Rollback { accept_losses } => {
@@ -252,7 +255,26 @@ impl Transaction {
 
     /// Pauses the transaction. A transaction that is paused already keeps its first reason, which is the one to solve.
     fn pause(&mut self, node: Option<PeerName>, cause: PauseCause, why: String) {
-        self.paused.get_or_insert(Pause { node, cause, why });
+        if self.paused.is_none() {
+            self.note_halt(node.as_ref());
+            self.paused = Some(Pause { node, cause, why });
+        }
+    }
+
+    /// Records the code of a node's latest reason to wait or to fail.
+    pub(super) fn note_code(&mut self, node: &PeerName, code: Option<Code>) {
+        let Some(codes) = &mut self.codes else { return };
+        match code {
+            Some(code) => codes.nodes.insert(node.clone(), code),
+            None => codes.nodes.remove(node),
+        };
+    }
+
+    /// Records that the transaction pauses or fails for the latest reason of this node.
+    fn note_halt(&mut self, node: Option<&PeerName>) {
+        if let Some(codes) = &mut self.codes {
+            codes.halt = node.and_then(|node| codes.nodes.get(node)).copied();
+        }
     }
 
     /// Takes over an observed topology. A master that differs from the transaction's was made by somebody else. Its
@@ -315,6 +337,7 @@ impl Transaction {
         match self.phase {
             Phase::Preflight => {
                 self.pending.clear();
+                self.note_halt(Some(&action.node));
                 self.phase = Phase::Failed { reason: why };
             }
             // There is no way back from here, so the step is repeated until it succeeds.
@@ -408,6 +431,7 @@ impl Transaction {
         if let Some(node) = self.nodes.get_mut(&name) {
             node.blocked = Some(why.clone());
         }
+        self.note_code(&name, Some(Code::GateReplica));
         self.pause(Some(name), PauseCause::Gate, why);
     }
 

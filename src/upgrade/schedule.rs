@@ -153,6 +153,7 @@ impl Transaction {
             }
         }
         self.steps += 1;
+        self.note_code(&node, None);
         let id = ActionId { transaction: self.id, step: self.steps, attempt };
         let action = Action { id, node, step, generation, new_master, deadline };
         self.pending.push(Pending { action: action.clone(), asked_at: now, waits_for: None });

@@ -5,7 +5,11 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use segue_api::{TranslationAuditEntry, TranslationChange, agreement::StateMachine};
+use segue_api::{
+    TranslationAuditEntry, TranslationChange,
+    agreement::StateMachine,
+    code::{Code, Codes},
+};
 use segue_core::{PeerName, Release};
 use serde::{Deserialize, Serialize};
 
@@ -167,6 +171,8 @@ pub enum Entry {
     Translate { at: Timestamp, who: String, change: TranslationChange },
     /// Tells that the newest change of the translation has ended by itself; from format level 6 on.
     EndTranslation { begun_at_unix_s: u64 },
+    /// Like `Ended`, for a reason that has a code; from format level 9 on.
+    Obstructed { at: Timestamp, id: ActionId, outcome: Outcome, output: Vec<String>, code: Code },
 }
 
 /// Response of the state to an entry.
@@ -204,7 +210,10 @@ impl StateMachine for State {
             Entry::Seen { at, topology } => self.apply_event(Event::Seen(topology), at),
             Entry::Tick { at } => self.apply_event(Event::Tick, at),
             Entry::Claim { at, id } => self.claim(id, at),
-            Entry::Ended { at, id, outcome, output } => self.end_action(id, outcome, output, at),
+            Entry::Ended { at, id, outcome, output } => self.end_action(id, outcome, None, output, at),
+            Entry::Obstructed { at, id, outcome, output, code } => {
+                self.end_action(id, outcome, Some(code), output, at)
+            }
             Entry::Command { at, who, command } => self.command(&who, command, at),
             Entry::Translate { at, who, change } => self.translate(at, who, change),
             Entry::EndTranslation { begun_at_unix_s } => self.end_translation(begun_at_unix_s),
@@ -316,6 +325,7 @@ impl State {
             Err(why) => EntryResponse::Rejected(why.to_string()),
             Ok((mut transaction, _)) => {
                 transaction.ran = ran;
+                transaction.codes = (self.format >= format::CODES).then(Codes::default);
                 self.next_transaction = id + 1;
                 self.claimed.clear();
                 if let Some(over) = self.transaction.replace(transaction) {
@@ -376,6 +386,7 @@ impl State {
         &mut self,
         id: ActionId,
         outcome: Outcome,
+        code: Option<Code>,
         output: Vec<String>,
         at: Timestamp,
     ) -> EntryResponse {
@@ -404,6 +415,9 @@ impl State {
                 label: label.to_owned(),
                 took_ms: at.0.saturating_sub(asked_at.0),
             });
+        }
+        if let Some(transaction) = &mut self.transaction {
+            transaction.note_code(&action.node, code);
         }
         self.journal(at, Some(action.node), Some(id), &text);
         self.apply_event(Event::Ended(id, outcome), at)

@@ -2,7 +2,11 @@
 
 use std::collections::BTreeSet;
 
-use segue_api::{TranslationChange, agreement::StateMachine};
+use segue_api::{
+    TranslationChange,
+    agreement::StateMachine,
+    code::{Code, Codes},
+};
 use segue_consensus::raft::ENTRY_BYTES_MAX;
 use segue_core::PeerName;
 
@@ -78,6 +82,32 @@ fn all_done(state: &mut State) {
 fn assert_rejected(response: EntryResponse, expected: &str) {
     let EntryResponse::Rejected(reason) = response else { panic!("{response:?}") };
     assert!(reason.contains(expected), "{reason}");
+}
+
+#[test]
+fn the_code_of_a_reason_follows_it_into_a_pause_and_ends_with_its_step() {
+    let mut state = State { format: format::CODES, ..State::default() };
+    assert_eq!(start(&mut state, "redis-8.0"), EntryResponse::Done);
+    let codes = |state: &State| state.transaction.as_ref().unwrap().codes.clone().unwrap();
+    let wait = |state: &mut State, code| {
+        let (id, outcome) = (pending(state).unwrap(), Outcome::NotYet("in any words".to_owned()));
+        state.apply(Entry::Obstructed { at: AT, id, outcome, output: Vec::new(), code });
+        id
+    };
+    for _ in ["n1", "n2"] {
+        let preflight = wait(&mut state, Code::StoreSilent);
+        done(&mut state, preflight);
+    }
+    assert_eq!(codes(&state), Codes::default());
+    wait(&mut state, Code::GateLag);
+    let nodes = [("n2".into(), Code::GateLag)].into();
+    assert_eq!(codes(&state), Codes { halt: None, nodes });
+    state.apply(Entry::Tick { at: AT.after(UpgradeStrategy::default().gate_time_max) });
+    assert_eq!((codes(&state).halt, codes(&state).nodes.len()), (Some(Code::GateLag), 1));
+    command(&mut state, Command::Resume);
+    command(&mut state, Command::Pause);
+    assert_eq!(codes(&state), Codes::default());
+    assert_eq!(started().transaction.unwrap().codes, None, "older sidecars would compute another state");
 }
 
 #[test]

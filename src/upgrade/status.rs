@@ -229,6 +229,7 @@ fn transaction_status(transaction: &Transaction, state: &State, now: Timestamp) 
         left_ms: left.filter(|_| !over && transaction.paused.is_none()),
         left_is_at_least,
         next: next.map(|next| describe_with_node(&next.event, transaction)),
+        codes: transaction.codes.clone(),
     }
 }
 

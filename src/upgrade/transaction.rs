@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use segue_api::code::Codes;
 use segue_core::{PeerName, Release};
 use serde::{Deserialize, Serialize};
 
@@ -48,6 +49,9 @@ pub struct Transaction {
     pub(super) steps: u64,
     /// True once the operator has let the master be upgraded; see `hold_before_master`.
     pub(super) barrier_open: bool,
+    /// Codes of the reasons in this transaction, if it began at a format level that has them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) codes: Option<Codes>,
 }
 
 /// The snapshot that the hook `save_snapshot` has made.

@@ -2,7 +2,7 @@
 
 use std::{ffi::OsStr, path::Path};
 
-use segue_agent::{gates::full_disk, preflight};
+use segue_agent::{gates::space_obstacle, preflight};
 use segue_config::{Config, ReleaseSetting, Upgrade, upgrade::DriverKind};
 
 use super::Findings;
@@ -37,7 +37,7 @@ pub fn check(config: &Config, search_path: Option<&OsStr>, findings: &mut Findin
     }
     check_dial(config, findings);
     check_programs(config, upgrade, search_path, findings);
-    let problem = full_disk(existing(&config.state.dir), upgrade);
+    let problem = space_obstacle(existing(&config.state.dir), upgrade).map(|cause| cause.to_string());
     findings.result("disk", node, problem, "state folder and data folder have room", "make room there");
 }
 

@@ -72,8 +72,8 @@ pub async fn check(config: &Config, findings: &mut Findings) -> Result<(), Failu
     if check_cluster(config, &*driver, is_complete, findings).await {
         return Ok(());
     }
-    if let Err(why) = preflight::check_announced(config, &*driver, is_watched).await {
-        findings.failed("sentinels", &config.node.id, why, "see docs/master.md, With Sentinel");
+    if let Err(why) = preflight::check_address(config, &*driver, is_watched).await {
+        findings.failed("sentinels", &config.node.id, why.to_string(), "see docs/master.md, With Sentinel");
     }
     check_ways_to_master(config, is_watched, findings);
     match driver.check_supported().await {

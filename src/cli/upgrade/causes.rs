@@ -1,74 +1,62 @@
-//! Causes for which an upgrade does not go on, each with a short code that never changes.
-//!
-//! `docs/troubleshooting.md` lists the codes. The reasons that nodes give are texts, which sidecars of all releases write, so
-//! their codes follow from the words in them.
+//! What `segue upgrade explain` lists, and the codes of reasons that were stored without one.
 
-use segue_api::upgrade::NodeProblem;
+use segue_api::{code::Code, upgrade::TransactionStatus};
 use serde::Serialize;
 
-pub(super) const MESH_OUT: &str = "mesh-out";
-pub(super) const MESH_MAJORITY: &str = "mesh-majority";
-pub(super) const SIDECAR_SILENT: &str = "sidecar-silent";
-pub(super) const STORE_SILENT: &str = "store-silent";
-pub(super) const STORE_LOOP: &str = "store-loop";
-pub(super) const STEP_RUNNING: &str = "step-running";
-pub(super) const STEP_WAITING: &str = "step-waiting";
-pub(super) const STEP_FAILED: &str = "step-failed";
-pub(super) const DECISION: &str = "decision";
-
-/// Codes with a part of each reason that they stand for. The first part that a reason contains counts.
-const REASONS: [(&str, &str); 44] = [
+/// Phrases in the reasons of sidecars up to format level 8, which store no codes. The first match applies. This table is
+/// frozen: a new cause gets a variant of [`segue_store::cause::Cause`].
+const RELEASED_PHRASES: [(Code, &str); 44] = [
     // Also contains what the hook said.
-    (NodeProblem::CLIENTS_MISLED, "clients may not find the new master"),
-    ("config-check", " would not start on "),
-    ("hook-missing", "hook can't run"),
-    ("hook-missing", "cannot run "),
-    ("hook-failed", " ended with "),
-    ("hook-timeout", " did not end within "),
-    ("second-master", "as a second master"),
-    ("wrong-release", "see the install and start hooks"),
-    ("wrong-release", "but the upgrade is from"),
-    ("wrong-role", "when the upgrade began"),
-    ("store-runs", "and the store still answers"),
-    ("store-runs", "disable what starts it besides the hooks"),
-    ("fixed-release", "would hide the new release"),
-    ("missing-peer", "names no [[peer]]"),
-    ("missing-upgrade", "has no [upgrade]"),
-    ("dial-silent", " could not follow "),
-    ("foreign-orders", "keeps telling it whom to follow"),
-    ("sentinel-rights", "and the sidecar can't hear them"),
-    ("sentinel-rights", "would lead clients to the old master when its role moves"),
-    ("sentinel-rights", "has to be asked for a failover when the master's role moves"),
-    ("sentinel-address", "would make it a replica of itself"),
-    ("sentinel-behind", "still lead clients to this store"),
-    ("shards-unknown", "its shards were not known when the upgrade began"),
-    ("master-stays", "the master's role can't move from"),
-    ("master-stays", "because the switchover failed"),
-    ("master-stays", "is still master, and is not stopped"),
-    ("gate-losses", "items were left out"),
-    ("gate-refused", " was refused ("),
-    ("gate-lag", "bytes behind its master"),
-    ("gate-loading", "is loading its data"),
-    ("gate-unlinked", "is not linked with its master"),
-    ("gate-keys", "keys differ from the master's"),
-    ("gate-rights", "users have fewer rights than before"),
-    ("gate-sentinel", " is not heard, which sends a message"),
-    ("gate-mesh", "voters of the mesh answer"),
-    ("gate-mesh", "the mesh has no leader"),
-    ("gate-secondary", "can take over from"),
-    ("gate-secondary", "can't be stopped while"),
-    ("gate-master", "no single master"),
-    ("gate-master", "have agreed on another one"),
-    ("gate-node", " is not in sync"),
-    ("disk-full", "bytes are free at"),
-    ("store-silent", "the store does not answer"),
-    ("gate-node", " does not answer"),
+    (Code::ClientsMisled, "clients may not find the new master"),
+    (Code::ConfigCheck, " would not start on "),
+    (Code::HookMissing, "hook can't run"),
+    (Code::HookMissing, "cannot run "),
+    (Code::HookFailed, " ended with "),
+    (Code::HookTimeout, " did not end within "),
+    (Code::SecondMaster, "as a second master"),
+    (Code::WrongRelease, "see the install and start hooks"),
+    (Code::WrongRelease, "but the upgrade is from"),
+    (Code::WrongRole, "when the upgrade began"),
+    (Code::StoreRuns, "and the store still answers"),
+    (Code::StoreRuns, "disable what starts it besides the hooks"),
+    (Code::FixedRelease, "would hide the new release"),
+    (Code::MissingPeer, "names no [[peer]]"),
+    (Code::MissingUpgrade, "has no [upgrade]"),
+    (Code::DialSilent, " could not follow "),
+    (Code::ForeignOrders, "keeps telling it whom to follow"),
+    (Code::ManagerRights, "and the sidecar can't hear them"),
+    (Code::ManagerRights, "would lead clients to the old master when its role moves"),
+    (Code::ManagerRights, "has to be asked for a failover when the master's role moves"),
+    (Code::ManagerAddress, "would make it a replica of itself"),
+    (Code::ManagerBehind, "still lead clients to this store"),
+    (Code::ShardsUnknown, "its shards were not known when the upgrade began"),
+    (Code::MasterStays, "the master's role can't move from"),
+    (Code::MasterStays, "because the switchover failed"),
+    (Code::MasterStays, "is still master, and is not stopped"),
+    (Code::GateLosses, "items were left out"),
+    (Code::GateRefused, " was refused ("),
+    (Code::GateLag, "bytes behind its master"),
+    (Code::GateLoading, "is loading its data"),
+    (Code::GateUnlinked, "is not linked with its master"),
+    (Code::GateKeys, "keys differ from the master's"),
+    (Code::GateRights, "users have fewer rights than before"),
+    (Code::GateManager, " is not heard, which sends a message"),
+    (Code::GateMesh, "voters of the mesh answer"),
+    (Code::GateMesh, "the mesh has no leader"),
+    (Code::GateReplica, "can take over from"),
+    (Code::GateReplica, "can't be stopped while"),
+    (Code::GateMaster, "no single master"),
+    (Code::GateMaster, "have agreed on another one"),
+    (Code::GateNode, " is not in sync"),
+    (Code::DiskFull, "bytes are free at"),
+    (Code::StoreSilent, "the store does not answer"),
+    (Code::GateNode, " does not answer"),
 ];
 
 /// Something that an upgrade waits for.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub(super) struct Cause {
-    /// Stable: a code of this file, the `cause` of a pause, or the `reason` of a refused link.
+    /// Stable: the label of a [`Code`], the `cause` of a pause, or the `reason` of a refused link.
     pub code: String,
     pub problem: String,
     pub remedy: String,
@@ -80,30 +68,25 @@ impl Cause {
     }
 }
 
-/// Returns the code of a reason that a node gives, if it has one.
-pub(super) fn code_of(reason: &str) -> Option<&'static str> {
-    REASONS.iter().find(|(_, part)| reason.contains(part)).map(|(code, _)| *code)
+/// Returns the code of the reason why the transaction is paused or has failed.
+pub(super) fn of_halt(transaction: &TransactionStatus, reason: &str) -> Option<Code> {
+    transaction.codes.as_ref().map_or_else(|| of_released(reason), |codes| codes.halt)
+}
+
+/// Returns the code of the reason why a node waits or is blocked.
+pub(super) fn of_node(transaction: &TransactionStatus, node: &str, reason: &str) -> Option<Code> {
+    transaction.codes.as_ref().map_or_else(|| of_released(reason), |codes| codes.nodes.get(node).copied())
+}
+
+fn of_released(reason: &str) -> Option<Code> {
+    RELEASED_PHRASES.iter().find(|(_, phrase)| reason.contains(phrase)).map(|(code, _)| *code)
 }
 
 #[cfg(test)]
 mod tests {
-    use std::{collections::BTreeSet, fs, path::Path};
+    use std::collections::BTreeSet;
 
     use super::*;
-
-    const OTHERS: [&str; 11] = [
-        NodeProblem::MISSING_DIAL,
-        NodeProblem::NO_MASTER,
-        MESH_OUT,
-        MESH_MAJORITY,
-        SIDECAR_SILENT,
-        STORE_SILENT,
-        STORE_LOOP,
-        STEP_RUNNING,
-        STEP_WAITING,
-        STEP_FAILED,
-        DECISION,
-    ];
 
     /// Returns the codes in the first column of the tables that have such a column.
     fn documented() -> BTreeSet<&'static str> {
@@ -116,53 +99,88 @@ mod tests {
 
     #[test]
     fn the_page_explains_exactly_the_codes_that_exist() {
-        let codes: BTreeSet<_> = REASONS.iter().map(|(code, _)| *code).chain(OTHERS).collect();
+        let codes: BTreeSet<_> = Code::ALL.iter().map(|code| code.label()).collect();
         assert_eq!(documented(), codes);
     }
 
-    fn sources(folder: &Path, text: &mut String) {
-        for entry in fs::read_dir(folder).unwrap() {
-            let path = entry.unwrap().path();
-            if path.is_dir() {
-                sources(&path, text);
-            } else {
-                *text += &fs::read_to_string(path).unwrap();
-            }
+    /// Below format level 9, today's sidecars send only the text.
+    #[test]
+    fn a_mixed_mesh_derives_the_same_codes() {
+        use segue_store::{cause::Cause::*, driver::DriverError};
+        let (node, text) = (|| segue_core::PeerName::from("n2"), || "x".to_owned());
+        let release = || "redis-8.0".parse().unwrap();
+        let setting = UnknownSetting { name: text(), file: text().into(), line: 1 };
+        for cause in [
+            HookUnusable { key: "stop", why: text() },
+            ClientsMisled { master: node(), why: text() },
+            WouldNotStart { release: release(), node: node(), why: Box::new(setting) },
+            FixedRelease(release()),
+            MissingPeer { node: node(), peer: node() },
+            MissingUpgrade(node()),
+            DialSilent { node: node(), peer: node(), dial: "db1:7401".parse().unwrap(), error: text() },
+            DiskFull { directory: text(), free: 1, min: 2 },
+            NotOldRelease { found: text(), from: release() },
+            NotInstalledRelease { found: text(), expected: release() },
+            RoleChanged { is_master: true },
+            StillMaster(node()),
+            SecondMaster { master: node() },
+            UnagreedMaster,
+            NoSingleMaster { shard: Some(1) },
+            ManagerBehind { manager: text() },
+            StillRuns,
+            RunsAgain(node()),
+            StoreSilent(DriverError::NotYet(text())),
+            Loading,
+            Unlinked { is_starting: true },
+            Lag { behind: 2, max: 1 },
+            KeysDiffer { keys: vec![text()], is_upgraded: true },
+            RightsLost(vec![text()]),
+            NodeSilent(node()),
+            NodeBehind(node()),
+            NoLeader,
+            NoQuorum { reachable: 1, voters: 3 },
+            Losses { by_node: vec![(node(), 1)], total: 1, max: 0 },
+            LinkRefused { peer: None, reason: text(), detail: text() },
+        ] {
+            assert_eq!(of_released(&cause.to_string()), cause.code(), "{cause}");
         }
     }
 
-    /// A reason whose words were changed would lose its code.
     #[test]
-    fn every_reason_is_still_given_in_these_words() {
-        let src = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
-        let mut text = fs::read_to_string(src.join("process.rs")).unwrap();
-        for folder in ["agent", "stores", "upgrade"] {
-            sources(&src.join(folder), &mut text);
-        }
-        // A backslash at the end of a line joins it with the next one.
-        let mut parts = text.split("\\\n");
-        let first = parts.next().unwrap().to_owned();
-        let text = parts.fold(first, |text, part| text + part.trim_start());
-        for (code, part) in REASONS {
-            assert!(text.contains(part), "no reason has the words of {code}: {part}");
-        }
+    fn stored_codes_take_precedence_over_phrases() {
+        let mut transaction = super::super::tests::upgrading().transaction.unwrap();
+        let reason = "my-hook: n3 does not answer";
+        transaction.codes = None;
+        assert_eq!(of_node(&transaction, "n2", reason), Some(Code::GateNode));
+        transaction.codes =
+            Some(segue_api::code::Codes { halt: None, nodes: [("n2".into(), Code::HookFailed)].into() });
+        assert_eq!(
+            (of_node(&transaction, "n2", reason), of_halt(&transaction, reason)),
+            (Some(Code::HookFailed), None)
+        );
     }
 
     #[test]
     fn the_most_exact_code_counts() {
         for (reason, code) in [
-            ("gate-before of n2 took too long: the store is 7000 bytes behind its master", Some("gate-lag")),
-            ("install of n2 failed: sh ended with exit status: 7: n3 does not answer", Some("hook-failed")),
-            ("n3 does not answer", Some("gate-node")),
+            (
+                "gate-before of n2 took too long: the store is 7000 bytes behind its master",
+                Some(Code::GateLag),
+            ),
+            (
+                "install of n2 failed: sh ended with exit status: 7: n3 does not answer",
+                Some(Code::HookFailed),
+            ),
+            ("n3 does not answer", Some(Code::GateNode)),
             (
                 "stop of n1 took too long: clients may not find the new master n2: the hook master_moved failed: sh ended \
                  with exit status: 1",
-                Some("clients-misled"),
+                Some(Code::ClientsMisled),
             ),
-            ("the store does not answer: timed out", Some(STORE_SILENT)),
+            ("the store does not answer: timed out", Some(Code::StoreSilent)),
             ("something new", None),
         ] {
-            assert_eq!(code_of(reason), code, "{reason}");
+            assert_eq!(of_released(reason), code, "{reason}");
         }
     }
 }

@@ -3,9 +3,12 @@
 use std::time::{Duration, UNIX_EPOCH};
 
 use indicatif::BinaryBytes;
-use segue_api::upgrade::{
-    JournalLine, NodeProblem, NodeProgressStatus, NodeRole, PendingStatus, PlanStatus, PlannedShard,
-    RehearsalStatus, StepState, TransactionStatus, UpgradeNode, UpgradeStatus,
+use segue_api::{
+    code::Code,
+    upgrade::{
+        JournalLine, NodeProblem, NodeProgressStatus, NodeRole, PendingStatus, PlanStatus, PlannedShard,
+        RehearsalStatus, StepState, TransactionStatus, UpgradeNode, UpgradeStatus,
+    },
 };
 use segue_upgrade::steps::{Generation, Step};
 
@@ -195,7 +198,7 @@ pub(super) fn notes(status: &UpgradeStatus) -> Vec<String> {
         lines.push(format!("paused ({}): {}", escape_control(&pause.cause), escape_control(&pause.why)));
         lines.push(format!("what to do: {}", escape_control(&pause.advice)));
     }
-    for (problem, remedy) in blocked_nodes(status, transaction) {
+    for Cause { problem, remedy, .. } in blocked_nodes(status, transaction) {
         lines.push(problem);
         lines.push(format!("what to do: {remedy}"));
     }
@@ -256,21 +259,24 @@ fn decision(status: &UpgradeStatus) -> Option<(String, String)> {
 }
 
 /// Lists the blocked nodes with remedies. Omits the reason of a pause, which is shown separately.
-fn blocked_nodes(status: &UpgradeStatus, transaction: &TransactionStatus) -> Vec<(String, String)> {
+fn blocked_nodes(status: &UpgradeStatus, transaction: &TransactionStatus) -> Vec<Cause> {
     let mut found = Vec::new();
     for node in &status.nodes {
         let Some(progress) = &node.part else { continue };
         let Some(blocked) = &progress.blocked else { continue };
         let (id, reason) = (escape_control(&node.id), escape_control(blocked));
+        let code = causes::of_node(transaction, &node.id, blocked).unwrap_or(Code::StepFailed).label();
         let down = if node.reachable { "" } else { ", and its store is down" };
         if progress.heading.as_deref() == Some("old") {
             let from = escape_control(&transaction.from);
-            found.push((
+            found.push(Cause::new(
+                code,
                 format!("{id} can't return to {from}{down}: {reason}"),
                 "repair that, then segue upgrade resume".to_owned(),
             ));
         } else if transaction.paused.as_ref().is_none_or(|pause| pause.why != *blocked) {
-            found.push((
+            found.push(Cause::new(
+                code,
                 format!("{id} is blocked{down}: {reason}"),
                 "repair that, then segue upgrade resume, or segue upgrade rollback".to_owned(),
             ));
@@ -370,7 +376,7 @@ pub(super) fn obstacles(status: &UpgradeStatus) -> Vec<Cause> {
     let mut add = |code: &str, problem: String, remedy: &str| found.push(Cause::new(code, problem, remedy));
     if status.mesh.failed.is_some() {
         add(
-            causes::MESH_OUT,
+            Code::MeshOut.label(),
             format!("{}; the rest of this status may be outdated", mesh(status)),
             "ask another node, and repair this one, for example by making room in state.dir; it then takes part again \
              automatically, and its links work meanwhile",
@@ -384,7 +390,7 @@ pub(super) fn obstacles(status: &UpgradeStatus) -> Vec<Cause> {
     // With an etcd, the sidecars have no votes.
     if status.mesh.leader.is_none() || voters > 0 && answering * 2 <= voters {
         add(
-            causes::MESH_MAJORITY,
+            Code::MeshMajority.label(),
             format!(
                 "The upgrade waits for a majority of the sidecars ({answering} of {voters} voters answer)"
             ),
@@ -393,52 +399,46 @@ pub(super) fn obstacles(status: &UpgradeStatus) -> Vec<Cause> {
     }
     if !unreachable.is_empty() {
         add(
-            causes::SIDECAR_SILENT,
+            Code::SidecarSilent.label(),
             silent_sidecars(&unreachable.join(", ")),
             "start them; they then continue with the steps of their nodes",
         );
     }
     let running = status.transaction.as_ref().filter(|transaction| !transaction.over);
-    if let Some(pause) = running.and_then(|transaction| transaction.paused.as_ref()) {
-        let code = causes::code_of(&pause.why).unwrap_or(&pause.cause);
+    if let Some(transaction) = running
+        && let Some(pause) = &transaction.paused
+    {
+        let code = causes::of_halt(transaction, &pause.why).map_or(&*pause.cause, |code| code.label());
         let problem = format!("The upgrade is paused: {}", escape_control(&pause.why));
         add(&escape_control(code), problem, &escape_control(&pause.advice));
     }
     // Other failures, such as by the operator's abort, need no remedy.
-    if let Some(reason) = status
-        .transaction
-        .as_ref()
-        .filter(|last| last.phase == "failed")
-        .and_then(|last| last.reason.as_ref())
-        && let Some(code) = causes::code_of(reason)
+    if let Some(last) = status.transaction.as_ref().filter(|last| last.phase == "failed")
+        && let Some(reason) = &last.reason
+        && let Some(code) = causes::of_halt(last, reason)
     {
         add(
-            code,
+            code.label(),
             format!("The upgrade failed: {}", escape_control(reason)),
             "repair that, then start the upgrade again",
         );
     }
-    for each in running.iter().flat_map(|transaction| &transaction.pending) {
-        let deadline = since(status.at_ms, each.deadline_ms);
-        let timeout = on_timeout(&each.step).replace("{deadline}", &deadline);
-        let code = each
-            .waits_for
-            .as_ref()
-            .map_or(causes::STEP_RUNNING, |why| causes::code_of(why).unwrap_or(causes::STEP_WAITING));
-        add(code, pending(each, status.at_ms), &format!("nothing yet; {timeout}"));
-    }
     if let Some(transaction) = running {
-        let coded = |(problem, remedy): (String, String)| {
-            Cause::new(causes::code_of(&problem).unwrap_or(causes::STEP_FAILED), problem, remedy)
-        };
-        found.extend(blocked_nodes(status, transaction).into_iter().map(coded));
+        for each in &transaction.pending {
+            let timeout =
+                on_timeout(&each.step).replace("{deadline}", &since(status.at_ms, each.deadline_ms));
+            let waits = |why| causes::of_node(transaction, &each.node, why).unwrap_or(Code::StepWaiting);
+            let code = each.waits_for.as_deref().map_or(Code::StepRunning, waits);
+            add(code.label(), pending(each, status.at_ms), &format!("nothing yet; {timeout}"));
+        }
+        found.extend(blocked_nodes(status, transaction));
     }
     for node in status.nodes.iter().filter(|node| !node.reachable && node.role != NodeRole::Witness) {
         // A node that is being upgraded has no running store for a while, or is listed as blocked.
         if running.is_none() || node.part.as_ref().is_none_or(|progress| progress.heading.is_none()) {
             let problem = format!("The store of {} does not answer", escape_control(&node.id));
             found.push(Cause::new(
-                causes::STORE_SILENT,
+                Code::StoreSilent.label(),
                 problem,
                 "check the store, and the log of its sidecar",
             ));
@@ -446,9 +446,11 @@ pub(super) fn obstacles(status: &UpgradeStatus) -> Vec<Cause> {
     }
     found.extend(problems::reported(&status.nodes));
     let looped = problems::loop_of_stores(&status.nodes);
-    found.extend(looped.map(|(problem, remedy)| Cause::new(causes::STORE_LOOP, problem, remedy)));
+    found.extend(looped.map(|(problem, remedy)| Cause::new(Code::StoreLoop.label(), problem, remedy)));
     let decision = decision(status);
-    found.extend(decision.map(|(state, remedy)| Cause::new(causes::DECISION, capitalized(&state), remedy)));
+    found.extend(
+        decision.map(|(state, remedy)| Cause::new(Code::Decision.label(), capitalized(&state), remedy)),
+    );
     found
 }
 

@@ -2,7 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use segue_api::upgrade::{NodeProblem, NodeRole, PlanStatus, PlannedStep, UpgradeNode, UpgradeStatus};
+use segue_api::{
+    code::Code,
+    upgrade::{NodeProblem, NodeRole, PlanStatus, PlannedStep, UpgradeNode, UpgradeStatus},
+};
 use segue_upgrade::steps::Step;
 
 use super::{
@@ -10,7 +13,7 @@ use super::{
         brief::{LISTED_MAX, cut, fit, names},
         table::{Align, escape_control, table},
     },
-    causes::{self, Cause},
+    causes::Cause,
     render,
 };
 
@@ -101,7 +104,7 @@ impl View {
         let mut found = render::obstacles(status);
         let mut counts: BTreeMap<String, usize> = BTreeMap::new();
         found.retain_mut(|Cause { code, problem, .. }| {
-            if code == causes::SIDECAR_SILENT {
+            if code == Code::SidecarSilent.label() {
                 *problem = render::silent_sidecars(&names(&render::unreachable(status)));
             }
             let count = counts.entry(code.clone()).or_default();

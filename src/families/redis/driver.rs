@@ -8,9 +8,11 @@ use std::{
 
 use async_trait::async_trait;
 use redis::{FromRedisValue, RedisResult, Value};
+use segue_api::code::Code;
 use segue_base::log_throttle::LogThrottle;
 use segue_config::{Credentials, StoreAddress};
 use segue_store::{
+    cause::{Cause, StepError},
     directory::{DriverOptions, NodeDirectory},
     driver::{
         ClusterDriver, ConnectOptions, Demoted, Driver, DriverError, Manager, Moved, RoleListener,
@@ -138,21 +140,29 @@ impl Driver for RedisDriver {
     }
 
     async fn check_supported(&self) -> Result<Vec<String>, DriverError> {
+        Ok(self.preflight().await?)
+    }
+
+    async fn preflight(&self) -> Result<Vec<String>, StepError> {
         let options = self.directory.own_options().await?;
         let mut own = connect(&options).await?;
         let info = own.info().await.map_err(not_yet(&options))?;
         if info.is_of_cluster() {
-            return Err(DriverError::Failed(format!(
+            let why = format!(
                 "{} is a node of a cluster, and its shards were not known when the upgrade began: start it again once \
                  `segue upgrade plan` lists them",
                 options.address
-            )));
+            );
+            return Err(StepError::Failed(Cause::Family(Code::ShardsUnknown, why)));
         }
         if !info.can_pause_writes_only() {
             check_transactions(&mut own, &options).await?;
         }
         if let Some(why) = self.foreign_orders.reason() {
-            return Err(DriverError::Failed(format!("{}: {why}", options.address)));
+            return Err(StepError::Failed(Cause::Family(
+                Code::ForeignOrders,
+                format!("{}: {why}", options.address),
+            )));
         }
         let mut notes = self.sentinels.check(&mut own, &info, &options).await?;
         let missing = survey::missing_to_hold_writes(&options, &info).await.map_err(not_yet(&options))?;
@@ -190,6 +200,11 @@ impl Driver for RedisDriver {
             announced.extend(own.announced(name).await.map(|value| (name, value)));
         }
         Ok(announced)
+    }
+
+    fn hidden_address(&self) -> &'static str {
+        "sentinels watch the stores, and [intercept] mode = \"redirect\" shows a master its replicas at an address of its own, so \
+         that they would make it a replica of itself: use mode = \"tproxy\", or set replica-announce-ip on each store"
     }
 
     async fn status_of(&self, store: &StoreAddress) -> Result<StoreStatus, DriverError> {
@@ -233,6 +248,14 @@ impl Driver for RedisDriver {
         switchover: &Switchover,
         control: &(dyn SwitchoverControl + '_),
     ) -> Result<Moved, DriverError> {
+        Ok(self.move_role(switchover, control).await?)
+    }
+
+    async fn move_role(
+        &self,
+        switchover: &Switchover,
+        control: &(dyn SwitchoverControl + '_),
+    ) -> Result<Moved, StepError> {
         let own = self.directory.own_options().await?;
         let secondary = self.directory.connect_options(&switchover.to).await;
         let _switching = self.switching.lock().await;

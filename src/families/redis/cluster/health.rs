@@ -2,8 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use segue_api::code::Code;
 use segue_core::PeerName;
-use segue_store::driver::ClusterLimits;
+use segue_store::{cause::Cause, driver::ClusterLimits};
 
 use super::{
     super::{
@@ -30,10 +31,16 @@ impl Answer {
 }
 
 /// Returns the reason why the cluster is not ready, if there is one.
-pub fn problem(answers: &BTreeMap<PeerName, Answer>, limits: ClusterLimits) -> Option<String> {
-    let of_node =
-        |(name, answer): (&PeerName, &Answer)| problem_at(answer, limits).map(|why| format!("{name}: {why}"));
-    answers.iter().find_map(of_node).or_else(|| disagreement(answers))
+pub fn problem(answers: &BTreeMap<PeerName, Answer>, limits: ClusterLimits) -> Option<Cause> {
+    let of_node = |(name, answer): (&PeerName, &Answer)| match problem_at(answer, limits) {
+        Some(why) => Some(Cause::Other(format!("{name}: {why}"))),
+        None if answer.replication.is_master() => {
+            lagging_replicas(answer, limits).map(|why| Cause::Other(format!("{name}: {why}")))
+        }
+        None => (answer.replication.get("master_link_status") != Some("up"))
+            .then(|| Cause::Family(Code::GateUnlinked, format!("{name}: it is not linked with its master"))),
+    };
+    answers.iter().find_map(of_node).or_else(|| disagreement(answers).map(Cause::Other))
 }
 
 fn problem_at(answer: &Answer, limits: ClusterLimits) -> Option<String> {
@@ -52,17 +59,14 @@ fn problem_at(answer: &Answer, limits: ClusterLimits) -> Option<String> {
     if answer.view.nodes.iter().any(|node| node.moves_slots) {
         return Some("a slot is migrating or importing: complete that first".to_owned());
     }
-    unserved(&answer.cluster).or_else(|| replication_problem(answer, limits))
+    unserved(&answer.cluster)
 }
 
 /// Checks that replicas are linked and have acknowledged nearly everything. A link alone is not enough, because its stream
 /// begins only with the replica's first acknowledgement.
-fn replication_problem(answer: &Answer, limits: ClusterLimits) -> Option<String> {
+fn lagging_replicas(answer: &Answer, limits: ClusterLimits) -> Option<String> {
     let Answer { view, replication, .. } = answer;
-    if !replication.is_master() {
-        let is_linked = replication.get("master_link_status") == Some("up");
-        return (!is_linked).then(|| "it is not linked with its master".to_owned());
-    }
+
     let own_id = &view.myself()?.id;
     let expected = view.nodes.iter().filter(|node| node.follows.as_ref() == Some(own_id)).count();
     let written = replication.offset().unwrap_or_default();
@@ -111,7 +115,7 @@ mod tests {
         if away == 0 {
             answers.insert("n2".into(), answer(NODES, "role:slave\r\nmaster_link_status:up\r\n"));
         }
-        problem(&answers, ClusterLimits { nodes: 2, away, lag_bytes_max: 10 })
+        problem(&answers, ClusterLimits { nodes: 2, away, lag_bytes_max: 10 }).map(|cause| cause.to_string())
     }
 
     #[test]
@@ -151,8 +155,8 @@ mod tests {
         };
         assert_eq!(both(answer(INFO, NODES)), None);
         let epoch = both(answer(&INFO.replace(":7", ":8"), NODES));
-        assert_eq!(epoch.as_deref(), Some("the nodes name different epochs: 7, 8"));
+        assert_eq!(epoch, Some(Cause::Other("the nodes name different epochs: 7, 8".into())));
         let moved = "a :1@2 myself,slave b 0 0 7 connected\nb :3@4 master - 0 0 7 connected 0-16383\n";
-        assert_eq!(both(answer(INFO, moved)).as_deref(), Some("the nodes name different masters"));
+        assert_eq!(both(answer(INFO, moved)), Some(Cause::Other("the nodes name different masters".into())));
     }
 }

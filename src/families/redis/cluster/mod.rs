@@ -19,9 +19,11 @@ use std::{
 
 use async_trait::async_trait;
 use parking_lot::Mutex;
+use segue_api::code::Code;
 use segue_config::StoreAddress;
 use segue_core::PeerName;
 use segue_store::{
+    cause::{Cause, StepError},
     directory::NodeDirectory,
     driver::{
         ClusterDriver, ClusterLimits, ClusterNode, ConnectOptions, DriverError, Shard, SwitchoverControl,
@@ -63,6 +65,10 @@ impl ClusterDriver for RedisCluster {
     }
 
     async fn check(&self, nodes: &[ClusterNode], limits: ClusterLimits) -> Result<(), DriverError> {
+        Ok(self.check_health(nodes, limits).await?)
+    }
+
+    async fn check_health(&self, nodes: &[ClusterNode], limits: ClusterLimits) -> Result<(), StepError> {
         let mut answers = BTreeMap::new();
         for (name, store) in nodes {
             let options = self.directory.connect_options(store).await;
@@ -70,12 +76,12 @@ impl ClusterDriver for RedisCluster {
                 let mut store = connect(&options).await?;
                 Answer::ask(&mut store).await.map_err(not_yet(&options))
             };
-            let answer = answer
-                .await
-                .map_err(|error| DriverError::NotYet(format!("{name} does not answer: {error}")))?;
+            let answer = answer.await.map_err(|error| {
+                StepError::NotYet(Cause::Family(Code::GateNode, format!("{name} does not answer: {error}")))
+            })?;
             answers.insert(name.clone(), answer);
         }
-        health::problem(&answers, limits).map_or(Ok(()), |why| Err(DriverError::NotYet(why)))
+        health::problem(&answers, limits).map_or(Ok(()), |cause| Err(StepError::NotYet(cause)))
     }
 
     async fn replicate(&self, master: &StoreAddress) -> Result<(), DriverError> {

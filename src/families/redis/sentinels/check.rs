@@ -2,8 +2,12 @@
 
 use std::{convert::Infallible, future::pending, time::Duration};
 
+use segue_api::code::Code;
 use segue_config::StoreAddress;
-use segue_store::driver::{ConnectOptions, DriverError, Manager};
+use segue_store::{
+    cause::{Cause, StepError},
+    driver::{ConnectOptions, DriverError, Manager},
+};
 use tokio::time::Instant;
 
 use super::{
@@ -25,7 +29,7 @@ impl SentinelWatch {
         own: &mut Connection,
         info: &Info,
         options: &ConnectOptions,
-    ) -> Result<Vec<String>, DriverError> {
+    ) -> Result<Vec<String>, StepError> {
         self.listen_during(self.check_heard(own, info, options), options).await
     }
 
@@ -54,7 +58,7 @@ impl SentinelWatch {
         own: &mut Connection,
         info: &Info,
         options: &ConnectOptions,
-    ) -> Result<Vec<String>, DriverError> {
+    ) -> Result<Vec<String>, StepError> {
         self.await_hellos(own, options).await?;
         let Some(manager) = self.managers().into_iter().next() else { return Ok(Vec::new()) };
         let addresses = OwnAddresses::ask(options).await.map_err(not_yet(options))?;
@@ -95,7 +99,7 @@ impl SentinelWatch {
         &self,
         own: &mut Connection,
         options: &ConnectOptions,
-    ) -> Result<(), DriverError> {
+    ) -> Result<(), StepError> {
         let until = Instant::now() + HELLO_AGE_MAX;
         loop {
             let heard: u64 = self.groups().iter().map(|group| group.heard.len() as u64).sum();
@@ -134,25 +138,31 @@ fn count_by_name(clients: &str) -> u64 {
     clients.lines().filter(is_sentinel).count() as u64
 }
 
-fn unheard(listening: u64, options: &ConnectOptions) -> DriverError {
-    DriverError::Failed(format!(
-        "{}: {listening} sentinels watch this store, and the sidecar can't hear them: its user needs +psubscribe, +publish \
+fn unheard(listening: u64, options: &ConnectOptions) -> StepError {
+    StepError::Failed(Cause::Family(
+        Code::ManagerRights,
+        format!(
+            "{}: {listening} sentinels watch this store, and the sidecar can't hear them: its user needs +psubscribe, +publish \
          and the channel {CHANNEL} (ACL SETUSER … &{CHANNEL})",
-        options.address
+            options.address
+        ),
     ))
 }
 
-fn own_replica(manager: &Manager, address: &StoreAddress) -> DriverError {
+fn own_replica(manager: &Manager, address: &StoreAddress) -> StepError {
     let who = &manager.description;
-    DriverError::Failed(format!(
-        "the master lists a replica at its own address {address}, and the {who} would make it a replica of itself: set \
+    StepError::Failed(Cause::Family(
+        Code::ManagerAddress,
+        format!(
+            "the master lists a replica at its own address {address}, and the {who} would make it a replica of itself: set \
          replica-announce-ip on each store, or intercept with mode = \"tproxy\""
+        ),
     ))
 }
 
-fn other_address(manager: &Manager, follows: &StoreAddress, options: &ConnectOptions) -> DriverError {
+fn other_address(manager: &Manager, follows: &StoreAddress, options: &ConnectOptions) -> StepError {
     let Manager { description: who, master, .. } = manager;
-    DriverError::Failed(format!(
+    StepError::failed(format!(
         "{} follows {follows}, and the {who} know the master as {master}, so they would take it off its sidecar: \
          intercept the links ([intercept]), or let stores announce the links that lead to them \
          (replica-announce-port) and sentinels monitor those",

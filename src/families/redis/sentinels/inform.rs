@@ -10,8 +10,12 @@ use std::{
     time::{Duration, Instant},
 };
 
+use segue_api::code::Code;
 use segue_config::StoreAddress;
-use segue_store::driver::{ConnectOptions, DriverError};
+use segue_store::{
+    cause::{Cause, StepError},
+    driver::ConnectOptions,
+};
 
 use super::{
     super::connection::{Connection, StoreError, client_field, not_yet, same_address},
@@ -99,12 +103,12 @@ pub async fn check_way(
     own: &ConnectOptions,
     store: &mut Connection,
     options: &ConnectOptions,
-) -> Result<Option<String>, DriverError> {
+) -> Result<Option<String>, StepError> {
     // Sentinels ignore an empty message.
     let refused = match store.ask::<u64>(redis::cmd("PUBLISH").arg(CHANNEL).arg("")).await {
         Ok(_) => None,
         Err(StoreError::Redis(error)) if error.code().is_some() => Some(error.to_string()),
-        Err(error) => return Err(not_yet(options)(error)),
+        Err(error) => return Err(not_yet(options)(error).into()),
     };
     if refused.is_none() && group.can_be_told() {
         return Ok(None);
@@ -113,10 +117,10 @@ pub async fn check_way(
     let name = &group.name;
     let Some(refused) = refused else {
         return asked.map(|()| None).map_err(|why| {
-            DriverError::Failed(format!(
+            StepError::Failed(Cause::Family(Code::ManagerRights, format!(
                 "the only sentinel of \"{name}\" has to be asked for a failover when the master's role moves, and does not \
                  answer ({why}): if it has a password, set sentinel_password_file in [node], or start a second sentinel"
-            ))
+            )))
         });
     };
     let has_channel_rights = store.info().await.map_err(not_yet(options))?.can_pause_writes_only();
@@ -128,10 +132,13 @@ pub async fn check_way(
             "the sentinels of \"{name}\" can't be told of a new master ({refused}) and are asked for a failover, which \
              takes a second longer: {remedy}"
         ))),
-        Err(why) => Err(DriverError::Failed(format!(
-            "the sentinels of \"{name}\" would lead clients to the old master when its role moves: they can't be told \
+        Err(why) => Err(StepError::Failed(Cause::Family(
+            Code::ManagerRights,
+            format!(
+                "the sentinels of \"{name}\" would lead clients to the old master when its role moves: they can't be told \
              ({refused}), and none answers ({why}): {remedy}; or, if they have a password, set sentinel_password_file in \
              [node]"
+            ),
         ))),
     }
 }

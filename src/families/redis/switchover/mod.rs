@@ -36,8 +36,12 @@ mod write_block;
 use std::time::Duration;
 
 use redis::Cmd;
+use segue_api::code::Code;
 use segue_config::StoreAddress;
-use segue_store::driver::{ConnectOptions, DriverError, Manager, Moved, Switchover, SwitchoverControl};
+use segue_store::{
+    cause::{Cause, StepError},
+    driver::{ConnectOptions, DriverError, Manager, Moved, Switchover, SwitchoverControl},
+};
 use tokio::time::Instant;
 
 use super::{
@@ -97,7 +101,7 @@ pub async fn switch_over(
     backoff: &PauseBackoff,
     sentinels: &SentinelWatch,
     tools: &Tools,
-) -> Result<Moved, DriverError> {
+) -> Result<Moved, StepError> {
     let mut own = fence::connect_own(own_options, &tools.settings).await?;
     let info = own.info().await.map_err(not_yet(own_options))?;
     if info.follows() == Some(unreachable_master()) {
@@ -105,7 +109,7 @@ pub async fn switch_over(
     }
     tools.settings.restore(&mut own).await.map_err(not_yet(own_options))?;
     if info.is_failing_over() {
-        return Err(failover::end_failover(&mut own, own_options).await);
+        return Err(failover::end_failover(&mut own, own_options).await.into());
     }
     let secondary = fence::connect_secondary(secondary_options).await?;
     let dial = &switchover.dial;
@@ -129,7 +133,7 @@ pub async fn switch_over(
 }
 
 impl StorePair<'_> {
-    async fn begin_or_continue(&mut self, switchover: &Switchover) -> Result<Moved, DriverError> {
+    async fn begin_or_continue(&mut self, switchover: &Switchover) -> Result<Moved, StepError> {
         let (own, secondary) = self.read_both().await?;
         let address = &self.own_options.address;
         if own.is_master() {
@@ -159,7 +163,7 @@ impl StorePair<'_> {
         own: &Info,
         secondary: &Info,
         switchover: &Switchover,
-    ) -> Result<Moved, DriverError> {
+    ) -> Result<Moved, StepError> {
         self.check_secondary(own, secondary)?;
         let addresses =
             ReplicaAddresses::of(&mut self.secondary, &switchover.to, &switchover.dial, self.others).await;
@@ -186,12 +190,12 @@ impl StorePair<'_> {
                 let moved = self.try_failover(until).await;
                 self.control.writes_paused(started.elapsed());
                 if !moved? {
-                    return Err(error);
+                    return Err(error.into());
                 }
                 let are_led = self.tell(&known_as).await;
                 return self.confirm(&known_as, are_led).await;
             }
-            Err(error) => return Err(error),
+            Err(error) => return Err(error.into()),
         };
         let moved = self.move_without_writes(&pause, &addresses, asked_at).await;
         let are_led = moved.is_ok() && self.tell(&known_as).await;
@@ -209,12 +213,12 @@ impl StorePair<'_> {
         pause: &WritePause,
         addresses: &ReplicaAddresses,
         asked_at: Instant,
-    ) -> Result<(), DriverError> {
+    ) -> Result<(), StepError> {
         self.wait_until_synced(pause, addresses).await?;
         self.recheck_wanted(asked_at).await?;
         if !pause.is_long_enough() {
             let why = "the pause of its writes would end before it is demoted";
-            return Err(DriverError::NotYet(format!("{}: {why}", self.own_options.address)));
+            return Err(StepError::not_yet(format!("{}: {why}", self.own_options.address)));
         }
         let final_point = match self.demote(pause).await {
             Ok(point) => point,
@@ -240,7 +244,7 @@ impl StorePair<'_> {
 
     /// Completes a switchover after the promotion: tells the sentinels, and resumes writes. Clients whose writes are
     /// still paused then learn that this store is not a master any more.
-    async fn release(&mut self, own: &Info, switchover: &Switchover) -> Result<Moved, DriverError> {
+    async fn release(&mut self, own: &Info, switchover: &Switchover) -> Result<Moved, StepError> {
         let addresses =
             ReplicaAddresses::of(&mut self.secondary, &switchover.to, &switchover.dial, self.others).await;
         let known_as = addresses.known_as(&[]);
@@ -252,21 +256,21 @@ impl StorePair<'_> {
 
     /// Checks that the sentinels can learn of the new master. Those that can only be asked for a failover are made to prefer
     /// the secondary, which they need some seconds to notice.
-    async fn prepare_sentinels(&mut self, known_as: &StoreAddress) -> Result<(), DriverError> {
+    async fn prepare_sentinels(&mut self, known_as: &StoreAddress) -> Result<(), StepError> {
         self.sentinels.await_hellos(&mut self.own, self.own_options).await?;
         for group in &self.sentinels.groups() {
             let (store, options) = (&mut self.secondary, self.secondary_options);
             // Nothing has changed yet, so the operator can grant the right while the step waits.
             let missing = sentinels::check_way(group, self.own_options, store, options)
                 .await
-                .map_err(|error| DriverError::NotYet(error.to_string()))?;
+                .map_err(|error| StepError::NotYet(error.into_cause()))?;
             if group.can_be_told() && missing.is_none() {
                 continue;
             }
             let old_priority = &mut self.old_priority;
             sentinels::prefer(group, self.own_options, &mut self.secondary, known_as, old_priority)
                 .await
-                .map_err(DriverError::NotYet)?;
+                .map_err(StepError::not_yet)?;
         }
         Ok(())
     }
@@ -287,7 +291,7 @@ impl StorePair<'_> {
 
     /// Sends clients that are led to the new master there, waits until all sentinels name it, and checks that a client can use
     /// it.
-    async fn confirm(&mut self, known_as: &StoreAddress, are_led: bool) -> Result<Moved, DriverError> {
+    async fn confirm(&mut self, known_as: &StoreAddress, are_led: bool) -> Result<Moved, StepError> {
         let mut notes = Vec::new();
         if are_led {
             // Clients that stay connected would get `READONLY` for good. Sentinels disconnect them too.
@@ -312,31 +316,31 @@ impl StorePair<'_> {
             let (own, old_priority) = (self.own_options, &mut self.old_priority);
             sentinels::confirm(self.sentinels, own, &mut self.secondary, known_as, old_priority)
                 .await
-                .map_err(DriverError::NotYet)?;
+                .map_err(StepError::not_yet)?;
         }
         self.check_served(known_as).await?;
         Ok(Moved { notes, had_moved: false })
     }
 
     /// Checks that a client can write and read, at the address by which the sentinels lead it to the new master.
-    async fn check_served(&mut self, known_as: &StoreAddress) -> Result<(), DriverError> {
+    async fn check_served(&mut self, known_as: &StoreAddress) -> Result<(), StepError> {
         let managers = self.sentinels.managers();
         for Manager { description: who, master, .. } in &managers {
             if !same_address(master, known_as).await {
                 let why = format!("the {who} lead clients to {master}, and {known_as} is master");
-                return Err(DriverError::NotYet(why));
+                return Err(StepError::not_yet(why));
             }
         }
         let address =
             if managers.is_empty() { self.secondary_options.address.clone() } else { known_as.clone() };
         let options = ConnectOptions { address, ..self.secondary_options.clone() };
-        served::check(&options, served::PROBE_KEY).await
+        Ok(served::check(&options, served::PROBE_KEY).await?)
     }
 
     /// Completes an interrupted switchover in which this node's store follows the secondary already. That step comes only
     /// once the secondary has everything, so the secondary can be promoted. The stores are checked nevertheless, because
     /// somebody else may have made this node's store follow the secondary.
-    async fn complete(&mut self, switchover: &Switchover) -> Result<Moved, DriverError> {
+    async fn complete(&mut self, switchover: &Switchover) -> Result<Moved, StepError> {
         self.check_wanted().await?;
         let addresses =
             ReplicaAddresses::of(&mut self.secondary, &switchover.to, &switchover.dial, self.others).await;
@@ -353,28 +357,29 @@ impl StorePair<'_> {
         self.release(&own, switchover).await
     }
 
-    async fn check_wanted(&self) -> Result<(), DriverError> {
+    async fn check_wanted(&self) -> Result<(), StepError> {
         if self.control.still_wanted().await {
             return Ok(());
         }
         let why = "the upgrade no longer wants this store to give up the master's role";
-        Err(DriverError::NotYet(format!("{}: {why}", self.own_options.address)))
+        Err(StepError::not_yet(format!("{}: {why}", self.own_options.address)))
     }
 
     /// Asks again if the last answer is older than [`WANTED_AGE_MAX`].
-    async fn recheck_wanted(&self, asked_at: Instant) -> Result<(), DriverError> {
+    async fn recheck_wanted(&self, asked_at: Instant) -> Result<(), StepError> {
         if asked_at.elapsed() > WANTED_AGE_MAX { self.check_wanted().await } else { Ok(()) }
     }
 
     /// Fails if the secondary is not connected to its master, is loading, or lags too far behind.
-    fn check_secondary(&self, own: &Info, secondary: &Info) -> Result<(), DriverError> {
+    fn check_secondary(&self, own: &Info, secondary: &Info) -> Result<(), StepError> {
         let address = &self.secondary_options.address;
         let status = secondary.status().ok_or_else(|| {
             self.failed(&format!("the INFO of {address} names no version, offset or replication ID"))
         })?;
-        let not_yet = |why: &str| Err(DriverError::NotYet(format!("{address}: {why}")));
+        let not_yet = |why: &str| Err(StepError::not_yet(format!("{address}: {why}")));
         if status.loading {
-            return not_yet("the secondary is loading its data");
+            let why = format!("{address}: the secondary is loading its data");
+            return Err(StepError::NotYet(Cause::Family(Code::GateLoading, why)));
         }
         if !status.link_up {
             return not_yet("the secondary is not connected to its master");
@@ -401,12 +406,12 @@ impl StorePair<'_> {
     }
 
     /// Makes the secondary master. Retries after connection errors, because no store is master until this succeeds.
-    async fn promote(&mut self) -> Result<(), DriverError> {
+    async fn promote(&mut self) -> Result<(), StepError> {
         let until = Instant::now() + PROMOTION_TIME_MAX;
         loop {
             if self.is_master_again().await {
                 let why = "the store was restarted during the switchover, and is a master again";
-                return Err(DriverError::NotYet(format!("{}: {why}", self.own_options.address)));
+                return Err(StepError::not_yet(format!("{}: {why}", self.own_options.address)));
             }
             let error = match self.secondary.ask::<()>(&promotion()).await {
                 Ok(()) => return Ok(()),
@@ -417,7 +422,7 @@ impl StorePair<'_> {
                 Err(error) => error,
             };
             if Instant::now() >= until {
-                return Err(DriverError::Failed(format!(
+                return Err(StepError::failed(format!(
                     "{}: {error}; this store may have become master or not, and {} follows it; the next attempt \
                      completes the switchover",
                     self.secondary_options.address, self.own_options.address
@@ -442,11 +447,11 @@ impl StorePair<'_> {
     }
 
     /// Makes this node's store master again if it is certain that the secondary is not one. Returns the error to report.
-    async fn undo(&mut self, why: &str) -> DriverError {
+    async fn undo(&mut self, why: &str) -> StepError {
         undone(self.own_options, self.try_undo().await, why)
     }
 
-    async fn undo_demotion(&self, why: &str) -> DriverError {
+    async fn undo_demotion(&self, why: &str) -> StepError {
         undo_demotion(self.own_options, self.tools, why).await
     }
 
@@ -461,32 +466,34 @@ impl StorePair<'_> {
         restore_master(self.own_options, self.tools).await
     }
 
-    async fn read_both(&mut self) -> Result<(Info, Info), DriverError> {
+    async fn read_both(&mut self) -> Result<(Info, Info), StepError> {
         let own = self.own.info().await.map_err(not_yet(self.own_options))?;
         let secondary = self.secondary.info().await.map_err(not_yet(self.secondary_options))?;
         Ok((own, secondary))
     }
 
-    fn failed(&self, why: &str) -> DriverError {
+    fn failed(&self, why: &str) -> StepError {
         let (own, secondary) = (&self.own_options.address, &self.secondary_options.address);
-        DriverError::Failed(format!("the master's role can't move from {own} to {secondary}: {why}"))
+        let why = format!("the master's role can't move from {own} to {secondary}: {why}");
+        StepError::Failed(Cause::Family(Code::MasterStays, why))
     }
 }
 
 /// Makes this node's store master again after step 2, and returns the error to report. The secondary can't be master then:
 /// it is promoted only once this node's store follows it.
-async fn undo_demotion(own: &ConnectOptions, tools: &Tools, why: &str) -> DriverError {
+async fn undo_demotion(own: &ConnectOptions, tools: &Tools, why: &str) -> StepError {
     undone(own, restore_master(own, tools).await, why)
 }
 
 /// Returns the error to report after an attempt to undo a switchover that failed because of `why`.
-fn undone(own: &ConnectOptions, restored: Result<(), DriverError>, why: &str) -> DriverError {
+fn undone(own: &ConnectOptions, restored: Result<(), DriverError>, why: &str) -> StepError {
     let address = &own.address;
     match restored {
         Ok(()) => {
-            DriverError::NotYet(format!("{address} is master again, because the switchover failed: {why}"))
+            let why = format!("{address} is master again, because the switchover failed: {why}");
+            StepError::NotYet(Cause::Family(Code::MasterStays, why))
         }
-        Err(error) => DriverError::Failed(format!(
+        Err(error) => StepError::failed(format!(
             "{address} can't be made master again ({error}) after the switchover failed: {why}"
         )),
     }

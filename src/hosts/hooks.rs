@@ -1,0 +1,68 @@
+//! Checks and runs the operator's hooks.
+
+use std::{env, ffi::OsStr, os::unix::fs::PermissionsExt, path::Path, time::Duration};
+
+use segue_base::process;
+use segue_config::{
+    Config,
+    hook::{Hook, Placeholder},
+};
+use segue_store::cause::Cause;
+
+/// Runs a hook and returns the last lines of its output with the result. A hook of the same `name` that an earlier sidecar left
+/// running is stopped first.
+pub async fn run(
+    name: &str,
+    hook: &Hook,
+    value: impl Fn(Placeholder) -> String,
+    state_dir: &Path,
+    time_max: Duration,
+) -> (Vec<String>, Result<(), Cause>) {
+    let (program, arguments) = hook.render(value);
+    let note = state_dir.join(format!("{name}.running"));
+    let (result, fault) = process::run_noted_with_fault(&note, &program, &arguments, time_max).await;
+    let failure = fault.zip(result.explained().err()).map(|(fault, why)| Cause::Hook { fault, why });
+    (result.output, failure.map_or(Ok(()), Err))
+}
+
+/// Checks that a hook's program exists and is executable. One whose path names a release may not be installed yet.
+///
+/// # Errors
+/// The reason, for an operator.
+pub fn check_hook(hook: &Hook, config: &Config, search_path: Option<&OsStr>) -> Result<(), String> {
+    let program = hook.program();
+    if program.placeholders().any(Placeholder::is_release) {
+        return Ok(());
+    }
+    check_program(
+        &program.render(|placeholder| config.own_value(placeholder).unwrap_or_default()),
+        search_path,
+    )
+}
+
+/// Checks that a program exists and is executable. One without a path is looked up in `search_path`.
+///
+/// # Errors
+/// The reason, for an operator.
+pub fn check_program(name: &str, search_path: Option<&OsStr>) -> Result<(), String> {
+    if name.contains('/') {
+        return is_program(Path::new(name));
+    }
+    let mut folders = search_path.into_iter().flat_map(env::split_paths);
+    if folders.any(|folder| is_program(&folder.join(name)).is_ok()) {
+        Ok(())
+    } else {
+        Err(format!("no program {name} is found; give its whole path"))
+    }
+}
+
+fn is_program(path: &Path) -> Result<(), String> {
+    let meta = path.metadata().map_err(|error| format!("{}: {error}", path.display()))?;
+    if !meta.is_file() {
+        return Err(format!("{} is not a file", path.display()));
+    }
+    if meta.permissions().mode() & 0o111 == 0 {
+        return Err(format!("{} is not executable", path.display()));
+    }
+    Ok(())
+}

@@ -1,0 +1,327 @@
+//! Why a step of an upgrade waits or fails.
+
+use std::{fmt, path::PathBuf};
+
+use segue_api::code::Code;
+use segue_base::process::Fault;
+use segue_config::StoreAddress;
+use segue_core::{PeerName, Release};
+
+use crate::driver::DriverError;
+
+/// Number of keys or users that a message lists, so that it stays readable.
+const LISTED_MAX: usize = 3;
+
+/// A reason to wait or to fail. It is displayed as its message, followed by the remedy if it has one.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Cause {
+    HookUnusable {
+        key: &'static str,
+        why: String,
+    },
+    Hook {
+        fault: Fault,
+        why: String,
+    },
+    ClientsMisled {
+        master: PeerName,
+        why: String,
+    },
+    WouldNotStart {
+        release: Release,
+        node: PeerName,
+        why: Box<Cause>,
+    },
+    UnknownSetting {
+        name: String,
+        file: PathBuf,
+        line: usize,
+    },
+    FixedRelease(Release),
+    MissingPeer {
+        node: PeerName,
+        peer: PeerName,
+    },
+    MissingUpgrade(PeerName),
+    DialSilent {
+        node: PeerName,
+        peer: PeerName,
+        dial: StoreAddress,
+        error: String,
+    },
+    DiskFull {
+        directory: String,
+        free: u64,
+        min: u64,
+    },
+    NotOldRelease {
+        found: String,
+        from: Release,
+    },
+    NotInstalledRelease {
+        found: String,
+        expected: Release,
+    },
+    RoleChanged {
+        is_master: bool,
+    },
+    StillMaster(PeerName),
+    SecondMaster {
+        master: PeerName,
+    },
+    UnagreedMaster,
+    NoSingleMaster {
+        shard: Option<u32>,
+    },
+    ManagerBehind {
+        manager: String,
+    },
+    StillRuns,
+    RunsAgain(PeerName),
+    StoreSilent(DriverError),
+    Loading,
+    Unlinked {
+        is_starting: bool,
+    },
+    Lag {
+        behind: u64,
+        max: u64,
+    },
+    KeysDiffer {
+        keys: Vec<String>,
+        is_upgraded: bool,
+    },
+    RightsLost(Vec<String>),
+    NodeSilent(PeerName),
+    NodeBehind(PeerName),
+    NoLeader,
+    NoQuorum {
+        reachable: usize,
+        voters: usize,
+    },
+    Losses {
+        by_node: Vec<(PeerName, u64)>,
+        total: u64,
+        max: u64,
+    },
+    LinkRefused {
+        peer: Option<String>,
+        reason: String,
+        detail: String,
+    },
+    /// A cause that only a server family can describe, in its words.
+    Family(Code, String),
+    /// A reason without a code of its own.
+    Other(String),
+}
+
+impl Cause {
+    #[must_use]
+    pub const fn code(&self) -> Option<Code> {
+        Some(match self {
+            Self::HookUnusable { .. } | Self::Hook { fault: Fault::NotStarted, .. } => Code::HookMissing,
+            Self::Hook { fault: Fault::Failed, .. } => Code::HookFailed,
+            Self::Hook { fault: Fault::TimedOut, .. } => Code::HookTimeout,
+            Self::ClientsMisled { .. } => Code::ClientsMisled,
+            Self::WouldNotStart { .. } | Self::UnknownSetting { .. } => Code::ConfigCheck,
+            Self::FixedRelease(_) => Code::FixedRelease,
+            Self::MissingPeer { .. } => Code::MissingPeer,
+            Self::MissingUpgrade(_) => Code::MissingUpgrade,
+            Self::DialSilent { .. } => Code::DialSilent,
+            Self::DiskFull { .. } => Code::DiskFull,
+            Self::NotOldRelease { .. } | Self::NotInstalledRelease { .. } => Code::WrongRelease,
+            Self::RoleChanged { .. } => Code::WrongRole,
+            Self::StillMaster(_) => Code::MasterStays,
+            Self::SecondMaster { .. } => Code::SecondMaster,
+            Self::UnagreedMaster | Self::NoSingleMaster { .. } => Code::GateMaster,
+            Self::ManagerBehind { .. } => Code::ManagerBehind,
+            Self::StillRuns | Self::RunsAgain(_) => Code::StoreRuns,
+            Self::StoreSilent(_) => Code::StoreSilent,
+            Self::Loading => Code::GateLoading,
+            Self::Unlinked { .. } => Code::GateUnlinked,
+            Self::Lag { .. } => Code::GateLag,
+            Self::KeysDiffer { .. } => Code::GateKeys,
+            Self::RightsLost(_) => Code::GateRights,
+            Self::NodeSilent(_) | Self::NodeBehind(_) => Code::GateNode,
+            Self::NoLeader | Self::NoQuorum { .. } => Code::GateMesh,
+            Self::Losses { .. } => Code::GateLosses,
+            Self::LinkRefused { .. } => Code::GateRefused,
+            Self::Family(code, _) => *code,
+            Self::Other(_) => return None,
+        })
+    }
+
+    /// Describes what is wrong. Older sidecars derive the code from these words, so a mixed mesh needs them unchanged.
+    fn message(&self) -> String {
+        match self {
+            Self::HookUnusable { key, why } => format!("the {key} hook can't run: {why}"),
+            Self::ClientsMisled { master, why } => {
+                format!("clients may not find the new master {master}: {why}")
+            }
+            Self::WouldNotStart { release, node, why } => {
+                format!("{release} would not start on {node}: {why}")
+            }
+            Self::UnknownSetting { name, file, line } => {
+                format!(
+                    "it does not know {name}, which is in the configuration file {}, line {line}",
+                    file.display()
+                )
+            }
+            Self::FixedRelease(release) => {
+                format!("[node] release = \"{release}\" would hide the new release")
+            }
+            Self::MissingPeer { node, peer } => format!("the config of {node} names no [[peer]] {peer}"),
+            Self::MissingUpgrade(node) => format!("the config of {node} has no [upgrade]"),
+            Self::DialSilent { node, peer, dial, error } => {
+                format!("the store of {node} could not follow {peer} at {dial} ({error})")
+            }
+            Self::DiskFull { directory, free, min } => {
+                format!("{free} bytes are free at {directory} (disk_free_bytes_min = {min})")
+            }
+            Self::NotOldRelease { found, from } => {
+                format!("the store runs {found}, but the upgrade is from {from}")
+            }
+            Self::NotInstalledRelease { found, expected } => {
+                format!("the store is {found} and not {expected}")
+            }
+            Self::RoleChanged { is_master } => {
+                let (is, was) = if *is_master { ("master", "secondary") } else { ("secondary", "master") };
+                format!("the store is {is}, but it was {was} when the upgrade began")
+            }
+            Self::StillMaster(node) => {
+                format!(
+                    "the store of {node} is still master, and is not stopped, because writes would be lost"
+                )
+            }
+            Self::SecondMaster { master } => format!(
+                "the start hook started the store as a second master; it now replicates from {master}, and what clients \
+                 wrote to it meanwhile is lost"
+            ),
+            Self::UnagreedMaster => "the store is master, but the sidecars have agreed on another one".into(),
+            Self::NoSingleMaster { shard: None } => "there is no single master among the nodes".into(),
+            Self::NoSingleMaster { shard: Some(shard) } => format!("shard {shard} has no single master"),
+            Self::ManagerBehind { manager } => {
+                format!("the {manager} still lead clients to this store, which is no longer master")
+            }
+            Self::StillRuns => "the stop hook has ended, and the store still answers".into(),
+            Self::RunsAgain(node) => format!("the store of {node} runs again"),
+            Self::StoreSilent(error) => format!("the store does not answer: {error}"),
+            Self::Loading => "the store is loading its data".into(),
+            Self::Unlinked { is_starting } => {
+                format!("the store is not linked with its master{}", if *is_starting { " yet" } else { "" })
+            }
+            Self::Lag { behind, max } => {
+                format!("the store is {behind} bytes behind its master (lag_bytes_max = {max})")
+            }
+            Self::KeysDiffer { keys, is_upgraded } => {
+                let (when, listed) = (if *is_upgraded { "after" } else { "before" }, first(keys).join(", "));
+                format!(
+                    "{} keys differ from the master's {when} the upgrade of the node: {listed}",
+                    keys.len()
+                )
+            }
+            Self::RightsLost(lost) => {
+                let more = match lost.len().saturating_sub(LISTED_MAX) {
+                    0 => String::new(),
+                    more => format!("; and {more} more"),
+                };
+                format!("users have fewer rights than before the upgrade: {}{more}", first(lost).join("; "))
+            }
+            Self::NodeSilent(node) => format!("{node} does not answer"),
+            Self::NodeBehind(node) => format!("{node} is not in sync"),
+            Self::NoLeader => "the mesh has no leader".into(),
+            Self::NoQuorum { reachable, voters } => {
+                format!("only {reachable} of {voters} voters of the mesh answer")
+            }
+            Self::Losses { by_node, total, max } => {
+                let by_node: Vec<_> =
+                    by_node.iter().map(|(node, losses)| format!("{losses} on {node}")).collect();
+                format!("{total} items were left out (losses_max = {max}): {}", by_node.join(", "))
+            }
+            Self::LinkRefused { peer, reason, detail } => {
+                format!("a link of {} was refused ({reason}): {detail}", peer.as_deref().unwrap_or("a peer"))
+            }
+            Self::Hook { why, .. } | Self::Family(_, why) | Self::Other(why) => why.clone(),
+        }
+    }
+
+    fn remedy(&self) -> Option<String> {
+        let remedy = match self {
+            Self::UnknownSetting { .. } => {
+                "remove that, or keep a file for each release and set the hook check_start"
+            }
+            Self::FixedRelease(_) => "set it to \"auto\", and reload the config",
+            Self::MissingUpgrade(_) => "add it, and reload the config",
+            Self::DialSilent { node, peer, .. } => {
+                &format!("start the sidecar of {peer}, or correct dial in [[peer]] {peer} on {node}")
+            }
+            Self::DiskFull { .. } => "make room",
+            Self::NotInstalledRelease { .. } => "see the install and start hooks",
+            Self::SecondMaster { .. } => "change the hook so that it starts the store as a secondary",
+            Self::RunsAgain(_) => "disable what starts it besides the hooks",
+            Self::Losses { .. } => "see segue losses there",
+            _ => return None,
+        };
+        Some(remedy.to_owned())
+    }
+}
+
+fn first(items: &[String]) -> &[String] {
+    &items[..items.len().min(LISTED_MAX)]
+}
+
+impl fmt::Display for Cause {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let has_colon =
+            matches!(self, Self::UnknownSetting { .. } | Self::SecondMaster { .. } | Self::Losses { .. });
+        f.write_str(&self.message())?;
+        self.remedy().map_or(Ok(()), |remedy| write!(f, "{} {remedy}", if has_colon { ';' } else { ':' }))
+    }
+}
+
+/// Why a try at a step ended before the step was done.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum StepError {
+    /// A later try may succeed.
+    #[error("{0}")]
+    NotYet(Cause),
+    #[error("{0}")]
+    Failed(Cause),
+}
+
+impl StepError {
+    /// Waits for a reason without a code.
+    pub fn not_yet(why: impl Into<String>) -> Self {
+        Self::NotYet(Cause::Other(why.into()))
+    }
+
+    /// Fails for a reason without a code.
+    pub fn failed(why: impl Into<String>) -> Self {
+        Self::Failed(Cause::Other(why.into()))
+    }
+
+    #[must_use]
+    pub fn into_cause(self) -> Cause {
+        let (Self::NotYet(cause) | Self::Failed(cause)) = self;
+        cause
+    }
+}
+
+impl From<DriverError> for StepError {
+    fn from(error: DriverError) -> Self {
+        match error {
+            // An operator can change the server's settings meanwhile.
+            DriverError::NotYet(why) | DriverError::NoLogin(why) => Self::not_yet(why),
+            DriverError::Failed(why) => Self::failed(why),
+        }
+    }
+}
+
+impl From<StepError> for DriverError {
+    fn from(error: StepError) -> Self {
+        match error {
+            StepError::NotYet(cause) => Self::NotYet(cause.to_string()),
+            StepError::Failed(cause) => Self::Failed(cause.to_string()),
+        }
+    }
+}
