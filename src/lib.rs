@@ -5,6 +5,7 @@
 
 pub mod admin;
 pub mod cli;
+mod failure;
 pub mod registry;
 pub mod sidecar;
 

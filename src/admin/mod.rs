@@ -28,6 +28,7 @@
 //! Links never wait for this module: it reads snapshots, and sends commands through [`AdminBackend`].
 
 mod access;
+pub(crate) mod advice;
 mod audit;
 mod backend;
 mod browser;

@@ -12,8 +12,11 @@ use hyper::{
 use segue_relay::{LOSSES_UNLISTED, refusal_reasons};
 use serde::Serialize;
 
-use super::http::{self, Answer};
-use crate::{cli::advice, registry};
+use super::{
+    advice,
+    http::{self, Answer},
+};
+use crate::registry;
 
 /// Lets the page load its own files and call its own sidecar, and nothing else.
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; \

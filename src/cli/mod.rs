@@ -2,7 +2,7 @@
 //!
 //! | module | holds |
 //! |---|---|
-//! | this file | [`Cli`], [`Command`] and their arguments; [`Failure`] and its exit codes |
+//! | this file | [`Cli`], [`Command`] and their arguments |
 //! | [`init`] | `segue init`: writes the files for a running cluster |
 //! | [`sample`] | `segue sample`: the example files |
 //! | [`check`], [`live_check`] | `segue check`, without and with `--live` |
@@ -20,14 +20,12 @@
 //! | `command_words` | a command of the operator as an option |
 //! | `render` | status and losses as text for an operator |
 //! | `table` | aligned columns |
-//! | `advice` | remedies for refused links and for losses |
 //! | `store_access` | the stores, without a running sidecar |
 //! | [`send_later`] | the guard that restores a store's settings |
 //! | `terminal` | the terminal's capabilities |
 //!
 //! No module here reads the environment: `main.rs` does, and passes the values on.
 
-pub(crate) mod advice;
 mod brief;
 mod client;
 mod command_words;
@@ -60,15 +58,16 @@ use std::{
     io::{self, Write},
     ops::ControlFlow,
     path::{Path, PathBuf},
-    process::ExitCode,
     time::Duration,
 };
 
 use clap::{Args, Parser, Subcommand, ValueEnum};
 use segue_api::INHERIT;
-use segue_config::{Config, ConfigError, Secret, time::time};
+use segue_config::{Config, Secret, time::time};
 use segue_core::{LossPolicy, Mode, Release};
 
+use crate::admin::advice;
+pub use crate::failure::{Exit, Failure};
 pub use client::AdminAddress;
 use client::Sidecar;
 pub use terminal::Terminal;
@@ -448,54 +447,6 @@ impl AdminArgs {
         let address =
             self.admin.clone().unwrap_or_else(|| AdminAddress::Tcp(segue_config::ADMIN_DEFAULT.into()));
         Ok(Sidecar::at(address, token.transpose()?))
-    }
-}
-
-/// Error of a command: its message and exit code.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Failure {
-    pub exit: Exit,
-    /// Complete text for stderr, which includes the program's name or a file and line.
-    pub message: String,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Exit {
-    /// Exit code 1: the command failed or was refused.
-    Failed,
-    /// Exit code 2: the command line or the config file is wrong.
-    Usage,
-    /// Exit code 3: the upgrade that was waited for is paused.
-    Paused,
-    /// Exit code 4: the upgrade that was waited for has ended without its goal.
-    Missed,
-    /// Exit code 5: the time for waiting is over.
-    TimedOut,
-}
-
-impl Failure {
-    pub fn failed(message: impl fmt::Display) -> Self {
-        Self { exit: Exit::Failed, message: format!("segue: {message}") }
-    }
-
-    /// Prints the message to stderr and returns the exit code.
-    #[must_use]
-    pub fn report(&self) -> ExitCode {
-        // If stderr is closed, only the exit code can report the error.
-        let _unwritable = writeln!(io::stderr(), "{}", self.message);
-        match self.exit {
-            Exit::Failed => ExitCode::from(1),
-            Exit::Usage => ExitCode::from(2),
-            Exit::Paused => ExitCode::from(3),
-            Exit::Missed => ExitCode::from(4),
-            Exit::TimedOut => ExitCode::from(5),
-        }
-    }
-}
-
-impl From<ConfigError> for Failure {
-    fn from(error: ConfigError) -> Self {
-        Self { exit: Exit::Usage, message: error.to_string() }
     }
 }
 

@@ -57,7 +57,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::{
     admin::Routes,
-    cli::Failure,
+    failure::Failure,
     registry::{self, StoreFamily},
 };
 use control::Control;

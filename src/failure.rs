@@ -1,0 +1,57 @@
+//! The error of a command, and its exit code.
+
+use std::{
+    fmt,
+    io::{self, Write},
+    process::ExitCode,
+};
+
+use segue_config::ConfigError;
+
+/// Error of a command: its message and exit code.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Failure {
+    pub exit: Exit,
+    /// Complete text for stderr, which includes the program's name or a file and line.
+    pub message: String,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Exit {
+    /// Exit code 1: the command failed or was refused.
+    Failed,
+    /// Exit code 2: the command line or the config file is wrong.
+    Usage,
+    /// Exit code 3: the upgrade that was waited for is paused.
+    Paused,
+    /// Exit code 4: the upgrade that was waited for has ended without its goal.
+    Missed,
+    /// Exit code 5: the time for waiting is over.
+    TimedOut,
+}
+
+impl Failure {
+    pub fn failed(message: impl fmt::Display) -> Self {
+        Self { exit: Exit::Failed, message: format!("segue: {message}") }
+    }
+
+    /// Prints the message to stderr and returns the exit code.
+    #[must_use]
+    pub fn report(&self) -> ExitCode {
+        // If stderr is closed, only the exit code can report the error.
+        let _unwritable = writeln!(io::stderr(), "{}", self.message);
+        match self.exit {
+            Exit::Failed => ExitCode::from(1),
+            Exit::Usage => ExitCode::from(2),
+            Exit::Paused => ExitCode::from(3),
+            Exit::Missed => ExitCode::from(4),
+            Exit::TimedOut => ExitCode::from(5),
+        }
+    }
+}
+
+impl From<ConfigError> for Failure {
+    fn from(error: ConfigError) -> Self {
+        Self { exit: Exit::Usage, message: error.to_string() }
+    }
+}
