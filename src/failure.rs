@@ -7,6 +7,7 @@ use std::{
 };
 
 use segue_config::ConfigError;
+use segue_ops::Error;
 
 /// Error of a command: its message and exit code.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -53,5 +54,16 @@ impl Failure {
 impl From<ConfigError> for Failure {
     fn from(error: ConfigError) -> Self {
         Self { exit: Exit::Usage, message: error.to_string() }
+    }
+}
+
+impl From<Error> for Failure {
+    fn from(error: Error) -> Self {
+        match error {
+            Error::Config(error) => error.into(),
+            Error::Invalid(message) => Self { exit: Exit::Usage, ..Self::failed(message) },
+            Error::Failed(message) => Self::failed(message),
+            Error::Aborted { cause, state } => Self::failed(format_args!("{cause}\nsegue: {state}")),
+        }
     }
 }

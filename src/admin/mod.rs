@@ -15,6 +15,7 @@
 //! | module | holds |
 //! |---|---|
 //! | `access` | decides who may change something |
+//! | `advice` | remedies for refused links and for losses |
 //! | `backend` | [`AdminBackend`]: the sidecar, as the API uses it |
 //! | `browser` | refuses what a foreign web page sends |
 //! | `http` | responses, errors and request bodies |

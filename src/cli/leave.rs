@@ -1,42 +1,18 @@
 //! `segue leave`: links this node's store directly again, so that its sidecar can be removed.
-//!
-//! 1. It checks that no upgrade is under way, and that all stores run one release.
-//! 2. It checks that nobody knows a store by the address of a sidecar.
-//! 3. A replica follows its master's store instead of a sidecar. If its link does not come up, it returns. In a cluster, the
-//!    stores tell each other their new addresses themselves.
-//! 4. New connections are no longer intercepted. Those of before pass the sidecar until it ends, so that no client waits.
-//! 5. Replicas and clients that still connect to the sidecar are named: they have to leave first.
 
-mod addresses;
-mod check;
-
-use std::{cell::RefCell, collections::BTreeSet, net::SocketAddr, path::Path, time::Duration};
+use std::{path::Path, sync::Arc};
 
 use clap::Args;
-use segue_api::{LinkStatus, Status, upgrade::UpgradeStatus};
-use segue_config::{Config, KnownProtocol, LinkTarget, StoreAddress};
-use segue_core::{Protocol, Release, Verdict};
-use segue_intercept as intercept;
-use segue_intercept::{Plan, watch};
-use segue_store::driver::{Driver, StoreStatus};
-use serde_json::json;
-use tokio::time::{Instant, sleep};
-
-use super::{
-    ConfigArgs, Failure,
-    client::{self, Sidecar},
-    print,
-    status::typed,
-    store_access,
-    table::escape_control,
+use parking_lot::Mutex;
+use segue_config::{Config, KnownProtocol};
+use segue_family_redis::leave::{ADDRESS_SETTINGS, KEPT_COPIES, check_addresses};
+use segue_ops::{
+    Event, Progress,
+    leave::{self, Report},
 };
-use crate::registry;
+use serde_json::json;
 
-/// Time for a replica to begin to follow its master directly. A full sync that has begun may take any time.
-const LINK_TIME_MAX: Duration = Duration::from_secs(30);
-const POLL_PERIOD: Duration = Duration::from_millis(250);
-/// Number of replicas or clients that are named one by one.
-const NAMES_SHOWN_MAX: usize = 16;
+use super::{ConfigArgs, Failure, print, store_access};
 
 #[derive(Clone, Debug, Args)]
 #[command(after_help = "\
@@ -59,279 +35,39 @@ pub struct LeaveArgs {
     pub json: bool,
 }
 
-/// What the command tells the operator.
-struct Output {
-    as_json: bool,
-    texts: RefCell<Vec<String>>,
-}
-
-impl Output {
-    fn new(args: &LeaveArgs) -> Self {
-        Self { as_json: args.json, texts: RefCell::default() }
-    }
-
-    /// Prints a text at once, or keeps it for [`Self::finish`].
-    fn tell(&self, text: String) -> Result<(), Failure> {
-        if self.as_json {
-            self.texts.borrow_mut().push(text.trim_end().to_owned());
-            return Ok(());
-        }
-        print(&text)
-    }
-
-    /// Ends the output of a node that no longer needs its sidecar.
-    fn finish(self, config: &Config) -> Result<(), Failure> {
-        if !self.as_json {
-            return Ok(());
-        }
-        let answer =
-            json!({ "node": &*config.node.id, "needs_segue": false, "messages": self.texts.into_inner() });
-        print(&format!("{answer:#}\n"))
-    }
-}
-
 /// Links this node's store directly, and prints what can be removed.
 ///
 /// # Errors
 /// Segue is still needed, or the store could not be linked directly. The store then follows its master as before.
 pub async fn run(args: &LeaveArgs, protocols: &[KnownProtocol<'_>]) -> Result<(), Failure> {
-    let config = Config::load(&args.config.config, protocols)?;
-    let output = Output::new(args);
-    if args.check {
-        return check::run(args, &config).await;
+    let file = &args.config.config;
+    let config = Config::load(file, protocols)?;
+    let servers = store_access::servers(&config);
+    let messages = Arc::new(Mutex::new(Vec::new()));
+    let (steps, as_json) = (messages.clone(), args.json);
+    let progress: Progress = Arc::new(move |event| match event {
+        Event::Step(step) if as_json => steps.lock().push(step),
+        // The last message reports an unwritable stdout.
+        Event::Step(step) => drop(print(&format!("{step}\n"))),
+        _ => {}
+    });
+    let last = if args.check {
+        leave::check(&config, file, &servers, &progress).await?;
+        format!("{} no longer needs Segue\n", config.node.id)
+    } else {
+        let report = leave::run(&config, args.full_sync, &servers, check_addresses, &progress).await?;
+        farewell(&config, file, &report)
+    };
+    if !as_json {
+        return print(&last);
     }
-    check_no_upgrade(&config).await?;
-    let mut left = None;
-    if let Some(driver) = store_access::driver(&config)? {
-        check_releases(&config, &*driver).await?;
-        addresses::check(&config, &*driver).await?;
-        // A cluster tells its replicas itself whom to follow.
-        if !has_bus(&config) {
-            left = leave_sidecars(&config, &*driver, args.full_sync, &output).await?;
-        }
-    }
-    if let Some(plan) = Plan::of(&config) {
-        watch::withdraw(&plan, &config.state.dir, || intercept::release(&plan))?;
-        output.tell(
-            "new connections are no longer intercepted; existing connections use the sidecar until it ends\n"
-                .to_owned(),
-        )?;
-    }
-    check_dependents(&config, &output).await?;
-    output.tell(farewell(&config, &args.config.config, left.as_ref()))?;
-    output.finish(&config)
+    messages.lock().push(last.trim_end().to_owned());
+    let answer = json!({ "node": &*config.node.id, "needs_segue": false, "messages": *messages.lock() });
+    print(&format!("{answer:#}\n"))
 }
-
-fn has_bus(config: &Config) -> bool {
-    config.links.iter().any(|link| link.bus)
-}
-
-/// Checks that the last upgrade is over. Until then, the sidecars would put the stores back on their links.
-async fn check_no_upgrade(config: &Config) -> Result<(), Failure> {
-    if config.mesh.is_none() && config.etcd.is_none() {
-        return Ok(());
-    }
-    let admin = Sidecar::of_config(config.admin.clone().into());
-    let response = client::get(&admin, "/v1/upgrade").await.map_err(|failure| {
-        let hint =
-            "only the sidecar knows whether an upgrade is over, so it has to run until the store has left";
-        Failure { message: format!("{}; {hint}", failure.message), ..failure }
-    })?;
-    let status: UpgradeStatus = typed(response)?;
-    match status.transaction.filter(|transaction| !transaction.over) {
-        None => Ok(()),
-        Some(transaction) => Err(Failure::failed(format_args!(
-            "upgrade {} is not over ({}): complete it by segue upgrade finalize or rollback, then leave",
-            transaction.id,
-            escape_control(&transaction.phase)
-        ))),
-    }
-}
-
-/// Checks that the stores understand each other without a translation.
-async fn check_releases(config: &Config, driver: &dyn Driver) -> Result<(), Failure> {
-    let Some(protocol) = registry::protocol(&config.node.protocol) else { return Ok(()) };
-    let own = driver.status().await.map_err(Failure::failed)?;
-    for peer in &config.peers {
-        let status = driver.status_of(&peer.store).await.map_err(|error| {
-            Failure::failed(format_args!(
-                "the store of {} can't be asked for its release: {error}; start it, or remove its [[peer]] if it is gone",
-                peer.id
-            ))
-        })?;
-        if !understand_each_other(&*protocol, &own, &status) {
-            return Err(Failure::failed(format_args!(
-                "{} runs {} {} and {} runs {} {}: their link needs Segue until all nodes run one release",
-                config.node.id, own.store, own.version, peer.id, status.store, status.version
-            )));
-        }
-    }
-    Ok(())
-}
-
-fn understand_each_other(protocol: &dyn Protocol, one: &StoreStatus, other: &StoreStatus) -> bool {
-    let release = |status: &StoreStatus| protocol.recognize(&status.store, &status.version);
-    let passes = |from: &Release, to: &Release| protocol.verdict(from, to) == Verdict::Same;
-    let is_same_version = (&one.store, &one.version) == (&other.store, &other.version);
-    is_same_version
-        || protocol.releases().is_empty()
-        || release(one).zip(release(other)).is_some_and(|(one, other)| {
-            one.short() == other.short() && passes(&one, &other) && passes(&other, &one)
-        })
-}
-
-/// Makes this node's store follow its master's store, if it follows a sidecar. Returns the address that it has left.
-async fn leave_sidecars(
-    config: &Config,
-    driver: &dyn Driver,
-    accepts_full_sync: bool,
-    output: &Output,
-) -> Result<Option<StoreAddress>, Failure> {
-    let node = &config.node.id;
-    let own = driver.status().await.map_err(Failure::failed)?;
-    let Some(followed) = own.follows.as_ref().filter(|_| !own.is_master) else { return Ok(None) };
-    if !own.link_up {
-        return Err(Failure::failed(format_args!(
-            "the store of {node} is not linked with its master at {followed}; wait until it is, then leave"
-        )));
-    }
-    let master = config.peer_at(followed).ok_or_else(|| {
-        Failure::failed(format_args!(
-            "the store of {node} follows {followed}, which is neither a store nor a dial address in the config; let it \
-             follow its master's store yourself"
-        ))
-    })?;
-    let master_status = driver.status_of(&master.store).await.map_err(Failure::failed)?;
-    // A translated stream is counted by a replication ID that the master does not know.
-    if own.replication_id != master_status.replication_id && !accepts_full_sync {
-        return Err(Failure::failed(format_args!(
-            "the store of {node} counts a translated stream by a replication ID of its own, so that it needs a full sync \
-             from {}: repeat this at a quiet time with --full-sync",
-            master.id
-        )));
-    }
-    if *followed == master.store {
-        return Ok(None);
-    }
-    driver.follow(&master.store).await.map_err(Failure::failed)?;
-    if let Err(why) = wait_until_linked(driver, &master.store).await {
-        let returned = driver.follow(followed).await;
-        let outcome =
-            returned.map_or_else(|error| error.to_string(), |_| format!("it follows {followed} again"));
-        return Err(Failure::failed(format_args!(
-            "the store of {node} could not follow {} directly: {why}; {outcome}",
-            master.store
-        )));
-    }
-    output.tell(format!(
-        "{node} replicates from {} directly, and no longer through {followed}\n",
-        master.store
-    ))?;
-    Ok(Some(followed.clone()))
-}
-
-/// Waits until this node's store is linked with this master.
-async fn wait_until_linked(driver: &dyn Driver, master: &StoreAddress) -> Result<(), String> {
-    let mut until = Instant::now() + LINK_TIME_MAX;
-    loop {
-        let why = match driver.status().await {
-            Ok(own) if own.link_up && own.follows.as_ref() == Some(master) => return Ok(()),
-            Ok(own) if own.loading => {
-                until = Instant::now() + LINK_TIME_MAX;
-                String::new()
-            }
-            Ok(_) => "its link does not come up; see the store's log".to_owned(),
-            Err(error) => error.to_string(),
-        };
-        if Instant::now() >= until {
-            return Err(why);
-        }
-        sleep(POLL_PERIOD).await;
-    }
-}
-
-/// Checks that no replica or client connects through this node's sidecar any more. Those whose connections were intercepted
-/// are only named: they keep their address, and reach the store by it when they connect again.
-async fn check_dependents(config: &Config, output: &Output) -> Result<(), Failure> {
-    let admin = Sidecar::of_config(config.admin.clone().into());
-    // Nobody depends on a sidecar that does not run.
-    let Ok(response) = client::get(&admin, "/v1/status").await else { return Ok(()) };
-    let status: Status = typed(response)?;
-    let Dependents { replicas, clients, buses, intercepted } = Dependents::of(config, &status.links);
-    if !intercepted.is_empty() {
-        output.tell(format!(
-            "these are disconnected when the sidecar ends, and then connect directly: {}\n",
-            list(&intercepted)
-        ))?;
-    }
-    let (node, mut left) = (&config.node.id, Vec::new());
-    if !replicas.is_empty() {
-        left.push(format!(
-            "these still replicate through the sidecar of {node}: {}; run segue leave on their nodes first, then here again",
-            list(&replicas)
-        ));
-    }
-    if !clients.is_empty() {
-        left.push(format!(
-            "these clients still connect through the sidecar of {node}: {}; let them connect to the stores themselves, then \
-             run segue leave here again",
-            list(&clients)
-        ));
-    }
-    if !buses.is_empty() {
-        left.push(format!(
-            "these nodes of the cluster still connect through the sidecar of {node}: {}; they need some seconds to learn the \
-             new address of a store, so run segue leave again",
-            list(&buses)
-        ));
-    }
-    if left.is_empty() { Ok(()) } else { Err(Failure::failed(left.join("\n"))) }
-}
-
-/// Names of those who connect through this node's sidecar.
-#[derive(Debug, Default, PartialEq, Eq)]
-struct Dependents {
-    replicas: BTreeSet<String>,
-    clients: BTreeSet<String>,
-    buses: BTreeSet<String>,
-    intercepted: BTreeSet<String>,
-}
-
-impl Dependents {
-    fn of(config: &Config, links: &[LinkStatus]) -> Self {
-        let mut found = Self::default();
-        for link in links {
-            let Ok(listen) = link.listen.parse::<SocketAddr>() else { continue };
-            let configured = config.links.iter().find(|configured| configured.listen == listen);
-            let is_intercepted =
-                config.intercept.as_ref().is_some_and(|table| table.inbound_listen_port == listen.port());
-            let group = match (configured.map(|link| &link.to), &*link.verdict) {
-                (Some(LinkTarget::Store), _) if link.bus => &mut found.buses,
-                (Some(LinkTarget::Store | LinkTarget::Master), "same" | "rewrite") => &mut found.replicas,
-                // A client that has only said PING or AUTH could still be a replica.
-                (Some(LinkTarget::Store | LinkTarget::Master), "client" | "handshake") => &mut found.clients,
-                (None, "same" | "rewrite" | "client" | "handshake") if is_intercepted => {
-                    &mut found.intercepted
-                }
-                _ => continue,
-            };
-            group.insert(escape_control(link.dialer.peer.as_ref().unwrap_or(&link.dialer.address)));
-        }
-        found
-    }
-}
-
-fn list(names: &BTreeSet<String>) -> String {
-    let shown: Vec<_> = names.iter().take(NAMES_SHOWN_MAX).map(String::as_str).collect();
-    let more = names.len().saturating_sub(NAMES_SHOWN_MAX);
-    shown.join(", ") + &if more > 0 { format!(" and {more} more (segue status)") } else { String::new() }
-}
-
-/// Names in the store's data folder that the example hooks give to the data of another release.
-const KEPT_COPIES: [&str; 2] = ["before-upgrade.rdb", "aside"];
 
 /// Lists what can be removed from this node.
-fn farewell(config: &Config, file: &Path, left: Option<&StoreAddress>) -> String {
+fn farewell(config: &Config, file: &Path, report: &Report) -> String {
     let mut text = format!("{} no longer needs Segue. Remove it from this node:\n", config.node.id);
     let set_up = file.with_file_name("set-up.sh");
     if set_up.exists() {
@@ -358,14 +94,15 @@ fn farewell(config: &Config, file: &Path, left: Option<&StoreAddress>) -> String
         text += &format!("  etcdctl del --prefix {keys}     # once all nodes have left\n");
     }
     if config.node.store.is_some() && !config.links.is_empty() {
-        let address =
-            left.map_or_else(|| "the address of a sidecar".to_owned(), |left| format!("{left}, a sidecar"));
+        let address = report
+            .left
+            .as_ref()
+            .map_or_else(|| "the address of a sidecar".to_owned(), |left| format!("{left}, a sidecar"));
         text += &format!(
-            "Check the config file of the store and what starts it: neither may name {address}, in replicaof, \
-             replica-announce-* or cluster-announce-*.\n"
+            "Check the config file of the store and what starts it: neither may name {address}, in {ADDRESS_SETTINGS}.\n"
         );
     }
-    if has_bus(config) {
+    if report.has_bus {
         text += "End the sidecars once all nodes have run this: until then, they reach the stores through each other.\n";
     }
     text
@@ -373,98 +110,17 @@ fn farewell(config: &Config, file: &Path, left: Option<&StoreAddress>) -> String
 
 #[cfg(test)]
 mod tests {
-    use segue_redis::Redis;
+    use segue_core::Protocol;
 
     use super::*;
 
-    fn parse(text: &str) -> Config {
-        let redis: &dyn Protocol = &Redis;
-        Config::parse(Path::new("/etc/segue/segue.toml"), text, &[redis.into()]).unwrap()
-    }
-
-    fn config() -> Config {
-        let text = "[node]\nid = \"n1\"\nprotocol = \"redis\"\nstore = \"127.0.0.1:6401\"\n\
-            [[peer]]\nid = \"n2\"\nstore = \"127.0.0.1:6402\"\ndial = \"127.0.0.1:7402\"\n\
-            [[peer]]\nid = \"n3\"\nstore = \"127.0.0.1:6403\"\n\
-            [[link]]\nlisten = \"127.0.0.1:7401\"\nto = \"store\"\n\
-            [[link]]\nlisten = \"127.0.0.1:7413\"\nto = \"n3\"\n\
-            [[link]]\nlisten = \"127.0.0.1:7400\"\nto = \"master\"\n";
-        parse(text)
-    }
-
-    fn link(listen: &str, peer: Option<&str>, verdict: &str) -> LinkStatus {
-        let end = |peer, address| serde_json::json!({ "peer": peer, "address": address });
-        serde_json::from_value(serde_json::json!({
-            "id": 1, "listen": listen, "dialer": end(peer, "10.0.0.7:4000"), "listener": end(None, "127.0.0.1:6401"),
-            "bus": false, "verdict": verdict, "bytes_from_dialer": 0, "bytes_from_listener": 0,
-            "messages_rewritten": 0, "losses": 0, "offset_shift_bytes": 0, "held_bytes": 0, "age_s": 1,
-        }))
-        .unwrap()
-    }
-
-    #[test]
-    fn replicas_and_clients_of_the_sidecar_are_found() {
-        let links = [
-            link("127.0.0.1:7401", Some("n2"), "rewrite"),
-            link("127.0.0.1:7413", None, "same"),
-            link("127.0.0.1:7400", None, "handshake"),
-        ];
-        let names = |names: &[&str]| names.iter().map(|name| (*name).to_owned()).collect();
-        let found = Dependents::of(&config(), &links);
-        let expected = Dependents {
-            replicas: names(&["n2"]),
-            clients: names(&["10.0.0.7:4000"]),
-            ..Dependents::default()
-        };
-        assert_eq!(found, expected);
-
-        let intercepting = parse(
-            "[node]\nid = \"n1\"\nprotocol = \"redis\"\nstore = \"10.0.0.1:6379\"\n\
-             [[peer]]\nid = \"n2\"\nstore = \"10.0.0.2:6379\"\n[intercept]\nmode = \"tproxy\"\non_failure = \"open\"\nstore_user = \"redis\"\n",
-        );
-        let links = [
-            link("0.0.0.0:15001", Some("n2"), "same"),
-            link("[::]:15001", None, "client"),
-            link("127.0.0.1:15002", None, "same"),
-        ];
-        let expected = Dependents { intercepted: names(&["10.0.0.7:4000", "n2"]), ..Dependents::default() };
-        assert_eq!(Dependents::of(&intercepting, &links), expected);
-    }
-
-    #[test]
-    fn of_many_names_only_some_are_listed() {
-        let names: BTreeSet<_> = (10..30).map(|number| number.to_string()).collect();
-        let text = list(&names);
-        assert!(text.starts_with("10, 11, ") && text.ends_with(", 25 and 4 more (segue status)"), "{text}");
-    }
-
-    #[test]
-    fn the_master_behind_an_address_is_found() {
-        let config = config();
-        let found = |port: u16| {
-            let address = std::net::SocketAddr::from(([127, 0, 0, 1], port));
-            config.peer_at(&address.into()).map(|peer| peer.id.to_string())
-        };
-        assert_eq!(
-            [6402, 7402, 7413].map(found).each_ref().map(Option::as_deref),
-            [Some("n2"), Some("n2"), Some("n3")]
-        );
-        assert_eq!((found(7401), found(9)), (None, None));
-    }
-
-    #[test]
-    fn stores_of_different_releases_still_need_segue() {
-        let do_they = |one: &str, other: &str| {
-            understand_each_other(&Redis, &StoreStatus::linked(one), &StoreStatus::linked(other))
-        };
-        assert!(do_they("8.0.6", "8.0.6") && do_they("7.2.4", "7.2.5") && do_they("99.1.0", "99.1.0"));
-        assert!(!do_they("7.2.4", "7.0.15") && !do_they("8.0.6", "8.2.3") && !do_they("99.1.0", "8.0.6"));
-    }
-
     #[test]
     fn the_farewell_names_what_can_be_removed() {
-        let left: StoreAddress = "10.0.0.1:7401".parse().unwrap();
-        let text = farewell(&config(), Path::new("/etc/segue/segue.toml"), Some(&left));
+        let file = Path::new("/etc/segue/segue.toml");
+        let text = "[node]\nid = \"n1\"\nprotocol = \"redis\"\nstore = \"127.0.0.1:6401\"\n\
+                    [[link]]\nlisten = \"127.0.0.1:7401\"\nto = \"store\"";
+        let config = Config::parse(file, text, &[(&segue_redis::Redis as &dyn Protocol).into()]).unwrap();
+        let text = farewell(&config, file, &Report { left: "10.0.0.1:7401".parse().ok(), has_bus: false });
         for part in [
             "systemctl disable --now segue",
             "rm -r /etc/segue/segue-state\n",

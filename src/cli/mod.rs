@@ -17,18 +17,21 @@
 //! | [`manual`] | `segue completions` and `segue man` |
 //! | [`verdicts`] | `segue verdicts`: the differences between releases |
 //! | `client` | requests to the admin API |
-//! | `command_words` | a command of the operator as an option |
+//! | `progress` | the progress of an engine |
 //! | `render` | status and losses as text for an operator |
 //! | `table` | aligned columns |
 //! | `store_access` | the stores, without a running sidecar |
 //! | [`send_later`] | the guard that restores a store's settings |
 //! | `terminal` | the terminal's capabilities |
 //!
+//! The engines of `init`, `check`, `leave`, `rehearse` and `convert` are in `segue-ops` and in the Redis family. The modules
+//! here only pass the arguments on and render the reports.
+//!
 //! No module here reads the environment: `main.rs` does, and passes the values on.
 
 mod brief;
 mod client;
-mod command_words;
+mod progress;
 mod render;
 mod store_access;
 mod table;

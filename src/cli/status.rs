@@ -65,11 +65,7 @@ async fn page(admin: &Sidecar, args: &StatusArgs) -> Result<String, Failure> {
 
 /// Converts a response to its type in this version of Segue.
 pub(super) fn typed<T: serde::de::DeserializeOwned>(response: Value) -> Result<T, Failure> {
-    serde_json::from_value(response).map_err(|e| {
-        Failure::failed(format_args!(
-            "the response of the sidecar can't be read, perhaps because its version differs ({e}); --json prints it unchanged"
-        ))
-    })
+    Ok(segue_ops::client::typed(response)?)
 }
 
 pub(super) fn now_unix_s() -> u64 {

@@ -1,5 +1,7 @@
 //! Text in aligned columns that fit a usual terminal.
 
+pub(super) use segue_ops::escape_control;
+
 /// Largest width of a table, in characters, if its columns can be narrowed that far.
 pub(super) const WIDTH_MAX: usize = 80;
 /// Width below which no column is narrowed.
@@ -112,11 +114,6 @@ fn line<const COLUMNS: usize>(
     format!("{}\n", padded.join(GAP).trim_end())
 }
 
-/// Escapes control characters. Text from a sidecar or a store may contain some, and a terminal would execute them.
-pub(super) fn escape_control(text: &str) -> String {
-    text.chars().flat_map(|c| if c.is_control() { c.escape_default().collect() } else { vec![c] }).collect()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -149,10 +146,5 @@ mod tests {
         );
         assert_eq!(text, expected);
         assert!(text.lines().all(|line| line.chars().count() <= WIDTH_MAX), "{text}");
-    }
-
-    #[test]
-    fn control_characters_are_escaped() {
-        assert_eq!(escape_control("a\x1b[2Jé\n"), "a\\u{1b}[2Jé\\n");
     }
 }

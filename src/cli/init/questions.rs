@@ -6,9 +6,10 @@ use std::{
 };
 
 use rustix::termios::{LocalModes, OptionalActions, Termios, tcgetattr, tcsetattr};
+use segue_ops::init::Questions;
 
 /// Puts questions to the operator, if there is a terminal.
-pub struct Questions {
+pub struct Prompts {
     terminal: Option<RefCell<Terminal>>,
 }
 
@@ -19,7 +20,7 @@ struct Terminal {
     echoes: bool,
 }
 
-impl Questions {
+impl Prompts {
     /// With `asks`, standard input and standard error are a terminal.
     pub fn new(asks: bool) -> Self {
         let terminal = || Terminal {
@@ -38,23 +39,6 @@ impl Questions {
         Self { terminal: Some(RefCell::new(terminal)) }
     }
 
-    /// Returns the answer, or `None` without one.
-    pub fn ask(&self, question: &str) -> Option<String> {
-        let answer = self.next_answer(question)?;
-        Some(answer.trim().to_owned()).filter(|answer| !answer.is_empty())
-    }
-
-    /// Same as [`Self::ask`], but the terminal does not show what is typed, and spaces count.
-    pub fn ask_secretly(&self, question: &str) -> Option<String> {
-        let terminal = self.terminal.as_ref()?;
-        let hidden = if terminal.borrow().echoes { HiddenInput::begin() } else { None };
-        let answer = self.next_answer(question);
-        if hidden.is_some() {
-            let _unwritable = writeln!(terminal.borrow_mut().shown);
-        }
-        answer.filter(|answer| !answer.is_empty())
-    }
-
     fn next_answer(&self, question: &str) -> Option<String> {
         let mut terminal = self.terminal.as_ref()?.borrow_mut();
         let _unwritable = write!(terminal.shown, "{question} ");
@@ -62,6 +46,27 @@ impl Questions {
         let mut answer = String::new();
         terminal.typed.read_line(&mut answer).ok()?;
         Some(answer.trim_end_matches(['\r', '\n']).to_owned())
+    }
+}
+
+impl Questions for Prompts {
+    fn is_interactive(&self) -> bool {
+        self.terminal.is_some()
+    }
+
+    fn ask(&self, question: &str) -> Option<String> {
+        let answer = self.next_answer(question)?;
+        Some(answer.trim().to_owned()).filter(|answer| !answer.is_empty())
+    }
+
+    fn ask_secretly(&self, question: &str) -> Option<String> {
+        let terminal = self.terminal.as_ref()?;
+        let hidden = if terminal.borrow().echoes { HiddenInput::begin() } else { None };
+        let answer = self.next_answer(question);
+        if hidden.is_some() {
+            let _unwritable = writeln!(terminal.borrow_mut().shown);
+        }
+        answer.filter(|answer| !answer.is_empty())
     }
 }
 
@@ -93,10 +98,10 @@ mod tests {
 
     #[test]
     fn each_question_takes_a_line() {
-        let questions = Questions::answered_by(" a b \r\n c \n\n");
+        let questions = Prompts::answered_by(" a b \r\n c \n\n");
         assert_eq!(questions.ask("?").as_deref(), Some("a b"));
         assert_eq!(questions.ask_secretly("?").as_deref(), Some(" c "));
         assert_eq!((questions.ask("?"), questions.ask_secretly("?")), (None, None));
-        assert_eq!(Questions::new(false).ask("?"), None);
+        assert_eq!(Prompts::new(false).ask("?"), None);
     }
 }

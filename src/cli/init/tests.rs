@@ -1,12 +1,22 @@
-use std::os::unix::fs::MetadataExt as _;
+use std::{fs, os::unix::fs::MetadataExt as _, path::Path};
 
 use clap::Parser as _;
-use segue_config::intercept::{InterceptMode, StoreProcess};
+use segue_config::{
+    Config,
+    intercept::{InterceptMode, StoreProcess},
+};
 use segue_lab::test_ca::TestCa;
+use segue_ops::init::{
+    CONFIG_FILE, Member,
+    fixtures::{Stores, description},
+    renew, tls,
+};
 use segue_store::driver::StoreDescription;
 
-use super::{cluster::tests::description, *};
+use super::*;
 use crate::cli::{Cli, Command};
+
+type Node = (StoreAddress, StoreDescription);
 
 fn arguments(line: &str) -> InitArgs {
     let Command::Init(args) = Cli::try_parse_from(line.split(' ')).unwrap().command else { panic!("{line}") };
@@ -15,38 +25,32 @@ fn arguments(line: &str) -> InitArgs {
 
 fn nodes(addresses: &[&str], change: impl Fn(&mut StoreDescription)) -> Vec<Node> {
     let node = |(at, address): (usize, &&str)| {
-        let mut description = description(if at == 0 { "a" } else { "b" }, &[]);
+        let mut description = description(address, addresses);
+        (description.is_master, description.uses_tls) = (at == 0, None);
         change(&mut description);
-        Node { id: format!("n{}", at + 1), address: address.parse().unwrap(), description }
+        (address.parse().unwrap(), description)
     };
     addresses.iter().enumerate().map(node).collect()
 }
 
 /// Writes the folders for these nodes, and returns the config of each with the plan.
 fn write(line: &str, nodes: Vec<Node>) -> Result<(Vec<Config>, Plan, tempfile::TempDir), Failure> {
-    write_with(line, nodes, &Questions::new(false))
+    write_with(line, nodes, &Prompts::new(false))
 }
 
 fn write_with(
     line: &str,
     nodes: Vec<Node>,
-    questions: &Questions,
+    questions: &Prompts,
 ) -> Result<(Vec<Config>, Plan, tempfile::TempDir), Failure> {
     let folder = tempfile::tempdir().unwrap();
     let out = folder.path().join("out");
-    let credentials = line.contains("--username").then(|| Credentials {
-        username: Some("segue".to_owned()),
-        password_file: "p".into(),
-        password: Secret::new("secret".to_owned()),
-    });
-    let mut args = arguments(line);
-    args.out = out.clone();
-    let sentinel_password = args.sentinel_password_file.as_deref().map(password).transpose()?;
-    let access = Access { credentials, sentinel_password, keys: args.tls.keys()? };
-    let plan = Plan::new(&args, nodes, access, questions)?;
+    let args = InitArgs { out: out.clone(), ..arguments(line) };
     let protocols = registry::protocols();
     let known: Vec<KnownProtocol<'_>> = protocols.iter().map(|protocol| (&**protocol).into()).collect();
-    plan.write(&out, &known)?;
+    let (first, stores) = (nodes[0].0.clone(), Stores(nodes.into_iter().collect()));
+    let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
+    let plan = runtime.block_on(super::write(&args, first, &stores, &known, questions))?;
     let config = |member: &Member| Config::load(&out.join(&member.id).join(CONFIG_FILE), &known).unwrap();
     Ok((plan.members.iter().map(config).collect(), plan, folder))
 }
@@ -61,12 +65,12 @@ fn stores_of_a_package_are_intercepted() {
     assert_eq!(intercept.mode, InterceptMode::Redirect);
     assert_eq!((configs.len(), first.peers.len(), first.links.len()), (3, 2, 0));
     assert_eq!(first.mesh.as_ref().unwrap().members.len(), 3);
-    let steps = plan.next_steps(Path::new("segue-nodes"));
+    let steps = next_steps::text(&plan, Path::new("segue-nodes"));
     assert!(steps.contains(
         "scp -r segue-nodes/n2 root@10.0.0.2:segue-init && ssh root@10.0.0.2 sh segue-init/set-up.sh"
     ));
     assert!(!steps.contains("REPLICAOF"), "{steps}");
-    let key = folder.path().join("out/n1").join(keys::KEY_FILE);
+    let key = folder.path().join("out/n1").join("mesh.key");
     assert_eq!(fs::metadata(key).unwrap().mode() & 0o777, 0o600);
 }
 
@@ -75,9 +79,9 @@ fn a_witness_is_set_up_like_the_others() {
     let two = nodes(&["10.0.0.1:6379", "10.0.0.2:6379"], |_| {});
     let (_, plan, folder) = write("segue init --store a:1 --witness 10.0.0.9", two.clone()).unwrap();
     assert!(folder.path().join("out/w1/set-up.sh").is_file());
-    assert!(plan.next_steps(Path::new("a")).contains("ssh root@10.0.0.9 sh segue-init/set-up.sh"));
+    assert!(next_steps::text(&plan, Path::new("a")).contains("ssh root@10.0.0.9 sh segue-init/set-up.sh"));
     let (_, alone, _folder) = write("segue init --store a:1", two).unwrap();
-    assert!(alone.next_steps(Path::new("a")).contains("note: two sidecars agree on nothing"));
+    assert!(next_steps::text(&alone, Path::new("a")).contains("note: two sidecars agree on nothing"));
 }
 
 #[test]
@@ -85,7 +89,7 @@ fn sentinels_need_the_real_addresses() {
     let watched = nodes(&THREE, |store| store.sentinels = 3);
     let (configs, plan, _folder) = write("segue init --store a:1", watched).unwrap();
     assert_eq!(configs[0].intercept.as_ref().unwrap().mode, InterceptMode::Tproxy);
-    assert!(plan.next_steps(Path::new("a")).contains("note: sentinels that watch the cluster: 3;"));
+    assert!(next_steps::text(&plan, Path::new("a")).contains("note: sentinels that watch the cluster: 3;"));
 }
 
 #[test]
@@ -100,16 +104,16 @@ fn the_password_of_the_sentinels_is_for_the_sidecars_of_stores() {
     let logins = configs.iter().map(|config| config.node.sentinel_login.as_ref());
     let passwords: Vec<_> = logins.map(|login| login.map(|login| login.password.reveal())).collect();
     assert_eq!(passwords, [Some("secret"), Some("secret"), None]);
-    let own = folder.path().join("out/n1").join(SENTINEL_PASSWORD_FILE);
+    let own = folder.path().join("out/n1").join("sentinel.password");
     assert_eq!(fs::metadata(own).unwrap().mode() & 0o777, 0o600);
-    assert!(!folder.path().join("out/w1").join(SENTINEL_PASSWORD_FILE).exists());
+    assert!(!folder.path().join("out/w1").join("sentinel.password").exists());
 }
 
 #[test]
 fn what_the_operator_has_to_look_after_is_noted() {
     let told = |line: &str, change: &dyn Fn(&mut StoreDescription)| {
         let (_, plan, _folder) = write(line, nodes(&THREE, change)).unwrap();
-        plan.next_steps(Path::new("out"))
+        next_steps::text(&plan, Path::new("out"))
     };
     let modules = told("segue init --store a:1", &|store| store.modules = vec!["ReJSON".into(), "bf".into()]);
     let note = "note: the stores have modules, which the new release needs too: ReJSON, bf\n";
@@ -130,20 +134,28 @@ fn stores_on_one_host_get_links_with_ports_of_their_own() {
     let local = nodes(&["127.0.0.1:6401", "127.0.0.1:6402"], |store| {
         store.program = Some("/opt/redis-7.0.15/bin/redis-server".into());
     });
-    let line = "segue init --store a:1 --ports 20000 --witness 127.0.0.1 --username segue --password-file p";
-    let (configs, plan, folder) = write(line, local).unwrap();
+    let file = tempfile::NamedTempFile::new().unwrap();
+    fs::write(file.path(), "secret\n").unwrap();
+    let p = file.path().display();
+    let line = format!(
+        "segue init --store a:1 --ports 20000 --witness 127.0.0.1 --username segue --password-file {p}"
+    );
+    let (configs, plan, folder) = write(&line, local).unwrap();
     let [one, other, witness] = &*configs else { panic!() };
     assert_eq!(one.peers[0].dial, Some("127.0.0.1:20004".parse().unwrap()));
     assert_eq!((other.links[0].listen.port(), other.admin.listen.port()), (20004, 20006));
     assert_eq!(one.node.credentials.as_ref().unwrap().password.reveal(), "secret");
     assert!(witness.node.store.is_none() && witness.peers[0].credentials.is_none());
-    let json = plan.json(Path::new("out"));
+    let json = next_steps::json(&plan, Path::new("out"));
     assert_eq!(
         json["follow"],
         serde_json::json!([{ "store": "127.0.0.1:6402", "host": "127.0.0.1", "port": 20000 }])
     );
-    let steps = plan.next_steps(Path::new("out"));
-    assert!(steps.contains("export REDISCLI_AUTH=\"$(cat p)\"\n   redis-cli --user segue -h "), "{steps}");
+    let steps = next_steps::text(&plan, Path::new("out"));
+    assert!(
+        steps.contains(&format!("export REDISCLI_AUTH=\"$(cat {p})\"\n   redis-cli --user segue -h ")),
+        "{steps}"
+    );
     let own = folder.path().join("out/n1");
     assert_eq!(json["nodes"][0]["config"], own.join(CONFIG_FILE).to_str().unwrap());
     assert!(own.join("store-process.sh").is_file());
@@ -165,15 +177,14 @@ fn what_can_t_be_known_is_an_option_or_asked_for() {
     assert_eq!(configs[0].intercept.as_ref().unwrap().inbound_bus_ports, [16379]);
 
     let (configs, ..) =
-        write_with("segue init --store a:1", with_shards(&THREE), &Questions::answered_by("cache\n"))
-            .unwrap();
+        write_with("segue init --store a:1", with_shards(&THREE), &Prompts::answered_by("cache\n")).unwrap();
     let store = &configs[0].intercept.as_ref().unwrap().store;
     assert_eq!(*store, Some(StoreProcess::User("cache".to_owned())));
-    let two = unknown[..2].to_vec();
+    let two = nodes(&THREE[..2], |store| store.program.clone_from(&unknown[0].1.program));
     let (configs, ..) = write_with(
         "segue init --store a:1",
         two,
-        &Questions::answered_by("10.0.0.9\n/opt/redis-VERSION/redis-server\n"),
+        &Prompts::answered_by("10.0.0.9\n/opt/redis-VERSION/redis-server\n"),
     )
     .unwrap();
     assert_eq!(configs.len(), 3);
@@ -192,7 +203,7 @@ fn nodes_of_a_cluster_on_one_host_announce_their_sidecars() {
     assert_eq!(links, [(7411, false), (17411, true)]);
     assert_eq!((second.node.bus_port, third.peers[1].bus_port), (Some(7100), Some(7100)));
     assert_eq!(third.peers[1].dial, Some("10.0.0.1:7411".parse().unwrap()));
-    let steps = plan.next_steps(Path::new("out"));
+    let steps = next_steps::text(&plan, Path::new("out"));
     assert!(
         steps.contains("redis-cli -h 10.0.0.1 -p 7001 CONFIG SET cluster-announce-bus-port 17411"),
         "{steps}"
@@ -220,7 +231,7 @@ fn stores_with_tls_get_copies_of_the_files() {
     let own = folder.path().join("out/n2").join(tls::KEY_FILE);
     assert_eq!(configs[1].tls.as_ref().unwrap().options().files.key, own);
     assert_eq!(fs::metadata(own).unwrap().mode() & 0o777, 0o600);
-    assert!(plan.next_steps(Path::new("out")).contains("redis-cli --tls --cacert "));
+    assert!(next_steps::text(&plan, Path::new("out")).contains("redis-cli --tls --cacert "));
     let hook = fs::read_to_string(folder.path().join("out/n2/hooks/save-snapshot")).unwrap();
     assert!(hook.contains("REDIS_TLS=/etc/segue\n"), "{hook}");
     assert!(Cli::try_parse_from("segue init --store a:1 --tls-ca ca.crt".split(' ')).is_err());
@@ -230,12 +241,12 @@ fn stores_with_tls_get_copies_of_the_files() {
 fn certificates_are_renewed_by_the_same_ca() {
     let (.., folder) = write("segue init --store a:1", nodes(&THREE, |_| {})).unwrap();
     let out = folder.path().join("out");
-    let certificate = out.join("n2").join(keys::CERTIFICATE_FILE);
+    let certificate = out.join("n2").join("mesh.crt");
     let before = fs::read_to_string(&certificate).unwrap();
-    renew(&out, false).unwrap();
+    renew(&out).unwrap();
     assert_ne!(fs::read_to_string(&certificate).unwrap(), before);
     let protocols = registry::protocols();
     let known: Vec<KnownProtocol<'_>> = protocols.iter().map(|protocol| (&**protocol).into()).collect();
     Config::load(&out.join("n2").join(CONFIG_FILE), &known).unwrap();
-    assert!(renew(folder.path(), false).unwrap_err().message.contains("ca/mesh-ca.key: No such file"));
+    assert!(renew(folder.path()).unwrap_err().to_string().contains("ca/mesh-ca.key: No such file"));
 }

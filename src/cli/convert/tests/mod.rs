@@ -1,11 +1,17 @@
 //! Conversions of single RDB files.
 
-use std::{fs, os::unix::fs::symlink, path::Path};
+use std::{
+    fs,
+    os::unix::fs::symlink,
+    path::Path,
+    sync::{Arc, mpsc},
+};
 
+use segue_ops::Event;
 use serde_json::json;
 
 use super::*;
-use crate::cli::LossChoice;
+use crate::cli::{Exit, LossChoice};
 
 /// Start of a dump: magic and version 12, then `SELECTDB 0`.
 const HEAD: &[u8] = b"REDIS0012\xfe\x00";
@@ -54,6 +60,10 @@ impl Case {
     fn output(&self) -> Vec<u8> {
         fs::read(&self.args.output).unwrap()
     }
+}
+
+async fn convert(args: &ConvertArgs) -> Result<String, Failure> {
+    super::convert(args, &(Arc::new(drop) as Progress)).await
 }
 
 /// Converts without a report on stderr.
@@ -223,10 +233,13 @@ async fn a_release_that_no_table_has_counts_as_its_neighbour() {
     ] {
         let mut case = Case::new(&[b"REDIS0009\xfe\x00", STRING, TAIL], LossChoice::Refuse);
         (case.args.from, case.args.to) = (from.map(|from| from.parse().unwrap()), to.parse().unwrap());
-        let warnings = warnings(&case.args);
+        let (sender, events) = mpsc::channel();
+        let progress: Progress = Arc::new(move |event| sender.send(event).unwrap());
+        super::convert(&case.args, &progress).await.unwrap();
+        let line = |event| if let Event::Warning(text) = event { text + "\n" } else { String::new() };
+        let warnings: String = events.try_iter().map(line).collect();
         assert_eq!(warnings.lines().count(), warned.len(), "{warnings}");
         assert!(warned.iter().all(|warning| warnings.contains(warning)), "{warnings}");
-        run(&case.args).await.unwrap();
         assert_old_string(&case.output());
     }
     let mut case = Case::new(&[HEAD, STRING, TAIL], LossChoice::Refuse);

@@ -1,0 +1,73 @@
+//! `segue check --live`: tries everything that an upgrade needs from this node, and changes nothing.
+
+use std::{ffi::OsStr, path::Path};
+
+use segue_config::{Config, KnownProtocol};
+use segue_ops::check::{self, Finding, Outcome};
+
+use super::{
+    Failure, print, store_access,
+    table::{Align, escape_control, table},
+};
+
+/// Runs all checks, and prints a line for each. `search_path` is where programs of hooks are looked up.
+///
+/// # Errors
+/// The config file is invalid, or a check has failed.
+pub async fn run(
+    file: &Path,
+    protocols: &[KnownProtocol<'_>],
+    search_path: Option<&OsStr>,
+    json: bool,
+) -> Result<(), Failure> {
+    let config = Config::load(file, protocols)?;
+    let findings = check::live(&config, &store_access::servers(&config), search_path).await?;
+    let failures = findings.failures();
+    if json {
+        let answer = serde_json::json!({ "ok": failures == 0, "checks": findings.0 });
+        print(&format!("{answer:#}\n"))?;
+    } else {
+        print(&as_table(&findings.0))?;
+    }
+    if failures == 0 {
+        return Ok(());
+    }
+    Err(Failure::failed(format_args!(
+        "{failures} of {} checks failed; an upgrade would fail",
+        findings.0.len()
+    )))
+}
+
+fn as_table(findings: &[Finding]) -> String {
+    let row = |Finding { check, node, result, text, remedy }: &Finding| {
+        let result = match result {
+            Outcome::Ok => "ok",
+            Outcome::Note => "note",
+            Outcome::Failed => "FAILED",
+        };
+        let remedy = remedy.as_deref().map(|remedy| format!("\nwhat to do: {}", escape_control(remedy)));
+        let text = escape_control(text) + &remedy.unwrap_or_default();
+        [result.to_owned(), format!("{check} {}", escape_control(node)), text]
+    };
+    let headers = [("RESULT", Align::Left), ("CHECK", Align::Left), ("FOUND", Align::Left)];
+    table(headers, &findings.iter().map(row).collect::<Vec<_>>())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_finding_is_a_row_with_its_remedy() {
+        let mut findings = check::Findings::default();
+        findings.ok("store", "n1", "redis-8.0.6 at 10.0.0.1:6379");
+        findings.result("disk", "n1", Some("no room".to_owned()), "enough room", "make room");
+        assert_eq!(
+            as_table(&findings.0),
+            "RESULT  CHECK     FOUND\n\
+             ok      store n1  redis-8.0.6 at 10.0.0.1:6379\n\
+             FAILED  disk n1   no room\n                  what to do: make room\n"
+        );
+        assert_eq!(findings.failures(), 1);
+    }
+}

@@ -1,0 +1,34 @@
+//! Shows the progress of an engine on stderr, because stdout may be its output.
+
+use std::{
+    io::{self, Write as _},
+    sync::{Arc, OnceLock},
+};
+
+use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
+use segue_ops::{Event, Progress};
+
+pub(super) fn on_stderr() -> Progress {
+    let bar = OnceLock::new();
+    Arc::new(move |event| match (event, bar.get()) {
+        (Event::Step(text), _) => drop(writeln!(io::stderr(), "{text}")),
+        (Event::Warning(text), _) => drop(writeln!(io::stderr(), "segue: {text}")),
+        (Event::ReadStarted(bytes), _) => drop(bar.set(progress_bar(bytes))),
+        (Event::Read(bytes), Some(bar)) => bar.inc(bytes),
+        (Event::ReadFinished, Some(bar)) => bar.finish_and_clear(),
+        (Event::Read(_) | Event::ReadFinished, None) => {}
+    })
+}
+
+/// Creates a progress bar on stderr. It stays invisible if stderr is not a terminal.
+fn progress_bar(input_bytes: Option<u64>) -> ProgressBar {
+    let template = match input_bytes {
+        Some(_) => "{bar:40} {binary_bytes} of {binary_total_bytes}, {binary_bytes_per_sec}, {eta} left",
+        None => "{spinner} {binary_bytes}, {binary_bytes_per_sec}",
+    };
+    let bar = ProgressBar::with_draw_target(input_bytes, ProgressDrawTarget::stderr());
+    match ProgressStyle::with_template(template) {
+        Ok(style) => bar.with_style(style),
+        Err(_) => bar,
+    }
+}

@@ -1,0 +1,244 @@
+//! `segue rehearse`: shows what an older release would hold of this node's data.
+
+use std::{
+    path::{Path, PathBuf},
+    time::Duration,
+};
+
+use clap::Args;
+use indicatif::BinaryBytes;
+use segue_config::{Config, KnownProtocol};
+use segue_core::Release;
+use segue_family_redis::rehearse::{
+    self, Difference, LiveReport, LossCount, Options, Report, ScratchCommand, parse_command,
+};
+use segue_ops::Error;
+
+use super::{
+    ConfigArgs, Failure, print, progress,
+    render::seconds,
+    store_access,
+    table::{Align, escape_control, table},
+    upgrade::shutdown_signal,
+};
+
+/// Number of differing keys that the text names. JSON has all.
+const KEYS_SHOWN_MAX: usize = 20;
+/// Length of a name in a line, and in the table of losses, so that the text fits 80 columns.
+const NAME_CHARS_MAX: usize = 52;
+const EXAMPLE_CHARS_MAX: usize = 14;
+/// Largest value of `--keys`.
+const KEYS_MAX: u64 = segue_family_redis::rehearsal::KEYS_MAX as u64;
+
+#[derive(Clone, Debug, Args)]
+#[command(after_help = "\
+Example:
+  segue rehearse --to redis-6.0 --scratch '/opt/redis-6.0/bin/redis-server --port {port}'
+
+It starts the scratch store on this host, and lets it follow the store of the config file
+through a sidecar of its own. It compares all keys, then those that clients write meanwhile,
+and ends what it has started. Run it on the node of a replica, which then bears the load of
+the snapshot.
+
+Memory: two scratch stores hold the data, the one of the older release and a reference store
+of the live release. The second one needs the live store's program on this host, or --reference.
+Without it, a sample of keys is compared while clients write, which is less exact.
+
+Exit code 0: nothing differs and nothing is lost. 1: something does or is, or it failed.")]
+pub struct RehearseArgs {
+    #[command(flatten)]
+    pub config: ConfigArgs,
+    /// Older release, such as redis-6.0.
+    #[arg(long, value_name = "RELEASE")]
+    pub to: Release,
+    /// Command that runs a store of that release, with {port} where it has to listen. It runs in an empty folder, unless {dir} tells
+    /// it where to keep its data.
+    #[arg(long, value_name = "COMMAND", value_parser = parse_command)]
+    pub scratch: ScratchCommand,
+    /// The same for a store of the live release [default: the program of the live store].
+    #[arg(long, value_name = "COMMAND", value_parser = parse_command)]
+    pub reference: Option<ScratchCommand>,
+    /// Number of newly written keys to compare after the snapshot; without a reference store, of all keys.
+    #[arg(long, value_name = "N", default_value_t = KEYS_MAX, value_parser = clap::value_parser!(u64).range(1..=KEYS_MAX))]
+    pub keys: u64,
+    /// Folder for the temporary files, which take as much space as two snapshots [default: that of the system].
+    #[arg(long, value_name = "DIR")]
+    pub dir: Option<PathBuf>,
+    /// Print JSON.
+    #[arg(long)]
+    pub json: bool,
+}
+
+/// Rehearses a rollback to an older release, and prints what that release would hold. `program` is this program, which runs the
+/// sidecar.
+///
+/// # Errors
+/// The older release would lack something, the scratch store is unsuitable, or the live store can't be followed.
+pub async fn run(
+    args: &RehearseArgs,
+    protocols: &[KnownProtocol<'_>],
+    program: &Path,
+) -> Result<(), Failure> {
+    let RehearseArgs { config, to, scratch, reference, keys, dir, json } = args.clone();
+    let options = Options { to, scratch, reference, keys, dir, program: program.to_owned() };
+    let config = Config::load(&config.config, protocols)?;
+    let (servers, directory) = (store_access::servers(&config), store_access::directory(&config)?);
+    let interrupted = async {
+        Error::Failed(match shutdown_signal().await {
+            Ok(()) => "interrupted".to_owned(),
+            Err(error) => format!("cannot handle signals: {error}"),
+        })
+    };
+    let report =
+        rehearse::run(&options, &config, &servers, directory, interrupted, &progress::on_stderr()).await?;
+    if json {
+        print(&format!("{:#}\n", serde_json::to_value(&report).map_err(Failure::failed)?))?;
+    } else {
+        print(&text(&report))?;
+    }
+    report.shortfall().map_or(Ok(()), |shortfall| Err(Failure::failed(shortfall)))
+}
+
+/// Renders the report in lines of at most 80 columns.
+fn text(report: &Report) -> String {
+    let LiveReport { store, release, fork_us, memory_before_bytes, memory_peak_bytes, copied_bytes } =
+        &report.live;
+    let fork_ms = Duration::from_micros(*fork_us).as_secs_f64() * 1000.0;
+    let (before, peak) = (BinaryBytes(*memory_before_bytes), BinaryBytes(*memory_peak_bytes));
+    let reference = report.reference.as_deref().map_or_else(|| "none".to_owned(), escape_control);
+    let keys = match report.written_keys {
+        Some(written) => format!("{}, all; {written} again after writes", report.keys),
+        None => format!("{}, while clients wrote", report.keys),
+    };
+    let rows = [
+        ("older release", format!("{} ({})", report.release, escape_control(&report.scratch))),
+        ("live store", cut(&format!("{release} at {store}"), NAME_CHARS_MAX)),
+        ("reference store", cut(&reference, NAME_CHARS_MAX)),
+        ("keys compared", keys),
+        ("different", report.differences_total.to_string()),
+        ("different by a loss", report.explained.to_string()),
+        ("snapshot", BinaryBytes(report.snapshot_bytes).to_string()),
+        ("duration", seconds(report.duration_ms.div_ceil(1000))),
+        ("live store: fork", format!("{fork_ms:.1} ms")),
+        ("live store: memory", format!("{before} before, {peak} at the peak")),
+        ("live store: copied", BinaryBytes(*copied_bytes).to_string()),
+    ];
+    let rows = rows.map(|(what, value)| [what.to_owned(), value]);
+    let mut text = table([("REHEARSAL", Align::Left), ("", Align::Left)], &rows);
+    if !report.losses.is_empty() {
+        text += &format!("\n{}", losses_table(report));
+    }
+    if let Some(unread) = report.unread_keys.filter(|unread| *unread > 0) {
+        text += &format!("\nkeys too large to look for losses: {unread}\n");
+    }
+    if !report.differences.is_empty() {
+        text += "\nkeys that differ although no loss explains it:\n";
+        for Difference { key, db } in report.differences.iter().take(KEYS_SHOWN_MAX) {
+            text += &format!("  {} (database {db})\n", cut(key, NAME_CHARS_MAX));
+        }
+        let shown = report.differences.len().min(KEYS_SHOWN_MAX) as u64;
+        let more = report.differences_total.saturating_sub(shown);
+        if more > 0 {
+            text += &format!("  and {more} more: --json names up to {KEYS_MAX}\n");
+        }
+    }
+    text
+}
+
+fn losses_table(report: &Report) -> String {
+    let headers = [
+        ("LOSS", Align::Left),
+        ("GRADE", Align::Left),
+        ("COUNT", Align::Right),
+        ("KEYS", Align::Right),
+        ("SUCH AS", Align::Left),
+    ];
+    let row = |loss: &LossCount| {
+        let example = loss.example.as_deref().map(|key| cut(key, EXAMPLE_CHARS_MAX));
+        let keys = loss.keys.map_or_else(|| "-".to_owned(), |keys| keys.to_string());
+        [loss.kind.clone(), loss.grade.clone(), loss.count.to_string(), keys, example.unwrap_or_default()]
+    };
+    table(headers, &report.losses.iter().map(row).collect::<Vec<_>>())
+}
+
+/// Returns the beginning of a text, marked if it is not all.
+fn cut(text: &str, chars_max: usize) -> String {
+    if text.chars().count() <= chars_max {
+        return text.to_owned();
+    }
+    text.chars().take(chars_max.saturating_sub(1)).chain(['…']).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use segue_api::upgrade::RehearsalStatus;
+
+    use super::*;
+
+    fn report() -> Report {
+        let difference = |key: &str| Difference { key: key.repeat(40), db: u64::from(u32::MAX) };
+        let loss = |kind: &str, grade: &str, count| LossCount {
+            kind: kind.to_owned(),
+            grade: grade.to_owned(),
+            count,
+            keys: Some(count),
+            example: Some("session:".repeat(20)),
+        };
+        Report {
+            ok: false,
+            at_ms: 1,
+            release: "redis-6.0".to_owned(),
+            scratch: "redis 6.0.16".to_owned(),
+            reference: Some("redis 8.0.6".to_owned()),
+            live: LiveReport {
+                store: format!("{}.example.org:6379", "a".repeat(60)),
+                release: "redis-8.0.6".to_owned(),
+                fork_us: 412,
+                memory_before_bytes: 2 << 20,
+                memory_peak_bytes: 3 << 20,
+                copied_bytes: 1 << 20,
+            },
+            keys: 10_000,
+            written_keys: Some(500),
+            explained: 1,
+            differences: (0..30).map(|_| difference("key")).collect(),
+            differences_total: 30,
+            unread_keys: Some(u64::MAX),
+            losses: vec![
+                loss("hash-field-ttl", "data", 7),
+                loss("stream-consumer-active-time", "bookkeeping", u64::from(u32::MAX)),
+            ],
+            snapshot_bytes: 1 << 30,
+            duration_ms: 61_500,
+        }
+    }
+
+    #[test]
+    fn a_report_fits_80_columns() {
+        let text = text(&report());
+        assert!(text.lines().all(|line| line.chars().count() <= 80), "{text}");
+        for part in
+            ["redis-6.0 (redis 6.0.16)", "0.4 ms", "1m 2s", "and 10 more", "hash-field-ttl", "500 again"]
+        {
+            assert!(text.contains(part), "{part} is not in\n{text}");
+        }
+    }
+
+    #[test]
+    fn only_content_that_a_user_would_miss_counts_as_lost() {
+        let report = report();
+        let expected = RehearsalStatus {
+            at_ms: 1,
+            release: "redis-6.0".to_owned(),
+            keys: 10_000,
+            differences: 30,
+            losses: 7,
+        };
+        assert_eq!(report.status(), expected);
+        assert_eq!(
+            report.shortfall().unwrap(),
+            "redis-6.0 would not hold everything: 30 keys differ, 7 losses"
+        );
+        assert_eq!(Report { ok: true, ..report }.shortfall(), None);
+    }
+}

@@ -1,0 +1,152 @@
+//! `segue convert`: translates an RDB file or an AOF.
+//!
+//! | module | holds |
+//! |---|---|
+//! | this file | selects the translation, and runs it on a thread |
+//! | `source` | opens IN: a file, or a folder with a manifest |
+//! | `rewrite` | moves bytes from IN through the translator to OUT |
+//! | `output` | writes OUT completely or not at all |
+//! | `loss_summary` | counts losses by kind |
+
+mod loss_summary;
+mod output;
+mod rewrite;
+mod source;
+
+use std::{path::PathBuf, thread};
+
+use segue_core::{Limits, LossPolicy, Release, Verdict};
+use segue_ops::{Error, Event, Progress};
+use segue_redis::{
+    SharedModules, TargetStore,
+    aof::{self, Layout},
+    rdb,
+    releases::{is_known, payload_target, read_as, stand_in, verdict},
+};
+use tokio::sync::oneshot;
+
+pub use self::rewrite::Report;
+use self::{
+    output::{Output, Sink},
+    rewrite::{Job, Work},
+    source::Source,
+};
+
+/// Options of `segue convert`; its help describes them.
+pub struct Options {
+    pub to: Release,
+    pub from: Option<Release>,
+    pub loss: LossPolicy,
+    pub modules: Vec<String>,
+    pub databases: Option<u64>,
+    pub renamed: Vec<(String, String)>,
+    pub input: PathBuf,
+    pub output: PathBuf,
+}
+
+/// Rewrites IN for a release, and writes the result to OUT. Stops when `interrupted` completes.
+///
+/// # Errors
+/// A release is unknown, IN or OUT can't be used, content is damaged, or the release can't represent some content and
+/// `--loss refuse` applies. OUT is unchanged then, unless it is a stream.
+pub async fn run(options: &Options, interrupted: impl Future, progress: &Progress) -> Result<Report, Error> {
+    warn_of_unknown_releases(options, progress);
+    let mut work = work(options)?;
+    let source = Source::open(&options.input)?;
+    if source.folder.is_none() {
+        work = work.of_single_file();
+    }
+    let (output, sinks) = output(options, &source, progress)?;
+    progress(Event::ReadStarted(source.bytes));
+    let job = Job { work, parts: source.parts, sinks, progress: progress.clone() };
+
+    // A thread, because a task that blocks in reading a pipe would delay the exit after a signal.
+    let (sender, outcome) = oneshot::channel();
+    thread::spawn(move || drop(sender.send(job.run())));
+    let outcome = tokio::select! {
+        outcome = outcome => outcome.unwrap_or_else(|_| Err(Error::failed("the translator's thread panicked: please report this"))),
+        _ = interrupted => Err(Error::failed("interrupted")),
+    };
+    progress(Event::ReadFinished);
+    let report = outcome.map_err(|error| output.aborted(&error))?;
+    output.commit(progress)?;
+    Ok(report)
+}
+
+/// Selects the translation between the two releases.
+fn work(options: &Options) -> Result<Work, Error> {
+    let (policy, limits) = (options.loss, Limits::default());
+    let store = target_store(options);
+    let Some(from) = &options.from else {
+        let mut target = payload_target(&options.to).ok_or_else(|| unknown("--to", &options.to))?;
+        store.add_to(&mut target);
+        let rewriter = Box::new(rdb::Rewriter::new(target, policy, limits));
+        return Ok(Work::Snapshot { rewriter, progress: rdb::Progress::More, ignored_bytes: 0 });
+    };
+    read_as(from).ok_or_else(|| unknown("--from", from))?;
+    let verdict = verdict(from, &options.to);
+    if let Verdict::Refuse(refusal) = verdict {
+        return Err(Error::invalid(refusal));
+    }
+    let rewriter =
+        aof::Rewriter::new(from, &options.to, policy, limits).ok_or_else(|| unknown("--to", &options.to))?;
+    let rewriter = Box::new(rewriter.for_store(&store));
+    Ok(Work::Log { rewriter, is_same: verdict == Verdict::Same })
+}
+
+fn target_store(options: &Options) -> TargetStore {
+    let has_all = options.modules.iter().any(|name| name.eq_ignore_ascii_case("all"));
+    let modules = if has_all { SharedModules::All } else { SharedModules::Named(options.modules.clone()) };
+    TargetStore { modules, databases: options.databases, renamed: options.renamed.clone() }
+}
+
+/// Opens OUT. A folder becomes a folder if the target release keeps its AOF in one, and otherwise a file.
+fn output(options: &Options, source: &Source, progress: &Progress) -> Result<(Output, Vec<Sink>), Error> {
+    if let Some(folder) = &source.folder {
+        let Some(from) = &options.from else {
+            return Err(Error::invalid(
+                "IN is an AOF folder, which does not name the release that wrote it: add --from RELEASE",
+            ));
+        };
+        if is_known(from) && aof::layout(from) == Some(Layout::File) {
+            return Err(Error::invalid(format_args!(
+                "--from {from}: this release keeps its AOF in one file, but IN is an AOF folder"
+            )));
+        }
+        if aof::layout(&options.to) == Some(Layout::Folder) {
+            return Output::create_folder(&options.output, folder, &source.parts, progress);
+        }
+    }
+    let model = source.parts.first().and_then(|part| part.metadata.as_ref());
+    let (output, sink) = Output::create(&options.output, model, progress)?;
+    Ok((output, vec![sink]))
+}
+
+/// Names the releases that the tables lack, and as which others they are treated.
+fn warn_of_unknown_releases(options: &Options, progress: &Progress) {
+    let warn = |option: &str, release: &Release, effect: &str| {
+        progress(Event::Warning(format!(
+            "{option} {release}: this Segue does not know the release; {effect}"
+        )));
+    };
+    if let Some(older) = stand_in(&options.to) {
+        warn("--to", &options.to, &format!("OUT gets the form of {older}, the nearest older one"));
+    }
+    if let Some(from) = options.from.as_ref().filter(|from| !is_known(from)) {
+        match read_as(from) {
+            Some(newest) if newest == *from => {
+                warn("--from", from, "what no known release has is refused or left out by name");
+            }
+            Some(newer) => {
+                warn("--from", from, &format!("IN is read as if {newer}, the next newer one, wrote it"))
+            }
+            None => {}
+        }
+    }
+}
+
+fn unknown(option: &str, release: &Release) -> Error {
+    Error::invalid(format_args!(
+        "{option} {release}: unknown release; `segue verdicts redis` lists the known ones"
+    ))
+}

@@ -1,0 +1,223 @@
+//! Writes OUT completely or not at all.
+
+use std::{
+    ffi::OsStr,
+    fs::{self, File, Metadata, OpenOptions, Permissions},
+    io::{self, Write},
+    os::unix::{
+        ffi::OsStrExt,
+        fs::{MetadataExt, PermissionsExt, fchown},
+    },
+    path::{Path, PathBuf},
+};
+
+use segue_ops::{Error, Event, Progress};
+use tempfile::{TempDir, TempPath};
+
+use super::source::{Folder, Part};
+
+/// Destination of the result. Regular files and folders are written under a temporary name beside OUT, and renamed by
+/// [`Output::commit`]. If dropped before, they are deleted.
+pub(super) enum Output {
+    /// Stdout, or a file that is not a regular one. Written bytes can't be taken back.
+    Stream,
+    File {
+        temporary: TempPath,
+        file: File,
+        path: PathBuf,
+    },
+    Folder {
+        temporary: TempDir,
+        files: Vec<File>,
+        model: Metadata,
+        path: PathBuf,
+    },
+}
+
+/// Writer of one file of the output, which may consist of several parts.
+pub(super) struct Sink {
+    writer: Box<dyn Write + Send>,
+    /// The same file, if written bytes can be taken back.
+    file: Option<File>,
+    /// Length of the completed parts.
+    ended_bytes: u64,
+    /// Length of the current part so far.
+    part_bytes: u64,
+}
+
+impl Output {
+    /// Creates the output at a path, where `-` is stdout. A new file gets the owner and the permissions of the file that
+    /// it replaces, or else of `input`, so that a store that runs as another user can load it.
+    pub(super) fn create(
+        path: &Path,
+        input: Option<&Metadata>,
+        progress: &Progress,
+    ) -> Result<(Self, Sink), Error> {
+        if path == Path::new("-") {
+            return Ok((Self::Stream, Sink::new(Box::new(io::stdout()), None)));
+        }
+        let unwritable = |e| unwritable(path, &e);
+        let existing = match fs::metadata(path) {
+            Ok(metadata) => Some(metadata),
+            Err(e) if e.kind() == io::ErrorKind::NotFound => None,
+            Err(e) => return Err(unwritable(e)),
+        };
+        if existing.as_ref().is_some_and(|metadata| !metadata.is_file()) {
+            let file = OpenOptions::new().write(true).open(path).map_err(unwritable)?;
+            return Ok((Self::Stream, Sink::new(Box::new(file), None)));
+        }
+        // Symbolic links are resolved, because renaming over a link would replace the link.
+        let target =
+            if existing.is_some() { path.canonicalize().map_err(unwritable)? } else { path.to_owned() };
+        let model = existing.as_ref().or(input);
+        let temporary = tempfile::Builder::new()
+            .prefix(TEMPORARY_PREFIX)
+            .permissions(Permissions::from_mode(model.map_or(0o666, Metadata::mode) & 0o777))
+            .tempfile_in(folder_of(&target))
+            .map_err(unwritable)?;
+        let (file, temporary) = temporary.into_parts();
+        if let Some(model) = model {
+            copy_permissions(&file, model, path, progress)?;
+        }
+        let sink = Sink::to(&file).map_err(unwritable)?;
+        Ok((Self::File { temporary, file, path: target }, sink))
+    }
+
+    /// Creates a folder with the same files and manifest as `folder`. Refuses to replace an existing folder, because it
+    /// may hold the only complete AOF.
+    pub(super) fn create_folder(
+        path: &Path,
+        folder: &Folder,
+        parts: &[Part],
+        progress: &Progress,
+    ) -> Result<(Self, Vec<Sink>), Error> {
+        let unwritable = |e| unwritable(path, &e);
+        if fs::symlink_metadata(path).is_ok() {
+            return Err(Error::failed(format_args!(
+                "cannot write {}: it exists already, and an AOF folder is never replaced; name a new one",
+                path.display()
+            )));
+        }
+        let temporary = tempfile::Builder::new().prefix(TEMPORARY_PREFIX).tempdir_in(folder_of(path));
+        let temporary = temporary.map_err(unwritable)?;
+        let create = |name: &OsStr, model: Option<&Metadata>| -> Result<File, Error> {
+            let file = File::create_new(temporary.path().join(name)).map_err(unwritable)?;
+            model.map_or(Ok(()), |model| copy_permissions(&file, model, path, progress))?;
+            Ok(file)
+        };
+        let (mut files, mut sinks) = (Vec::new(), Vec::new());
+        for (file, part) in folder.manifest.loaded().zip(parts) {
+            let file = create(OsStr::from_bytes(&file.name), part.metadata.as_ref())?;
+            sinks.push(Sink::to(&file).map_err(unwritable)?);
+            files.push(file);
+        }
+        let mut manifest = create(&folder.manifest_name, Some(&folder.manifest_metadata))?;
+        manifest.write_all(folder.manifest.text().as_bytes()).map_err(unwritable)?;
+        files.push(manifest);
+        let (model, path) = (folder.metadata.clone(), path.to_owned());
+        Ok((Self::Folder { temporary, files, model, path }, sinks))
+    }
+
+    /// Adds to an error whether OUT has changed.
+    pub(super) fn aborted(&self, cause: &Error) -> Error {
+        let state = match self {
+            Self::Stream => "OUT is incomplete",
+            Self::File { .. } | Self::Folder { .. } => "OUT is unchanged",
+        };
+        Error::Aborted { cause: cause.to_string(), state }
+    }
+
+    /// Moves the complete output to its path, and syncs it to the disk.
+    pub(super) fn commit(self, progress: &Progress) -> Result<(), Error> {
+        match self {
+            Self::Stream => Ok(()),
+            Self::File { temporary, file, path } => {
+                let unwritable = |e| unwritable(&path, &e);
+                file.sync_all().map_err(unwritable)?;
+                temporary.persist(&path).map_err(|e| unwritable(e.error))?;
+                sync_folder(folder_of(&path)).map_err(unwritable)
+            }
+            Self::Folder { mut temporary, files, model, path } => {
+                let unwritable = |e| unwritable(&path, &e);
+                files.iter().try_for_each(File::sync_all).map_err(unwritable)?;
+                let folder = File::open(temporary.path()).map_err(unwritable)?;
+                copy_permissions(&folder, &model, &path, progress)?;
+                folder.sync_all().map_err(unwritable)?;
+                // If something was created at the path meanwhile, only an empty folder is replaced.
+                fs::rename(temporary.path(), &path).map_err(unwritable)?;
+                temporary.disable_cleanup(true);
+                sync_folder(folder_of(&path)).map_err(unwritable)
+            }
+        }
+    }
+}
+
+const TEMPORARY_PREFIX: &str = ".segue-convert-";
+
+impl Sink {
+    fn to(file: &File) -> io::Result<Self> {
+        Ok(Self::new(Box::new(file.try_clone()?), Some(file.try_clone()?)))
+    }
+
+    fn new(writer: Box<dyn Write + Send>, file: Option<File>) -> Self {
+        Self { writer, file, ended_bytes: 0, part_bytes: 0 }
+    }
+
+    pub(super) fn write(&mut self, bytes: &[u8]) -> Result<(), Error> {
+        self.part_bytes = self.part_bytes.saturating_add(bytes.len() as u64);
+        self.writer.write_all(bytes).map_err(|e| unwritable(Path::new("OUT"), &e))
+    }
+
+    /// Truncates the current part, which must be the last one, to this length.
+    pub(super) fn truncate(&mut self, part_bytes: u64) -> Result<(), Error> {
+        if part_bytes == self.part_bytes {
+            return Ok(());
+        }
+        self.part_bytes = part_bytes;
+        let truncated = match &self.file {
+            Some(file) => file.set_len(self.ended_bytes.saturating_add(part_bytes)),
+            None => Err(io::Error::other(
+                "IN ends in an incomplete command, part of which was already written and can't be taken back",
+            )),
+        };
+        truncated.map_err(|e| unwritable(Path::new("OUT"), &e))
+    }
+
+    /// Completes the current part and returns its length.
+    pub(super) fn end_part(&mut self) -> Result<u64, Error> {
+        let ended = std::mem::take(&mut self.part_bytes);
+        self.ended_bytes = self.ended_bytes.saturating_add(ended);
+        self.writer.flush().map_err(|e| unwritable(Path::new("OUT"), &e))?;
+        Ok(ended)
+    }
+}
+
+/// Gives a file the permissions of another, and its owner if this process is allowed to.
+fn copy_permissions(file: &File, model: &Metadata, path: &Path, progress: &Progress) -> Result<(), Error> {
+    let current = file.metadata().map_err(Error::failed)?;
+    let same_owner = (current.uid(), current.gid()) == (model.uid(), model.gid());
+    if !same_owner && fchown(file, Some(model.uid()), Some(model.gid())).is_err() {
+        let (path, uid, gid) = (path.display(), model.uid(), model.gid());
+        progress(Event::Warning(format!(
+            "cannot give {path} to user {uid} and group {gid}: not permitted; check that the store can read it"
+        )));
+    }
+    // After the owner, because a change of owner may clear permission bits. The umask has cleared some, too.
+    file.set_permissions(Permissions::from_mode(model.mode() & 0o777)).map_err(Error::failed)
+}
+
+fn sync_folder(folder: &Path) -> io::Result<()> {
+    File::open(folder)?.sync_all()
+}
+
+/// Returns the folder of a file. The parent of a bare file name is an empty path, which system calls reject.
+fn folder_of(file: &Path) -> &Path {
+    match file.parent() {
+        Some(folder) if folder != Path::new("") => folder,
+        _ => Path::new("."),
+    }
+}
+
+fn unwritable(path: &Path, error: &io::Error) -> Error {
+    Error::failed(format_args!("cannot write {}: {error}", path.display()))
+}

@@ -1,0 +1,244 @@
+//! Moves bytes from IN through the translator to OUT.
+
+use std::io::{self, Read};
+
+use bytes::BytesMut;
+use crc_fast::{CrcAlgorithm, Digest};
+use segue_core::{FaultKind, Loss, Refusal};
+use segue_ops::{Error, Event, Progress};
+use segue_redis::{
+    aof::{self, Ending},
+    rdb,
+};
+
+use super::{loss_summary::LossSummary, output::Sink, source::Part};
+
+/// Bytes that are read at a time: few enough that they and their result stay in the processor's cache.
+const CHUNK_BYTES: usize = 128 << 10;
+
+/// Explains a first line such as `$EOF:…` or `$175`, which precedes a snapshot on a replication link.
+const TRANSFER_MARK: &str = "it begins with the mark of a transfer between stores, and no store loads such a file; \
+                             remove the first line, such as with `tail -n +2`";
+
+/// A conversion that is ready to run.
+pub(super) struct Job {
+    pub work: Work,
+    pub parts: Vec<Part>,
+    /// Sinks of the parts in the same order, or a single one for all parts.
+    pub sinks: Vec<Sink>,
+    pub progress: Progress,
+}
+
+/// Translation of the input.
+pub(super) enum Work {
+    /// Rewrites an RDB file of any release. Bytes behind its end are ignored, as a store does.
+    Snapshot { rewriter: Box<rdb::Rewriter>, progress: rdb::Progress, ignored_bytes: u64 },
+    /// Rewrites an RDB file or an AOF of a known release. If `is_same`, the target release loads all of its files
+    /// unchanged, apart from the content of modules.
+    Log { rewriter: Box<aof::Rewriter>, is_same: bool },
+}
+
+#[derive(Debug, Default)]
+pub struct Report {
+    pub read_bytes: u64,
+    pub written_bytes: u64,
+    pub losses: LossSummary,
+    pub cut_off: Option<CutOff>,
+    /// Bytes behind the end of an RDB file, which were left out.
+    pub ignored_bytes: u64,
+    pub highest_database: u64,
+    /// A part differs from its original.
+    changed: bool,
+    /// True if OUT is an exact copy of IN.
+    pub copied: bool,
+}
+
+/// Incomplete end of a file, as a crash leaves it.
+#[derive(Debug)]
+pub struct CutOff {
+    pub part: String,
+    pub read_bytes: u64,
+    pub kept_bytes: u64,
+}
+
+impl Job {
+    /// Converts all of the input. Blocks until it is done or has failed.
+    pub(super) fn run(mut self) -> Result<Report, Error> {
+        let mut report = Report::default();
+        for (at, part) in std::mem::take(&mut self.parts).into_iter().enumerate() {
+            if let Some(cut_off) = &report.cut_off {
+                return Err(Error::failed(format_args!("{cut_off}; only the last file may be incomplete")));
+            }
+            let at = at.min(self.sinks.len().saturating_sub(1));
+            let Some(sink) = self.sinks.get_mut(at) else { continue };
+            let conversion =
+                PartConversion { work: &mut self.work, sink, report: &mut report, progress: &self.progress };
+            conversion.run(part)?;
+        }
+        report.copied = matches!(self.work, Work::Log { is_same: true, .. }) && !report.changed;
+        report.ignored_bytes = self.work.ignored_bytes();
+        report.highest_database = match &self.work {
+            Work::Snapshot { rewriter, .. } => rewriter.database(),
+            Work::Log { rewriter, .. } => rewriter.highest_database(),
+        };
+        Ok(report)
+    }
+}
+
+/// Conversion of one part.
+struct PartConversion<'a> {
+    work: &'a mut Work,
+    sink: &'a mut Sink,
+    report: &'a mut Report,
+    progress: &'a Progress,
+}
+
+impl PartConversion<'_> {
+    fn run(self, mut part: Part) -> Result<(), Error> {
+        let (mut input, mut output) = (BytesMut::new(), BytesMut::new());
+        let mut losses = Vec::new();
+        let mut read_bytes = 0u64;
+        let [mut original, mut result] = [(); 2].map(|()| Digest::new(CrcAlgorithm::Crc64Nvme));
+        loop {
+            let read = read_chunk(&mut part.reader, &mut input);
+            let read = read.map_err(|e| Error::failed(format_args!("cannot read {}: {e}", part.name)))?;
+            if read.is_empty() {
+                break;
+            }
+            let is_first = read_bytes == 0;
+            if is_first && read.starts_with(b"$") {
+                return Err(Error::failed(format_args!("{}: {TRANSFER_MARK}", part.name)));
+            }
+            read_bytes = read_bytes.saturating_add(read.len() as u64);
+            (self.progress)(Event::Read(read.len() as u64));
+            if !self.report.changed {
+                original.update(read);
+            }
+            let first = if is_first { read.to_vec() } else { Vec::new() };
+            let fed = self.work.feed(&mut input, &mut output, &mut losses);
+            fed.map_err(|fault| self.work.failure(fault, &part.name))?;
+            for loss in losses.drain(..) {
+                self.report.losses.add(&loss);
+            }
+            // Most files differ in their header already, which saves both checksums.
+            self.report.changed |= first.iter().zip(&output).any(|(before, after)| before != after);
+            if !self.report.changed {
+                result.update(&output);
+            }
+            self.sink.write(&output)?;
+            output.clear();
+        }
+        let ending = self.work.end_file(&input).map_err(|fault| self.work.failure(fault, &part.name))?;
+        if let Ending::CutOff(kept) = ending {
+            self.sink.truncate(kept.written_bytes)?;
+            let cut_off = CutOff { part: part.name, read_bytes, kept_bytes: kept.read_bytes };
+            self.report.cut_off = Some(cut_off);
+        }
+        self.report.changed |= original.finalize() != result.finalize() || self.report.cut_off.is_some();
+        self.report.read_bytes = self.report.read_bytes.saturating_add(read_bytes);
+        self.report.written_bytes = self.report.written_bytes.saturating_add(self.sink.end_part()?);
+        Ok(())
+    }
+}
+
+/// Appends the next bytes of a file to the input, and returns them.
+fn read_chunk<'a>(from: &mut dyn Read, input: &'a mut BytesMut) -> io::Result<&'a [u8]> {
+    let before = input.len();
+    input.resize(before + CHUNK_BYTES, 0);
+    let count = loop {
+        match from.read(&mut input[before..]) {
+            Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+            read => break read?,
+        }
+    };
+    input.truncate(before + count);
+    Ok(&input[before..])
+}
+
+impl Work {
+    /// Prepares for a file that is not in an AOF folder, and can therefore be an RDB file.
+    pub(super) fn of_single_file(self) -> Self {
+        match self {
+            Self::Log { rewriter, is_same } => Self::Log { rewriter: Box::new(rewriter.or_rdb()), is_same },
+            Self::Snapshot { .. } => self,
+        }
+    }
+
+    fn feed(
+        &mut self,
+        input: &mut BytesMut,
+        output: &mut BytesMut,
+        losses: &mut Vec<Loss>,
+    ) -> Result<(), FaultKind> {
+        match self {
+            Self::Snapshot { rewriter, progress, ignored_bytes } => {
+                let begins_commands =
+                    |input: &BytesMut| input.first().copied().is_some_and(aof::begins_commands);
+                let mut is_log = rewriter.position() == 0 && begins_commands(input);
+                if *progress == rdb::Progress::More && !is_log {
+                    *progress = rewriter.feed(input, output, losses)?;
+                }
+                if *progress == rdb::Progress::Done {
+                    is_log |= *ignored_bytes == 0 && begins_commands(input);
+                    *ignored_bytes = ignored_bytes.saturating_add(input.len() as u64);
+                    input.clear();
+                }
+                if is_log {
+                    let detail = "it contains commands, as an AOF does, which does not name the release that wrote it: \
+                                  add --from RELEASE";
+                    return Err(FaultKind::Malformed { what: "RDB file", detail: detail.to_owned() });
+                }
+                Ok(())
+            }
+            Self::Log { rewriter, .. } => rewriter.feed(input, output, losses),
+        }
+    }
+
+    fn end_file(&mut self, left: &[u8]) -> Result<Ending, FaultKind> {
+        match self {
+            Self::Snapshot { rewriter, .. } => rewriter.finish().map(|()| Ending::Whole),
+            Self::Log { rewriter, .. } => rewriter.end_file(left),
+        }
+    }
+
+    fn ignored_bytes(&self) -> u64 {
+        match self {
+            Self::Snapshot { ignored_bytes, .. } => *ignored_bytes,
+            Self::Log { rewriter, .. } => rewriter.ignored_bytes(),
+        }
+    }
+
+    fn failure(&self, fault: FaultKind, part: &str) -> Error {
+        let position_bytes = match self {
+            Self::Snapshot { rewriter, .. } => rewriter.position(),
+            Self::Log { rewriter, .. } => rewriter.position(),
+        };
+        match fault {
+            FaultKind::Refused(Refusal::Loss { to, loss }) => {
+                let remedy = match loss.kind {
+                    "module-aux" | "module-type" | "module-command" | "key-metadata" => {
+                        "if that store has the module too, name it with --modules; otherwise leave the content out with \
+                         --loss degrade"
+                    }
+                    "unknown-command" => {
+                        "if it is of a module that both stores have, name that with --modules; if both have renamed a \
+                         command, add --renamed COMMAND=NAME; otherwise leave it out with --loss degrade"
+                    }
+                    _ => "delete it from the store, or leave it out with --loss degrade",
+                };
+                Error::failed(format_args!("refused: {to} cannot represent {loss}; {remedy}"))
+            }
+            fault => Error::failed(format_args!("{part} at byte {position_bytes}: {fault}")),
+        }
+    }
+}
+
+impl std::fmt::Display for CutOff {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let Self { part, read_bytes, kept_bytes } = self;
+        write!(
+            f,
+            "{part} is incomplete: its {read_bytes} bytes end inside a command or transaction that begins at byte {kept_bytes}"
+        )
+    }
+}

@@ -1,0 +1,109 @@
+//! Opens IN: a file, stdin, or an AOF folder.
+
+use std::{
+    ffi::{OsStr, OsString},
+    fs::{self, File, Metadata},
+    io::{self, Read},
+    os::unix::ffi::OsStrExt,
+    path::{Path, PathBuf},
+};
+
+use segue_ops::Error;
+use segue_redis::aof::Manifest;
+
+/// Input: one file, or the files of an AOF folder in the order in which a store loads them.
+pub(super) struct Source {
+    pub parts: Vec<Part>,
+    /// Length of all parts, if it is known.
+    pub bytes: Option<u64>,
+    pub folder: Option<Folder>,
+}
+
+pub(super) struct Part {
+    /// Name in messages: `IN`, or `IN/` and the file's name.
+    pub name: String,
+    pub reader: Box<dyn Read + Send>,
+    /// Metadata of a regular file.
+    pub metadata: Option<Metadata>,
+}
+
+/// An AOF folder. Its parts are the files that its manifest names, in the same order.
+pub(super) struct Folder {
+    pub metadata: Metadata,
+    pub manifest: Manifest,
+    pub manifest_name: OsString,
+    pub manifest_metadata: Metadata,
+}
+
+impl Source {
+    pub(super) fn open(path: &Path) -> Result<Self, Error> {
+        if path == Path::new("-") {
+            return Ok(Self::from_reader(Box::new(io::stdin()), None));
+        }
+        let file = File::open(path).map_err(|e| unreadable(path, &e))?;
+        let metadata = file.metadata().map_err(|e| unreadable(path, &e))?;
+        if metadata.is_dir() {
+            return Self::from_folder(path, metadata);
+        }
+        Ok(Self::from_reader(Box::new(file), Some(metadata).filter(Metadata::is_file)))
+    }
+
+    fn from_reader(reader: Box<dyn Read + Send>, metadata: Option<Metadata>) -> Self {
+        let bytes = metadata.as_ref().map(Metadata::len);
+        Self { parts: vec![Part { name: "IN".to_owned(), reader, metadata }], bytes, folder: None }
+    }
+
+    /// Opens all files of a folder at once, because a running store may delete those that it has rewritten.
+    fn from_folder(path: &Path, metadata: Metadata) -> Result<Self, Error> {
+        let manifest_path = manifest_path(path)?;
+        let (file, manifest_metadata) = open_file(&manifest_path)?;
+        let mut text = Vec::new();
+        let read = file.take(Manifest::BYTES_MAX as u64 + 1).read_to_end(&mut text);
+        read.map_err(|e| unreadable(&manifest_path, &e))?;
+        let manifest = Manifest::parse(&text)
+            .map_err(|fault| Error::failed(format_args!("{}: {fault}", manifest_path.display())))?;
+        let (mut parts, mut bytes) = (Vec::new(), 0u64);
+        for file in manifest.loaded() {
+            let name = OsStr::from_bytes(&file.name);
+            let (reader, metadata) = open_file(&path.join(name))?;
+            bytes = bytes.saturating_add(metadata.len());
+            let name = format!("IN/{}", name.display());
+            parts.push(Part { name, reader: Box::new(reader), metadata: Some(metadata) });
+        }
+        let manifest_name = manifest_path.file_name().unwrap_or_default().to_owned();
+        let folder = Some(Folder { metadata, manifest, manifest_name, manifest_metadata });
+        Ok(Self { parts, bytes: Some(bytes), folder })
+    }
+}
+
+fn open_file(path: &Path) -> Result<(File, Metadata), Error> {
+    let opened = File::open(path).and_then(|file| file.metadata().map(|metadata| (file, metadata)));
+    opened.map_err(|e| unreadable(path, &e))
+}
+
+/// Finds the manifest in a folder. Ignores `temp-…`, which a store leaves behind if it stops while writing one.
+fn manifest_path(folder: &Path) -> Result<PathBuf, Error> {
+    let mut found = None;
+    for entry in fs::read_dir(folder).map_err(|e| unreadable(folder, &e))? {
+        let entry = entry.map_err(|e| unreadable(folder, &e))?;
+        let name = entry.file_name();
+        let is_manifest = name.as_bytes().ends_with(b".manifest") && !name.as_bytes().starts_with(b"temp-");
+        if is_manifest && found.replace(entry.path()).is_some() {
+            return Err(Error::invalid(format_args!(
+                "{} has more than one AOF manifest; keep the one that the store uses",
+                folder.display()
+            )));
+        }
+    }
+    found.ok_or_else(|| {
+        let folder = folder.display();
+        Error::invalid(format_args!(
+            "{folder} is a folder without an AOF manifest; name the store's AOF folder (appenddirname), such as \
+             {folder}/appendonlydir"
+        ))
+    })
+}
+
+fn unreadable(path: &Path, error: &io::Error) -> Error {
+    Error::failed(format_args!("cannot read {}: {error}", path.display()))
+}

@@ -1,0 +1,153 @@
+//! Finds sidecars' addresses by which others know the stores. They would be dead without Segue: sentinels could replace no
+//! master, and would send clients there.
+
+use std::net::{IpAddr, SocketAddr};
+
+use segue_base::net;
+use segue_config::{Config, Link, StoreAddress};
+use segue_ops::{Error, escape_control};
+use segue_store::driver::{Driver, Manager};
+
+use crate::connection::same_address;
+
+/// Names in the store's data folder that the example hooks give to the data of another release.
+pub const KEPT_COPIES: [&str; 2] = ["before-upgrade.rdb", "aside"];
+/// Settings in which a server may still have the address of a sidecar.
+pub const ADDRESS_SETTINGS: &str = "replicaof, replica-announce-* or cluster-announce-*";
+
+/// Checks that this node's store and those who watch it name the stores themselves.
+///
+/// # Errors
+/// Names each address of a sidecar, with the commands that replace it.
+pub async fn check_addresses(config: &Config, driver: &dyn Driver) -> Result<(), Error> {
+    let Some(own) = config.node.store.as_ref().filter(|_| !config.links.is_empty()) else { return Ok(()) };
+    let announced = driver.announced().await.map_err(Error::failed)?;
+    let mut problems: Vec<_> = announced_link(config, own, &announced).into_iter().collect();
+    for manager in driver.find_managers().await.map_err(Error::failed)? {
+        if let Some(store) = store_behind(config, own, &manager.master).await {
+            problems.push(watched_link(&manager, &store));
+        }
+    }
+    if problems.is_empty() { Ok(()) } else { Err(Error::failed(problems.join("\n"))) }
+}
+
+/// Returns what to do if this node's store announces the address of a link. `announced` is as in [`Driver::announced`].
+fn announced_link(config: &Config, own: &StoreAddress, announced: &[(&str, String)]) -> Option<String> {
+    let listens = |port: u16| config.links.iter().filter(move |link| link.listen.port() == port);
+    let own_ports = [Some(own.port()), config.node.bus_port];
+    let correct = |(name, value): &(&str, String)| {
+        // Through a sidecar, others see no other host than the announced one. So that stays where a port tells them apart.
+        let correct = match value.parse::<u16>() {
+            Ok(port) if !own_ports.contains(&Some(port)) => listens(port).next().map(|_| "0"),
+            Ok(_) => None,
+            Err(_) => {
+                let is_named = |link: &Link| link.listen.ip().to_string() == *value && value != own.host();
+                own_ports.into_iter().flatten().flat_map(listens).any(is_named).then_some(own.host())
+            }
+        };
+        correct.map(|correct| format!("  CONFIG SET {name} {correct}\n"))
+    };
+    let commands: String = announced.iter().filter_map(correct).collect();
+    (!commands.is_empty()).then(|| {
+        let node = &config.node.id;
+        format!(
+            "the store of {node} announces the address of its sidecar, where nobody answers without Segue. Run this on the \
+             store at {own}, and correct its config file in the same way. The last line lets a replica connect again, so that \
+             its master knows the new address:\n{commands}  CLIENT KILL TYPE master"
+        )
+    })
+}
+
+/// Returns the store to which an address leads, if it is a sidecar's.
+async fn store_behind(config: &Config, own: &StoreAddress, address: &StoreAddress) -> Option<StoreAddress> {
+    if same_address(own, address).await {
+        return None;
+    }
+    for peer in &config.peers {
+        if same_address(&peer.store, address).await {
+            return None;
+        }
+        if let Some(dial) = &peer.dial
+            && same_address(dial, address).await
+        {
+            return Some(peer.store.clone());
+        }
+    }
+    config.links.iter().find(|link| !link.bus && link.listen.port() == address.port())?;
+    let found = tokio::net::lookup_host(address.to_string()).await;
+    let ips: Vec<IpAddr> = found.map(|found| found.map(|found| found.ip()).collect()).unwrap_or_default();
+    // This host would send from its own address to itself.
+    let is_own =
+        |ip: &IpAddr| net::source_ip(SocketAddr::new(*ip, address.port())).is_ok_and(|from| from == *ip);
+    if !ips.iter().any(is_own) {
+        return None;
+    }
+    // The sidecar may reach its store at an address that others can't use.
+    let is_hidden =
+        own.socket_addr().is_some_and(|own| own.ip().is_loopback()) && !ips.iter().any(IpAddr::is_loopback);
+    Some(if is_hidden { address.with_port(own.port()) } else { own.clone() })
+}
+
+/// Returns what to do if those who watch the master know it by a sidecar's address.
+fn watched_link(manager: &Manager, store: &StoreAddress) -> String {
+    let Manager { description, group, master, .. } = manager;
+    let (who, group) = (escape_control(description), escape_control(group));
+    let (host, port) = (store.host(), store.port());
+    format!(
+        "{who} know the master as {master}, which is the address of a sidecar: without Segue, they would send clients there, \
+         and could not replace the master. First let every store announce its own address; segue leave tells how. Then note \
+         the quorum and the options that SENTINEL MASTER {group} shows, and run each of these on every sentinel before the \
+         next one. At the end, restart clients that wait for +switch-master:\n  \
+         SENTINEL REMOVE {group}\n  \
+         SENTINEL MONITOR {group} {host} {port} QUORUM\n  \
+         SENTINEL SET {group} OPTION VALUE"
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn config(store: &str, link: &str) -> Config {
+        let text = format!(
+            "[node]\nid = \"n1\"\nprotocol = \"redis\"\nstore = \"{store}\"\n\
+             [[peer]]\nid = \"n2\"\nstore = \"127.0.0.1:6402\"\ndial = \"127.0.0.1:7402\"\n\
+             [[link]]\nlisten = \"{link}\"\nto = \"store\"\n"
+        );
+        let redis: &dyn segue_core::Protocol = &segue_redis::Redis;
+        Config::parse(std::path::Path::new("/etc/segue/segue.toml"), &text, &[redis.into()]).unwrap()
+    }
+
+    #[test]
+    fn a_store_that_announces_its_sidecar_is_told_how_to_announce_itself() {
+        let advice = |link: &str, announced: &[(&'static str, &str)]| {
+            let store = "10.0.0.1:6379";
+            let announced: Vec<_> =
+                announced.iter().map(|(name, value)| (*name, (*value).to_owned())).collect();
+            announced_link(&config(store, link), &store.parse().unwrap(), &announced).unwrap_or_default()
+        };
+        let (ip, port) = ("replica-announce-ip", "replica-announce-port");
+        let text =
+            advice("0.0.0.0:7401", &[(ip, "10.0.0.1"), (port, "7401"), ("cluster-announce-port", "7401")]);
+        let commands =
+            "\n  CONFIG SET replica-announce-port 0\n  CONFIG SET cluster-announce-port 0\n  CLIENT KILL";
+        assert!(text.contains(commands), "{text}");
+        let text = advice("10.0.0.9:6379", &[(ip, "10.0.0.9")]);
+        assert!(text.contains("\n  CONFIG SET replica-announce-ip 10.0.0.1\n"), "{text}");
+        for announced in [&[][..], &[(ip, "10.0.0.1")], &[(port, "6379")], &[(port, "9")]] {
+            assert_eq!(advice("10.0.0.1:7401", announced), "", "{announced:?}");
+        }
+    }
+
+    #[tokio::test]
+    async fn the_store_behind_a_sidecar_is_found() {
+        let config = config("127.0.0.1:6401", "0.0.0.0:7401");
+        let own = config.node.store.clone().unwrap();
+        let mut found = Vec::new();
+        for port in [6401, 7401, 6402, 7402, 9] {
+            let address = StoreAddress::from(SocketAddr::from(([127, 0, 0, 1], port)));
+            found.push(store_behind(&config, &own, &address).await.map(|store| store.port()));
+        }
+        assert_eq!(found, [None, Some(6401), None, Some(6402), None]);
+    }
+}

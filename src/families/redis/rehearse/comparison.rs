@@ -1,0 +1,217 @@
+//! Waits until stores are in sync, and compares the scratch store with the live one if there is no reference store.
+//!
+//! A sample of keys is then compared twice: right after the sync, which checks the snapshot, and after some seconds of the clients'
+//! writes. Clients go on writing meanwhile, so a key is compared until both stores agree, or the live one has it unchanged while the
+//! scratch store still differs.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use segue_api::{LossStatus, LossesStatus};
+use segue_core::{Grade, Limits};
+use segue_ops::{Error, escape_control};
+use segue_redis::{
+    rdb::{Payload, Target, rewrite_payload},
+    releases::payload_target,
+};
+use segue_store::driver::ConnectOptions;
+use tokio::time::{Instant, sleep};
+
+use super::{
+    gate::Gate,
+    live::{Live, LoadWatch},
+    options::Options,
+    scratch::Scratch,
+    sidecar::Sidecar,
+    stage::Stage,
+};
+use crate::rehearsal::{self, Key};
+
+/// Time for which the scratch store receives writes between the two comparisons.
+const FOLLOW_TIME: Duration = Duration::from_secs(5);
+const POLL_PERIOD: Duration = Duration::from_millis(250);
+/// Time without any progress after which a sync counts as failed.
+const STALL_TIME_MAX: Duration = Duration::from_secs(60);
+/// Number of refused links after which a sync counts as failed. The first may be refused because a store answered slowly.
+const REFUSALS_MAX: usize = 3;
+
+pub struct Compared {
+    /// Number of bytes that the live store sent until the scratch store was in sync.
+    pub snapshot_bytes: u64,
+    /// Number of keys in the last comparison of all keys, or of a sample without a reference store.
+    pub keys: u64,
+    /// Number of keys among them that differ because of a loss.
+    pub explained: u64,
+    /// Keys that differ although no loss explains it, the first ones if there are many.
+    pub differing: Vec<Key>,
+    /// Number of all of them.
+    pub differing_total: u64,
+    pub losses: LossesStatus,
+    /// What only a reference store tells.
+    pub exact: Option<Exact>,
+}
+
+#[derive(Default)]
+pub struct Exact {
+    /// Number of keys that were compared again because clients had written them.
+    pub written: u64,
+    /// Number of keys with content that the older release can't hold, by the kind and the grade of the loss, as their labels.
+    pub losing: BTreeMap<(&'static str, &'static str), u64>,
+    /// Number of keys in whose values no losses could be looked for, mostly because they are too large.
+    pub unread: u64,
+}
+
+pub async fn run(
+    options: &Options,
+    live: &Live,
+    load: &LoadWatch,
+    scratch: &Scratch,
+    sidecar: &Sidecar,
+    stage: &mut Stage,
+) -> Result<Compared, Error> {
+    let login = live.options.credentials.as_ref();
+    let followed = rehearsal::follow(&scratch.options, &sidecar.link, login).await;
+    followed.map_err(|error| stage.failure(&error.to_string()))?;
+    let snapshot_bytes = sync(load, &scratch.options, &Source::Sidecar(sidecar), stage).await?;
+    let writes = humantime::format_duration(FOLLOW_TIME);
+    stage.step(format!("it is in sync; comparing keys, then again after {writes} of writes"));
+    let first = compare(options, live, scratch, stage).await?;
+    sleep(FOLLOW_TIME).await;
+    let last = compare(options, live, scratch, stage).await?;
+    let losses = sidecar.losses().await?;
+    let mut differing = first.differing;
+    for key in last.differing {
+        if !differing.contains(&key) {
+            differing.push(key);
+        }
+    }
+    let all = differing.len();
+    differing.retain(|key| !losses.recent.iter().any(|loss| names(loss, key)));
+    let explained = (last.expected + all - differing.len()) as u64;
+    let (keys, differing_total) = (last.keys as u64, differing.len() as u64);
+    Ok(Compared { snapshot_bytes, keys, explained, differing, differing_total, losses, exact: None })
+}
+
+/// Returns whether a loss of content is one of this key.
+fn names(loss: &LossStatus, key: &Key) -> bool {
+    let name = loss.key.as_ref().is_some_and(|name| *name == key.name.escape_ascii().to_string());
+    name && loss.db == key.db && loss.grade == Grade::Data.label()
+}
+
+/// What stands between a store and the one that it follows.
+pub enum Source<'a> {
+    Gate(&'a Gate),
+    Sidecar(&'a Sidecar),
+}
+
+impl Source<'_> {
+    /// Returns the number of bytes that were sent to the store, and the reasons for which links were refused.
+    async fn state(&self) -> Result<(u64, Vec<String>), Error> {
+        match self {
+            Self::Gate(gate) => Ok((gate.received(), Vec::new())),
+            Self::Sidecar(sidecar) => {
+                let status = sidecar.status().await?;
+                let sent = status.links.iter().map(|link| link.bytes_from_listener);
+                let refusals = status.refusals.iter().map(|refusal| escape_control(&refusal.detail));
+                Ok((sent.fold(0, u64::saturating_add), refusals.collect()))
+            }
+        }
+    }
+}
+
+/// Waits until a store is in sync. Returns the number of bytes that it was sent.
+pub async fn sync(
+    load: &LoadWatch,
+    store: &ConnectOptions,
+    source: &Source<'_>,
+    stage: &mut Stage,
+) -> Result<u64, Error> {
+    let (mut last_progress, mut since) = (None, Instant::now());
+    loop {
+        stage.check()?;
+        let (sent, refusals) = source.state().await?;
+        // While it loads, the store may answer late.
+        let sync = rehearsal::sync(store).await.ok();
+        if sync.is_some_and(|sync| sync.is_complete) {
+            return Ok(sent);
+        }
+        let refusal = refusals.first();
+        if let Some(refusal) = refusal.filter(|_| refusals.len() >= REFUSALS_MAX) {
+            return Err(Error::failed(format_args!("the link to the scratch store is refused: {refusal}")));
+        }
+        let progress = Some((sent, sync));
+        if last_progress != progress || load.seen().is_saving {
+            (last_progress, since) = (progress, Instant::now());
+        } else if since.elapsed() >= STALL_TIME_MAX {
+            let waited = humantime::format_duration(STALL_TIME_MAX);
+            let refusal = refusal.map(|refusal| format!(": {refusal}")).unwrap_or_default();
+            return Err(stage.failure(&format!("the sync has made no progress for {waited}{refusal}")));
+        }
+        sleep(POLL_PERIOD).await;
+    }
+}
+
+async fn compare(
+    options: &Options,
+    live: &Live,
+    scratch: &Scratch,
+    stage: &mut Stage,
+) -> Result<rehearsal::Comparison, Error> {
+    let target = payload_target(&options.to);
+    let is_lost =
+        |kind: &str, value: Option<&[u8]>| target.as_ref().is_some_and(|target| is_lost(target, kind, value));
+    let keys = usize::try_from(options.keys).unwrap_or(usize::MAX);
+    let compared = rehearsal::compare_unless(&scratch.options, &live.options, keys, Some(&is_lost)).await;
+    stage.check()?;
+    let mut compared = compared.map_err(Error::failed)?;
+    if let Some(databases) = scratch.databases {
+        let all = compared.differing.len();
+        compared.differing.retain(|key| key.db < databases);
+        compared.expected += all - compared.differing.len();
+    }
+    Ok(compared)
+}
+
+/// Returns whether a release can't hold a value as a whole. `kind` is the answer to `TYPE`, `value` that to `DUMP`.
+fn is_lost(target: &Target, kind: &str, value: Option<&[u8]>) -> bool {
+    if kind == "none" {
+        return false;
+    }
+    let is_data = |grade: Grade| grade == Grade::Data;
+    target.loses_type(kind)
+        || value.is_some_and(|value| match rewrite_payload(value, target, &Limits::default()) {
+            Ok(Payload::Rewritten(_, losses)) => losses.iter().any(|loss| is_data(loss.grade)),
+            Ok(Payload::None(loss)) => is_data(loss.grade),
+            Ok(Payload::Same) | Err(_) => false,
+        })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_loss_explains_only_its_own_key() {
+        let loss = |key: &str, db| LossStatus {
+            at_unix_s: 0,
+            kind: "hash-field-ttl".to_owned(),
+            grade: "data".to_owned(),
+            peer: None,
+            what: String::new(),
+            key: Some(key.to_owned()),
+            db,
+        };
+        let key = Key { db: 1, name: b"a\n".to_vec() };
+        assert!(names(&loss("a\\n", 1), &key));
+        assert!(!names(&loss("a\\n", 0), &key) && !names(&loss("a", 1), &key));
+        assert!(!names(&LossStatus { grade: "bookkeeping".to_owned(), ..loss("a\\n", 1) }, &key));
+    }
+
+    #[test]
+    fn a_type_that_a_release_lacks_is_lost() {
+        let target = payload_target(&"redis-6.0".parse().unwrap()).unwrap();
+        assert!(is_lost(&target, "vectorset", None));
+        assert!(!is_lost(&target, "string", None) && !is_lost(&target, "none", None));
+        // What can't be read explains nothing.
+        assert!(!is_lost(&target, "hash", Some(b"damaged")));
+    }
+}

@@ -1,0 +1,438 @@
+//! Compares the scratch store with the reference store while both stand still.
+//!
+//! All keys are compared, in pieces if the gate can't hold back so many writes at a time. Every piece is compared at an offset that
+//! both stores have reached, and again if that offset did not last. Then the stream goes on, and some of the keys that clients have
+//! written in the meantime are compared in the same way.
+
+use std::{
+    collections::{BTreeMap, BTreeSet, HashSet},
+    fmt::Display,
+    time::Duration,
+};
+
+use segue_compare::{Comparer, Comparison, Cursor, DIFFERENCES_KEPT_MAX, Which};
+use segue_core::{Grade, Limits, Loss};
+use segue_ops::Error;
+use segue_redis::{
+    rdb::{Payload, Target, rewrite_payload},
+    releases::payload_target,
+};
+use segue_store::driver::ConnectOptions;
+use tokio::{
+    task::spawn_blocking,
+    time::{Instant, sleep, timeout},
+};
+
+use super::{
+    comparison::{Compared, Exact, Source, sync},
+    live::LoadWatch,
+    options::Options,
+    reference::Reference,
+    scratch::Scratch,
+    sidecar::Sidecar,
+    stage::Stage,
+};
+use crate::rehearsal::{self, Dumped, Key, Position, Reader};
+
+/// Number of times that newly written keys are compared, and the time of writes before each.
+const SAMPLES: usize = 2;
+const FOLLOW_TIME: Duration = Duration::from_secs(3);
+/// Time for the reference store to take what the gate has held back.
+const RELEASE_TIME_MAX: Duration = Duration::from_secs(60);
+/// Time for both stores to reach the same offset behind a closed gate. Replicas acknowledge once a second.
+const SETTLE_TIME_MAX: Duration = Duration::from_secs(60);
+const POLL_PERIOD: Duration = Duration::from_millis(50);
+const LOSSES_PERIOD: Duration = Duration::from_millis(250);
+/// Number of times that keys are compared while clients write too much for the gate.
+const TRIES_MAX: u32 = 10;
+/// Number of written keys that are compared at a time.
+const KEYS_TOGETHER_MAX: usize = 1000;
+/// Number of keys that are compared at a time if many differ. Each has at most two differences, its expiry and its value, so that
+/// all are kept.
+const DIFFERING_TOGETHER_MAX: usize = DIFFERENCES_KEPT_MAX / 2;
+/// Time for a scratch store to answer. A busy host delays it.
+const ANSWER_TIME_MAX: Duration = Duration::from_secs(60);
+/// Number of differing keys that the report names. Further ones are counted.
+const NAMED_MAX: usize = rehearsal::KEYS_MAX;
+/// Number of keys with losses that are remembered by name. Values that still have lost content explain themselves.
+const LOSSES_NAMED_MAX: usize = 100_000;
+/// Time after which a differing key is compared again, because a part of it may have expired between the two readings.
+const EXPIRY_PERIOD: Duration = Duration::from_millis(20);
+
+/// Compares until the scratch store was checked at several offsets.
+///
+/// # Errors
+/// A store does not sync or does not answer, or the reference store can't keep up with the writes.
+pub async fn run(
+    options: &Options,
+    load: &LoadWatch,
+    scratch: &Scratch,
+    reference: &Reference,
+    sidecar: &Sidecar,
+    stage: &mut Stage,
+) -> Result<Compared, Error> {
+    let (first, second) = (&reference.store.options, &scratch.options);
+    let snapshot_bytes = sync(load, first, &Source::Gate(&reference.gate), stage).await?;
+    let followed = rehearsal::follow(second, &sidecar.link, first.credentials.as_ref()).await;
+    followed.map_err(|error| stage.failure(&error.to_string()))?;
+    sync(load, second, &Source::Sidecar(sidecar), stage).await?;
+    stage.step("it is in sync; comparing all keys".to_owned());
+    let patient = |store: &ConnectOptions| ConnectOptions { limit: ANSWER_TIME_MAX, ..store.clone() };
+    let (first, second) = (&patient(first), &patient(second));
+    let connections = (
+        rehearsal::connect_blocking(first).map_err(Error::failed)?,
+        rehearsal::connect_blocking(second).map_err(Error::failed)?,
+    );
+    let comparer = Comparer::open(connections.0, connections.1, segue_compare::Options { field_ttls: true });
+    let mut comparer = comparer.map_err(|error| Error::failed(format_args!("{error:#}")))?;
+    // The scratch store may receive a command that much later.
+    comparer.accept_later_expiry(SETTLE_TIME_MAX);
+    let mut examiner = Examiner {
+        reference,
+        sidecar,
+        stage,
+        comparer: Some(comparer),
+        reader: Reader::open(first).await.map_err(Error::failed)?,
+        target: payload_target(&options.to),
+        settled: None,
+        named: HashSet::new(),
+        found: Found::default(),
+    };
+    examiner.compare_all(scratch.databases).await?;
+    let keys_max = usize::try_from(options.keys).unwrap_or(usize::MAX);
+    let writes = humantime::format_duration(FOLLOW_TIME);
+    examiner
+        .stage
+        .step(format!("comparing keys that are written from now on, {SAMPLES} times after {writes} each"));
+    let mut written = 0;
+    for _ in 0..SAMPLES {
+        written += examiner.compare_written(keys_max.div_ceil(SAMPLES), scratch.databases).await?;
+    }
+    let Found { keys, explained, differing, differing_total, losing, unread } = examiner.found;
+    let differing = differing.into_iter().map(|(db, name)| Key { db, name }).collect();
+    let losses = sidecar.losses().await?;
+    let exact = Some(Exact { written, losing, unread });
+    Ok(Compared { snapshot_bytes, keys, explained, differing, differing_total, losses, exact })
+}
+
+struct Examiner<'a> {
+    reference: &'a Reference,
+    sidecar: &'a Sidecar,
+    stage: &'a mut Stage,
+    /// Absent only while another thread uses it.
+    comparer: Option<Comparer>,
+    reader: Reader,
+    target: Option<Target>,
+    /// Offset at which both stores stand.
+    settled: Option<u64>,
+    /// Database and name of keys of which the sidecar has left out something.
+    named: HashSet<(u64, String)>,
+    found: Found,
+}
+
+#[derive(Default)]
+struct Found {
+    keys: u64,
+    explained: u64,
+    /// Database and name of the first differing keys.
+    differing: BTreeSet<(u64, Vec<u8>)>,
+    differing_total: u64,
+    losing: BTreeMap<(&'static str, &'static str), u64>,
+    unread: u64,
+}
+
+/// What a comparison of some keys has found at one offset.
+struct Piece {
+    keys: u64,
+    /// Keys that differ.
+    differing: BTreeSet<Vec<u8>>,
+    /// Losses of each key, if they were looked for.
+    losses: BTreeMap<Vec<u8>, KeyLosses>,
+}
+
+#[derive(Debug, Default, PartialEq, Eq)]
+struct KeyLosses {
+    /// Kind and grade of each.
+    kinds: BTreeSet<(&'static str, &'static str)>,
+    /// True if the value was too large, or has a form that the translator can't read.
+    is_unread: bool,
+}
+
+impl Examiner<'_> {
+    async fn compare_all(&mut self, databases_max: Option<u64>) -> Result<(), Error> {
+        for db in self.blocking(Comparer::databases).await? {
+            let is_absent = databases_max.is_some_and(|databases| db >= databases);
+            for store in [Which::First, Which::Second] {
+                let mut cursor = Cursor::start(db, store);
+                loop {
+                    let listed = self.blocking(move |comparer| {
+                        let keys = comparer.list(&mut cursor);
+                        keys.map(|keys| (keys, cursor))
+                    });
+                    let (keys, next) = listed.await?;
+                    cursor = next;
+                    let Some(keys) = keys else { break };
+                    if is_absent {
+                        self.found.keys += keys.len() as u64;
+                        self.found.explained += keys.len() as u64;
+                        continue;
+                    }
+                    let piece = self.compare(db, Some(store), &keys).await?;
+                    self.enter(db, piece, true).await?;
+                }
+                if is_absent {
+                    break;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Lets the stream go on for a while, and compares keys that were written. Returns their number.
+    async fn compare_written(&mut self, keys_max: usize, databases_max: Option<u64>) -> Result<u64, Error> {
+        self.release().await?;
+        let options = self.reference.store.options.clone();
+        let mut writing = spawn_blocking(move || rehearsal::written_keys(&options, FOLLOW_TIME, keys_max));
+        let written = loop {
+            tokio::select! {
+                written = &mut writing => break written.map_err(Error::failed)?.map_err(Error::failed)?,
+                // The sidecar keeps only the newest losses.
+                () = sleep(LOSSES_PERIOD) => self.update_named().await?,
+            }
+        };
+        let mut databases: BTreeMap<u64, Vec<Vec<u8>>> = BTreeMap::new();
+        for (db, key) in written {
+            if databases_max.is_none_or(|databases| db < databases) {
+                databases.entry(db).or_default().push(key);
+            }
+        }
+        let mut count = 0;
+        for (db, keys) in databases {
+            for keys in keys.chunks(KEYS_TOGETHER_MAX) {
+                count += keys.len() as u64;
+                let piece = self.compare(db, None, keys).await?;
+                self.enter(db, piece, false).await?;
+            }
+        }
+        Ok(count)
+    }
+
+    /// Compares keys at one offset. `listed_by` is the store that has listed them, if one has.
+    async fn compare(&mut self, db: u64, listed_by: Option<Which>, keys: &[Vec<u8>]) -> Result<Piece, Error> {
+        for _ in 0..TRIES_MAX {
+            let offset = self.settle().await?;
+            let piece = self.compare_once(db, listed_by, keys).await;
+            // A value that changed while it was read may also cause an error.
+            if self.position().await?.offset == offset {
+                return piece;
+            }
+            self.settled = None;
+        }
+        Err(too_many_writes())
+    }
+
+    async fn compare_once(
+        &mut self,
+        db: u64,
+        listed_by: Option<Which>,
+        keys: &[Vec<u8>],
+    ) -> Result<Piece, Error> {
+        let first = self.compare_keys(db, listed_by, keys.to_vec()).await?;
+        let is_complete = first.differences_total == first.differences.len() as u64;
+        let suspects = if is_complete { names(&first).into_iter().collect() } else { keys.to_vec() };
+        let mut differing = BTreeSet::new();
+        if !suspects.is_empty() {
+            sleep(EXPIRY_PERIOD).await;
+        }
+        for suspects in suspects.chunks(DIFFERING_TOGETHER_MAX) {
+            differing.append(&mut names(&self.compare_keys(db, listed_by, suspects.to_vec()).await?));
+        }
+        let mut losses = BTreeMap::new();
+        if let Some(target) = self.target.as_ref().filter(|_| listed_by != Some(Which::Second)) {
+            let values = self.reader.dump(db, keys).await.map_err(Error::failed)?;
+            losses.extend(keys.iter().cloned().zip(values.iter().map(|value| key_losses(target, value))));
+        }
+        Ok(Piece { keys: first.keys, differing, losses })
+    }
+
+    async fn compare_keys(
+        &mut self,
+        db: u64,
+        listed_by: Option<Which>,
+        keys: Vec<Vec<u8>>,
+    ) -> Result<Comparison, Error> {
+        let compare = move |comparer: &mut Comparer| {
+            let mut comparison = Comparison::default();
+            let compared = match listed_by {
+                Some(store) => comparer.compare_page(&Cursor::start(db, store), &keys, &mut comparison),
+                None => comparer.compare_keys(db, &keys, &mut comparison),
+            };
+            compared.map(|()| comparison)
+        };
+        self.blocking(compare).await
+    }
+
+    /// Adds what was found. Only a comparison of all keys counts them, so that none is counted twice.
+    async fn enter(&mut self, db: u64, piece: Piece, is_of_all: bool) -> Result<(), Error> {
+        let Piece { keys, differing, losses } = piece;
+        if is_of_all {
+            self.found.keys += keys;
+            for losses in losses.values() {
+                self.found.unread += u64::from(losses.is_unread);
+                for kind in &losses.kinds {
+                    *self.found.losing.entry(*kind).or_default() += 1;
+                }
+            }
+        }
+        let (lossy, others): (Vec<_>, Vec<_>) = differing.into_iter().partition(|key| {
+            losses
+                .get(key)
+                .is_some_and(|losses| losses.kinds.iter().any(|(_, grade)| *grade == Grade::Data.label()))
+        });
+        let mut explained = lossy.len();
+        if !others.is_empty() {
+            self.update_named().await?;
+        }
+        for name in others {
+            if self.named.contains(&(db, shown(&name))) {
+                explained += 1;
+                continue;
+            }
+            let key = (db, name);
+            if !self.found.differing.contains(&key) {
+                self.found.differing_total += 1;
+                if self.found.differing.len() < NAMED_MAX {
+                    self.found.differing.insert(key);
+                }
+            }
+        }
+        if is_of_all {
+            self.found.explained += explained as u64;
+        }
+        Ok(())
+    }
+
+    async fn update_named(&mut self) -> Result<(), Error> {
+        let losses = self.sidecar.losses().await?;
+        let data = losses.recent.into_iter().filter(|loss| loss.grade == Grade::Data.label());
+        for loss in data {
+            if let Some(key) = loss.key.filter(|_| self.named.len() < LOSSES_NAMED_MAX) {
+                self.named.insert((loss.db, key));
+            }
+        }
+        Ok(())
+    }
+
+    /// Waits until both stores stand at the same offset, and returns it. Lets them go on first if the gate has held back much.
+    async fn settle(&mut self) -> Result<u64, Error> {
+        let gate = &self.reference.gate;
+        if let Some(offset) = self.settled.filter(|_| gate.is_closed() && !gate.is_filling()) {
+            return Ok(offset);
+        }
+        self.release().await?;
+        gate.close();
+        let until = Instant::now() + SETTLE_TIME_MAX;
+        let mut last = None;
+        while Instant::now() < until {
+            self.stage.check()?;
+            let position = self.position().await?;
+            // Twice, because the reference store may not have read everything that the gate has sent.
+            if position.is_acknowledged && last == Some(position) {
+                self.settled = Some(position.offset);
+                return Ok(position.offset);
+            }
+            last = Some(position);
+            sleep(POLL_PERIOD).await;
+        }
+        let waited = humantime::format_duration(SETTLE_TIME_MAX);
+        Err(self.stage.failure(&format!(
+            "the scratch store has not reached the offset of the reference store within {waited}"
+        )))
+    }
+
+    async fn release(&mut self) -> Result<(), Error> {
+        self.settled = None;
+        let released = timeout(RELEASE_TIME_MAX, self.reference.gate.release()).await;
+        released.map_err(|_| too_many_writes())
+    }
+
+    async fn position(&mut self) -> Result<Position, Error> {
+        self.reader.position().await.map_err(Error::failed)
+    }
+
+    /// Runs a part of the comparison, which blocks its thread.
+    async fn blocking<T: Send + 'static, E: Display + Send + 'static>(
+        &mut self,
+        work: impl FnOnce(&mut Comparer) -> Result<T, E> + Send + 'static,
+    ) -> Result<T, Error> {
+        let Some(mut comparer) = self.comparer.take() else {
+            return Err(Error::failed("the comparison was interrupted"));
+        };
+        let (comparer, done) = spawn_blocking(move || {
+            let done = work(&mut comparer);
+            (comparer, done)
+        })
+        .await
+        .map_err(Error::failed)?;
+        self.comparer = Some(comparer);
+        done.map_err(|error| Error::failed(format_args!("{error:#}")))
+    }
+}
+
+fn too_many_writes() -> Error {
+    Error::failed(
+        "the reference store can't keep up with the writes to the live store; rehearse when clients write less",
+    )
+}
+
+fn names(comparison: &Comparison) -> BTreeSet<Vec<u8>> {
+    comparison.differences.iter().map(|difference| difference.key.clone()).collect()
+}
+
+/// Returns a key as a loss names it.
+fn shown(key: &[u8]) -> String {
+    key.get(..Loss::KEY_BYTES_MAX).unwrap_or(key).escape_ascii().to_string()
+}
+
+fn key_losses(target: &Target, value: &Dumped) -> KeyLosses {
+    let value = match value {
+        Dumped::Plain => return KeyLosses::default(),
+        Dumped::TooLarge => return KeyLosses { is_unread: true, ..KeyLosses::default() },
+        Dumped::Value(value) => value,
+    };
+    let losses = match rewrite_payload(value, target, &Limits::default()) {
+        Ok(Payload::Same) => Vec::new(),
+        Ok(Payload::Rewritten(_, losses)) => losses,
+        Ok(Payload::None(loss)) => vec![loss],
+        // The sidecar may still know more.
+        Err(_) => return KeyLosses { is_unread: true, ..KeyLosses::default() },
+    };
+    let kinds = losses.iter().map(|loss| (loss.kind, loss.grade.label())).collect();
+    KeyLosses { kinds, is_unread: false }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn what_cannot_be_read_is_counted() {
+        let target = payload_target(&"redis-6.0".parse().unwrap()).unwrap();
+        assert_eq!(key_losses(&target, &Dumped::Plain), KeyLosses::default());
+        for value in [Dumped::TooLarge, Dumped::Value(b"damaged".to_vec())] {
+            assert!(key_losses(&target, &value).is_unread);
+        }
+    }
+
+    #[test]
+    fn a_long_key_is_shown_as_a_loss_names_it() {
+        let loss = Loss {
+            kind: "hash-field-ttl",
+            grade: Grade::Data,
+            what: String::new(),
+            key: Some(vec![b'k'; Loss::KEY_BYTES_MAX]),
+            db: 0,
+        };
+        assert_eq!(Some(shown(&[b'k'; 1000])), loss.key_text());
+    }
+}

@@ -1,0 +1,148 @@
+//! The live store that the scratch store follows.
+
+use std::{fs, sync::Arc, time::Duration};
+
+use indicatif::BinaryBytes;
+use parking_lot::Mutex;
+use segue_config::Config;
+use segue_core::{Protocol, Release, Verdict};
+use segue_ops::{Error, Servers};
+use segue_redis::Redis;
+use segue_store::{
+    directory::NodeDirectory,
+    driver::{ConnectOptions, Probe},
+};
+use tokio_util::task::AbortOnDropHandle;
+
+use crate::{
+    RedisProbe,
+    rehearsal::{self, Load},
+};
+
+const LOAD_PERIOD: Duration = Duration::from_millis(250);
+
+pub struct Live {
+    pub options: ConnectOptions,
+    pub release: Release,
+    /// Version as the store writes it, such as `8.0.6`.
+    pub version: String,
+    is_master: bool,
+    /// Its load before the rehearsal.
+    pub load: Load,
+}
+
+impl Live {
+    /// Checks that the store of the config can be followed by one of the release `to`.
+    pub async fn find(
+        config: &Config,
+        servers: &Servers,
+        directory: Option<NodeDirectory>,
+        to: &Release,
+    ) -> Result<Self, Error> {
+        let protocol = Redis.name();
+        let Some(directory) =
+            directory.filter(|_| config.node.protocol == protocol && config.node.store.is_some())
+        else {
+            return Err(Error::invalid(format_args!(
+                "only a node with a store of protocol \"{protocol}\" can be rehearsed; use the config file of one"
+            )));
+        };
+        if let Some(unknown) = (servers.unknown_release)(&Redis, to) {
+            return Err(Error::invalid(format_args!("--to {to}: {unknown}")));
+        }
+        let options = directory.own_options().await.map_err(Error::failed)?;
+        let probe = RedisProbe(Redis.capabilities());
+        let description = probe.describe(&options).await.map_err(Error::failed)?;
+        let address = &options.address;
+        let version = &description.version;
+        let release = Redis.recognize(&version.store, &version.version).ok_or_else(|| {
+            Error::failed(format_args!(
+                "{address} runs {} {}, which is not a known release",
+                version.store, version.version
+            ))
+        })?;
+        if let Verdict::Refuse(refusal) = Redis.verdict(&release, to) {
+            return Err(Error::failed(refusal));
+        }
+        if description.is_master && description.sentinels > 0 {
+            return Err(Error::failed(format_args!(
+                "sentinels watch the master at {address}, and would keep the scratch store in their list of replicas: run \
+                 this on the node of a replica"
+            )));
+        }
+        if let Some(grant) = rehearsal::missing_grant(&options).await.map_err(Error::failed)? {
+            return Err(Error::failed(format_args!(
+                "the user of the config may not replicate from {address}; let it: {grant}"
+            )));
+        }
+        let load = rehearsal::load(&options).await.map_err(Error::failed)?;
+        let version = version.version.clone();
+        Ok(Self { is_master: description.is_master, options, release, version, load })
+    }
+
+    /// Returns whether this host has the memory for so many copies of the data, as far as it tells.
+    pub fn has_memory_for(&self, copies: u64) -> bool {
+        available_memory().is_none_or(|available| available >= self.load.data_bytes.saturating_mul(copies))
+    }
+
+    /// Says what the rehearsal will need here for so many copies of the data.
+    ///
+    /// # Errors
+    /// This host has too little memory.
+    pub fn announcement(&self, copies: u64) -> Result<String, Error> {
+        let address = &self.options.address;
+        let needed = BinaryBytes(self.load.data_bytes.saturating_mul(copies));
+        let stores = if copies == 1 { "the scratch store" } else { "two scratch stores" };
+        let mut text = format!("{stores} will need about {needed} of memory on this host");
+        if let Some(available) = available_memory() {
+            if !self.has_memory_for(copies) {
+                return Err(Error::failed(format_args!(
+                    "{stores} would need about {needed} of memory on this host, and {} are available: run this on a host \
+                     with more, with a copy of the config file",
+                    BinaryBytes(available)
+                )));
+            }
+            text += &format!("; {} are available", BinaryBytes(available));
+        }
+        if self.is_master {
+            text += &format!(
+                "\n{address} is a master: it will count the scratch store as a replica, also for WAIT and \
+                 min-replicas-to-write; on the node of a replica, this has no effect on clients"
+            );
+        }
+        Ok(text)
+    }
+}
+
+/// Returns the memory that programs can still get without swapping, if the system tells.
+fn available_memory() -> Option<u64> {
+    let text = fs::read_to_string("/proc/meminfo").ok()?;
+    let line = text.lines().find_map(|line| line.strip_prefix("MemAvailable:"))?;
+    line.trim().strip_suffix("kB")?.trim().parse::<u64>().ok()?.checked_mul(1024)
+}
+
+/// Observes what the live store bears, until it is dropped.
+pub struct LoadWatch {
+    seen: Arc<Mutex<Load>>,
+    _watching: AbortOnDropHandle<()>,
+}
+
+impl LoadWatch {
+    pub fn start(store: &ConnectOptions) -> Self {
+        let (store, seen) = (store.clone(), Arc::new(Mutex::new(Load::default())));
+        let shared = seen.clone();
+        let watching = tokio::spawn(async move {
+            rehearsal::watch_load(&store, LOAD_PERIOD, |load| {
+                let mut seen = shared.lock();
+                *seen = Load { process_bytes: load.process_bytes.max(seen.process_bytes), ..load };
+            })
+            .await;
+        });
+        Self { seen, _watching: AbortOnDropHandle::new(watching) }
+    }
+
+    /// Returns the newest load, with the peak of the memory.
+    pub fn seen(&self) -> Load {
+        *self.seen.lock()
+    }
+}

@@ -1,0 +1,123 @@
+//! `segue rehearse`: shows what an older release would hold of this node's data.
+//!
+//! A scratch store of that release follows the live store through a sidecar of its own. Everything is ended afterwards, and the
+//! cluster does not notice more than a replica that comes and goes.
+//!
+//! ```text
+//! live store ─► gate ─► reference store ─► sidecar ─► scratch store
+//!                       live release                  older release
+//! ```
+//!
+//! While the gate is closed, both stores of the rehearsal stand still at the same offset, so that they can be compared exactly
+//! although clients write. Without a program for the reference store, the scratch store follows the live one directly.
+//!
+//! | module | holds |
+//! |---|---|
+//! | this file | the order of events |
+//! | `options` | the options |
+//! | `live` | the live store: whether it can be followed, and what it bears |
+//! | `gate` | holds back the stream of the live store |
+//! | `reference` | finds the program of the reference store, and starts it |
+//! | `stage` | the temporary folder, and the programs that run there |
+//! | `scratch` | starts an empty store |
+//! | `sidecar` | starts the sidecar, and asks it for losses |
+//! | `exact` | compares the scratch store with the reference store |
+//! | `comparison` | waits for a sync; without a reference store, compares with the live one |
+//! | `report` | the result |
+
+mod comparison;
+mod exact;
+mod gate;
+mod live;
+mod options;
+mod reference;
+mod report;
+mod scratch;
+mod sidecar;
+mod stage;
+
+use std::time::Instant;
+
+use segue_agent::rehearsal;
+use segue_config::Config;
+use segue_ops::{Error, Event, Progress, Servers};
+use segue_store::directory::NodeDirectory;
+
+use self::{
+    live::{Live, LoadWatch},
+    reference::{Choice, less_exact},
+    scratch::Wanted,
+    stage::{Stage, free_ports},
+};
+pub use self::{
+    options::Options,
+    report::{Difference, LiveReport, LossCount, Report},
+    scratch::{ScratchCommand, parse_command},
+};
+
+/// Rehearses a rollback, and saves the result for the node's sidecar. Stops with the error that `interrupted` returns.
+///
+/// # Errors
+/// The scratch server is unsuitable, or it can't replicate from the live one.
+pub async fn run(
+    options: &Options,
+    config: &Config,
+    servers: &Servers,
+    directory: Option<NodeDirectory>,
+    interrupted: impl Future<Output = Error>,
+    progress: &Progress,
+) -> Result<Report, Error> {
+    let live = Live::find(config, servers, directory, &options.to).await?;
+    let choice =
+        Choice::find(options, &live).await.map_err(|reason| progress(Event::Step(less_exact(reason)))).ok();
+    progress(Event::Step(live.announcement(if choice.is_some() { 2 } else { 1 })?));
+    let mut stage = Stage::new(options.dir.as_deref(), progress.clone())?;
+    let outcome = tokio::select! {
+        // First, so that the signals are handled before anything is started.
+        biased;
+        error = interrupted => Err(error),
+        outcome = rehearse(options, config, &live, choice.as_ref(), &mut stage) => outcome,
+    };
+    stage.end().await;
+    let report = outcome?;
+    if let Err(error) = rehearsal::save(&config.state.dir, &report.status()) {
+        progress(Event::Step(format!(
+            "the result is not saved, so segue upgrade plan will not mention it: {}: {error}",
+            config.state.dir.display()
+        )));
+    }
+    Ok(report)
+}
+
+async fn rehearse(
+    options: &Options,
+    config: &Config,
+    live: &Live,
+    choice: Option<&Choice>,
+    stage: &mut Stage,
+) -> Result<Report, Error> {
+    let started = Instant::now();
+    let [copy, store, link, admin] = free_ports()?;
+    let load = LoadWatch::start(&live.options);
+    let reference = match choice {
+        Some(choice) => choice.start(config, live, copy, stage).await?,
+        None => None,
+    };
+    let wanted = Wanted {
+        name: "the scratch store",
+        command: &options.scratch,
+        release: &options.to,
+        option: scratch::OPTION,
+        folder: "data",
+    };
+    let scratch = scratch::start(&wanted, config, store, stage).await?;
+    let copied = reference.as_ref().map(|reference| &reference.store);
+    let sidecar = sidecar::start(options, config, copied, &scratch, [link, admin], stage).await?;
+    stage.step(format!("{} follows the live store at {}", scratch.version, live.options.address));
+    let compared = match &reference {
+        Some(reference) => exact::run(options, &load, &scratch, reference, &sidecar, stage).await?,
+        None => comparison::run(options, live, &load, &scratch, &sidecar, stage).await?,
+    };
+    let reference = copied.map(|copied| copied.version.as_str());
+    Ok(Report::new(&options.to, live, &load, &scratch, reference, compared, started.elapsed()))
+}

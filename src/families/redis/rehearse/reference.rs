@@ -1,0 +1,146 @@
+//! The reference store: a store of the live release that follows the live one through a [`Gate`].
+//!
+//! While the gate is closed, it stands still with everything that follows it. So it can be compared exactly, and the live store
+//! bears no more than one replica.
+
+use std::{fmt::Display, process::Stdio, time::Duration};
+
+use segue_config::Config;
+use segue_ops::{Error, Event};
+use tokio::{process::Command, time::timeout};
+
+use super::{
+    gate::Gate,
+    live::Live,
+    options::Options,
+    scratch::{self, Scratch, ScratchCommand, Wanted},
+    stage::Stage,
+};
+use crate::rehearsal;
+
+const NAME: &str = "the reference store";
+const OPTION: &str = "--reference";
+/// Time for a program to print its version.
+const VERSION_TIME_MAX: Duration = Duration::from_secs(10);
+
+pub struct Reference {
+    pub store: Scratch,
+    pub gate: Gate,
+}
+
+/// A program for the reference store.
+pub struct Choice {
+    command: ScratchCommand,
+    /// True if the operator has named it. Then the rehearsal fails without it.
+    is_demanded: bool,
+}
+
+impl Choice {
+    /// Returns the operator's command, or the program of the live store if this host has it. The error says why there is none.
+    pub async fn find(options: &Options, live: &Live) -> Result<Self, String> {
+        if let Some(command) = &options.reference {
+            return Ok(Self { command: command.clone(), is_demanded: true });
+        }
+        let program = rehearsal::program(&live.options).await.map_err(|error| error.to_string())?;
+        let path = program.path.ok_or("the live store doesn't name its program")?;
+        if !prints_version(&path, &live.version).await {
+            return Err(format!("this host has no {path} of version {}", live.version));
+        }
+        if !live.has_memory_for(2) {
+            return Err("this host has too little memory for a second copy of the data".to_owned());
+        }
+        Ok(Self { command: ScratchCommand::of_program(&path, program.databases), is_demanded: false })
+    }
+
+    /// Starts the store, and lets it follow the live one. Returns `None` if the live store's program doesn't do, and says why.
+    ///
+    /// # Errors
+    /// The operator's command fails, or its store can't stand for the live one.
+    pub async fn start(
+        &self,
+        config: &Config,
+        live: &Live,
+        port: u16,
+        stage: &mut Stage,
+    ) -> Result<Option<Reference>, Error> {
+        match self.try_start(config, live, port, stage).await {
+            Ok(reference) => Ok(Some(reference)),
+            Err(error) if self.is_demanded => Err(error),
+            Err(error) => {
+                stage.end_last().await;
+                (stage.progress)(Event::Warning(less_exact(error)));
+                Ok(None)
+            }
+        }
+    }
+
+    async fn try_start(
+        &self,
+        config: &Config,
+        live: &Live,
+        port: u16,
+        stage: &mut Stage,
+    ) -> Result<Reference, Error> {
+        let wanted = Wanted {
+            name: NAME,
+            command: &self.command,
+            release: &live.release.short(),
+            option: OPTION,
+            folder: "reference",
+        };
+        let store = scratch::start(&wanted, config, port, stage).await?;
+        let missing = rehearsal::missing_command(&live.options, &store.options).await;
+        if let Some(command) = missing.map_err(|error| stage.failure(&error.to_string()))? {
+            return Err(Error::failed(format_args!(
+                "{NAME} has no command \"{command}\" like that of the live store, which has renamed it or loads a module: start it \
+                 by {OPTION} with the same rename-command and loadmodule options"
+            )));
+        }
+        let gate = Gate::open(&live.options).await;
+        let gate = gate.map_err(|error| Error::failed(format_args!("cannot listen on loopback: {error}")))?;
+        let login = live.options.credentials.as_ref();
+        let followed = async {
+            rehearsal::prepare_reference(&store.options).await?;
+            rehearsal::follow(&store.options, &gate.address, login).await
+        };
+        followed.await.map_err(|error| stage.failure(&error.to_string()))?;
+        Ok(Reference { store, gate })
+    }
+}
+
+/// Explains what the rehearsal does without a reference store.
+pub fn less_exact(reason: impl Display) -> String {
+    format!(
+        "{reason}\nwithout a reference store, a sample of keys is compared while clients write, which is less exact; \
+         name a program of the live release by {OPTION}"
+    )
+}
+
+/// Returns whether a program of this host prints this version of a store.
+async fn prints_version(program: &str, version: &str) -> bool {
+    let mut command = Command::new(program);
+    command.arg("--version").stdin(Stdio::null()).kill_on_drop(true);
+    let output = timeout(VERSION_TIME_MAX, command.output()).await;
+    // Redis server v=8.0.6 sha=00000000:0 malloc=jemalloc-5.3.0 bits=64 build=…
+    let text =
+        output.ok().and_then(Result::ok).map(|output| String::from_utf8_lossy(&output.stdout).into_owned());
+    text.is_some_and(|text| text.split_whitespace().any(|word| word.strip_prefix("v=") == Some(version)))
+}
+
+#[cfg(test)]
+mod tests {
+    use segue_lab::child::write_script;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn only_a_program_of_the_same_version_is_used() {
+        let folder = tempfile::tempdir().unwrap();
+        let program = folder.path().join("redis-server");
+        write_script(&program, "#!/bin/sh\necho 'Redis server v=8.0.6 sha=00000000:0 bits=64'\n").unwrap();
+        let program = program.to_str().unwrap();
+        assert!(prints_version(program, "8.0.6").await);
+        assert!(!prints_version(program, "8.0").await);
+        assert!(!prints_version("/nowhere/redis-server", "8.0.6").await);
+    }
+}

@@ -1,0 +1,170 @@
+//! The result of a rehearsal: what the older release would hold, and what the rehearsal has cost.
+
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use segue_api::{LossesStatus, upgrade::RehearsalStatus};
+use segue_core::{Grade, Release};
+use serde::Serialize;
+
+use super::{
+    comparison::Compared,
+    live::{Live, LoadWatch},
+    scratch::Scratch,
+    sidecar::ms,
+};
+
+/// Output of `--json`. Its fields never change.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct Report {
+    /// True if nothing differs, and no content is lost that a user would miss.
+    pub ok: bool,
+    pub at_ms: u64,
+    /// Value of `--to`.
+    pub release: String,
+    /// Program and version of the scratch store.
+    pub scratch: String,
+    /// Program and version of the reference store. Without one, only a sample of keys was compared, while clients wrote.
+    pub reference: Option<String>,
+    pub live: LiveReport,
+    pub keys: u64,
+    /// Number of keys that were compared again because clients had written them. Only a reference store tells which.
+    pub written_keys: Option<u64>,
+    /// Number of keys that differ because of a loss.
+    pub explained: u64,
+    /// The first keys that differ without a loss.
+    pub differences: Vec<Difference>,
+    /// Number of all of them.
+    pub differences_total: u64,
+    /// Number of keys in whose values no losses could be looked for, mostly because they are too large.
+    pub unread_keys: Option<u64>,
+    pub losses: Vec<LossCount>,
+    pub snapshot_bytes: u64,
+    pub duration_ms: u64,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct LiveReport {
+    pub store: String,
+    pub release: String,
+    pub fork_us: u64,
+    pub memory_before_bytes: u64,
+    pub memory_peak_bytes: u64,
+    /// Memory that was copied because clients wrote during the snapshot.
+    pub copied_bytes: u64,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct Difference {
+    pub key: String,
+    pub db: u64,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct LossCount {
+    pub kind: String,
+    /// `data` or `bookkeeping`.
+    pub grade: String,
+    pub count: u64,
+    /// Number of keys that held such content when all were compared. Only a reference store tells.
+    pub keys: Option<u64>,
+    /// A key that the loss concerns.
+    pub example: Option<String>,
+}
+
+impl Report {
+    pub(super) fn new(
+        to: &Release,
+        live: &Live,
+        load: &LoadWatch,
+        scratch: &Scratch,
+        reference: Option<&str>,
+        compared: Compared,
+        duration: Duration,
+    ) -> Self {
+        let seen = load.seen();
+        let differences = compared
+            .differing
+            .iter()
+            .map(|key| Difference { key: key.name.escape_ascii().to_string(), db: key.db });
+        let (differences, losses): (Vec<_>, _) = (differences.collect(), losses(&compared));
+        Self {
+            ok: compared.differing_total == 0 && lost(&losses) == 0,
+            at_ms: ms(SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default()),
+            release: to.to_string(),
+            scratch: scratch.version.clone(),
+            reference: reference.map(str::to_owned),
+            live: LiveReport {
+                store: live.options.address.to_string(),
+                release: live.release.to_string(),
+                fork_us: u64::try_from(seen.fork.as_micros()).unwrap_or(u64::MAX),
+                memory_before_bytes: live.load.process_bytes,
+                memory_peak_bytes: seen.process_bytes.max(live.load.process_bytes),
+                copied_bytes: seen.copied_bytes,
+            },
+            keys: compared.keys,
+            written_keys: compared.exact.as_ref().map(|exact| exact.written),
+            explained: compared.explained,
+            differences,
+            differences_total: compared.differing_total,
+            unread_keys: compared.exact.as_ref().map(|exact| exact.unread),
+            losses,
+            snapshot_bytes: compared.snapshot_bytes,
+            duration_ms: ms(duration),
+        }
+    }
+
+    /// Returns what the sidecar of the node remembers.
+    pub fn status(&self) -> RehearsalStatus {
+        RehearsalStatus {
+            at_ms: self.at_ms,
+            release: self.release.clone(),
+            keys: self.keys,
+            differences: self.differences_total,
+            losses: lost(&self.losses),
+        }
+    }
+
+    /// Describes what the older release would lack, if it is anything.
+    pub fn shortfall(&self) -> Option<String> {
+        let (differences, losses) = (self.differences_total, lost(&self.losses));
+        (!self.ok).then(|| {
+            format!("{} would not hold everything: {differences} keys differ, {losses} losses", self.release)
+        })
+    }
+}
+
+fn losses(compared: &Compared) -> Vec<LossCount> {
+    let Compared { losses: LossesStatus { counts, recent, .. }, exact, .. } = compared;
+    let mut losing = exact.as_ref().map(|exact| exact.losing.clone());
+    let mut losses: Vec<LossCount> = Vec::new();
+    for counted in counts {
+        let is_example = |loss: &&segue_api::LossStatus| loss.kind == counted.kind && loss.key.is_some();
+        let example = recent.iter().find(is_example).and_then(|loss| loss.key.clone());
+        let keys = losing.as_mut().map(|losing| {
+            let mut keys = 0;
+            losing.retain(|(kind, _), number| {
+                let is_counted = *kind == counted.kind;
+                keys += if is_counted { *number } else { 0 };
+                !is_counted
+            });
+            keys
+        });
+        let (kind, grade) = (counted.kind.clone(), counted.grade.clone());
+        losses.push(LossCount { kind, grade, count: counted.count, keys, example });
+    }
+    // The comparison may come upon content that the sidecar has not counted.
+    losses.extend(losing.into_iter().flatten().map(|((kind, grade), keys)| LossCount {
+        kind: kind.to_owned(),
+        grade: grade.to_owned(),
+        count: keys,
+        keys: Some(keys),
+        example: None,
+    }));
+    losses
+}
+
+/// Returns the number of losses that a user would miss.
+fn lost(losses: &[LossCount]) -> u64 {
+    let lost = losses.iter().filter(|loss| loss.grade == Grade::Data.label());
+    lost.fold(0, |sum, loss| sum.saturating_add(loss.count))
+}

@@ -1,0 +1,216 @@
+//! New, empty stores on this host: the scratch store of the older release, and the reference store of the live one.
+
+use std::{net::Ipv4Addr, path::Path, time::Duration};
+
+use segue_config::{Config, Credentials, Secret};
+use segue_core::{Protocol, Release};
+use segue_ops::{Error, split_command};
+use segue_redis::{Redis, capabilities::DATABASES};
+use segue_store::driver::{ConnectOptions, Probe};
+use tokio::time::{Instant, sleep};
+
+use super::stage::Stage;
+use crate::{RedisProbe, rehearsal};
+
+/// Option that names the command of the older release.
+pub const OPTION: &str = "--scratch";
+const PORT: &str = "{port}";
+const DIR: &str = "{dir}";
+const START_TIME_MAX: Duration = Duration::from_secs(60);
+const POLL_PERIOD: Duration = Duration::from_millis(100);
+const PASSWORD_BYTES: usize = 32;
+
+/// Words of the command, with placeholders.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ScratchCommand {
+    program: String,
+    arguments: Vec<String>,
+}
+
+pub fn parse_command(text: &str) -> Result<ScratchCommand, String> {
+    let mut words = split_command(text)?.into_iter();
+    let program = words.next().filter(|program| !program.is_empty());
+    let command = ScratchCommand {
+        program: program
+            .ok_or_else(|| format!("expected a command, such as 'redis-server --port {PORT}'"))?,
+        arguments: words.collect(),
+    };
+    if command.names(PORT) {
+        return Ok(command);
+    }
+    Err(format!(
+        "the command has no {PORT}, which stands for the port to listen on; write it as 'redis-server --port {PORT}'"
+    ))
+}
+
+impl ScratchCommand {
+    /// Returns the command that runs this program with a number of databases.
+    pub(super) fn of_program(program: &str, databases: Option<u64>) -> Self {
+        let mut arguments = ["--port", PORT, "--dir", DIR, "--bind", "127.0.0.1"].map(str::to_owned).to_vec();
+        if let Some(databases) = databases {
+            arguments.extend(["--databases".to_owned(), databases.to_string()]);
+        }
+        Self { program: program.to_owned(), arguments }
+    }
+
+    fn names(&self, placeholder: &str) -> bool {
+        self.arguments.iter().any(|word| word.contains(placeholder))
+    }
+
+    fn arguments(&self, port: u16, dir: &Path) -> Vec<String> {
+        let fill =
+            |word: &String| word.replace(PORT, &port.to_string()).replace(DIR, &dir.display().to_string());
+        self.arguments.iter().map(fill).collect()
+    }
+}
+
+/// A store that is to be started.
+pub struct Wanted<'a> {
+    /// Name in messages, such as "the scratch store".
+    pub name: &'static str,
+    pub command: &'a ScratchCommand,
+    pub release: &'a Release,
+    /// Option that names the command.
+    pub option: &'static str,
+    /// Name of its folder and of its password file.
+    pub folder: &'static str,
+}
+
+pub struct Scratch {
+    pub options: ConnectOptions,
+    /// Program and version, such as `redis 6.0.16`.
+    pub version: String,
+    /// Number of its databases, if it tells.
+    pub databases: Option<u64>,
+}
+
+/// Starts the store, and waits until it answers.
+///
+/// # Errors
+/// The command fails, or its store runs another release or can't be set up.
+pub async fn start(
+    wanted: &Wanted<'_>,
+    config: &Config,
+    port: u16,
+    stage: &mut Stage,
+) -> Result<Scratch, Error> {
+    let data = stage.folder().join(wanted.folder);
+    std::fs::create_dir(&data)
+        .map_err(|error| Error::failed(format_args!("cannot create {}: {error}", data.display())))?;
+    let open = ConnectOptions {
+        address: std::net::SocketAddr::from((Ipv4Addr::LOCALHOST, port)).into(),
+        credentials: None,
+        keys: None,
+        mark: None,
+        limit: config.limits.probe_timeout,
+        bytes_max: None,
+    };
+    let command = wanted.command;
+    // Where the command doesn't say so, a store keeps its data in the folder in which it is started.
+    let works_in = (!command.names(DIR)).then_some(&*data);
+    stage.start(
+        wanted.name,
+        Path::new(&command.program),
+        &command.arguments(port, &data),
+        works_in,
+        Some(open.clone()),
+    )?;
+    let (version, databases) = await_release(wanted, &open, stage).await?;
+
+    // It will hold the data of the live store, which may have a password for them.
+    let password = random_password()?;
+    let password_file = stage.folder().join(format!("{}.password", wanted.folder));
+    std::fs::write(&password_file, password.reveal())
+        .map_err(|error| Error::failed(format_args!("cannot write {}: {error}", password_file.display())))?;
+    rehearsal::protect(&open, &password).await.map_err(|error| stage.failure(&error.to_string()))?;
+    let credentials = Some(Credentials { username: None, password_file, password });
+    let options = ConnectOptions { credentials, ..open };
+    stage.set_login(&options);
+    rehearsal::expect_pauses(&options).await.map_err(|error| stage.failure(&error.to_string()))?;
+    Ok(Scratch { options, version, databases })
+}
+
+/// Waits until the store answers, and checks its release. Returns its version and the number of its databases.
+async fn await_release(
+    wanted: &Wanted<'_>,
+    store: &ConnectOptions,
+    stage: &mut Stage,
+) -> Result<(String, Option<u64>), Error> {
+    let name = wanted.name;
+    let probe = RedisProbe(Redis.capabilities());
+    let until = Instant::now() + START_TIME_MAX;
+    let (server, capabilities) = loop {
+        stage.check()?;
+        match probe.identify(store).await {
+            Ok(identified) => break identified,
+            Err(error) if error.to_string().contains("NOAUTH") => {
+                return Err(stage.failure(&format!(
+                    "{name} asks for a password; leave out its requirepass, because the rehearsal sets one"
+                )));
+            }
+            Err(error) if Instant::now() >= until => {
+                let waited = humantime::format_duration(START_TIME_MAX);
+                return Err(stage.failure(&format!("{name} does not answer after {waited}: {error}")));
+            }
+            Err(_) => sleep(POLL_PERIOD).await,
+        }
+    };
+    let version = format!("{} {}", server.store, server.version);
+    let found = Redis.recognize(&server.store, &server.version);
+    if !found.as_ref().is_some_and(|found| is_of(found, wanted.release)) {
+        let Wanted { release, option, .. } = wanted;
+        let rehearse = found.filter(|_| *option == OPTION).map(|found| format!(", or rehearse --to {found}"));
+        return Err(Error::failed(format_args!(
+            "{name} runs {version} and not {release}: name a program of {release} in {option}{}",
+            rehearse.unwrap_or_default()
+        )));
+    }
+    Ok((version, capabilities.number(DATABASES)))
+}
+
+/// Returns whether a store of release `found` can stand for `wanted`, which may lack the patch number.
+fn is_of(found: &Release, wanted: &Release) -> bool {
+    let has_one_patch = found.patch().is_none() || wanted.patch().is_none();
+    found == wanted || has_one_patch && found.short() == wanted.short()
+}
+
+fn random_password() -> Result<Secret, Error> {
+    let mut bytes = [0; PASSWORD_BYTES];
+    getrandom::fill(&mut bytes).map_err(|error| {
+        Error::failed(format_args!("cannot draw a password for a scratch store: {error}"))
+    })?;
+    Ok(Secret::new(bytes.iter().map(|byte| format!("{byte:02x}")).collect()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_command_needs_a_port() {
+        let command = parse_command("redis-server --port {port} --dir {dir}").unwrap();
+        assert_eq!(command.arguments(7000, Path::new("/tmp/a b")), ["--port", "7000", "--dir", "/tmp/a b"]);
+        let list = parse_command(r#"["/opt/a b", "{port}:{dir}"]"#).unwrap();
+        assert_eq!(
+            (&*list.program, list.arguments(1, Path::new("/d"))),
+            ("/opt/a b", vec!["1:/d".to_owned()])
+        );
+        assert!(!parse_command("redis-server --port {port}").unwrap().names(DIR));
+        for (text, part) in [
+            ("redis-server --port 6379 --dir {dir}", "no {port}"),
+            ("", "expected a command"),
+            ("[1]", "expected a list"),
+        ] {
+            let error = parse_command(text).unwrap_err();
+            assert!(error.contains(part), "{error}");
+        }
+    }
+
+    #[test]
+    fn a_patch_release_counts_only_if_both_name_one() {
+        let is_of = |found: &str, wanted: &str| is_of(&found.parse().unwrap(), &wanted.parse().unwrap());
+        assert!(is_of("redis-6.0", "redis-6.0") && is_of("redis-6.0", "redis-6.0.16"));
+        assert!(is_of("redis-8.0.6", "redis-8.0") && !is_of("redis-8.0.6", "redis-8.0.2"));
+        assert!(!is_of("redis-7.0", "redis-6.0") && !is_of("valkey-8.0", "redis-8.0"));
+    }
+}

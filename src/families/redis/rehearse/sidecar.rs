@@ -1,0 +1,139 @@
+//! The sidecar of the rehearsal: an ordinary one with a link to the store that the scratch store follows.
+
+use std::{
+    net::{Ipv4Addr, SocketAddr},
+    path::Path,
+    time::Duration,
+};
+
+use segue_api::{LossesStatus, Status};
+use segue_config::{Config, Credentials, ReleaseSetting, StoreAddress};
+use segue_ops::{
+    Error,
+    client::{self, AdminAddress, typed},
+};
+use serde_json::{Value, json};
+use tokio::time::{Instant, sleep};
+
+use super::{options::Options, scratch::Scratch, stage::Stage};
+
+const START_TIME_MAX: Duration = Duration::from_secs(60);
+const POLL_PERIOD: Duration = Duration::from_millis(100);
+
+pub struct Sidecar {
+    admin: client::Sidecar,
+    /// Address from which the scratch store replicates.
+    pub link: StoreAddress,
+}
+
+/// Starts the sidecar, and waits until it accepts links.
+///
+/// # Errors
+/// It does not start.
+pub async fn start(
+    options: &Options,
+    config: &Config,
+    reference: Option<&Scratch>,
+    scratch: &Scratch,
+    [link, admin]: [u16; 2],
+    stage: &mut Stage,
+) -> Result<Sidecar, Error> {
+    let file = stage.folder().join("segue.toml");
+    let [link, admin] = [link, admin].map(|port| SocketAddr::from((Ipv4Addr::LOCALHOST, port)));
+    let text = toml::to_string(&settings(options, config, reference, scratch, link, admin))
+        .map_err(Error::failed)?;
+    std::fs::write(&file, text)
+        .map_err(|error| Error::failed(format_args!("cannot write {}: {error}", file.display())))?;
+    let arguments = ["run", "--config", &file.display().to_string()].map(str::to_owned);
+    stage.start("the sidecar of the rehearsal", &options.program, &arguments, None, None)?;
+    let admin = client::Sidecar::at(AdminAddress::Tcp(admin.into()), None);
+    let until = Instant::now() + START_TIME_MAX;
+    while client::get(&admin, "/readyz").await.is_err() {
+        stage.check()?;
+        if Instant::now() >= until {
+            let waited = humantime::format_duration(START_TIME_MAX);
+            return Err(stage.failure(&format!("the sidecar of the rehearsal is not ready after {waited}")));
+        }
+        sleep(POLL_PERIOD).await;
+    }
+    Ok(Sidecar { admin, link: link.into() })
+}
+
+impl Sidecar {
+    pub async fn status(&self) -> Result<Status, Error> {
+        typed(client::get(&self.admin, "/v1/status").await?)
+    }
+
+    pub async fn losses(&self) -> Result<LossesStatus, Error> {
+        typed(client::get(&self.admin, "/v1/losses").await?)
+    }
+}
+
+/// Returns the content of the config file: the reference store or else the live one, as the node's own file describes it, and
+/// everything else for this rehearsal.
+fn settings(
+    options: &Options,
+    config: &Config,
+    reference: Option<&Scratch>,
+    scratch: &Scratch,
+    link: SocketAddr,
+    admin: SocketAddr,
+) -> Value {
+    let (node, limits) = (&config.node, &config.limits);
+    let mut settings = json!({
+        "node": { "id": "live", "protocol": node.protocol },
+        "peer": [{ "id": "scratch", "store": scratch.options.address.to_string(), "tls": false }],
+        "link": [{ "listen": link, "to": "store", "peer": "scratch", "tls": false }],
+        "translation": { "mode": options.to.to_string(), "loss": "degrade" },
+        "admin": { "listen": admin },
+        "metrics": { "listen": "127.0.0.1:0" },
+        "limits": {
+            "held_bytes_max": limits.session.held_bytes_max,
+            "held_bytes_total_max": limits.held_bytes_total_max,
+            "dial_timeout_ms": ms(limits.dial_timeout),
+            "probe_timeout_ms": ms(limits.probe_timeout),
+            "tls_handshake_timeout_ms": ms(limits.tls_handshake_timeout),
+        },
+    });
+    add_login(&mut settings["peer"][0], scratch.options.credentials.as_ref());
+    if let Some(reference) = reference {
+        settings["node"]["store"] = json!(reference.options.address.to_string());
+        add_login(&mut settings["node"], reference.options.credentials.as_ref());
+        return settings;
+    }
+    settings["node"]["tls"] = json!(node.tls);
+    if let Some(store) = &node.store {
+        settings["node"]["store"] = json!(store.to_string());
+    }
+    if let ReleaseSetting::Fixed(release) = &node.release {
+        settings["node"]["release"] = json!(release.to_string());
+    }
+    add_login(&mut settings["node"], node.credentials.as_ref());
+    if let Some(keys) = &config.tls {
+        let options = keys.options();
+        settings["tls"] = json!({
+            "certificate_file": path(&options.files.certificate),
+            "key_file": path(&options.files.key),
+            "ca_file": path(&options.files.ca),
+            "verify_name": options.verify_name,
+        });
+    }
+    settings
+}
+
+fn add_login(store: &mut Value, login: Option<&Credentials>) {
+    let Some(login) = login else { return };
+    store["password_file"] = path(&login.password_file);
+    if let Some(username) = &login.username {
+        store["username"] = json!(username);
+    }
+}
+
+/// Returns a path that does not depend on the folder of the config file.
+fn path(path: &Path) -> Value {
+    json!(std::path::absolute(path).unwrap_or_else(|_| path.to_owned()).display().to_string())
+}
+
+pub(super) fn ms(time: Duration) -> u64 {
+    u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
+}

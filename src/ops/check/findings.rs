@@ -1,0 +1,74 @@
+//! The results of `segue check --live`.
+
+use std::fmt::Display;
+
+use serde::Serialize;
+
+/// Result of a check.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Outcome {
+    Ok,
+    /// Worth knowing, and no obstacle.
+    Note,
+    Failed,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct Finding {
+    /// Stable name of the check.
+    pub check: &'static str,
+    /// Node that it concerns.
+    pub node: String,
+    pub result: Outcome,
+    pub text: String,
+    pub remedy: Option<String>,
+}
+
+/// Collects the results, one for each thing that was tried.
+#[derive(Default)]
+pub struct Findings(pub Vec<Finding>);
+
+impl Findings {
+    pub fn ok(&mut self, check: &'static str, node: &str, text: impl Display) {
+        self.add(check, node, Outcome::Ok, text, None);
+    }
+
+    pub fn note(&mut self, check: &'static str, node: &str, text: impl Display, remedy: &str) {
+        self.add(check, node, Outcome::Note, text, Some(remedy.to_owned()));
+    }
+
+    pub fn failed(&mut self, check: &'static str, node: &str, text: impl Display, remedy: impl Into<String>) {
+        self.add(check, node, Outcome::Failed, text, Some(remedy.into()));
+    }
+
+    /// Adds a check that fails for the reason that `problem` gives, if there is one.
+    pub fn result(
+        &mut self,
+        check: &'static str,
+        node: &str,
+        problem: Option<String>,
+        fine: &str,
+        remedy: &str,
+    ) {
+        match problem {
+            Some(problem) => self.failed(check, node, problem, remedy),
+            None => self.ok(check, node, fine),
+        }
+    }
+
+    fn add(
+        &mut self,
+        check: &'static str,
+        node: &str,
+        result: Outcome,
+        text: impl Display,
+        remedy: Option<String>,
+    ) {
+        self.0.push(Finding { check, node: node.to_owned(), result, text: text.to_string(), remedy });
+    }
+
+    pub fn failures(&self) -> usize {
+        self.0.iter().filter(|finding| finding.result == Outcome::Failed).count()
+    }
+}

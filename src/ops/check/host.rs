@@ -1,0 +1,90 @@
+//! Checks this host and the config: hooks, free space, and settings that only an upgrade needs.
+
+use std::{ffi::OsStr, path::Path};
+
+use segue_agent::{gates::space_obstacle, preflight};
+use segue_config::{Config, ReleaseSetting, Upgrade, upgrade::DriverKind};
+
+use super::findings::Findings;
+
+pub fn check(config: &Config, search_path: Option<&OsStr>, findings: &mut Findings) {
+    let node = &*config.node.id;
+    if config.mesh.is_none() && config.etcd.is_none() {
+        let remedy = "add [mesh] to the config of every node";
+        findings.failed(
+            "config",
+            node,
+            "there is no [mesh], through which the sidecars agree on an upgrade",
+            remedy,
+        );
+    }
+    if config.node.store.is_none() {
+        return;
+    }
+    let Some(upgrade) = &config.upgrade else {
+        let remedy = "add [upgrade] with its hooks to the config of every node";
+        findings.failed(
+            "config",
+            node,
+            "there is no [upgrade], which tells how to upgrade the store",
+            remedy,
+        );
+        return;
+    };
+    if let ReleaseSetting::Fixed(release) = &config.node.release {
+        let text = format!("[node] release = \"{release}\" would hide the new release");
+        findings.failed("config", node, text, "set it to \"auto\", and reload the config");
+    }
+    check_dial(config, findings);
+    check_programs(config, upgrade, search_path, findings);
+    let problem = space_obstacle(existing(&config.state.dir), upgrade).map(|cause| cause.to_string());
+    findings.result("disk", node, problem, "state folder and data folder have room", "make room there");
+}
+
+fn check_dial(config: &Config, findings: &mut Findings) {
+    for peer in config.peers_without_dial() {
+        let text = format!(
+            "[[peer]] {} has no dial: while it is master, this store would replicate from {} past all sidecars",
+            peer.id, peer.store
+        );
+        let remedy = format!(
+            "set dial to the address of the [[link]] at which the sidecar of {} accepts replicas",
+            peer.id
+        );
+        findings.failed("dial", &peer.id, text, remedy);
+    }
+}
+
+fn check_programs(config: &Config, upgrade: &Upgrade, search_path: Option<&OsStr>, findings: &mut Findings) {
+    let node = &*config.node.id;
+    for (key, hook) in upgrade.hooks.all() {
+        let problem = preflight::check_hook(hook, config, search_path).err();
+        let problem = problem.map(|why| format!("the {key} hook can't run: {why}"));
+        let remedy = "correct it under [upgrade.hooks], or install the program";
+        findings.result("hook", node, problem, &format!("{key} can run"), remedy);
+    }
+    if upgrade.hooks.save_snapshot.is_none() {
+        let text = "there is no hook save_snapshot, so nothing keeps a snapshot from before the upgrade";
+        findings.note("hook", node, text, "see docs/upgrade.md, A snapshot from before the upgrade");
+    }
+    let DriverKind::Exec(commands) = &upgrade.driver else { return };
+    let commands = [
+        ("see", &commands.see),
+        ("follow", &commands.follow),
+        ("switch", &commands.switch),
+        ("compare", &commands.compare),
+    ];
+    for (key, command) in commands {
+        // A program with a placeholder in its path depends on the store.
+        let Some(program) = command.first().filter(|program| !program.contains('{')) else { continue };
+        let problem = preflight::check_program(program, search_path).err();
+        let problem = problem.map(|why| format!("the command {key} can't run: {why}"));
+        let remedy = "correct it under [upgrade.exec], or install the program";
+        findings.result("driver", node, problem, &format!("{key} can run"), remedy);
+    }
+}
+
+/// Returns the folder, or the nearest one above it that exists: the sidecar creates its state folder when it starts.
+fn existing(folder: &Path) -> &Path {
+    folder.ancestors().find(|folder| folder.exists()).unwrap_or(Path::new("."))
+}

@@ -1,0 +1,236 @@
+//! Checks the way to the other sidecars: their addresses, and the certificates of both ends.
+
+use std::{
+    io,
+    net::{Ipv4Addr, SocketAddr},
+    time::{Duration, SystemTime},
+};
+
+use segue_api::upgrade::{NodeProblem, UpgradeStatus};
+use segue_base::{
+    net,
+    tls::{ClientFiles, Keys, TlsError, handshake, names},
+};
+use segue_config::{Config, Endpoint, Etcd, Mesh, MeshMember};
+use tokio::{
+    io::AsyncReadExt,
+    net::{TcpListener, TcpStream},
+    time::timeout,
+};
+
+use super::findings::Findings;
+use crate::client::{self, Sidecar};
+
+const DIAL_TIME_MAX: Duration = Duration::from_secs(3);
+const HANDSHAKE_TIME_MAX: Duration = Duration::from_secs(5);
+/// Time for the other end to refuse this node's certificate, which it may do after the handshake.
+const REFUSAL_TIME_MAX: Duration = Duration::from_millis(500);
+
+const CERTIFICATE_REMEDY: &str =
+    "issue certificates for serverAuth and clientAuth, signed by the CA in ca_file; see docs/mesh.md";
+
+pub async fn check(config: &Config, findings: &mut Findings) {
+    let node = &*config.node.id;
+    if let Some(keys) = &config.tls {
+        check_validity("[tls]", keys, node, findings);
+        // The name counts only for stores, which are asked with the others.
+        check_own_certificate("[tls]", keys, false, node, findings).await;
+    }
+    if let Some(mesh) = &config.mesh {
+        if let Some(keys) = &mesh.keys {
+            check_validity("[mesh]", keys, node, findings);
+            check_own_certificate("[mesh]", keys, mesh.verify_name, node, findings).await;
+        }
+        for member in mesh.members.iter().filter(|member| member.id != config.node.id) {
+            check_member(mesh, member, findings).await;
+        }
+    }
+    if let Some(etcd) = &config.etcd {
+        for endpoint in &etcd.endpoints {
+            let problem = dial_etcd(etcd, endpoint).await.err();
+            let remedy = "start it, or correct etcd and its certificates under [mesh]";
+            findings.result("etcd", node, problem, &format!("{endpoint} answers"), remedy);
+        }
+    }
+    let admin = Sidecar::of_config(config.admin.clone().into());
+    match client::get(&admin, "/livez").await {
+        Ok(_) => {
+            findings.ok("sidecar", node, format_args!("it answers at {admin}"));
+            check_problems(&admin, node, findings).await;
+        }
+        Err(_) => {
+            let text = format!("it does not answer at {admin}");
+            findings.note("sidecar", node, text, "start it before the upgrade");
+        }
+    }
+}
+
+/// Repeats what the running sidecar has noticed over time, such as somebody else who keeps telling its store whom to follow.
+async fn check_problems(admin: &Sidecar, node: &str, findings: &mut Findings) {
+    let Ok(answer) = client::get(admin, "/v1/upgrade").await else { return };
+    let Ok(status) = serde_json::from_value::<UpgradeStatus>(answer) else { return };
+    let own = status.nodes.into_iter().filter(|found| found.id == node);
+    // The config tells of a missing `dial` too.
+    let problems =
+        own.flat_map(|found| found.problems).filter(|problem| problem.reason != NodeProblem::MISSING_DIAL);
+    for problem in problems {
+        findings.failed("problem", node, problem.detail, "see segue upgrade explain");
+    }
+}
+
+fn check_validity(table: &str, keys: &Keys, node: &str, findings: &mut Findings) {
+    for (key, validity) in keys.validities() {
+        let fault = validity.fault(SystemTime::now()).map(|fault| format!("{table} {key}: {fault}"));
+        let days = (validity.end_unix_s() - unix_s()) / (24 * 60 * 60);
+        let fine = format!("{table} {key} is valid for {days} more days");
+        findings.result("certificate", node, fault, &fine, "renew it, and compare the clocks");
+    }
+}
+
+fn unix_s() -> i64 {
+    let since = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
+    i64::try_from(since.as_secs()).unwrap_or(i64::MAX)
+}
+
+/// Lets this node's certificate meet itself over loopback, as a server and as a client.
+async fn check_own_certificate(
+    table: &str,
+    keys: &Keys,
+    verify_name: bool,
+    node: &str,
+    findings: &mut Findings,
+) {
+    let (client, server) = match loopback_pair().await {
+        Ok(pair) => pair,
+        Err(error) => return findings.failed("certificate", node, error, "free some ports on loopback"),
+    };
+    let (connected, accepted) = tokio::join!(
+        handshake::connect(keys, "localhost", client, HANDSHAKE_TIME_MAX),
+        handshake::accept(keys, server, HANDSHAKE_TIME_MAX),
+    );
+    let certificate = connected.as_ref().ok().and_then(|stream| stream.certificate());
+    let is_named = certificate.is_some_and(|certificate| names::is_named(&certificate, node));
+    let problem = match (connected, accepted) {
+        (Err(error), _) => Some(format!("{table}: others will not accept this node as a server: {error}")),
+        (_, Err(error)) => Some(format!("{table}: others will not accept this node as a client: {error}")),
+        _ if verify_name && !is_named => {
+            Some(format!("{table}: the certificate does not contain the id {node} (verify_name)"))
+        }
+        _ => None,
+    };
+    let fine = format!("{table}: it serves as server and as client");
+    findings.result("certificate", node, problem, &fine, CERTIFICATE_REMEDY);
+}
+
+async fn loopback_pair() -> io::Result<(TcpStream, TcpStream)> {
+    let listener = TcpListener::bind(SocketAddr::from((Ipv4Addr::LOCALHOST, 0))).await?;
+    let (client, server) = tokio::join!(TcpStream::connect(listener.local_addr()?), listener.accept());
+    Ok((client?, server?.0))
+}
+
+async fn check_member(mesh: &Mesh, member: &MeshMember, findings: &mut Findings) {
+    let (id, address) = (&*member.id, &member.address);
+    let tcp = match net::dial(&address.to_string(), DIAL_TIME_MAX).await {
+        Ok(tcp) => tcp,
+        Err(error) => {
+            let remedy = format!("start the sidecar of {id}, and let this host reach that port");
+            return findings.failed("mesh", id, format_args!("{address} can't be reached: {error}"), remedy);
+        }
+    };
+    let Some(keys) = &mesh.keys else {
+        return findings.ok("mesh", id, format_args!("{address} answers"));
+    };
+    let problem = match handshake::connect(keys, address.host(), tcp, HANDSHAKE_TIME_MAX).await {
+        Err(error) => Some(error.to_string()),
+        Ok(stream) => {
+            let is_named = stream.certificate().is_some_and(|certificate| names::is_named(&certificate, id));
+            let (mut stream, _) = stream.into_parts();
+            // The other end says nothing unless it refuses the certificate of this one.
+            match timeout(REFUSAL_TIME_MAX, stream.read(&mut [0])).await {
+                Ok(Err(error)) => Some(TlsError::from(error).to_string()),
+                Ok(Ok(_)) => Some("it closes the connection".to_owned()),
+                Err(_) if mesh.verify_name && !is_named => {
+                    Some(format!("its certificate does not contain the id {id} (verify_name)"))
+                }
+                Err(_) => None,
+            }
+        }
+    };
+    let problem = problem.map(|why| format!("{address} and this node don't accept each other: {why}"));
+    let fine = format!("{address} answers, and both certificates are accepted");
+    findings.result("mesh", id, problem, &fine, CERTIFICATE_REMEDY);
+}
+
+async fn dial_etcd(etcd: &Etcd, endpoint: &Endpoint) -> Result<(), String> {
+    let failed = |error: &dyn std::fmt::Display| format!("{endpoint}: {error}");
+    let tcp =
+        net::dial(&endpoint.address.to_string(), DIAL_TIME_MAX).await.map_err(|error| failed(&error))?;
+    let Some(files) = etcd.tls.as_ref().filter(|_| endpoint.tls) else { return Ok(()) };
+    let client = ClientFiles::read(files).map_err(|error| failed(&error))?;
+    let connected = handshake::connect_as(&client, endpoint.address.host(), tcp, HANDSHAKE_TIME_MAX).await;
+    connected.map(drop).map_err(|error| failed(&error))
+}
+
+#[cfg(test)]
+mod tests {
+    use segue_base::tls::{AuthClients, Files, TlsOptions};
+    use segue_lab::test_ca::{Certificate, TestCa};
+
+    use super::{
+        super::findings::{Finding, Outcome},
+        *,
+    };
+
+    fn keys(files: Certificate) -> Keys {
+        let Certificate { certificate, key, ca } = files;
+        let files = Files { certificate, key, ca };
+        Keys::read(TlsOptions { files, auth_clients: AuthClients::Yes, verify_name: false }).unwrap()
+    }
+
+    /// Returns the result of a check of `n2`, whose sidecar has these keys.
+    async fn check_against(own: &Keys, theirs: Keys) -> Finding {
+        let listener = TcpListener::bind(("127.0.0.1", 0)).await.unwrap();
+        let address = listener.local_addr().unwrap();
+        let serving = tokio::spawn(async move {
+            let (tcp, _) = listener.accept().await.unwrap();
+            let stream = handshake::accept(&theirs, tcp, HANDSHAKE_TIME_MAX).await;
+            tokio::time::sleep(REFUSAL_TIME_MAX * 2).await;
+            drop(stream);
+        });
+        let member = MeshMember { id: "n2".into(), address: address.into(), witness: false };
+        let mesh = Mesh {
+            listen: address,
+            keys: Some(own.clone()),
+            verify_name: true,
+            members: Vec::new(),
+            election_timeout: Duration::ZERO,
+            propose_timeout: Duration::ZERO,
+        };
+        let mut findings = Findings::default();
+        check_member(&mesh, &member, &mut findings).await;
+        serving.abort();
+        findings.0.remove(0)
+    }
+
+    #[tokio::test]
+    async fn both_certificates_must_be_accepted() {
+        let (ours, others) = (TestCa::new("ours").unwrap(), TestCa::new("others").unwrap());
+        let own = keys(ours.issue("n1").unwrap());
+        let result = async |theirs| check_against(&own, theirs).await.result;
+        assert_eq!(result(keys(ours.issue("n2").unwrap())).await, Outcome::Ok);
+        assert_eq!(result(keys(ours.issue("n3").unwrap())).await, Outcome::Failed, "of another node");
+        assert_eq!(result(keys(others.issue("n2").unwrap())).await, Outcome::Failed, "of another CA");
+        // The server accepts only clients of the other CA, which it tells after the handshake.
+        let mixed = Certificate { ca: others.issue("n2").unwrap().ca, ..ours.issue("n2").unwrap() };
+        let refused = check_against(&own, keys(mixed)).await;
+        assert_eq!(refused.result, Outcome::Failed, "{refused:?}");
+
+        let mut findings = Findings::default();
+        check_own_certificate("[mesh]", &own, true, "n1", &mut findings).await;
+        check_own_certificate("[mesh]", &keys(ours.issue_expired("n1").unwrap()), true, "n1", &mut findings)
+            .await;
+        check_own_certificate("[mesh]", &own, true, "n9", &mut findings).await;
+        let results: Vec<_> = findings.0.iter().map(|finding| finding.result).collect();
+        assert_eq!(results, [Outcome::Ok, Outcome::Failed, Outcome::Failed]);
+    }
+}

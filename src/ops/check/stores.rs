@@ -1,0 +1,309 @@
+//! Checks all stores as an upgrade will use them: from this node, with the logins and the TLS that its config names.
+
+use std::{collections::HashMap, time::Duration};
+
+use segue_agent::preflight;
+use segue_base::net;
+use segue_config::{Config, Credentials, LinkTarget, Peer, StoreAddress};
+use segue_core::PeerName;
+use segue_store::driver::{
+    ClusterDriver, ClusterLimits, ClusterNode, Driver, DriverError, StoreStatus, Survey,
+};
+
+use super::findings::Findings;
+use crate::{Error, Servers, Wording};
+
+/// Difference between two clocks from which on it is reported: it confuses whoever compares the logs of two hosts, and
+/// certificates begin and end at other times.
+const CLOCK_DIFFERENCE_MS_MAX: u64 = 10_000;
+
+const DIAL_TIME_MAX: Duration = Duration::from_secs(3);
+/// Number of times that a cluster may be found unsettled, as it is for a moment after each change.
+const CLUSTER_TRIES_MAX: u32 = 4;
+const CLUSTER_RETRY_PERIOD: Duration = Duration::from_secs(1);
+
+struct Store<'a> {
+    node: &'a str,
+    address: &'a StoreAddress,
+    credentials: Option<&'a Credentials>,
+    /// Table of the config that describes it.
+    table: String,
+}
+
+pub async fn check(config: &Config, servers: &Servers, findings: &mut Findings) -> Result<(), Error> {
+    let wording = servers.wording;
+    let (Some(driver), Some(own)) = ((servers.driver)(config)?, &config.node.store) else {
+        return Ok(());
+    };
+    let own = Store {
+        node: &config.node.id,
+        address: own,
+        credentials: config.node.credentials.as_ref(),
+        table: "[node]".to_owned(),
+    };
+    let peers = config.peers.iter().map(|peer| Store {
+        node: &peer.id,
+        address: &peer.store,
+        credentials: peer.credentials.as_ref(),
+        table: format!("[[peer]] {}", peer.id),
+    });
+    let (mut masters, mut is_complete, mut run_ids) = (Vec::new(), true, HashMap::new());
+    let mut is_watched = false;
+    for store in std::iter::once(own).chain(peers) {
+        match driver.status_of(store.address).await {
+            Ok(status) => {
+                if status.is_master {
+                    masters.push(store.node.to_owned());
+                }
+                check_status(servers, &store, &status, findings);
+                run_ids.extend(status.run_id.map(|run_id| (store.address, run_id)));
+                is_watched |= check_survey(config, &*driver, &store, wording, findings).await;
+            }
+            Err(error) => {
+                is_complete = false;
+                let remedy = format!("check store, username, password_file and tls in {}", store.table);
+                findings.failed("store", store.node, error, remedy);
+            }
+        }
+    }
+    check_dials(config, servers, &run_ids, findings).await?;
+    if check_cluster(config, &*driver, is_complete, wording, findings).await {
+        return Ok(());
+    }
+    if let Err(why) = preflight::check_address(config, &*driver, is_watched).await {
+        findings.failed("sentinels", &config.node.id, why.to_string(), wording.manager_guide);
+    }
+    check_ways_to_master(config, is_watched, wording, findings);
+    match driver.check_supported().await {
+        Err(error) if is_complete => {
+            findings.failed("driver", &config.node.id, error, "correct that before the upgrade");
+        }
+        Err(_) => {}
+        Ok(notes) => {
+            for note in notes {
+                findings.note("driver", &config.node.id, note, "see docs/upgrade.md, Permissions");
+            }
+        }
+    }
+    check_masters(config, &*driver, &masters, is_complete, findings);
+    Ok(())
+}
+
+/// Checks that each `dial` leads to the store of its peer. `run_ids` has those of the stores that have answered.
+async fn check_dials(
+    config: &Config,
+    servers: &Servers,
+    run_ids: &HashMap<&StoreAddress, String>,
+    findings: &mut Findings,
+) -> Result<(), Error> {
+    // The sidecar passes the login on to the store.
+    let dialled =
+        |peer: &Peer| Peer { store: peer.dial.clone().unwrap_or(peer.store.clone()), ..peer.clone() };
+    let through_links = Config { peers: config.peers.iter().map(dialled).collect(), ..config.clone() };
+    let Some(driver) = (servers.driver)(&through_links)? else { return Ok(()) };
+    for peer in &config.peers {
+        let Some(dial) = peer.dial.as_ref().filter(|dial| **dial != peer.store) else { continue };
+        let id = &*peer.id;
+        let problem = if let Err(error) = net::dial(&dial.to_string(), DIAL_TIME_MAX).await {
+            Some(format!(
+                "{dial}, from which this store replicates while {id} is master, can't be reached: {error}"
+            ))
+        } else if config.tls.is_some() {
+            // Only the config of the peer tells whether its link uses TLS.
+            None
+        } else {
+            match driver.status_of(dial).await {
+                Err(error) => Some(format!("no store answers through the sidecar of {id}: {error}")),
+                Ok(status) => {
+                    let is_other =
+                        run_ids.get(&peer.store).zip(status.run_id).is_some_and(|(own, found)| *own != found);
+                    is_other.then(|| {
+                        format!("{dial} leads to another store than the one of {id} at {}", peer.store)
+                    })
+                }
+            }
+        };
+        let remedy = format!(
+            "start the sidecar of {id}, let this host reach it, and set dial in [[peer]] {id} to its [[link]] with to = \"store\""
+        );
+        findings.result("dial", id, problem, &format!("{dial} leads to the store of {id}"), &remedy);
+    }
+    Ok(())
+}
+
+/// Checks the shards as the preflight of an upgrade does. Returns false if this node's store is not a node of a cluster.
+async fn check_cluster(
+    config: &Config,
+    driver: &dyn Driver,
+    is_complete: bool,
+    wording: &Wording,
+    findings: &mut Findings,
+) -> bool {
+    // By its status, the driver learns whether this node's store is one.
+    let (Some(cluster), Ok(_), Some(own)) = (driver.cluster(), driver.status().await, &config.node.store)
+    else {
+        return false;
+    };
+    let peers = config.peers.iter().map(|peer| (peer.id.clone(), peer.store.clone()));
+    let nodes: Vec<ClusterNode> = [(config.node.id.clone(), own.clone())].into_iter().chain(peers).collect();
+    let lag_bytes_max = config.upgrade.as_ref().map_or(u64::MAX, |upgrade| upgrade.lag_bytes_max);
+    let mut tries = 1;
+    let found = loop {
+        match try_cluster(cluster, &nodes, lag_bytes_max, wording).await {
+            Err(_) if tries < CLUSTER_TRIES_MAX => tries += 1,
+            found => break found,
+        }
+        tokio::time::sleep(CLUSTER_RETRY_PERIOD).await;
+    };
+    let node = &*config.node.id;
+    match found {
+        Ok(0) => return false,
+        Ok(shards) => {
+            findings.ok("shards", node, format_args!("the cluster is healthy; number of shards: {shards}"));
+        }
+        // A store that does not answer is reported already.
+        Err(_) if !is_complete => {}
+        Err(why) => findings.failed("shards", node, why, "correct that before the upgrade"),
+    }
+    true
+}
+
+/// Returns the number of shards of a healthy cluster, or 0 without one.
+async fn try_cluster(
+    cluster: &dyn ClusterDriver,
+    nodes: &[ClusterNode],
+    lag_bytes_max: u64,
+    wording: &Wording,
+) -> Result<usize, String> {
+    let shards = cluster.shards(nodes).await.map_err(|error| error.to_string())?;
+    if shards.is_empty() {
+        return Ok(0);
+    }
+    let limits = ClusterLimits { nodes: nodes.len(), away: 0, lag_bytes_max };
+    cluster.check(nodes, limits).await.map_err(|error| error.to_string())?;
+    let is_placed =
+        |name: &PeerName| shards.iter().any(|shard| shard.master == *name || shard.replicas.contains(name));
+    match nodes.iter().find(|(name, _)| !is_placed(name)) {
+        Some((outside, _)) => Err(format!("{outside} belongs to no shard: {}", wording.join_shard)),
+        None => Ok(shards.len()),
+    }
+}
+
+fn check_status(servers: &Servers, store: &Store<'_>, status: &StoreStatus, findings: &mut Findings) {
+    let protocol = servers.protocol.as_deref();
+    let release = protocol.and_then(|protocol| protocol.recognize(&status.store, &status.version));
+    let name =
+        release.as_ref().map_or_else(|| format!("{} {}", status.store, status.version), ToString::to_string);
+    let role = match &status.follows {
+        _ if status.is_master => "master".to_owned(),
+        Some(master) => format!("replica of {master}"),
+        None => "replica".to_owned(),
+    };
+    if status.is_master || status.link_up {
+        findings.ok("store", store.node, format_args!("{name} at {}, {role}", store.address));
+    } else {
+        let text = format!("{name} at {}, {role}, is not linked with its master", store.address);
+        findings.failed(
+            "store",
+            store.node,
+            text,
+            "see segue status on its master's node, and the store's log",
+        );
+    }
+    let unknown =
+        protocol.zip(release).and_then(|(known, release)| (servers.unknown_release)(known, &release));
+    if let Some(unknown) = unknown {
+        findings.note("release", store.node, unknown, "update Segue, if there is a release that knows it");
+    }
+}
+
+/// Notes if clients would have to find a new master by themselves.
+fn check_ways_to_master(config: &Config, is_watched: bool, wording: &Wording, findings: &mut Findings) {
+    let leads = config.links.iter().any(|link| link.to == LinkTarget::Master);
+    let tells = config.upgrade.as_ref().is_some_and(|upgrade| upgrade.hooks.master_moved.is_some());
+    if is_watched || leads || tells {
+        return;
+    }
+    findings.note(
+        "clients",
+        &config.node.id,
+        format_args!(
+            "neither {}s, nor a hook master_moved, nor a [[link]] with to = \"master\" lead clients to a new master",
+            wording.manager
+        ),
+        "see docs/master.md, Load balancers, unless yours checks the roles of the stores itself",
+    );
+}
+
+/// Returns whether managers watch the store.
+async fn check_survey(
+    config: &Config,
+    driver: &dyn Driver,
+    store: &Store<'_>,
+    wording: &Wording,
+    findings: &mut Findings,
+) -> bool {
+    let compares_keys = config.upgrade.as_ref().is_none_or(|upgrade| upgrade.sample_keys > 0);
+    let survey: Result<Survey, DriverError> = driver.survey(store.address, compares_keys).await;
+    let Survey { missing_rights, grant, sentinels, clock_ahead_ms } = match survey {
+        Ok(survey) => survey,
+        Err(error) => {
+            findings.failed("rights", store.node, error, "try again; see the store's log");
+            return false;
+        }
+    };
+    let user = store.credentials.and_then(|login| login.username.as_deref()).unwrap_or("default");
+    if missing_rights.is_empty() {
+        findings.ok(
+            "rights",
+            store.node,
+            format_args!("the user {user} has all rights that an upgrade needs"),
+        );
+    } else {
+        let rights = missing_rights.join(" ");
+        findings.failed("rights", store.node, format_args!("the user {user} lacks {rights}"), grant);
+    }
+    match sentinels {
+        Some(0) => {
+            findings.ok("sentinels", store.node, format_args!("no {} watches the store", wording.manager))
+        }
+        Some(count) => {
+            let text = format!("the store is watched by {}s: {count}", wording.manager);
+            findings.note("sentinels", store.node, text, wording.manager_guide);
+        }
+        None => {}
+    }
+    if let Some(ahead) = clock_ahead_ms {
+        let seconds = ahead.unsigned_abs() / 1000;
+        let direction = if ahead > 0 { "ahead of" } else { "behind" };
+        let is_far = ahead.unsigned_abs() > CLOCK_DIFFERENCE_MS_MAX;
+        let problem = is_far.then(|| format!("its clock is {seconds} s {direction} the one of this host"));
+        let remedy = "set the clocks of all hosts by the same time servers";
+        findings.result("clock", store.node, problem, "its clock agrees with the one of this host", remedy);
+    }
+    sentinels.is_some_and(|count| count > 0)
+}
+
+fn check_masters(
+    config: &Config,
+    driver: &dyn Driver,
+    masters: &[String],
+    is_complete: bool,
+    findings: &mut Findings,
+) {
+    let node = &*config.node.id;
+    match masters {
+        [_] => {}
+        [] if !is_complete => {}
+        [] => {
+            let command =
+                driver.promotion_command().map(|command| format!(" ({command})")).unwrap_or_default();
+            let remedy = format!("make one the master{command}, then let the others follow it");
+            findings.failed("master", node, "no store is a master", remedy);
+        }
+        several => {
+            let text = format!("several stores are masters: {}", several.join(", "));
+            findings.failed("master", node, text, "let all others follow the one with the newest data");
+        }
+    }
+}

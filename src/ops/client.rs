@@ -1,0 +1,268 @@
+//! Requests to a sidecar's admin API.
+
+use std::{
+    fmt, io,
+    net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
+    path::{Path, PathBuf},
+    str::FromStr,
+    time::Duration,
+};
+
+use bytes::{Bytes, BytesMut};
+use http_body_util::{BodyExt, Full, Limited};
+use hyper::{
+    Method, Request, Response, StatusCode,
+    body::Incoming,
+    client::conn::http1,
+    header::{AUTHORIZATION, CONTENT_TYPE, HOST},
+};
+use hyper_util::rt::TokioIo;
+use segue_base::tls::{Duplex, Keys, handshake};
+use segue_config::{AdminClient, Secret, StoreAddress};
+use serde_json::Value;
+use tokio::{
+    net::{TcpStream, UnixStream},
+    time::timeout,
+};
+
+use crate::Error;
+
+const CONNECT_TIME_MAX: Duration = Duration::from_secs(3);
+const RESPONSE_TIME_MAX: Duration = Duration::from_secs(10);
+const RESPONSE_BYTES_MAX: usize = 16 << 20;
+
+/// Value of `--admin`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum AdminAddress {
+    Tcp(StoreAddress),
+    Unix(PathBuf),
+}
+
+impl FromStr for AdminAddress {
+    type Err = <StoreAddress as FromStr>::Err;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        if text.contains('/') { Ok(Self::Unix(text.into())) } else { text.parse().map(Self::Tcp) }
+    }
+}
+
+impl fmt::Display for AdminAddress {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Tcp(address) => address.fmt(f),
+            Self::Unix(path) => path.display().fmt(f),
+        }
+    }
+}
+
+/// Ways to the admin API of one sidecar.
+#[derive(Clone, Debug)]
+pub struct Sidecar {
+    /// Unix socket that is tried first.
+    socket: Option<PathBuf>,
+    address: AdminAddress,
+    token: Option<Secret>,
+    keys: Option<Keys>,
+}
+
+impl Sidecar {
+    pub const fn at(address: AdminAddress, token: Option<Secret>) -> Self {
+        Self { socket: None, address, token, keys: None }
+    }
+
+    /// Returns the ways that the sidecar's own config names.
+    pub fn of_config(admin: AdminClient) -> Self {
+        let AdminClient { listen, socket, token, keys } = admin;
+        Self { socket: Some(socket), address: AdminAddress::Tcp(local_address(listen).into()), token, keys }
+    }
+}
+
+impl fmt::Display for Sidecar {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.address.fmt(f)
+    }
+}
+
+/// Returns the address at which a listener can be reached from its own host.
+fn local_address(listen: SocketAddr) -> SocketAddr {
+    let ip = match listen.ip() {
+        IpAddr::V4(ip) if ip.is_unspecified() => Ipv4Addr::LOCALHOST.into(),
+        IpAddr::V6(ip) if ip.is_unspecified() => Ipv6Addr::LOCALHOST.into(),
+        ip => ip,
+    };
+    SocketAddr::new(ip, listen.port())
+}
+
+pub async fn get(admin: &Sidecar, path: &str) -> Result<Value, Error> {
+    request(admin, Method::GET, path, Vec::new()).await
+}
+
+/// Converts a response to its type in this version of Segue.
+pub fn typed<T: serde::de::DeserializeOwned>(response: Value) -> Result<T, Error> {
+    serde_json::from_value(response).map_err(|e| {
+        Error::failed(format_args!(
+            "the response of the sidecar can't be read, perhaps because its version differs ({e}); --json prints it unchanged"
+        ))
+    })
+}
+
+/// Sends a request and returns the JSON of the response. If the sidecar reports an error, its message becomes the
+/// error's.
+pub async fn request(admin: &Sidecar, method: Method, path: &str, body: Vec<u8>) -> Result<Value, Error> {
+    let (status, text) = in_time(admin, exchange(admin, method, path, body)).await?;
+    let json: Result<Value, _> = serde_json::from_slice(&text);
+    if status.is_success() {
+        return json.map_err(|e| {
+            Error::failed(format_args!(
+                "the response of {admin} to {path} is not JSON: {e}; is a sidecar's admin API at this address?"
+            ))
+        });
+    }
+    Err(refusal(admin, path, status, json.ok()))
+}
+
+/// Returns the error for a request that the sidecar has answered with an error.
+fn refusal(admin: &Sidecar, path: &str, status: StatusCode, json: Option<Value>) -> Error {
+    let message = json.and_then(|json| Some(json.get("error")?.as_str()?.to_owned()));
+    Error::failed(message.unwrap_or_else(|| format!("{admin} answered {path} with {status}")))
+}
+
+/// Waits for a part of a response, up to [`RESPONSE_TIME_MAX`].
+async fn in_time<T>(admin: &Sidecar, part: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {
+    timeout(RESPONSE_TIME_MAX, part).await.unwrap_or_else(|_| {
+        Err(Error::failed(format_args!(
+            "the sidecar at {admin} did not answer within {RESPONSE_TIME_MAX:?}; its log may tell why"
+        )))
+    })
+}
+
+/// The lines of a response that goes on until the client closes it.
+pub struct Lines {
+    admin: Sidecar,
+    body: Incoming,
+    unread: BytesMut,
+}
+
+/// Requests a response of JSON lines.
+pub async fn lines(admin: &Sidecar, path: &str) -> Result<Lines, Error> {
+    let response = in_time(admin, send(admin, Method::GET, path, Vec::new())).await?;
+    let status = response.status();
+    if !status.is_success() {
+        let text = in_time(admin, collect(admin, response.into_body())).await?;
+        return Err(refusal(admin, path, status, serde_json::from_slice(&text).ok()));
+    }
+    Ok(Lines { admin: admin.clone(), body: response.into_body(), unread: BytesMut::new() })
+}
+
+impl Lines {
+    /// Returns the next line that is not empty, or `None` at the end.
+    pub async fn next(&mut self) -> Result<Option<Bytes>, Error> {
+        loop {
+            if let Some(end) = self.unread.iter().position(|byte| *byte == b'\n') {
+                let line = self.unread.split_to(end + 1).freeze().slice(..end);
+                if !line.is_empty() {
+                    return Ok(Some(line));
+                }
+                continue;
+            }
+            if self.unread.len() > RESPONSE_BYTES_MAX {
+                return Err(Error::failed(format_args!(
+                    "a line of {} is longer than {RESPONSE_BYTES_MAX} bytes; is a sidecar's admin API at this address?",
+                    self.admin
+                )));
+            }
+            let body = &mut self.body;
+            let frame = in_time(&self.admin, async { Ok(body.frame().await) }).await?;
+            match frame.transpose().map_err(|e| broken(&self.admin, &e))? {
+                None => return Ok(None),
+                Some(frame) => self.unread.extend_from_slice(frame.data_ref().map_or(&[], |data| data)),
+            }
+        }
+    }
+}
+
+fn broken(admin: &Sidecar, error: &dyn fmt::Display) -> Error {
+    Error::failed(format_args!("the connection to the sidecar at {admin} broke: {error}"))
+}
+
+async fn exchange(
+    admin: &Sidecar,
+    method: Method,
+    path: &str,
+    body: Vec<u8>,
+) -> Result<(StatusCode, Bytes), Error> {
+    let response = send(admin, method, path, body).await?;
+    Ok((response.status(), collect(admin, response.into_body()).await?))
+}
+
+async fn collect(admin: &Sidecar, body: Incoming) -> Result<Bytes, Error> {
+    let body = Limited::new(body, RESPONSE_BYTES_MAX).collect().await.map_err(|e| broken(admin, &e))?;
+    Ok(body.to_bytes())
+}
+
+async fn send(
+    admin: &Sidecar,
+    method: Method,
+    path: &str,
+    body: Vec<u8>,
+) -> Result<Response<Incoming>, Error> {
+    let (host, stream) = connect(admin).await?;
+    let broken = |e: &dyn fmt::Display| broken(admin, e);
+    let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await.map_err(|e| broken(&e))?;
+    let mut request = Request::builder()
+        .method(method)
+        .uri(path)
+        .header(HOST, host)
+        .header(CONTENT_TYPE, "application/json");
+    if let Some(token) = &admin.token {
+        request = request.header(AUTHORIZATION, format!("Bearer {}", token.reveal()));
+    }
+    let request = request.body(Full::new(Bytes::from(body))).map_err(|e| broken(&e))?;
+    // This task ends when the sender is dropped, after the response.
+    tokio::spawn(async move {
+        if let Err(e) = connection.await {
+            tracing::debug!("the connection to the admin API broke: {e}");
+        }
+    });
+    sender.send_request(request).await.map_err(|e| broken(&e))
+}
+
+/// Returns a connection, and the name of its other end for the header `Host`.
+async fn connect(admin: &Sidecar) -> Result<(String, Box<dyn Duplex>), Error> {
+    let unix = |path: &Path| {
+        let path = path.to_owned();
+        async move {
+            let stream = UnixStream::connect(path).await?;
+            Ok::<_, io::Error>(("localhost".to_owned(), Box::new(stream) as Box<dyn Duplex>))
+        }
+    };
+    // Users without access to the socket can still read over TCP.
+    if let Some(path) = &admin.socket
+        && let Ok(Ok(connected)) = timeout(CONNECT_TIME_MAX, unix(path)).await
+    {
+        return Ok(connected);
+    }
+    let connected = match &admin.address {
+        AdminAddress::Unix(path) => timeout(CONNECT_TIME_MAX, unix(path)).await,
+        AdminAddress::Tcp(address) => timeout(CONNECT_TIME_MAX, dial(address, admin.keys.as_ref())).await,
+    };
+    let reason = match connected {
+        Ok(Ok(connected)) => return Ok(connected),
+        Ok(Err(e)) => e.to_string(),
+        Err(_) => format!("no connection within {CONNECT_TIME_MAX:?}"),
+    };
+    Err(Error::failed(format_args!(
+        "cannot reach the sidecar at {admin}: {reason}; check that it is running, and name its [admin] address with \
+         --admin HOST:PORT or --config FILE"
+    )))
+}
+
+async fn dial(address: &StoreAddress, keys: Option<&Keys>) -> io::Result<(String, Box<dyn Duplex>)> {
+    let tcp = TcpStream::connect((address.host(), address.port())).await?;
+    // The sidecar may not know the name that the operator uses for its host.
+    let host = tcp.peer_addr()?.to_string();
+    let Some(keys) = keys else { return Ok((host, Box::new(tcp))) };
+    let stream =
+        handshake::connect(keys, address.host(), tcp, CONNECT_TIME_MAX).await.map_err(io::Error::other)?;
+    Ok((host, stream.into_parts().0))
+}

@@ -1,0 +1,219 @@
+//! Finds all stores of a cluster from one of them.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::IpAddr,
+    sync::Arc,
+    time::Duration,
+};
+
+use segue_base::tls::Keys;
+use segue_config::{Credentials, StoreAddress, mesh::MEMBERS_MAX};
+use segue_store::driver::{ConnectOptions, DriverError, Probe, StoreDescription};
+
+use crate::{Error, Wording};
+
+/// Time limit for each step of a conversation with a store.
+const STORE_TIME_MAX: Duration = Duration::from_secs(3);
+
+/// A store that was found.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Node {
+    /// Name that its sidecar gets.
+    pub id: String,
+    pub address: StoreAddress,
+    pub description: StoreDescription,
+}
+
+impl Node {
+    pub fn is_on_loopback(&self) -> bool {
+        is_loopback(&self.address)
+    }
+}
+
+/// Returns true if a store refuses to describe itself without a login.
+pub async fn wants_login(store: &StoreAddress, keys: Option<&Arc<Keys>>, probe: &dyn Probe) -> bool {
+    matches!(probe.describe(&options(store.clone(), None, keys)).await, Err(DriverError::NoLogin(_)))
+}
+
+fn options(
+    address: StoreAddress,
+    credentials: Option<&Credentials>,
+    keys: Option<&Arc<Keys>>,
+) -> ConnectOptions {
+    ConnectOptions {
+        address,
+        credentials: credentials.cloned(),
+        keys: keys.cloned(),
+        mark: None,
+        limit: STORE_TIME_MAX,
+        bytes_max: None,
+    }
+}
+
+/// Asks one store after the other for the nodes that it knows, and returns all in the order of their addresses.
+///
+/// # Errors
+/// A store can't be reached from here, or not in the way in which the others reach it, or there are too many.
+pub async fn find(
+    first: &StoreAddress,
+    credentials: Option<&Credentials>,
+    keys: Option<&Arc<Keys>>,
+    probe: &dyn Probe,
+    wording: &Wording,
+) -> Result<Vec<Node>, Error> {
+    let mut waiting = vec![(first.clone(), None)];
+    let mut asked = BTreeSet::new();
+    // Several addresses can lead to one store. Its run ID tells.
+    let mut found: BTreeMap<String, (StoreAddress, StoreDescription)> = BTreeMap::new();
+    while let Some((address, named_by)) = waiting.pop() {
+        if !asked.insert(address.clone()) {
+            continue;
+        }
+        let mut options = options(address, credentials, keys);
+        let description = probe.describe(&options).await.map_err(|error| unreachable(&error, named_by))?;
+        check_tls(&options.address, description.uses_tls, keys.is_some(), wording)?;
+        // The address may be that of a sidecar's link, which the store announces. Its own port may also be out of reach, or belong
+        // to another store, where a host forwards ports.
+        if let Some(port) = description.port.filter(|port| *port != options.address.port()) {
+            let own = options.address.with_port(port);
+            let announced = std::mem::replace(&mut options.address, own);
+            let direct = probe.describe(&options).await;
+            if direct.is_ok_and(|direct| direct.run_id == description.run_id) {
+                asked.insert(options.address.clone());
+            } else {
+                options.address = announced;
+            }
+        }
+        let address = options.address;
+        waiting.extend(description.neighbours.iter().map(|other| (other.clone(), Some(address.clone()))));
+        match found.get_mut(&description.run_id) {
+            // Other hosts can't use an address of loopback.
+            Some((known, _)) if is_loopback(known) && !is_loopback(&address) => *known = address,
+            Some(_) => {}
+            None => {
+                found.insert(description.run_id.clone(), (address, description));
+            }
+        }
+        if found.len() > MEMBERS_MAX {
+            return Err(Error::failed(format_args!(
+                "the cluster has more than {MEMBERS_MAX} stores, which sidecars can't connect by themselves: write the \
+                 files yourself, with an etcd (segue sample etcd.toml)"
+            )));
+        }
+    }
+    Ok(named(found.into_values().collect()))
+}
+
+/// Refuses a store that others reach at another port than this command, because sidecars need the same one as they.
+fn check_tls(
+    address: &StoreAddress,
+    uses_tls: Option<bool>,
+    has_keys: bool,
+    wording: &Wording,
+) -> Result<(), Error> {
+    let Wording { tls_port, enable_tls, .. } = wording;
+    match (uses_tls, has_keys) {
+        (Some(true), false) => Err(Error::failed(format_args!(
+            "the store at {address} connects to the others by TLS: name its {tls_port} by --store, and the files for it by \
+             --tls-ca, --tls-certificate and --tls-key"
+        ))),
+        (Some(false), true) => Err(Error::failed(format_args!(
+            "the store at {address} connects to the others without TLS: {enable_tls}, or name its plain port by --store \
+             and leave out --tls-ca"
+        ))),
+        _ => Ok(()),
+    }
+}
+
+fn unreachable(error: &dyn std::error::Error, named_by: Option<StoreAddress>) -> Error {
+    Error::failed(match named_by {
+        None => format!(
+            "{error}; check --store, --username and --password-file, and for a port with TLS also --tls-ca, --tls-certificate \
+             and --tls-key"
+        ),
+        Some(other) => {
+            format!(
+                "{error}; {other} names that node: run this on a host that reaches all stores, as their sidecars must"
+            )
+        }
+    })
+}
+
+/// Names the stores `n1`, `n2` and so on, in the order of their addresses.
+fn named(mut stores: Vec<(StoreAddress, StoreDescription)>) -> Vec<Node> {
+    stores.sort_by_key(|(address, _)| (address.socket_addr(), address.clone()));
+    let node = |(at, (address, description))| Node { id: format!("n{at}"), address, description };
+    (1..).zip(stores).map(node).collect()
+}
+
+pub fn is_loopback(address: &StoreAddress) -> bool {
+    address.host() == "localhost" || address.host().parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{
+        super::fixtures::{Stores, description},
+        *,
+    };
+
+    async fn find_from(first: &str, known: &Stores) -> Result<Vec<Node>, Error> {
+        find(&first.parse().unwrap(), None, None, known, &Wording::default()).await
+    }
+
+    fn stores(all: &[(&str, &str, &[&str])]) -> Stores {
+        let store = |(address, run_id, neighbours): &(&str, &str, &[&str])| {
+            (address.parse().unwrap(), description(run_id, neighbours))
+        };
+        Stores(all.iter().map(store).collect())
+    }
+
+    #[tokio::test]
+    async fn a_cluster_is_found_from_any_of_its_stores() {
+        let (master, one, other) = ("10.0.0.9:6379", "10.0.0.10:6379", "10.0.0.2:6379");
+        let known: &[_] = &[(master, "a", &[one, other][..]), (one, "b", &[master]), (other, "c", &[master])];
+        for first in [master, one, other] {
+            let nodes = find_from(first, &stores(known)).await.unwrap();
+            let found: Vec<_> = nodes.iter().map(|node| (&*node.id, node.address.to_string())).collect();
+            assert_eq!(found, [("n1", other.to_owned()), ("n2", master.to_owned()), ("n3", one.to_owned())]);
+        }
+    }
+
+    #[tokio::test]
+    async fn a_store_is_known_by_the_address_that_others_use() {
+        let known: &[_] = &[
+            ("127.0.0.1:6379", "a", &["10.0.0.2:6379"][..]),
+            ("10.0.0.1:6379", "a", &["10.0.0.2:6379"]),
+            ("10.0.0.2:6379", "b", &["10.0.0.1:6379"]),
+        ];
+        let nodes = find_from("127.0.0.1:6379", &stores(known)).await.unwrap();
+        let found: Vec<_> = nodes.iter().map(|node| node.address.to_string()).collect();
+        assert_eq!(found, ["10.0.0.1:6379", "10.0.0.2:6379"]);
+    }
+
+    #[tokio::test]
+    async fn a_store_is_found_behind_the_link_that_it_announces() {
+        let mut known = stores(&[
+            ("10.0.0.1:6379", "a", &["10.0.0.2:7401", "10.0.0.3:7401"]),
+            ("10.0.0.2:7401", "b", &[]),
+            ("10.0.0.2:6379", "b", &[]),
+            ("10.0.0.3:7401", "c", &[]),
+        ]);
+        for store in known.0.values_mut() {
+            store.port = Some(6379);
+        }
+        let nodes = find_from("10.0.0.1:6379", &known).await.unwrap();
+        let found: Vec<_> = nodes.iter().map(|node| node.address.to_string()).collect();
+        assert_eq!(found, ["10.0.0.1:6379", "10.0.0.2:6379", "10.0.0.3:7401"]);
+    }
+
+    #[tokio::test]
+    async fn a_node_that_can_t_be_reached_is_named() {
+        let known = stores(&[("10.0.0.1:6379", "a", &["10.0.0.2:6379"])]);
+        let failure = find_from("10.0.0.1:6379", &known).await.unwrap_err();
+        assert!(
+            failure.to_string().contains("10.0.0.2:6379: connection refused; 10.0.0.1:6379 names that node")
+        );
+    }
+}

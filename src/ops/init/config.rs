@@ -1,0 +1,261 @@
+//! Writes the config file of each sidecar.
+
+use std::{
+    fmt::Write as _,
+    net::{IpAddr, Ipv4Addr, SocketAddr},
+};
+
+use segue_config::StoreAddress;
+use toml::Value;
+
+use super::{
+    cluster::Node,
+    hooks::{Hook, PASSWORD_FILE},
+    keys, tls,
+};
+
+/// Ports of a sidecar.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Ports {
+    pub link: u16,
+    /// Only used for nodes of a cluster with shards.
+    pub bus_link: u16,
+    pub mesh: u16,
+    pub admin: u16,
+    pub metrics: u16,
+}
+
+/// Ports of the first sidecar of a host. The admin API and the metrics have their defaults.
+const USUAL: Ports = Ports { link: 7401, bus_link: 17401, mesh: 9902, admin: 9901, metrics: 9464 };
+/// Distance between the usual ports of two sidecars on one host.
+const STEP: u16 = 10;
+
+impl Ports {
+    /// Returns the ports of a host's sidecar with this number, from 0 on. `first` is the first of all ports, if they shall
+    /// not be the usual ones. Returns `None` above 65535.
+    pub fn of(number: u16, first: Option<u16>, has_shards: bool) -> Option<Self> {
+        if let Some(first) = first {
+            let link = first.checked_add(number.checked_mul(if has_shards { 5 } else { 4 })?)?;
+            return Some(Self {
+                link,
+                bus_link: if has_shards { link.checked_add(4)? } else { link },
+                mesh: link.checked_add(1)?,
+                admin: link.checked_add(2)?,
+                metrics: link.checked_add(3)?,
+            });
+        }
+        let add = STEP.checked_mul(number)?;
+        let port = |usual: u16| usual.checked_add(add);
+        Some(Self {
+            link: port(USUAL.link)?,
+            bus_link: port(USUAL.bus_link)?,
+            mesh: port(USUAL.mesh)?,
+            admin: port(USUAL.admin)?,
+            metrics: port(USUAL.metrics)?,
+        })
+    }
+}
+
+/// How stores reach each other through the sidecars.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Way {
+    /// They name the links of the sidecars.
+    Links,
+    /// The kernel redirects their connections.
+    Interception { store_user: String, mode: &'static str, bus: bool },
+}
+
+/// A member of the mesh.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Member {
+    pub id: String,
+    /// The store; `None` for a witness.
+    pub store: Option<StoreAddress>,
+    /// Port of the store's cluster bus, unless it is the usual one.
+    pub bus_port: Option<u16>,
+    /// Host of its sidecar.
+    pub host: String,
+    pub ports: Ports,
+}
+
+impl Member {
+    pub fn of(node: &Node, ports: Ports) -> Self {
+        Self {
+            id: node.id.clone(),
+            store: Some(node.address.clone()),
+            bus_port: node.description.bus_port.filter(|_| node.description.has_shards),
+            host: node.address.host().to_owned(),
+            ports,
+        }
+    }
+
+    /// Returns the address of a port for others.
+    fn at(&self, port: u16) -> String {
+        StoreAddress::from_parts(&self.host, &port.to_string())
+            .map_or_else(|| format!("{}:{port}", self.host), |address| address.to_string())
+    }
+
+    /// Returns the address to listen at. Where the host is a name, only its own system knows its address.
+    fn listen(&self, port: u16) -> String {
+        let ip = self.host.parse().unwrap_or(IpAddr::V4(Ipv4Addr::UNSPECIFIED));
+        SocketAddr::new(ip, port).to_string()
+    }
+}
+
+/// Parts of a config file that are not the same for all sidecars.
+pub struct Content<'a> {
+    pub own: &'a Member,
+    pub members: &'a [Member],
+    pub way: &'a Way,
+    /// True if the stores connect to each other by TLS.
+    pub uses_tls: bool,
+    pub has_login: bool,
+    pub username: Option<&'a str>,
+    /// Name of the file with the managers' password, if they have one.
+    pub manager_password_file: Option<&'a str>,
+    /// Folder for the sidecar's state, unless it is beside the file.
+    pub state_dir: Option<&'a str>,
+    pub data_dir: Option<String>,
+    /// True for a cluster with shards, whose stores can't be told their master when they start.
+    pub has_shards: bool,
+    pub hooks: &'a [Hook],
+    pub protocol: &'a str,
+}
+
+impl Content<'_> {
+    pub fn text(&self) -> String {
+        let mut text = "# Written by `segue init`. `segue sample upgrade.toml` and `segue sample segue.toml` show all keys.\n".to_owned();
+        self.write(&mut text).map_or_else(|_| String::new(), |()| text)
+    }
+
+    fn write(&self, text: &mut String) -> std::fmt::Result {
+        let Self { own, members, .. } = self;
+        writeln!(text, "\n[node]\nid = {}", quoted(&own.id))?;
+        match &own.store {
+            None => writeln!(text, "witness = true")?,
+            Some(store) => {
+                writeln!(
+                    text,
+                    "protocol = {}\nstore = {}",
+                    quoted(self.protocol),
+                    quoted(&store.to_string())
+                )?;
+                write_bus_port(text, own)?;
+                self.write_login(text)?;
+                if let Some(file) = self.manager_password_file {
+                    writeln!(text, "sentinel_password_file = {}", quoted(file))?;
+                }
+            }
+        }
+        for peer in members.iter().filter(|member| member.id != own.id) {
+            writeln!(text, "\n[[peer]]\nid = {}", quoted(&peer.id))?;
+            match &peer.store {
+                None => writeln!(text, "witness = true")?,
+                Some(store) => {
+                    writeln!(text, "store = {}", quoted(&store.to_string()))?;
+                    write_bus_port(text, peer)?;
+                    self.write_login(text)?;
+                    if *self.way == Way::Links && own.store.is_some() {
+                        writeln!(text, "dial = {}", quoted(&peer.at(peer.ports.link)))?;
+                    }
+                }
+            }
+            writeln!(text, "mesh = {}", quoted(&peer.at(peer.ports.mesh)))?;
+        }
+        if own.store.is_some() {
+            self.write_way(text)?;
+            if self.uses_tls {
+                writeln!(text, "\n# Shown to the stores, and to check theirs.\n[tls]")?;
+                write_files(text, [tls::CERTIFICATE_FILE, tls::KEY_FILE, tls::CA_FILE])?;
+            }
+        }
+        writeln!(text, "\n[mesh]\nlisten = {}", quoted(&own.listen(own.ports.mesh)))?;
+        write_files(text, [keys::CERTIFICATE_FILE, keys::KEY_FILE, keys::CA_FILE])?;
+        writeln!(text, "verify_name = true")?;
+        if own.ports.admin != USUAL.admin {
+            let listen = |port| quoted(&SocketAddr::new(Ipv4Addr::LOCALHOST.into(), port).to_string());
+            writeln!(text, "\n[admin]\nlisten = {}", listen(own.ports.admin))?;
+            writeln!(text, "\n[metrics]\nlisten = {}", listen(own.ports.metrics))?;
+        }
+        if let Some(dir) = self.state_dir {
+            writeln!(text, "\n[state]\ndir = {}", quoted(dir))?;
+        }
+        if own.store.is_some() {
+            self.write_upgrade(text)?;
+        }
+        Ok(())
+    }
+
+    fn write_login(&self, text: &mut String) -> std::fmt::Result {
+        // A witness asks no store.
+        if !self.has_login || self.own.store.is_none() {
+            return Ok(());
+        }
+        if let Some(username) = self.username {
+            writeln!(text, "username = {}", quoted(username))?;
+        }
+        writeln!(text, "password_file = {}", quoted(PASSWORD_FILE))
+    }
+
+    fn write_way(&self, text: &mut String) -> std::fmt::Result {
+        match self.way {
+            Way::Links => {
+                let listen = quoted(&self.own.listen(self.own.ports.link));
+                writeln!(
+                    text,
+                    "\n# The other stores replicate from here.\n[[link]]\nlisten = {listen}\nto = \"store\""
+                )?;
+                if !self.has_shards {
+                    return Ok(());
+                }
+                let listen = quoted(&self.own.listen(self.own.ports.bus_link));
+                writeln!(
+                    text,
+                    "\n# The cluster bus. The store announces the ports of both links.\n[[link]]\nlisten = {listen}\n\
+                     to = \"store\"\nbus = true"
+                )
+            }
+            Way::Interception { store_user, mode, bus } => {
+                writeln!(
+                    text,
+                    "\n# The kernel redirects the stores' connections, so that they keep their addresses.\n[intercept]\n\
+                     mode = \"{mode}\"\non_failure = \"open\"\nstore_user = {}",
+                    quoted(store_user)
+                )?;
+                if *bus { writeln!(text, "bus = true") } else { Ok(()) }
+            }
+        }
+    }
+
+    fn write_upgrade(&self, text: &mut String) -> std::fmt::Result {
+        writeln!(text, "\n[upgrade]")?;
+        if let Some(dir) = &self.data_dir {
+            writeln!(text, "data_dir = {}", quoted(dir))?;
+        }
+        if self.has_shards {
+            writeln!(text, "start_as_secondary = true")?;
+        }
+        writeln!(text, "\n[upgrade.hooks]")?;
+        for Hook { name, words } in self.hooks {
+            let words: Vec<_> = words.iter().map(|word| quoted(word)).collect();
+            writeln!(text, "{name} = [{}]", words.join(", "))?;
+        }
+        Ok(())
+    }
+}
+
+fn write_bus_port(text: &mut String, member: &Member) -> std::fmt::Result {
+    member.bus_port.map_or(Ok(()), |port| writeln!(text, "bus_port = {port}"))
+}
+
+/// Writes the keys for a certificate, its key and the CA.
+fn write_files(text: &mut String, files: [&str; 3]) -> std::fmt::Result {
+    for (key, file) in ["certificate_file", "key_file", "ca_file"].into_iter().zip(files) {
+        writeln!(text, "{key} = {}", quoted(file))?;
+    }
+    Ok(())
+}
+
+fn quoted(text: &str) -> String {
+    Value::from(text).to_string()
+}

@@ -1,0 +1,25 @@
+//! Writes files and directories with their final permissions.
+
+use std::{
+    fs,
+    io::{self, Write as _},
+    os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _},
+    path::Path,
+};
+
+pub fn replace(file: &Path, text: &str, mode: u32) -> io::Result<()> {
+    let new = file.with_extension("new");
+    segue_base::atomic_file::remove(&new)?;
+    write_new(&new, text, mode)?;
+    fs::rename(new, file)
+}
+
+pub fn create_folder(folder: &Path) -> io::Result<()> {
+    fs::DirBuilder::new().recursive(true).mode(0o700).create(folder)
+}
+
+/// Writes a file that does not exist yet, with its mode from the beginning.
+pub fn write_new(file: &Path, text: &str, mode: u32) -> io::Result<()> {
+    let mut created = fs::File::options().write(true).create_new(true).mode(mode).open(file)?;
+    created.write_all(text.as_bytes())
+}

@@ -1,0 +1,107 @@
+//! Makes the certificates by which the sidecars of a mesh know each other.
+
+use std::{
+    fs, io,
+    path::Path,
+    time::{Duration, SystemTime, UNIX_EPOCH},
+};
+
+use rcgen::{
+    BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
+    KeyUsagePurpose, date_time_ymd,
+};
+
+use super::files::write_new;
+use crate::Error;
+
+const DAY: Duration = Duration::from_secs(24 * 60 * 60);
+/// The CA lasts longer than most clusters, because all sidecars would have to get a new one at once.
+const CA_DAYS: u32 = 20 * 365;
+pub const CERTIFICATE_DAYS: u32 = 365;
+/// Hosts whose clocks are late accept the certificates too.
+const CLOCK_DIFFERENCE: Duration = DAY;
+
+/// Name of the CA in its certificate. Renewals need it, so it never changes.
+const CA_NAME: &str = "Segue mesh CA";
+const CA_KEY_FILE: &str = "mesh-ca.key";
+pub const CA_FILE: &str = "mesh-ca.crt";
+pub const CERTIFICATE_FILE: &str = "mesh.crt";
+pub const KEY_FILE: &str = "mesh.key";
+
+/// The CA of one mesh.
+pub struct MeshCa {
+    issuer: Issuer<'static, KeyPair>,
+    /// Its certificate, in PEM.
+    pub certificate: String,
+}
+
+/// A certificate with its key, in PEM.
+pub struct Identity {
+    pub certificate: String,
+    pub key: String,
+}
+
+impl MeshCa {
+    /// Makes a CA, and keeps it in a new folder.
+    ///
+    /// # Errors
+    /// The folder can't be written.
+    pub fn create(folder: &Path) -> Result<Self, Error> {
+        let key = KeyPair::generate().map_err(Error::failed)?;
+        let certificate = ca_params().self_signed(&key).map_err(Error::failed)?.pem();
+        let written = write_new(&folder.join(CA_KEY_FILE), &key.serialize_pem(), 0o600)
+            .and_then(|()| write_new(&folder.join(CA_FILE), &certificate, 0o644));
+        written.map_err(|error| failed(folder, &error))?;
+        Ok(Self { issuer: Issuer::new(ca_params(), key), certificate })
+    }
+
+    /// Reads the CA that [`Self::create`] has kept in a folder.
+    ///
+    /// # Errors
+    /// A file is missing or damaged.
+    pub fn read(folder: &Path) -> Result<Self, Error> {
+        let text = |name: &str| {
+            let file = folder.join(name);
+            fs::read_to_string(&file).map_err(|error| failed(&file, &error))
+        };
+        let (key, certificate) = (text(CA_KEY_FILE)?, text(CA_FILE)?);
+        let key = KeyPair::from_pem(&key).map_err(|_| {
+            Error::failed(format_args!("{} has no private key in PEM", folder.join(CA_KEY_FILE).display()))
+        })?;
+        Ok(Self { issuer: Issuer::new(ca_params(), key), certificate })
+    }
+
+    /// Makes a certificate for the sidecar of this node.
+    ///
+    /// # Errors
+    /// The node's id can't be put into a certificate.
+    pub fn issue(&self, node: &str) -> Result<Identity, Error> {
+        let key = KeyPair::generate().map_err(Error::failed)?;
+        let mut params = params(node, CERTIFICATE_DAYS);
+        params.extended_key_usages =
+            vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
+        let certificate = params.signed_by(&key, &self.issuer).map_err(Error::failed)?;
+        Ok(Identity { certificate: certificate.pem(), key: key.serialize_pem() })
+    }
+}
+
+fn failed(file: &Path, error: &io::Error) -> Error {
+    Error::failed(format_args!("{}: {error}", file.display()))
+}
+
+fn ca_params() -> CertificateParams {
+    let mut params = params(CA_NAME, CA_DAYS);
+    params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+    params.key_usages = vec![KeyUsagePurpose::KeyCertSign];
+    params
+}
+
+fn params(name: &str, days: u32) -> CertificateParams {
+    let mut params = CertificateParams::default();
+    params.distinguished_name.push(DnType::CommonName, name);
+    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    let epoch = date_time_ymd(1970, 1, 1);
+    params.not_before = epoch + now.saturating_sub(CLOCK_DIFFERENCE);
+    params.not_after = epoch + now.saturating_add(DAY.saturating_mul(days));
+    params
+}

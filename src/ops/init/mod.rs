@@ -1,0 +1,398 @@
+//! `segue init`: writes what the sidecars of a running cluster need. Nothing in the cluster is changed.
+//!
+//! | module | holds |
+//! |---|---|
+//! | `cluster` | finds all stores from one of them |
+//! | `hooks` | hooks, and the trait by which a family chooses them |
+//! | `config` | the text of each config file |
+//! | `keys` | the CA of the mesh, and its certificates |
+//! | `tls` | files for stores that use TLS |
+
+mod cluster;
+mod config;
+mod files;
+#[cfg(any(test, feature = "fixtures"))]
+pub mod fixtures;
+pub mod hooks;
+mod keys;
+pub mod tls;
+
+use std::{
+    collections::BTreeMap,
+    fs, io,
+    path::{Path, PathBuf},
+    sync::Arc,
+};
+
+use segue_base::tls::{Files, Keys};
+use segue_config::{Config, Credentials, KnownProtocol, Secret, StoreAddress};
+use segue_store::driver::Probe;
+
+use crate::{Error, Wording};
+pub use cluster::Node;
+use config::{Content, Ports};
+pub use config::{Member, Way};
+use files::{create_folder, replace, write_new};
+use hooks::{Hook, Hooks, Login, PASSWORD_FILE, Recipes, SYSTEM_FOLDER, Starter};
+pub use keys::CERTIFICATE_DAYS;
+use keys::MeshCa;
+
+pub const CONFIG_FILE: &str = "segue.toml";
+pub const CA_FOLDER: &str = "ca";
+/// Folder of the sidecar's state that `segue.service` provides.
+const SYSTEM_STATE_DIR: &str = "/var/lib/segue";
+/// Name of the file with the managers' password, beside the config.
+const MANAGER_PASSWORD_FILE: &str = "sentinel.password";
+const WITNESS: &str = "w1";
+/// Starts a sidecar under systemd from the written folder.
+const SET_UP: &str = "set-up.sh";
+
+/// Options of `segue init`; its help describes them.
+pub struct Options {
+    pub store: StoreAddress,
+    pub username: Option<String>,
+    pub password_file: Option<PathBuf>,
+    pub manager_password_file: Option<PathBuf>,
+    pub tls: Option<Files>,
+    pub out: PathBuf,
+    pub program: Option<String>,
+    pub hooks: Vec<Hook>,
+    pub store_user: Option<String>,
+    pub links: bool,
+    pub witness: Option<String>,
+    pub ports: Option<u16>,
+}
+
+/// Source of the answers that neither the options nor the servers give.
+pub trait Questions {
+    /// Returns false if there is no operator to answer.
+    fn is_interactive(&self) -> bool;
+    /// Returns the answer, or `None` without one.
+    fn ask(&self, question: &str) -> Option<String>;
+    /// Same as [`Self::ask`], but hides the answer and keeps its spaces.
+    fn ask_secretly(&self, question: &str) -> Option<String>;
+}
+
+/// The family of the cluster, and the caller's services.
+pub struct Context<'a> {
+    pub protocol: &'a str,
+    pub probe: &'a dyn Probe,
+    pub recipes: &'a dyn Recipes,
+    pub wording: &'a Wording,
+    /// Protocols against which the written config files are validated.
+    pub protocols: &'a [KnownProtocol<'a>],
+    /// Returns the text of a script in `config/hooks`.
+    pub script: fn(&str) -> Option<&'static str>,
+    pub questions: &'a dyn Questions,
+}
+
+/// Discovers the cluster, writes a directory for each sidecar, and returns what was written.
+///
+/// # Errors
+/// A server can't be reached, an option is missing, or the directory can't be written.
+pub async fn run(options: &Options, context: &Context<'_>) -> Result<Plan, Error> {
+    let Context { probe, questions, wording, .. } = *context;
+    if options.out.exists() {
+        return Err(Error::failed(format_args!(
+            "{0} exists already: name a new folder by --out, or renew its certificates by --renew --out {0}",
+            options.out.display()
+        )));
+    }
+    let keys = options.tls.as_ref().map(tls::keys).transpose()?;
+    let credentials = match &options.password_file {
+        Some(file) => Some(credentials(options, file)?),
+        None if questions.is_interactive()
+            && cluster::wants_login(&options.store, keys.as_ref(), probe).await =>
+        {
+            asked_login(questions, &options.out)
+        }
+        None => None,
+    };
+    let nodes = cluster::find(&options.store, credentials.as_ref(), keys.as_ref(), probe, wording).await?;
+    let manager_password = options.manager_password_file.as_deref().map(password).transpose()?;
+    let plan = Plan::new(options, nodes, Access { credentials, manager_password, keys }, context)?;
+    plan.write(&options.out, context)?;
+    Ok(plan)
+}
+
+fn credentials(options: &Options, file: &Path) -> Result<Credentials, Error> {
+    let password = password(file)?;
+    Ok(Credentials { username: options.username.clone(), password_file: file.to_owned(), password })
+}
+
+fn password(file: &Path) -> Result<Secret, Error> {
+    Secret::from_file(file).map_err(|reason| {
+        Error::invalid(format_args!("cannot read the password in {}: {reason}", file.display()))
+    })
+}
+
+/// Asks for the login of the stores, which want one.
+fn asked_login(questions: &dyn Questions, out: &Path) -> Option<Credentials> {
+    let password = questions.ask_secretly("The store wants a password:")?;
+    Some(Credentials {
+        username: questions.ask("User that the sidecars log in with (empty for the default user):"),
+        password_file: out.join("n1").join(PASSWORD_FILE),
+        password: Secret::new(password),
+    })
+}
+
+/// What the sidecars need to reach the stores and their managers.
+pub struct Access {
+    pub credentials: Option<Credentials>,
+    manager_password: Option<Secret>,
+    /// Absent for stores without TLS.
+    pub keys: Option<Arc<Keys>>,
+}
+
+/// What is written for a cluster.
+pub struct Plan {
+    pub nodes: Vec<PlannedNode>,
+    pub members: Vec<Member>,
+    pub way: Way,
+    pub access: Access,
+    pub has_shards: bool,
+    /// True if `config/hooks/set-up.sh` starts the sidecars.
+    pub uses_systemd: bool,
+    /// True if `config/hooks/store-process.sh` stops or starts the stores.
+    pub runs_stores: bool,
+}
+
+pub struct PlannedNode {
+    pub node: Node,
+    hooks: Hooks,
+    /// Folder of its files on its host.
+    pub folder: PathBuf,
+}
+
+impl Plan {
+    fn new(
+        options: &Options,
+        nodes: Vec<Node>,
+        access: Access,
+        context: &Context<'_>,
+    ) -> Result<Self, Error> {
+        let mut on_host: BTreeMap<String, u16> = BTreeMap::new();
+        let mut members = Vec::new();
+        let has_shards = nodes.iter().any(|node| node.description.has_shards);
+        let mut ports = |host: &str| {
+            let number = on_host.entry(host.to_owned()).or_default();
+            let ports = Ports::of(*number, options.ports, has_shards);
+            *number = number.saturating_add(1);
+            ports.ok_or_else(|| {
+                Error::failed("the ports of the sidecars would exceed 65535: choose lower --ports")
+            })
+        };
+        for node in &nodes {
+            members.push(Member::of(node, ports(node.address.host())?));
+        }
+        let witness = options.witness.clone().or_else(|| {
+            (nodes.len() == 2)
+                .then(|| context.questions.ask("Two sidecars agree on nothing while one is away. Host for a third one, which only votes:"))
+                .flatten()
+        });
+        if let Some(host) = witness {
+            let ports = ports(&host)?;
+            members.push(Member { id: WITNESS.to_owned(), store: None, bus_port: None, host, ports });
+        }
+        let shares_host = on_host.values().any(|number| *number > 1);
+
+        let starter = starter(options, &nodes, shares_host, context);
+        let way = way(options, &nodes, &starter, has_shards, shares_host, context)?;
+        let uses_systemd = matches!(starter, Starter::Package(_)) && !shares_host;
+        let is_given = |name: &str| options.hooks.iter().any(|hook| hook.name == name);
+        let runs_stores = matches!(starter, Starter::Program(_)) && !(is_given("stop") && is_given("start"));
+        let credentials = access.credentials.as_ref();
+        let login = Login {
+            username: credentials.and_then(|login| login.username.as_deref()),
+            has_password: credentials.is_some(),
+            uses_tls: access.keys.is_some(),
+        };
+        let planned = nodes.into_iter().map(|node| {
+            let folder = folder(&node, &options.out, shares_host)?;
+            let hooks =
+                context.recipes.hooks(&node, &starter, &folder.display().to_string(), login, &options.hooks);
+            Ok(PlannedNode { hooks: hooks.map_err(Error::failed)?, folder, node })
+        });
+        Ok(Self {
+            nodes: planned.collect::<Result<_, Error>>()?,
+            members,
+            way,
+            access,
+            has_shards,
+            uses_systemd,
+            runs_stores,
+        })
+    }
+
+    /// Returns the server of a member, or `None` for a witness.
+    pub fn node(&self, member: &Member) -> Option<&PlannedNode> {
+        self.nodes.iter().find(|planned| planned.node.id == member.id)
+    }
+
+    /// Returns the secondaries that have to follow another address, with the sidecar at which it is.
+    pub fn follow(&self) -> Vec<(&PlannedNode, &Member)> {
+        let master = self.nodes.iter().find(|planned| planned.node.description.is_master);
+        let master = master.and_then(|master| self.members.iter().find(|member| member.id == master.node.id));
+        let Some(master) = master.filter(|_| self.way == Way::Links && !self.has_shards) else {
+            return Vec::new();
+        };
+        let secondaries = self.nodes.iter().filter(|planned| !planned.node.description.is_master);
+        secondaries.map(|secondary| (secondary, master)).collect()
+    }
+
+    /// Writes all folders, or none.
+    fn write(&self, out: &Path, context: &Context<'_>) -> Result<(), Error> {
+        let failed =
+            |error: io::Error| Error::failed(format_args!("cannot write {}: {error}", out.display()));
+        let parent = out.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
+        let new = tempfile::Builder::new().prefix(".segue-init-").tempdir_in(parent).map_err(failed)?;
+        let ca_folder = new.path().join(CA_FOLDER);
+        create_folder(&ca_folder).map_err(failed)?;
+        let ca = MeshCa::create(&ca_folder)?;
+        for member in &self.members {
+            let folder = new.path().join(&member.id);
+            create_folder(&folder).map_err(failed)?;
+            let identity = ca.issue(&member.id)?;
+            let planned = self.node(member);
+            let mut files = vec![
+                (CONFIG_FILE.to_owned(), self.config(member, planned, context.protocol), 0o644),
+                (keys::CERTIFICATE_FILE.to_owned(), identity.certificate, 0o644),
+                (keys::KEY_FILE.to_owned(), identity.key, 0o600),
+                (keys::CA_FILE.to_owned(), ca.certificate.clone(), 0o644),
+            ];
+            files.extend(self.scripts(planned.map(|planned| &planned.hooks), context));
+            if planned.is_some() {
+                files.extend(self.access.keys.as_deref().map(tls::copies).transpose()?.unwrap_or_default());
+                let of_stores = self.access.credentials.as_ref().map(|login| &login.password);
+                let of_managers = self.access.manager_password.as_ref();
+                for (name, password) in [(PASSWORD_FILE, of_stores), (MANAGER_PASSWORD_FILE, of_managers)] {
+                    let text = password.map(|password| format!("{}\n", password.reveal()));
+                    files.extend(text.map(|text| (name.to_owned(), text, 0o600)));
+                }
+            }
+            for (name, text, mode) in files {
+                let file = folder.join(name);
+                file.parent().map_or(Ok(()), create_folder).map_err(failed)?;
+                write_new(&file, &text, mode).map_err(failed)?;
+            }
+            Config::load(&folder.join(CONFIG_FILE), context.protocols)?;
+        }
+        fs::rename(new.path(), out).map_err(failed)?;
+        // The folder has moved, so there is nothing to remove.
+        let _moved = new.keep();
+        Ok(())
+    }
+
+    fn config(&self, own: &Member, planned: Option<&PlannedNode>, protocol: &str) -> String {
+        let description = planned.map(|planned| &planned.node.description);
+        Content {
+            own,
+            members: &self.members,
+            way: &self.way,
+            uses_tls: self.access.keys.is_some(),
+            has_login: self.access.credentials.is_some(),
+            username: self.access.credentials.as_ref().and_then(|login| login.username.as_deref()),
+            manager_password_file: self.access.manager_password.as_ref().map(|_| MANAGER_PASSWORD_FILE),
+            state_dir: self.uses_systemd.then_some(SYSTEM_STATE_DIR),
+            data_dir: description.and_then(|found| Some(found.data_dir.as_ref()?.display().to_string())),
+            has_shards: self.has_shards,
+            hooks: planned.map(|planned| &*planned.hooks.hooks).unwrap_or_default(),
+            protocol,
+        }
+        .text()
+    }
+
+    /// Returns the scripts for a sidecar with these hooks, or for a witness: name, text and mode of each.
+    fn scripts(&self, hooks: Option<&Hooks>, context: &Context<'_>) -> Vec<(String, String, u32)> {
+        let mut names = Vec::from_iter(self.uses_systemd.then_some(SET_UP));
+        let root_scripts = hooks.map(|hooks| &*hooks.root_scripts).unwrap_or_default();
+        names.extend(hooks.iter().flat_map(|hooks| &hooks.samples));
+        let samples =
+            names.into_iter().filter_map(|name| Some((name.to_owned(), (context.script)(name)?.to_owned())));
+        let of_root = root_scripts.iter().map(|(name, text)| (format!("hooks/{name}"), text.clone()));
+        samples.chain(of_root).map(|(name, text)| (name, text, 0o755)).collect()
+    }
+}
+
+/// Finds out how the stores are started. Where they don't tell, the operator is asked.
+fn starter(options: &Options, nodes: &[Node], shares_host: bool, context: &Context<'_>) -> Starter {
+    let Some(first) = nodes.first() else { return Starter::Unknown };
+    let starter = match context.recipes.starter(first, options.program.as_deref()) {
+        // A package has one program and one unit for all stores of a host.
+        Starter::Package(_) if shares_host => Starter::Unknown,
+        starter => starter,
+    };
+    if starter != Starter::Unknown || !options.hooks.is_empty() || first.description.config_file.is_none() {
+        return starter;
+    }
+    let example = context.wording.example_program;
+    let program =
+        context.questions.ask(&format!("Path of the store's program in every release, such as {example}:"));
+    program.map_or(Starter::Unknown, Starter::Program)
+}
+
+/// Chooses how stores reach each other through the sidecars.
+fn way(
+    options: &Options,
+    nodes: &[Node],
+    starter: &Starter,
+    has_shards: bool,
+    shares_host: bool,
+    context: &Context<'_>,
+) -> Result<Way, Error> {
+    let of_package = match starter {
+        Starter::Package(package) if !shares_host && !options.links => Some(package.user.to_owned()),
+        _ => None,
+    };
+    let has_managers = nodes.iter().any(|node| node.description.sentinels > 0);
+    let needs_user = has_shards && !shares_host && !options.links;
+    let store_user = options.store_user.clone().or(of_package);
+    let question = format!("User that the stores run as, such as {}:", context.wording.example_user);
+    let asked = || needs_user.then(|| context.questions.ask(&question)).flatten();
+    match store_user.or_else(asked) {
+        Some(_) if shares_host => Err(Error::failed(
+            "several stores run on one host, whose connections can't be told apart: leave out --store-user",
+        )),
+        // Managers take the replicas' addresses from the master, so it has to see the real ones.
+        Some(store_user) => Ok(Way::Interception {
+            store_user,
+            mode: if has_managers { "tproxy" } else { "redirect" },
+            bus: has_shards,
+        }),
+        None if needs_user => Err(Error::failed(
+            "the nodes of a cluster with shards keep their addresses if the kernel redirects their connections: name the user \
+             that the stores run as by --store-user, or let them announce the addresses of their sidecars by --links",
+        )),
+        None => Ok(Way::Links),
+    }
+}
+
+/// Returns the folder of a node's files on its host. On this one, they stay where they are written.
+fn folder(node: &Node, out: &Path, shares_host: bool) -> Result<PathBuf, Error> {
+    if node.is_on_loopback() {
+        let out = std::path::absolute(out).map_err(Error::failed)?;
+        return Ok(out.join(&node.id));
+    }
+    Ok(if shares_host { format!("{SYSTEM_FOLDER}-{}", node.id) } else { SYSTEM_FOLDER.to_owned() }.into())
+}
+
+/// Issues new certificates for all directories that have one, and returns the names of their nodes.
+pub fn renew(out: &Path) -> Result<Vec<String>, Error> {
+    let failed = |error: io::Error| Error::failed(format_args!("cannot renew {}: {error}", out.display()));
+    let ca = MeshCa::read(&out.join(CA_FOLDER))?;
+    let mut renewed = Vec::new();
+    for entry in fs::read_dir(out).map_err(failed)? {
+        let folder = entry.map_err(failed)?.path();
+        let Some(node) = folder.file_name().and_then(|name| name.to_str()) else { continue };
+        if !folder.join(keys::CERTIFICATE_FILE).is_file() {
+            continue;
+        }
+        let identity = ca.issue(node)?;
+        // A sidecar reads both files again once one of them has changed, and keeps the old ones while they don't match.
+        replace(&folder.join(keys::KEY_FILE), &identity.key, 0o600).map_err(failed)?;
+        replace(&folder.join(keys::CERTIFICATE_FILE), &identity.certificate, 0o644).map_err(failed)?;
+        renewed.push(node.to_owned());
+    }
+    renewed.sort();
+    Ok(renewed)
+}

@@ -1,0 +1,15 @@
+//! The engines of the operator's commands. They return a report or an [`Error`], and print nothing.
+//!
+//! Internal crate. It may depend on `agent`, `intercept` and the crates below them, but on no server family.
+
+pub mod check;
+pub mod client;
+mod family;
+pub mod init;
+pub mod leave;
+mod outcome;
+mod text;
+
+pub use family::{Servers, Wording};
+pub use outcome::{Error, Event, Progress};
+pub use text::{escape_control, split_command};
