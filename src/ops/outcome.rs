@@ -1,6 +1,6 @@
 //! The progress and the errors that engines report.
 
-use std::{fmt::Display, sync::Arc};
+use std::{fmt::Display, io, path::Path, sync::Arc};
 
 use segue_config::ConfigError;
 
@@ -37,6 +37,11 @@ pub enum Error {
 impl Error {
     pub fn invalid(message: impl Display) -> Self {
         Self::Invalid(message.to_string())
+    }
+
+    /// Returns a function that describes an I/O error as `cannot VERB PATH: …`.
+    pub fn cannot(verb: &str, path: &Path) -> impl Fn(io::Error) -> Self + Copy {
+        move |error| Self::Failed(format!("cannot {verb} {}: {error}", path.display()))
     }
 
     pub fn failed(message: impl Display) -> Self {

@@ -1,6 +1,6 @@
 //! Tells what was found and written, and what the operator does next.
 
-use std::{collections::BTreeMap, fmt::Write as _, path::Path};
+use std::{collections::BTreeMap, path::Path};
 
 use segue_family_redis::init as redis;
 use segue_ops::init::{CA_FOLDER, CERTIFICATE_DAYS, CONFIG_FILE, Member, Node, Plan, PlannedNode, Way, tls};
@@ -34,80 +34,52 @@ pub fn json(plan: &Plan, out: &Path) -> Value {
 }
 
 pub fn text(plan: &Plan, out: &Path) -> String {
-    let mut text = String::new();
-    let _ = write_next_steps(plan, &mut text, out);
-    text
-}
-
-fn write_next_steps(plan: &Plan, text: &mut String, out: &Path) -> std::fmt::Result {
     let row = |planned: &PlannedNode| {
         let Node { id, address, .. } = &planned.node;
         [id.clone(), address.to_string(), release(planned), role(planned).to_owned()]
     };
     let rows: Vec<_> = plan.nodes.iter().map(row).collect();
     let headers = ["NODE", "STORE", "RELEASE", "ROLE"].map(|header| (header, Align::Left));
-    writeln!(text, "{}", table(headers, &rows))?;
-    for note in notes(plan) {
-        writeln!(text, "note: {note}")?;
-    }
-    let shown = out.display();
-    writeln!(text, "{shown} has a folder for each sidecar, with its config, keys and hooks.\n")?;
-    writeln!(text, "1. Start the sidecars:\n")?;
-    for member in &plan.members {
-        write_start(plan, text, out, member)?;
-    }
-    let mut number = 2;
-    for (step, commands) in [
+    let mut text = table(headers, &rows) + "\n";
+    text.extend(notes(plan).iter().map(|note| format!("note: {note}\n")));
+    text += &format!("{} has a folder for each sidecar, with its config, keys and hooks.\n", out.display());
+    let config = plan.nodes.first().map(|first| first.folder.join(CONFIG_FILE)).unwrap_or_default();
+    let on_node = |command: &str| vec![format!("segue {command} --config {}", config.display())];
+    let steps = [
+        ("Start the sidecars", plan.members.iter().map(|member| start(plan, out, member)).collect()),
         ("Let every secondary follow the master's sidecar", redis::follow_commands(plan)),
         (
             "Let every store announce its sidecar, also after a restart. Clients are then led there too",
             redis::announce_commands(plan),
         ),
-    ] {
-        if !commands.is_empty() {
-            writeln!(text, "\n{number}. {step}:\n\n   {}", commands.join("\n   "))?;
-            number += 1;
-        }
+        ("On each node, see that all is there for an upgrade", on_node("check --live")),
+        ("Upgrade, from any node", on_node("upgrade start --to RELEASE --watch")),
+    ];
+    for (number, (step, commands)) in (1..).zip(steps.iter().filter(|(_, commands)| !commands.is_empty())) {
+        text += &format!("\n{number}. {step}:\n\n   {}\n", commands.join("\n   "));
     }
-    let Some(first) = plan.nodes.first() else { return Ok(()) };
-    let config = first.folder.join(CONFIG_FILE);
-    let config = config.display();
-    writeln!(text, "\n{number}. On each node, see that all is there for an upgrade:\n")?;
-    writeln!(text, "   segue check --live --config {config}")?;
-    writeln!(text, "\n{}. Upgrade, from any node:\n", number + 1)?;
-    writeln!(text, "   segue upgrade start --to RELEASE --watch --config {config}\n")?;
-    writeln!(
-        text,
-        "Keep {}: by it, segue init --renew makes new certificates before these end in {CERTIFICATE_DAYS} days.",
+    format!(
+        "{text}\nKeep {}: by it, segue init --renew makes new certificates before these end in {CERTIFICATE_DAYS} days.\n",
         out.join(CA_FOLDER).display()
     )
 }
 
-fn write_start(plan: &Plan, text: &mut String, out: &Path, member: &Member) -> std::fmt::Result {
-    let written = out.join(&member.id);
-    let written = written.display();
-    let planned = plan.node(member);
-    match planned {
+/// Returns the command or instruction that starts a member's sidecar.
+fn start(plan: &Plan, out: &Path, member: &Member) -> String {
+    let Member { id, host, .. } = member;
+    let written = out.join(id).display().to_string();
+    match plan.node(member) {
         Some(planned) if planned.node.is_on_loopback() => {
-            writeln!(text, "   segue run --config {} &", planned.folder.join(CONFIG_FILE).display())
+            format!("segue run --config {} &", planned.folder.join(CONFIG_FILE).display())
         }
         _ if plan.uses_systemd => {
-            let at = format!("root@{}", member.host);
-            writeln!(text, "   scp -r {written} {at}:segue-init && ssh {at} sh segue-init/set-up.sh")
+            format!("scp -r {written} root@{host}:segue-init && ssh root@{host} sh segue-init/set-up.sh")
         }
-        Some(planned) => {
-            let folder = planned.folder.display();
-            writeln!(
-                text,
-                "   copy {written} to {folder} on {0}; there, as the store's user: segue run --config {folder}/{CONFIG_FILE}",
-                member.host
-            )
-        }
-        None => writeln!(
-            text,
-            "   copy {written} to {}; there: segue run --config {}/{CONFIG_FILE}",
-            member.host, member.id
+        Some(planned) => format!(
+            "copy {written} to {0} on {host}; there, as the store's user: segue run --config {0}/{CONFIG_FILE}",
+            planned.folder.display()
         ),
+        None => format!("copy {written} to {host}; there: segue run --config {id}/{CONFIG_FILE}"),
     }
 }
 
@@ -163,12 +135,10 @@ fn release(planned: &PlannedNode) -> String {
 
 /// Tells how the renewed certificates reach the sidecars.
 pub fn after_renewal(out: &Path, nodes: &[String]) -> String {
-    let mut text =
-        format!("new certificates, which end in {CERTIFICATE_DAYS} days, for: {}\n\n", nodes.join(", "));
-    let _ = writeln!(
-        text,
-        "Copy mesh.crt and mesh.key from each folder in {} to the folder of that sidecar's config. It uses them at once.",
+    format!(
+        "new certificates, which end in {CERTIFICATE_DAYS} days, for: {}\n\n\
+         Copy mesh.crt and mesh.key from each folder in {} to the folder of that sidecar's config. It uses them at once.\n",
+        nodes.join(", "),
         out.display()
-    );
-    text
+    )
 }

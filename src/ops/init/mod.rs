@@ -19,7 +19,7 @@ pub mod tls;
 
 use std::{
     collections::BTreeMap,
-    fs, io,
+    fs,
     path::{Path, PathBuf},
     sync::Arc,
 };
@@ -242,8 +242,7 @@ impl Plan {
 
     /// Writes all folders, or none.
     fn write(&self, out: &Path, context: &Context<'_>) -> Result<(), Error> {
-        let failed =
-            |error: io::Error| Error::failed(format_args!("cannot write {}: {error}", out.display()));
+        let failed = Error::cannot("write", out);
         let parent = out.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
         let new = tempfile::Builder::new().prefix(".segue-init-").tempdir_in(parent).map_err(failed)?;
         let ca_folder = new.path().join(CA_FOLDER);
@@ -378,7 +377,7 @@ fn folder(node: &Node, out: &Path, shares_host: bool) -> Result<PathBuf, Error> 
 
 /// Issues new certificates for all directories that have one, and returns the names of their nodes.
 pub fn renew(out: &Path) -> Result<Vec<String>, Error> {
-    let failed = |error: io::Error| Error::failed(format_args!("cannot renew {}: {error}", out.display()));
+    let failed = Error::cannot("renew", out);
     let ca = MeshCa::read(&out.join(CA_FOLDER))?;
     let mut renewed = Vec::new();
     for entry in fs::read_dir(out).map_err(failed)? {

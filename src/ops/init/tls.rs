@@ -25,8 +25,7 @@ pub(super) fn keys(files: &Files) -> Result<Arc<Keys>, Error> {
 pub(super) fn copies(keys: &Keys) -> Result<Vec<(String, String, u32)>, Error> {
     let Files { certificate, key, ca } = &keys.options().files;
     let copy = |(name, file, mode): (&str, &PathBuf, u32)| {
-        let text = fs::read(file)
-            .map_err(|error| Error::failed(format_args!("cannot read {}: {error}", file.display())))?;
+        let text = fs::read(file).map_err(Error::cannot("read", file))?;
         // Only comments of a PEM file can have other characters than ASCII.
         Ok((name.to_owned(), String::from_utf8_lossy(&text).into_owned(), mode))
     };

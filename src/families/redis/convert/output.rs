@@ -56,7 +56,7 @@ impl Output {
         if path == Path::new("-") {
             return Ok((Self::Stream, Sink::new(Box::new(io::stdout()), None)));
         }
-        let unwritable = |e| unwritable(path, &e);
+        let unwritable = Error::cannot("write", path);
         let existing = match fs::metadata(path) {
             Ok(metadata) => Some(metadata),
             Err(e) if e.kind() == io::ErrorKind::NotFound => None,
@@ -91,7 +91,7 @@ impl Output {
         parts: &[Part],
         progress: &Progress,
     ) -> Result<(Self, Vec<Sink>), Error> {
-        let unwritable = |e| unwritable(path, &e);
+        let unwritable = Error::cannot("write", path);
         if fs::symlink_metadata(path).is_ok() {
             return Err(Error::failed(format_args!(
                 "cannot write {}: it exists already, and an AOF folder is never replaced; name a new one",
@@ -132,13 +132,13 @@ impl Output {
         match self {
             Self::Stream => Ok(()),
             Self::File { temporary, file, path } => {
-                let unwritable = |e| unwritable(&path, &e);
+                let unwritable = Error::cannot("write", &path);
                 file.sync_all().map_err(unwritable)?;
                 temporary.persist(&path).map_err(|e| unwritable(e.error))?;
                 sync_folder(folder_of(&path)).map_err(unwritable)
             }
             Self::Folder { mut temporary, files, model, path } => {
-                let unwritable = |e| unwritable(&path, &e);
+                let unwritable = Error::cannot("write", &path);
                 files.iter().try_for_each(File::sync_all).map_err(unwritable)?;
                 let folder = File::open(temporary.path()).map_err(unwritable)?;
                 copy_permissions(&folder, &model, &path, progress)?;
@@ -165,7 +165,7 @@ impl Sink {
 
     pub(super) fn write(&mut self, bytes: &[u8]) -> Result<(), Error> {
         self.part_bytes = self.part_bytes.saturating_add(bytes.len() as u64);
-        self.writer.write_all(bytes).map_err(|e| unwritable(Path::new("OUT"), &e))
+        self.writer.write_all(bytes).map_err(Error::cannot("write", Path::new("OUT")))
     }
 
     /// Truncates the current part, which must be the last one, to this length.
@@ -180,14 +180,14 @@ impl Sink {
                 "IN ends in an incomplete command, part of which was already written and can't be taken back",
             )),
         };
-        truncated.map_err(|e| unwritable(Path::new("OUT"), &e))
+        truncated.map_err(Error::cannot("write", Path::new("OUT")))
     }
 
     /// Completes the current part and returns its length.
     pub(super) fn end_part(&mut self) -> Result<u64, Error> {
         let ended = std::mem::take(&mut self.part_bytes);
         self.ended_bytes = self.ended_bytes.saturating_add(ended);
-        self.writer.flush().map_err(|e| unwritable(Path::new("OUT"), &e))?;
+        self.writer.flush().map_err(Error::cannot("write", Path::new("OUT")))?;
         Ok(ended)
     }
 }
@@ -216,8 +216,4 @@ fn folder_of(file: &Path) -> &Path {
         Some(folder) if folder != Path::new("") => folder,
         _ => Path::new("."),
     }
-}
-
-fn unwritable(path: &Path, error: &io::Error) -> Error {
-    Error::failed(format_args!("cannot write {}: {error}", path.display()))
 }

@@ -69,11 +69,7 @@ impl Job {
             if let Some(cut_off) = &report.cut_off {
                 return Err(Error::failed(format_args!("{cut_off}; only the last file may be incomplete")));
             }
-            let at = at.min(self.sinks.len().saturating_sub(1));
-            let Some(sink) = self.sinks.get_mut(at) else { continue };
-            let conversion =
-                PartConversion { work: &mut self.work, sink, report: &mut report, progress: &self.progress };
-            conversion.run(part)?;
+            self.convert(part, at.min(self.sinks.len().saturating_sub(1)), &mut report)?;
         }
         report.copied = matches!(self.work, Work::Log { is_same: true, .. }) && !report.changed;
         report.ignored_bytes = self.work.ignored_bytes();
@@ -83,18 +79,10 @@ impl Job {
         };
         Ok(report)
     }
-}
 
-/// Conversion of one part.
-struct PartConversion<'a> {
-    work: &'a mut Work,
-    sink: &'a mut Sink,
-    report: &'a mut Report,
-    progress: &'a Progress,
-}
-
-impl PartConversion<'_> {
-    fn run(self, mut part: Part) -> Result<(), Error> {
+    /// Converts one part into the sink with this index.
+    fn convert(&mut self, mut part: Part, sink: usize, report: &mut Report) -> Result<(), Error> {
+        let Some(sink) = self.sinks.get_mut(sink) else { return Ok(()) };
         let (mut input, mut output) = (BytesMut::new(), BytesMut::new());
         let mut losses = Vec::new();
         let mut read_bytes = 0u64;
@@ -111,32 +99,32 @@ impl PartConversion<'_> {
             }
             read_bytes = read_bytes.saturating_add(read.len() as u64);
             (self.progress)(Event::Read(read.len() as u64));
-            if !self.report.changed {
+            if !report.changed {
                 original.update(read);
             }
             let first = if is_first { read.to_vec() } else { Vec::new() };
             let fed = self.work.feed(&mut input, &mut output, &mut losses);
             fed.map_err(|fault| self.work.failure(fault, &part.name))?;
             for loss in losses.drain(..) {
-                self.report.losses.add(&loss);
+                report.losses.add(&loss);
             }
             // Most files differ in their header already, which saves both checksums.
-            self.report.changed |= first.iter().zip(&output).any(|(before, after)| before != after);
-            if !self.report.changed {
+            report.changed |= first.iter().zip(&output).any(|(before, after)| before != after);
+            if !report.changed {
                 result.update(&output);
             }
-            self.sink.write(&output)?;
+            sink.write(&output)?;
             output.clear();
         }
         let ending = self.work.end_file(&input).map_err(|fault| self.work.failure(fault, &part.name))?;
         if let Ending::CutOff(kept) = ending {
-            self.sink.truncate(kept.written_bytes)?;
+            sink.truncate(kept.written_bytes)?;
             let cut_off = CutOff { part: part.name, read_bytes, kept_bytes: kept.read_bytes };
-            self.report.cut_off = Some(cut_off);
+            report.cut_off = Some(cut_off);
         }
-        self.report.changed |= original.finalize() != result.finalize() || self.report.cut_off.is_some();
-        self.report.read_bytes = self.report.read_bytes.saturating_add(read_bytes);
-        self.report.written_bytes = self.report.written_bytes.saturating_add(self.sink.end_part()?);
+        report.changed |= original.finalize() != result.finalize() || report.cut_off.is_some();
+        report.read_bytes = report.read_bytes.saturating_add(read_bytes);
+        report.written_bytes = report.written_bytes.saturating_add(sink.end_part()?);
         Ok(())
     }
 }

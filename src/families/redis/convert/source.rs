@@ -40,8 +40,8 @@ impl Source {
         if path == Path::new("-") {
             return Ok(Self::from_reader(Box::new(io::stdin()), None));
         }
-        let file = File::open(path).map_err(|e| unreadable(path, &e))?;
-        let metadata = file.metadata().map_err(|e| unreadable(path, &e))?;
+        let file = File::open(path).map_err(Error::cannot("read", path))?;
+        let metadata = file.metadata().map_err(Error::cannot("read", path))?;
         if metadata.is_dir() {
             return Self::from_folder(path, metadata);
         }
@@ -59,7 +59,7 @@ impl Source {
         let (file, manifest_metadata) = open_file(&manifest_path)?;
         let mut text = Vec::new();
         let read = file.take(Manifest::BYTES_MAX as u64 + 1).read_to_end(&mut text);
-        read.map_err(|e| unreadable(&manifest_path, &e))?;
+        read.map_err(Error::cannot("read", &manifest_path))?;
         let manifest = Manifest::parse(&text)
             .map_err(|fault| Error::failed(format_args!("{}: {fault}", manifest_path.display())))?;
         let (mut parts, mut bytes) = (Vec::new(), 0u64);
@@ -78,14 +78,14 @@ impl Source {
 
 fn open_file(path: &Path) -> Result<(File, Metadata), Error> {
     let opened = File::open(path).and_then(|file| file.metadata().map(|metadata| (file, metadata)));
-    opened.map_err(|e| unreadable(path, &e))
+    opened.map_err(Error::cannot("read", path))
 }
 
 /// Finds the manifest in a folder. Ignores `temp-…`, which a store leaves behind if it stops while writing one.
 fn manifest_path(folder: &Path) -> Result<PathBuf, Error> {
     let mut found = None;
-    for entry in fs::read_dir(folder).map_err(|e| unreadable(folder, &e))? {
-        let entry = entry.map_err(|e| unreadable(folder, &e))?;
+    for entry in fs::read_dir(folder).map_err(Error::cannot("read", folder))? {
+        let entry = entry.map_err(Error::cannot("read", folder))?;
         let name = entry.file_name();
         let is_manifest = name.as_bytes().ends_with(b".manifest") && !name.as_bytes().starts_with(b"temp-");
         if is_manifest && found.replace(entry.path()).is_some() {
@@ -102,8 +102,4 @@ fn manifest_path(folder: &Path) -> Result<PathBuf, Error> {
              {folder}/appendonlydir"
         ))
     })
-}
-
-fn unreadable(path: &Path, error: &io::Error) -> Error {
-    Error::failed(format_args!("cannot read {}: {error}", path.display()))
 }

@@ -95,8 +95,7 @@ pub async fn start(
     stage: &mut Stage,
 ) -> Result<Scratch, Error> {
     let data = stage.folder().join(wanted.folder);
-    std::fs::create_dir(&data)
-        .map_err(|error| Error::failed(format_args!("cannot create {}: {error}", data.display())))?;
+    std::fs::create_dir(&data).map_err(Error::cannot("create", &data))?;
     let open = ConnectOptions {
         address: std::net::SocketAddr::from((Ipv4Addr::LOCALHOST, port)).into(),
         credentials: None,
@@ -120,8 +119,7 @@ pub async fn start(
     // It will hold the data of the live store, which may have a password for them.
     let password = random_password()?;
     let password_file = stage.folder().join(format!("{}.password", wanted.folder));
-    std::fs::write(&password_file, password.reveal())
-        .map_err(|error| Error::failed(format_args!("cannot write {}: {error}", password_file.display())))?;
+    std::fs::write(&password_file, password.reveal()).map_err(Error::cannot("write", &password_file))?;
     rehearsal::protect(&open, &password).await.map_err(|error| stage.failure(&error.to_string()))?;
     let credentials = Some(Credentials { username: None, password_file, password });
     let options = ConnectOptions { credentials, ..open };

@@ -42,8 +42,7 @@ pub async fn start(
     let [link, admin] = [link, admin].map(|port| SocketAddr::from((Ipv4Addr::LOCALHOST, port)));
     let text = toml::to_string(&settings(options, config, reference, scratch, link, admin))
         .map_err(Error::failed)?;
-    std::fs::write(&file, text)
-        .map_err(|error| Error::failed(format_args!("cannot write {}: {error}", file.display())))?;
+    std::fs::write(&file, text).map_err(Error::cannot("write", &file))?;
     let arguments = ["run", "--config", &file.display().to_string()].map(str::to_owned);
     stage.start("the sidecar of the rehearsal", &options.program, &arguments, None, None)?;
     let admin = client::Sidecar::at(AdminAddress::Tcp(admin.into()), None);

@@ -95,8 +95,7 @@ impl Stage {
             command.args(arguments).stdin(Stdio::null()).stdout(file.try_clone()?).stderr(file);
             ProcessGroup::spawn(&mut command)
         });
-        let (child, group) = started
-            .map_err(|error| Error::failed(format_args!("cannot run {}: {error}", program.display())))?;
+        let (child, group) = started.map_err(Error::cannot("run", program))?;
         let pid = child.id().unwrap_or_default().to_string();
         // Without it, the kernel would choose the largest process, which may be the live store.
         let _not_allowed = fs::write(format!("/proc/{pid}/oom_score_adj"), FIRST_TO_END);
