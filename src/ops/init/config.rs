@@ -56,10 +56,10 @@ impl Ports {
     }
 }
 
-/// How stores reach each other through the sidecars.
+/// Route by which the servers reach each other through the sidecars.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Way {
-    /// They name the links of the sidecars.
+    /// Servers connect to the links of the sidecars.
     Links,
     /// The kernel redirects their connections.
     Interception { store_user: String, mode: &'static str, bus: bool },

@@ -17,13 +17,13 @@ const OPTIONAL: [&str; 3] = ["check_start", "save_snapshot", "master_moved"];
 pub struct Package {
     /// Name of the store, as in a release.
     pub store: &'static str,
-    /// Both the unit and the package of the server.
+    /// Name of both the unit and the package of the server.
     pub unit: &'static str,
     /// User that the unit runs the store as.
     pub user: &'static str,
 }
 
-/// How a store is started.
+/// Method by which a server is started.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Starter {
     Package(Package),
@@ -55,7 +55,7 @@ pub fn parse_hook(text: &str) -> Result<Hook, String> {
     Ok(Hook { name, words })
 }
 
-/// How to log in to the stores: what the hooks need to know.
+/// Details of the login to the servers that the hooks need.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Login<'a> {
     pub username: Option<&'a str>,

@@ -31,7 +31,7 @@ pub const KEY_FILE: &str = "mesh.key";
 /// The CA of one mesh.
 pub struct MeshCa {
     issuer: Issuer<'static, KeyPair>,
-    /// Its certificate, in PEM.
+    /// Certificate of the CA, in PEM.
     pub certificate: String,
 }
 

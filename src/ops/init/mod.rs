@@ -136,7 +136,7 @@ fn asked_login(questions: &dyn Questions, out: &Path) -> Option<Credentials> {
     })
 }
 
-/// What the sidecars need to reach the stores and their managers.
+/// Logins and keys with which the sidecars reach the servers and their managers.
 pub struct Access {
     pub credentials: Option<Credentials>,
     manager_password: Option<Secret>,
@@ -144,7 +144,7 @@ pub struct Access {
     pub keys: Option<Arc<Keys>>,
 }
 
-/// What is written for a cluster.
+/// The sidecars of a cluster, and the choices made for their files.
 pub struct Plan {
     pub nodes: Vec<PlannedNode>,
     pub members: Vec<Member>,
