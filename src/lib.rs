@@ -6,6 +6,7 @@
 pub mod admin;
 pub mod cli;
 mod failure;
+mod legacy;
 pub mod registry;
 pub mod sidecar;
 
@@ -16,7 +17,20 @@ pub use segue_config as config;
 pub use segue_consensus as consensus;
 pub use segue_intercept as intercept;
 pub use segue_relay as relay;
-pub use segue_upgrade as upgrade;
+
+#[doc(hidden)]
+pub use {
+    legacy::{cluster, hands, losses, peers, seldom, status, streams},
+    segue_base::atomic_file as durable,
+};
+
+/// The plan and the agreed state of an upgrade.
+pub mod upgrade {
+    pub use segue_upgrade::*;
+
+    #[doc(hidden)]
+    pub use crate::legacy::desk;
+}
 
 /// Access to the servers of the cluster.
 pub mod stores {

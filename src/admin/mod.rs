@@ -46,6 +46,9 @@ pub use http::BODY_BYTES_MAX;
 pub use routes::Routes;
 pub use server::{CONNECTION_TIME_MAX, CONNECTIONS_MAX, HEADER_TIME_MAX, Listener, serve};
 
+#[doc(hidden)]
+pub use crate::legacy::admin::*;
+
 #[cfg(test)]
 mod metrics_tests;
 #[cfg(test)]

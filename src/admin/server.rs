@@ -51,6 +51,12 @@ pub enum Listener {
     Unix(UnixListener),
 }
 
+impl From<TcpListener> for Listener {
+    fn from(listener: TcpListener) -> Self {
+        Self::Tcp(listener)
+    }
+}
+
 pub enum Connection {
     Tcp(TcpStream),
     Unix(UnixStream),
@@ -69,11 +75,12 @@ impl accept::Listener for Listener {
 
 /// Serves these routes until `stop`, then completes the requests under way.
 pub async fn serve(
-    listener: Listener,
+    listener: impl Into<Listener>,
     routes: Routes,
     sidecar: Arc<dyn AdminBackend>,
     stop: CancellationToken,
 ) {
+    let listener = listener.into();
     let places = Places::new(CONNECTIONS_MAX);
     let connections = TaskTracker::new();
     while let Some((stream, place)) = places.accept(&listener, &stop, "an admin").await {

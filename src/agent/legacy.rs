@@ -1,4 +1,4 @@
-//! Functions of released APIs that return a cause as text.
+//! Names from earlier releases of the Rust API.
 
 use std::{io, path::Path};
 
@@ -50,4 +50,17 @@ pub fn full_disk(state_dir: &Path, upgrade: &Upgrade) -> Option<String> {
 #[deprecated = "the agent reports typed causes"]
 pub async fn check_announced(config: &Config, driver: &dyn Driver, is_watched: bool) -> Result<(), String> {
     preflight::check_address(config, driver, is_watched).await.map_err(|cause| cause.to_string())
+}
+
+#[doc(hidden)]
+impl crate::loss_counter::LossCounter {
+    #[deprecated = "use `save_for_successor`"]
+    pub fn leave(&self, total: u64) -> io::Result<()> {
+        self.save_for_successor(total)
+    }
+
+    #[deprecated = "use `persist`"]
+    pub fn keep(&self) -> io::Result<()> {
+        self.persist()
+    }
 }

@@ -8,6 +8,9 @@ use super::{
     time::{TIME_EXPECTED, time},
 };
 
+#[doc(hidden)]
+pub use crate::legacy::exec::*;
+
 const EXPECTED: &str =
     "a program and its arguments, such as [\"/usr/local/bin/driver\", \"see\", \"{store}\"]";
 

@@ -9,6 +9,9 @@ use std::{
 
 use super::{document::Section, problem::Problems, raw::RawStore};
 
+#[doc(hidden)]
+pub use crate::legacy::intercept::*;
+
 /// Mark of every connection that the sidecar opens. The next number marks packets that are to be delivered to it.
 pub const MARK_DEFAULT: u32 = 0x6d;
 pub const INBOUND_LISTEN_PORT_DEFAULT: u16 = 15001;

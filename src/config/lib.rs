@@ -17,6 +17,7 @@
 
 mod check;
 mod document;
+mod legacy;
 mod raw;
 mod tls;
 
@@ -54,6 +55,9 @@ pub use problem::{ConfigError, Problem};
 pub use secret::Secret;
 pub use segue_api::strategy;
 pub use upgrade::Upgrade;
+
+#[doc(hidden)]
+pub use crate::legacy::root::*;
 
 /// Size limit of a config file, checked before it is parsed.
 pub const FILE_BYTES_MAX: u64 = 1 << 20;

@@ -5,6 +5,9 @@ use std::{
     path::{Path, PathBuf},
 };
 
+#[doc(hidden)]
+pub use crate::legacy::problem::*;
+
 /// An error or warning, with its position in the file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Problem {

@@ -47,6 +47,30 @@ pub trait Consensus<M: StateMachine>: Send + Sync + 'static {
 
     /// Stops all tasks and closes files and connections.
     async fn stop(&self);
+
+    #[doc(hidden)]
+    #[deprecated = "use `status`"]
+    fn standing(&self) -> watch::Receiver<Arc<ConsensusStatus>> {
+        self.status()
+    }
+
+    #[doc(hidden)]
+    #[deprecated = "use `transfer_leadership`"]
+    async fn hand_over(&self) -> Result<(), ProposeError> {
+        self.transfer_leadership().await
+    }
+
+    #[doc(hidden)]
+    #[deprecated = "use `publish_report`"]
+    fn say(&self, word: Bytes) {
+        self.publish_report(word);
+    }
+
+    #[doc(hidden)]
+    #[deprecated = "use `reports`"]
+    fn words(&self) -> Vec<RawReport> {
+        self.reports()
+    }
 }
 
 /// The newest status report of a node, not yet parsed.

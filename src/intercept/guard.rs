@@ -23,6 +23,9 @@ use super::{
     watch::{self, Event, REPAIRED, Watch},
 };
 
+#[doc(hidden)]
+pub use crate::legacy::guard::*;
+
 const LOCK_FILE: &str = "intercept.lock";
 /// Time in which the kernel has closed all files of a process that has ended.
 const END_TIME_MAX: Duration = Duration::from_secs(10);

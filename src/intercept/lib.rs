@@ -15,6 +15,7 @@
 //! Internal crate. It may depend on `base` and `config`.
 
 mod cgroup;
+mod legacy;
 mod nft;
 mod probe_host;
 mod standby;

@@ -4,6 +4,9 @@ use std::fmt;
 
 use segue_config::{Cidr, Config, FailMode, InterceptMode, StoreProcess};
 
+#[doc(hidden)]
+pub use crate::legacy::plan::*;
+
 /// Rules of one sidecar, in the order in which the kernel tries them.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Plan {

@@ -132,7 +132,7 @@ impl RelayContext {
     }
 
     /// Returns the peers that the config or an open link names.
-    pub(super) fn peers(&self) -> Vec<PeerName> {
+    pub(super) fn peer_names(&self) -> Vec<PeerName> {
         let own = self.directory.own_name();
         let linked = self.links.all().into_iter().filter_map(|link| link.peer(own));
         let mut peers: Vec<_> = self.directory.names().into_iter().chain(linked).collect();

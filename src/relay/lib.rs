@@ -42,6 +42,7 @@ mod copy;
 mod copy_tls;
 mod drain;
 mod handover;
+mod legacy;
 mod link;
 mod listeners;
 mod loss_report;
@@ -101,6 +102,9 @@ use route::{ListenerKind, RouteError};
 pub use status::{ReplicationLink, ReplicationStatus};
 pub use tap::{Tap, TapFilter};
 pub use toggle::ChangeError;
+
+#[doc(hidden)]
+pub use crate::legacy::*;
 
 /// Time in which a sidecar closes a connection whose far end refuses it.
 const CLOSED_WITHIN: Duration = Duration::from_millis(200);
@@ -197,7 +201,7 @@ impl RelayContext {
     /// # Errors
     /// The filter names something that does not exist, or too many watch already.
     pub fn tap(&self, filter: TapFilter, shows_values: bool) -> Result<Tap, String> {
-        let (peers, rules) = (self.peers(), self.protocol().rules());
+        let (peers, rules) = (self.peer_names(), self.protocol().rules());
         if let Some(peer) = filter.peer.as_ref().filter(|peer| !peers.iter().any(|known| **known == ***peer))
         {
             return Err(format!("peer = \"{peer}\": expected {}", settings::one_of(&peers)));

@@ -119,7 +119,7 @@ fn check_links(
 
 /// Checks a change. It may name the peers that the config or an open link has.
 fn parse(context: &RelayContext, change: &TranslationChange) -> Result<ChangedSettings, ChangeError> {
-    ChangedSettings::parse(change, context.protocol(), &context.peers()).map_err(ChangeError::Invalid)
+    ChangedSettings::parse(change, context.protocol(), &context.peer_names()).map_err(ChangeError::Invalid)
 }
 
 /// Changes what holds once the temporary settings have ended.

@@ -69,6 +69,9 @@ pub use successor::Program;
 pub use systemd::Notifier;
 use takeover::{ControlSocket, Takeover};
 
+#[doc(hidden)]
+pub use crate::legacy::Start;
+
 /// Time limit for the remaining tasks after all links have ended.
 const END_TIME_MAX: Duration = Duration::from_secs(1);
 
@@ -98,7 +101,8 @@ pub struct SidecarOptions {
 /// # Errors
 /// An address is in use, a passed socket matches no configured address, the state folder can't be created, or there is no
 /// sidecar to take over from.
-pub fn run(options: SidecarOptions) -> Result<(), Failure> {
+pub fn run(options: impl Into<SidecarOptions>) -> Result<(), Failure> {
+    let options = options.into();
     let main = runtime::Builder::new_current_thread().enable_all().build();
     let main = main.map_err(|error| Failure::failed(format_args!("cannot start the runtime: {error}")))?;
     let served = main.block_on(serve(options));

@@ -15,6 +15,9 @@ use segue_core::{Capabilities, Content, Held, PeerName, StreamPosition};
 
 use crate::cause::StepError;
 
+#[doc(hidden)]
+pub use crate::legacy::driver::*;
+
 /// Options for a connection to a store.
 #[derive(Clone)]
 pub struct ConnectOptions {

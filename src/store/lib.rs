@@ -7,5 +7,6 @@ pub mod config_file;
 pub mod directory;
 pub mod driver;
 pub mod exec;
+mod legacy;
 pub mod master_finder;
 pub mod no_driver;

@@ -28,6 +28,7 @@ mod finalize;
 pub mod forecast;
 pub mod format;
 mod index;
+mod legacy;
 pub mod order;
 pub mod plan;
 pub mod request;
@@ -41,3 +42,6 @@ pub mod topology;
 pub mod transaction;
 
 pub use segue_api::strategy;
+
+#[doc(hidden)]
+pub use crate::legacy::{action, ahead, fleet, view, wish};

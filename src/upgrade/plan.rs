@@ -29,6 +29,9 @@ use super::{
     transaction::{NodeProgress, NodeState, Pause, PauseCause, Pending, Phase, Transaction},
 };
 
+#[doc(hidden)]
+pub use crate::legacy::plan::*;
+
 /// An event that a transaction reacts to.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]

@@ -22,6 +22,9 @@ use super::{
     transaction::{Pending, Phase, SavedSnapshot, Transaction, by_name},
 };
 
+#[doc(hidden)]
+pub use crate::legacy::state::*;
+
 /// Largest number of lines in the journal. The oldest are dropped first.
 pub const JOURNAL_LINES_MAX: usize = 2048;
 /// Largest size of a line in the journal. A longer one is cut off, and says so.

@@ -219,9 +219,10 @@ struct StoredAction {
     deadline: Timestamp,
 }
 
-#[derive(Serialize, Deserialize)]
+#[doc(hidden)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-enum StoredStep {
+pub enum StoredStep {
     Preflight,
     PassGate(StoredGate),
     MoveMaster { to: PeerName },
@@ -234,16 +235,18 @@ enum StoredStep {
     Finalize,
 }
 
-#[derive(Serialize, Deserialize)]
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-enum StoredGate {
+pub enum StoredGate {
     Before,
     After,
 }
 
-impl From<StoredAction> for Action {
-    fn from(StoredAction { id, node, what, deadline }: StoredAction) -> Self {
-        let (step, generation, new_master) = match what {
+impl StoredStep {
+    /// Returns the step with its generation and its new master.
+    pub(crate) fn split(self) -> (Step, Option<Generation>, Option<PeerName>) {
+        match self {
             StoredStep::Preflight => (Step::Preflight, None, None),
             StoredStep::PassGate(StoredGate::Before) => (Step::GateBefore, None, None),
             StoredStep::PassGate(StoredGate::After) => (Step::GateAfter, None, None),
@@ -255,7 +258,13 @@ impl From<StoredAction> for Action {
             StoredStep::CatchUp => (Step::CatchUp, None, None),
             StoredStep::Notify(to) => (Step::Notify, Some(to), None),
             StoredStep::Finalize => (Step::Finalize, None, None),
-        };
+        }
+    }
+}
+
+impl From<StoredAction> for Action {
+    fn from(StoredAction { id, node, what, deadline }: StoredAction) -> Self {
+        let (step, generation, new_master) = what.split();
         Self { id, node, step, generation, new_master, deadline }
     }
 }

@@ -12,6 +12,9 @@ use super::{
     topology::Topology,
 };
 
+#[doc(hidden)]
+pub use crate::legacy::transaction::*;
+
 /// An upgrade of one cluster. All sidecars store it before any of its actions is carried out.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Transaction {

@@ -33,6 +33,9 @@ use tokio::{io::Interest, net::TcpStream};
 
 pub use listeners::Listeners;
 
+#[doc(hidden)]
+pub use crate::legacy::net::*;
+
 /// Idle time before the first keepalive probe. With the constants below, a peer that has vanished is noticed after
 /// about 30 s + 3 * 10 s.
 const KEEPALIVE_IDLE: Duration = Duration::from_secs(30);

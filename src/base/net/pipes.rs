@@ -13,6 +13,9 @@ use std::{
 use parking_lot::{Mutex, MutexGuard};
 use rustix::pipe::{PipeFlags, SpliceFlags, fcntl_setpipe_size, pipe_with, splice};
 
+#[doc(hidden)]
+pub use crate::legacy::pipes::*;
+
 /// Requested capacity of a pipe. If the kernel refuses it (`pipe-user-pages-soft`), the pipe keeps its default
 /// capacity.
 pub const PIPE_BYTES: usize = 256 << 10;
@@ -29,11 +32,11 @@ pub struct PipePool {
     /// Limit of the pipes in use and idle together.
     pipes_max: AtomicUsize,
     refused: AtomicU64,
-    pipes: Mutex<Pipes>,
+    pipes: Mutex<PoolState>,
 }
 
 #[derive(Debug)]
-struct Pipes {
+struct PoolState {
     idle: Vec<Pipe>,
     in_use: usize,
 }
@@ -57,7 +60,7 @@ impl PipePool {
     #[must_use]
     pub const fn new(pipes_max: usize) -> Self {
         let (pipes_max, refused) = (AtomicUsize::new(pipes_max), AtomicU64::new(0));
-        Self { pipes_max, refused, pipes: Mutex::new(Pipes { idle: Vec::new(), in_use: 0 }) }
+        Self { pipes_max, refused, pipes: Mutex::new(PoolState { idle: Vec::new(), in_use: 0 }) }
     }
 
     /// Sets the limit. Surplus pipes are closed at once if they are idle, otherwise when they are returned.
@@ -97,7 +100,7 @@ impl PipePool {
         self.refused.swap(0, Relaxed)
     }
 
-    fn pipes(&self) -> MutexGuard<'_, Pipes> {
+    fn pipes(&self) -> MutexGuard<'_, PoolState> {
         self.pipes.lock()
     }
 }

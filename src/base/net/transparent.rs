@@ -14,6 +14,9 @@ use tokio::net::{TcpSocket, TcpStream, lookup_host};
 
 use super::{connect_within, listeners::BACKLOG_CONNECTIONS_MAX, prepare_dialed};
 
+#[doc(hidden)]
+pub use crate::legacy::transparent::*;
+
 /// First source port of connections that use a peer's address. The range ends below the ports that Linux gives to the
 /// peer's own connections (`net.ipv4.ip_local_port_range`, from 32768), because the kernel would confuse two
 /// connections with the same port.

@@ -19,6 +19,9 @@ use tokio_rustls::rustls::{
 
 use super::{ca_verifier::CaOnlyVerifier, validity::Validity};
 
+#[doc(hidden)]
+pub use crate::legacy::keys::*;
+
 /// Largest size of a PEM file. It keeps a wrong path, such as that of a device, from filling the memory. A bundle of
 /// all public CAs takes about a quarter of it.
 const PEM_BYTES_MAX: u64 = 1 << 20;

@@ -29,6 +29,9 @@ pub use reloading::ReloadingKeys;
 pub use stream::{Duplex, Stream};
 pub use validity::Validity;
 
+#[doc(hidden)]
+pub use crate::legacy::current;
+
 /// Returns whether the first bytes from either end of a connection can be those of TLS: a handshake or an alert record.
 #[must_use]
 pub fn begins_tls(bytes: &[u8]) -> bool {

@@ -21,6 +21,9 @@ use tokio_rustls::{
 };
 use tokio_util::io::poll_read_buf;
 
+#[doc(hidden)]
+pub use crate::legacy::stream::*;
+
 /// Largest content of a TLS record, as TLS defines it.
 pub const RECORD_BYTES_MAX: usize = 16 << 10;
 

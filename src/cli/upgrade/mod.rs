@@ -38,6 +38,9 @@ use view::View;
 use wait::{Goal, Waiting};
 pub(super) use watch::shutdown_signal;
 
+#[doc(hidden)]
+pub use crate::legacy::cli_upgrade::*;
+
 /// Runs a command. `user` is recorded as its author. `terminal` describes stdout, in case it is a terminal.
 ///
 /// # Errors

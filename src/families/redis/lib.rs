@@ -15,6 +15,7 @@ mod fuzz;
 mod info;
 pub mod init;
 pub mod leave;
+mod legacy;
 mod probe;
 pub mod rehearsal;
 pub mod rehearse;
@@ -32,3 +33,6 @@ pub use driver::RedisDriver;
 pub use fuzz::fuzz_answer;
 pub use probe::RedisProbe;
 pub use wording::WORDING;
+
+#[doc(hidden)]
+pub use crate::legacy::*;

@@ -23,6 +23,7 @@ pub mod capabilities;
 pub mod change;
 pub mod effect;
 pub mod fault;
+mod legacy;
 pub mod limits;
 pub mod loss;
 pub mod protocol;

@@ -31,7 +31,14 @@ pub trait Protocol: Send + Sync {
     }
 
     /// Returns the release whose form stores of `before` and of `to` can both read; `None` if there is none.
-    fn common_release(&self, _before: &Release, _to: &Release) -> Option<Release> {
+    fn common_release(&self, before: &Release, to: &Release) -> Option<Release> {
+        #[expect(deprecated, reason = "a protocol may still implement the former name")]
+        self.held_to(before, to)
+    }
+
+    #[doc(hidden)]
+    #[deprecated = "use `common_release`"]
+    fn held_to(&self, _before: &Release, _to: &Release) -> Option<Release> {
         None
     }
 

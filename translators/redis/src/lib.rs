@@ -34,6 +34,7 @@ mod configuration;
 mod functions;
 mod fuzz;
 mod handshake;
+mod legacy;
 mod modules;
 mod offsets;
 pub mod rdb;
@@ -77,6 +78,10 @@ impl Protocol for Redis {
 
     fn changes(&self, from: &Release, to: &Release) -> Vec<Change> {
         changes::changes(from, to)
+    }
+
+    fn held_to(&self, before: &Release, to: &Release) -> Option<Release> {
+        self.common_release(before, to)
     }
 
     fn common_release(&self, before: &Release, to: &Release) -> Option<Release> {

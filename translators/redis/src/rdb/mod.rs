@@ -75,3 +75,6 @@ pub use rewriter::{Progress, Rewriter};
 pub use target::Target;
 pub use versions::{Headers, reads};
 pub use walk::TOKEN_BYTES_MAX;
+
+#[doc(hidden)]
+pub use crate::legacy::rdb::*;

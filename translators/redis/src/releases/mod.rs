@@ -26,6 +26,9 @@ pub use self::{
     since::Since,
 };
 
+#[doc(hidden)]
+pub use crate::legacy::releases::*;
+
 /// Returns the release of a running server from its own version (`8.0.6`).
 pub fn recognize(store: &str, version: &str) -> Option<Release> {
     let mut numbers = version.split('.').map(str::parse::<u16>);

@@ -11,7 +11,10 @@ use super::{
     strings,
 };
 
-const FAMILIES: &[&[Spec]] = &[
+#[doc(hidden)]
+pub use crate::legacy::commands::*;
+
+pub(crate) const FAMILIES: &[&[Spec]] = &[
     strings::COMMANDS,
     bits::COMMANDS,
     keys::COMMANDS,

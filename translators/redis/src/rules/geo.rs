@@ -22,7 +22,7 @@ use crate::{
 };
 
 /// Storing the result of a search deletes the destination if the source is missing.
-const GEO_STORE_DELETES: Since = redis_patch(6, 2, 6).redict(7, 2).valkey(7, 2);
+pub const GEO_STORE_DELETES: Since = redis_patch(6, 2, 6).redict(7, 2).valkey(7, 2);
 
 #[rustfmt::skip]
 pub const COMMANDS: &[Spec] = &[

@@ -9,7 +9,7 @@ mod bits;
 pub mod commands;
 pub mod databases;
 mod functions;
-mod geo;
+pub(crate) mod geo;
 mod hashes;
 pub mod key_uses;
 mod keys;
@@ -47,6 +47,9 @@ pub use missing_keys::{MISSING_KEY, is_changed_as_string};
 use options::Options;
 pub use rule::{Rule, Source};
 pub use spec::Spec;
+
+#[doc(hidden)]
+pub use crate::legacy::table;
 
 /// The commands that run scripts.
 pub const SCRIPTS: [&str; 2] = ["EVAL", "EVALSHA"];

@@ -10,7 +10,11 @@ use crate::{
     resp::{Command, integer},
 };
 
+#[doc(hidden)]
+pub use crate::legacy::options::*;
+
 /// The option words at one place of a command.
+#[derive(Clone, Copy)]
 pub struct Options {
     start: Start,
     end: End,
@@ -26,6 +30,7 @@ pub struct CommandOption {
 }
 
 /// The start of the options.
+#[derive(Clone, Copy)]
 pub(super) enum Start {
     At(usize),
     /// Behind this subcommand, at this argument. Other subcommands have none of the options.
@@ -41,6 +46,7 @@ pub(super) enum Start {
 }
 
 /// The end of the options.
+#[derive(Clone, Copy)]
 pub(super) enum End {
     /// The end of the command.
     Last,

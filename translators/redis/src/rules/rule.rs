@@ -7,6 +7,7 @@ use crate::{
 };
 
 /// A command form that some releases do not understand, and its replacement.
+#[derive(Clone, Copy)]
 pub struct Rule {
     /// Stable name, used as a metric label.
     pub name: &'static str,

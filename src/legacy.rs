@@ -1,0 +1,147 @@
+//! Names from earlier releases of the Rust API.
+
+use std::{ffi::OsString, net::TcpListener, path::PathBuf, sync::Arc};
+
+use crate::{
+    registry::{self, StoreFamily},
+    sidecar::{Notifier, Program, SetLogLevel, SidecarOptions},
+};
+
+/// The former [`SidecarOptions`], with a protocol in place of a family.
+pub struct Start {
+    pub config: segue_config::Config,
+    pub config_file: PathBuf,
+    pub protocol: Arc<dyn segue_core::Protocol>,
+    pub takeover: bool,
+    pub passed: Vec<TcpListener>,
+    pub notifier: Notifier,
+    pub program: Program,
+    pub search_path: Option<OsString>,
+    pub set_log_level: SetLogLevel,
+}
+
+impl From<Start> for SidecarOptions {
+    fn from(start: Start) -> Self {
+        let Start {
+            config,
+            config_file,
+            protocol,
+            takeover,
+            passed,
+            notifier,
+            program,
+            search_path,
+            set_log_level,
+        } = start;
+        let probe = registry::family(protocol.name()).and_then(|family| family.probe);
+        let family = StoreFamily {
+            protocol,
+            probe,
+            driver: |options| Arc::new(segue_family_redis::RedisDriver::new(options)),
+        };
+        Self { config, config_file, family, takeover, passed, notifier, program, search_path, set_log_level }
+    }
+}
+
+pub mod admin {
+    pub use segue_agent::metrics::UpgradeMetrics;
+
+    pub use crate::admin::{AdminBackend as Sidecar, UpgradeUnavailable as NoDesk};
+}
+
+pub mod cli_upgrade {
+    #[deprecated = "use `ActionArgs`"]
+    pub type ActArgs = crate::cli::upgrade::ActionArgs;
+    #[deprecated = "use `RequestArgs`"]
+    pub type WishArgs = crate::cli::upgrade::RequestArgs;
+}
+
+pub mod cluster {
+    pub use segue_consensus::{Consensus as Agreement, ProposeError as NotAgreed, StateMachine as Machine};
+    #[deprecated = "use `MemberStatus`"]
+    pub type MemberStanding = segue_consensus::MemberStatus;
+    #[deprecated = "use `ConsensusStatus`"]
+    pub type Standing = segue_consensus::ConsensusStatus;
+    #[deprecated = "use `RawReport`"]
+    pub type Word = segue_consensus::RawReport;
+
+    pub mod etcd {
+        pub use segue_consensus::etcd::{REPORT_BYTES_MAX as WORD_BYTES_MAX, *};
+        #[deprecated = "use `EtcdOptions`"]
+        pub type Settings = EtcdOptions;
+    }
+
+    pub mod raft {
+        pub use segue_consensus::{
+            metrics,
+            raft::{LogStorageError as StoreError, REPORT_BYTES_MAX as WORD_BYTES_MAX, *},
+        };
+        #[deprecated = "use `RaftOptions`"]
+        pub type Settings = RaftOptions;
+    }
+}
+
+pub mod hands {
+    pub use segue_agent::Metrics;
+    #[deprecated = "use `Agent`"]
+    pub type Hands = segue_agent::Agent;
+    #[deprecated = "use `AgentOptions`"]
+    pub type Settings = segue_agent::AgentOptions;
+
+    pub mod hooks {
+        pub use segue_base::process::*;
+        #[deprecated = "use `CommandResult`"]
+        pub type Ran = CommandResult;
+    }
+
+    pub mod losses {
+        pub use segue_agent::loss_counter::*;
+        #[deprecated = "use `LossCounter`"]
+        pub type Losses = LossCounter;
+    }
+}
+
+pub mod losses {
+    pub use segue_relay::{COUNTS_MAX, LossReport, OTHER, WHAT_BYTES_MAX};
+}
+
+pub mod peers {
+    #[deprecated = "use `ResolvedRelease`"]
+    pub type Known = segue_store::directory::ResolvedRelease;
+    #[deprecated = "use `NodeDirectory`"]
+    pub type Peers = segue_store::directory::NodeDirectory;
+}
+
+pub mod seldom {
+    pub use segue_base::log_throttle::*;
+    #[deprecated = "use `LogThrottle`"]
+    pub type Seldom = LogThrottle;
+}
+
+pub mod streams {
+    pub use segue_relay::stream_state::*;
+    #[deprecated = "use `StreamStates`"]
+    pub type Streams = StreamStates;
+}
+
+pub mod status {
+    pub use segue_api::{ReleaseSource as Learned, *};
+    #[deprecated = "use `PinStatus`"]
+    pub type SpokenStatus = PinStatus;
+    #[deprecated = "use `TranslationAuditEntry`"]
+    pub type TranslationChanged = TranslationAuditEntry;
+
+    pub mod upgrade {
+        pub use segue_api::upgrade::*;
+        #[deprecated = "use `MeshMemberStatus`"]
+        pub type MeshMember = MeshMemberStatus;
+        #[deprecated = "use `NodeProgressStatus`"]
+        pub type NodePart = NodeProgressStatus;
+        #[deprecated = "use `PastTransactionStatus`"]
+        pub type TransactionEnded = PastTransactionStatus;
+    }
+}
+
+pub mod desk {
+    pub use segue_agent::control::UpgradeControl as UpgradeDesk;
+}

@@ -1,0 +1,8 @@
+//! Programs written against the Rust API of each release. They must compile and pass unchanged, so never edit them.
+
+#![allow(deprecated, reason = "the programs use the names of their release")]
+
+mod b21428e;
+mod b21428e_paths;
+mod eda57d5;
+mod eda57d5_paths;
