@@ -62,6 +62,11 @@ fn has_token(headers: &HeaderMap, admin: &Admin) -> bool {
     sent.zip(admin.token.as_ref()).is_some_and(|(sent, token)| sent.ct_eq(token.reveal().as_bytes()).into())
 }
 
+/// Returns the author to record for a request: the given name, or else the client.
+pub(super) fn author(name: Option<String>, client: &Client) -> String {
+    name.filter(|name| !name.is_empty()).unwrap_or_else(|| client.to_string())
+}
+
 #[cfg(test)]
 mod tests {
     use hyper::header::HeaderValue;

@@ -1,7 +1,9 @@
 //! Responses, errors and request bodies.
 
+use std::convert::Infallible;
+
 use bytes::Bytes;
-use http_body_util::{BodyExt, Either, Full, LengthLimitError, Limited};
+use http_body_util::{BodyExt, Either, Full, LengthLimitError, Limited, combinators::UnsyncBoxBody};
 use hyper::{
     Response, StatusCode,
     body::Incoming,
@@ -9,13 +11,11 @@ use hyper::{
 };
 use serde::{Serialize, de::DeserializeOwned};
 
-use super::{access::Client, tap::TapBody};
-
 /// Maximum length of a request's body.
 pub const BODY_BYTES_MAX: usize = 8 << 10;
 
 /// A response that is complete, or one that goes on for as long as the client reads it.
-pub(super) type Answer = Response<Either<Full<Bytes>, TapBody>>;
+pub(super) type Answer = Response<Either<Full<Bytes>, UnsyncBoxBody<Bytes, Infallible>>>;
 
 /// Status and message of a failed request.
 pub(super) struct ApiError(pub StatusCode, pub String);
@@ -63,9 +63,4 @@ pub(super) async fn read_body(body: &mut Incoming) -> Result<Bytes, ApiError> {
 pub(super) fn parse<T: DeserializeOwned>(body: &[u8], what: &str) -> Result<T, ApiError> {
     serde_json::from_slice(body)
         .map_err(|e| ApiError(StatusCode::BAD_REQUEST, format!("the body is not {what} in JSON: {e}")))
-}
-
-/// Returns the author to record for a request: the given name, or else the client.
-pub(super) fn author(name: Option<String>, client: &Client) -> String {
-    name.filter(|name| !name.is_empty()).unwrap_or_else(|| client.to_string())
 }

@@ -8,7 +8,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use http_body_util::Either;
+use http_body_util::{BodyExt, Either};
 use hyper::{
     Request, Response, StatusCode,
     body::{Body, Frame, Incoming},
@@ -27,7 +27,7 @@ use super::{
 const ALIVE_PERIOD: Duration = Duration::from_secs(3);
 
 /// Lines for one client, for as long as it reads them.
-pub(super) struct TapBody {
+struct TapBody {
     tap: Tap,
     alive: Interval,
 }
@@ -46,7 +46,7 @@ pub(super) fn open(
     let tap = sidecar.tap(filter, shows_values).map_err(invalid)?;
     let mut alive = interval(ALIVE_PERIOD);
     alive.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let mut answer = Response::new(Either::Right(TapBody { tap, alive }));
+    let mut answer = Response::new(Either::Right(TapBody { tap, alive }.boxed_unsync()));
     let headers = answer.headers_mut();
     headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/x-ndjson"));
     headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));

@@ -5,9 +5,9 @@ use segue_api::TranslationChange;
 use segue_config::time::TIME_MAX;
 
 use super::{
-    access::Client,
+    access::{Client, author},
     backend::{AdminBackend, ChangeRefused, ChangeRefusedKind},
-    http::{Answer, ApiError, author, json, parse},
+    http::{Answer, ApiError, json, parse},
 };
 
 /// Handles `PUT /v1/translation`.

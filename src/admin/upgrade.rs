@@ -24,10 +24,10 @@ use serde::Deserialize;
 use serde_json::json;
 
 use super::{
-    access::Client,
+    access::{Client, author},
     audit::BY_FORCE,
     backend::{AdminBackend, UpgradeUnavailable},
-    http::{Answer, ApiError, author, json, parse},
+    http::{Answer, ApiError, json, parse},
     translation::read_change,
 };
 use crate::registry;

@@ -9,11 +9,10 @@ use segue_base::tls::{AuthClients, Keys};
 
 use super::{
     ADMIN_DEFAULT, Secret,
-    check::secret,
     document::{Located, Section},
     problem::Problems,
-    raw::{LISTEN_EXPECTED, listen_address, non_empty},
     tls::{self, RawTls},
+    value::{LISTEN_EXPECTED, listen_address, non_empty, secret},
 };
 
 /// File name of the socket in the state folder that is used if the table names none.

@@ -9,13 +9,14 @@ use std::{
 use segue_core::{LossPolicy, Mode, PeerName, Release, SecondConnection};
 
 use super::{
-    ADMIN_DEFAULT, Config, Credentials, KnownProtocol, Link, LinkTarget, Log, LogFormat, METRICS_DEFAULT,
-    Node, Peer, ReleaseSetting, STATE_FOLDER_DEFAULT, Secret, StateDir, Translation, WITNESS_PROTOCOL, admin,
+    ADMIN_DEFAULT, Config, KnownProtocol, Link, LinkTarget, Log, LogFormat, METRICS_DEFAULT, Node, Peer,
+    ReleaseSetting, STATE_FOLDER_DEFAULT, StateDir, Translation, WITNESS_PROTOCOL, admin,
     document::Located,
     etcd, intercept, mesh,
     problem::{Problems, did_you_mean},
-    raw::{RawConfig, RawLink, RawStore},
+    raw::{RawConfig, RawLink},
     tls, upgrade,
+    value::{RawStore, credentials},
 };
 
 /// Turns the file's content into a config. Returns `None` if that is impossible; the reasons are in `problems`.
@@ -326,42 +327,6 @@ fn store(raw: RawStore, context: StoreContext<'_>, problems: &mut Problems) -> O
         tls,
         dial: raw.dial,
     })
-}
-
-pub(super) fn credentials(
-    username: Option<Located<String>>,
-    password_file: Option<Located<String>>,
-    password_key: &str,
-    folder: &Path,
-    problems: &mut Problems,
-) -> Option<Credentials> {
-    let Some(file) = password_file else {
-        if let Some(username) = username {
-            username.problem(problems, format!("a user name requires a password; set {password_key}"));
-        }
-        return None;
-    };
-    let password = secret(&file, "password", folder, problems)?;
-    let password_file = folder.join(&file.value);
-    Some(Credentials { username: username.map(|username| username.value), password_file, password })
-}
-
-pub(super) fn secret(
-    file: &Located<String>,
-    content: &str,
-    folder: &Path,
-    problems: &mut Problems,
-) -> Option<Secret> {
-    let path = folder.join(&file.value);
-    Secret::from_file(&path)
-        .map_err(|reason| {
-            let path = path.display();
-            file.problem(
-                problems,
-                format!("cannot read {path}: {reason}; expected a file that holds the {content}"),
-            );
-        })
-        .ok()
 }
 
 fn link(raw: RawLink, peers: &[PeerName], has_tls: bool, problems: &mut Problems) -> Option<Link> {

@@ -7,11 +7,10 @@ use segue_core::PeerName;
 
 use super::{
     Credentials, StoreAddress,
-    check::credentials,
     document::{Located, Section},
     mesh,
     problem::Problems,
-    raw::{RawStore, non_empty},
+    value::{RawStore, credentials, non_empty},
 };
 
 /// Largest number of endpoints.

@@ -7,7 +7,7 @@ use std::{
     str::FromStr,
 };
 
-use super::{document::Section, problem::Problems, raw::RawStore};
+use super::{document::Section, problem::Problems, value::RawStore};
 
 #[doc(hidden)]
 pub use crate::legacy::intercept::*;

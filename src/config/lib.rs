@@ -5,6 +5,7 @@
 //! | this one | [`Config`] and its parts |
 //! | `document` | TOML tables whose values know their line and key |
 //! | `raw` | the file as written: known keys, each value parsed to its type |
+//! | `value` | values that several tables share |
 //! | `check` | checks across tables |
 //! | [`admin`], [`intercept`], [`mesh`], [`etcd`], `tls`, [`upgrade`] | a table each |
 //! | [`strategy`], [`hook`], [`exec`] | parts of `[upgrade]`: order and limits, the operator's hooks, and commands that drive other stores |
@@ -20,6 +21,7 @@ mod document;
 mod legacy;
 mod raw;
 mod tls;
+mod value;
 
 pub mod address;
 pub mod admin;

@@ -9,8 +9,8 @@ use super::{
     StoreAddress,
     document::{Located, Section},
     problem::Problems,
-    raw::{LISTEN_EXPECTED, RawStore, listen_address},
     tls::{self, RawTls},
+    value::{LISTEN_EXPECTED, RawStore, listen_address},
 };
 
 /// Largest number of sidecars in a mesh. Every member greets every other one each second, so that their requests grow with

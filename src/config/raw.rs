@@ -7,7 +7,7 @@ use std::{net::SocketAddr, time::Duration};
 use segue_core::{LossPolicy, Mode, PeerName, SecondConnection};
 
 use super::{
-    Limits, LogFormat, ReleaseSetting, StoreAddress,
+    Limits, LogFormat, ReleaseSetting,
     admin::{self, RawAdmin},
     document::{Located, Section},
     etcd::{self, RawEtcd},
@@ -16,6 +16,7 @@ use super::{
     problem::Problems,
     tls::{self, RawTls},
     upgrade::{self, RawUpgrade},
+    value::{LISTEN_EXPECTED, RawStore, listen_address, non_empty},
 };
 
 pub(super) struct RawConfig {
@@ -36,28 +37,6 @@ pub(super) struct RawConfig {
     pub limits: Limits,
     pub log_format: Option<Located<LogFormat>>,
     pub log_level: Option<Located<tracing::Level>>,
-}
-
-/// The table `[node]` or `[[peer]]`.
-#[derive(Default)]
-pub(super) struct RawStore {
-    pub id: Option<Located<PeerName>>,
-    pub store: Option<Located<StoreAddress>>,
-    pub bus_port: Option<u16>,
-    pub release: Option<Located<ReleaseSetting>>,
-    pub username: Option<Located<String>>,
-    pub password_file: Option<Located<String>>,
-    pub tls: Option<Located<bool>>,
-    /// Only in `[node]`.
-    pub number: Option<u32>,
-    /// Only in `[node]`, as the next one.
-    pub sentinel_username: Option<Located<String>>,
-    pub sentinel_password_file: Option<Located<String>>,
-    /// Only in `[[peer]]`.
-    pub dial: Option<StoreAddress>,
-    /// Only in `[[peer]]`.
-    pub mesh: Option<Located<StoreAddress>>,
-    pub witness: bool,
 }
 
 /// The table `[[link]]`.
@@ -298,7 +277,6 @@ fn log(
     (format, level)
 }
 
-pub(super) const LISTEN_EXPECTED: &str = "an IP address and a port, such as \"127.0.0.1:7401\"";
 const RELEASE_EXPECTED: &str = "\"auto\" or a release <store>-<major>.<minor>, such as \"redis-8.0\"";
 const MODE_EXPECTED: &str = "\"auto\", \"off\" or a release <store>-<major>.<minor>, such as \"redis-6.0\"";
 const LOSS_EXPECTED: &str = "\"refuse\" or \"degrade\"";
@@ -363,14 +341,6 @@ fn log_level(text: &str) -> Result<tracing::Level, String> {
         "trace" => Ok(tracing::Level::TRACE),
         _ => Err(format!("expected {LEVEL_EXPECTED}")),
     }
-}
-
-pub(super) fn listen_address(text: &str) -> Result<SocketAddr, String> {
-    text.parse().map_err(|_| format!("expected {LISTEN_EXPECTED}"))
-}
-
-pub(super) fn non_empty(text: &str) -> Result<String, &'static str> {
-    if text.is_empty() { Err("expected a string that is not empty") } else { Ok(text.to_owned()) }
 }
 
 fn any_text(text: &str) -> Result<String, std::convert::Infallible> {

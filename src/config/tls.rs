@@ -42,7 +42,7 @@ pub(super) fn read_optional_files(
 
 fn read_files(section: &mut Section<'_>, auth_clients: AuthClients, problems: &mut Problems) -> RawTls {
     let mut file =
-        |key| section.required_text(key, "the path of a file in PEM", super::raw::non_empty, problems);
+        |key| section.required_text(key, "the path of a file in PEM", super::value::non_empty, problems);
     let (certificate_file, key_file, ca_file) = (file("certificate_file"), file("key_file"), file("ca_file"));
     RawTls { certificate_file, key_file, ca_file, auth_clients, verify_name: None }
 }

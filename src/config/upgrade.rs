@@ -141,7 +141,7 @@ pub(super) fn read(mut section: Section<'_>, problems: &mut Problems) -> RawUpgr
     let lag_bytes_max = number("lag_bytes_max", "bytes", COUNT_MAX, LAG_BYTES_MAX_DEFAULT);
     let sample_keys = to_size(number("sample_keys", "keys", 1_000_000, SAMPLE_KEYS_DEFAULT as u64));
     let disk_free_bytes_min = number("disk_free_bytes_min", "bytes", 1 << 60, DISK_FREE_BYTES_MIN_DEFAULT);
-    let data_dir = section.text("data_dir", "the path of a folder", super::raw::non_empty, problems);
+    let data_dir = section.text("data_dir", "the path of a folder", super::value::non_empty, problems);
     let as_secondary = section.flag("start_as_secondary", problems).is_some_and(|flag| flag.value);
     let hooks = match section.inner_table("hooks", problems) {
         Some(hooks) => read_hooks(hooks, as_secondary, problems),

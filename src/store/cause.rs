@@ -7,8 +7,6 @@ use segue_base::process::Fault;
 use segue_config::StoreAddress;
 use segue_core::{PeerName, Release};
 
-use crate::driver::DriverError;
-
 /// Number of keys or users that a message lists, so that it stays readable.
 const LISTED_MAX: usize = 3;
 
@@ -323,5 +321,24 @@ impl From<StepError> for DriverError {
             StepError::NotYet(cause) => Self::NotYet(cause.to_string()),
             StepError::Failed(cause) => Self::Failed(cause.to_string()),
         }
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum DriverError {
+    /// Nothing has changed, and a later call may succeed.
+    #[error("{0}")]
+    NotYet(String),
+    #[error("{0}")]
+    Failed(String),
+    /// The store wants a login, and there are no credentials.
+    #[error("{0}")]
+    NoLogin(String),
+}
+
+impl DriverError {
+    /// Returns the error of a call that needs this node's store, on a witness.
+    pub(super) fn no_store() -> Self {
+        Self::Failed("this node is a witness, which has no store to control".to_owned())
     }
 }

@@ -13,6 +13,7 @@ use segue_base::tls::Keys;
 use segue_config::{Credentials, StoreAddress};
 use segue_core::{Capabilities, Content, Held, PeerName, StreamPosition};
 
+pub use crate::cause::DriverError;
 use crate::cause::StepError;
 
 #[doc(hidden)]
@@ -258,25 +259,6 @@ pub struct Manager {
     pub epoch: u64,
     /// True if `master` is this node's store.
     pub names_own_store: bool,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum DriverError {
-    /// Nothing has changed, and a later call may succeed.
-    #[error("{0}")]
-    NotYet(String),
-    #[error("{0}")]
-    Failed(String),
-    /// The store wants a login, and there are no credentials.
-    #[error("{0}")]
-    NoLogin(String),
-}
-
-impl DriverError {
-    /// Returns the error of a call that needs this node's store, on a witness.
-    pub(super) fn no_store() -> Self {
-        Self::Failed("this node is a witness, which has no store to control".to_owned())
-    }
 }
 
 /// Controls this node's store during an upgrade. Every call can be repeated after an interruption at any point.

@@ -15,6 +15,7 @@
 //! | `shards` | what a node of a cluster waits for while others are changed |
 //! | [`state`] | the state that all sidecars agree on: registry, transaction, journal |
 //! | [`format`] | levels of the state's format, for sidecars of different releases |
+//! | `stored` | the state as JSON, with its level |
 //! | [`request`] | an operator's request, checked against the cluster |
 //! | [`forecast`] | the remaining steps, if nothing fails |
 //! | [`status`] | the upgrade as the admin API shows it |
@@ -38,6 +39,7 @@ mod shards;
 pub mod state;
 pub mod status;
 pub mod steps;
+mod stored;
 pub mod topology;
 pub mod transaction;
 

@@ -11,8 +11,7 @@ use openraft::raft::{AppendEntriesRequest, VoteRequest, VoteResponse};
 
 use super::{
     log_storage::LogStorageError,
-    member::Member,
-    membership::mesh_of,
+    member::{Member, mesh_of},
     types::{Id, LogId, Types},
 };
 

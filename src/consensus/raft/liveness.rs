@@ -1,31 +1,16 @@
-//! Liveness of the members: greets them periodically, and stores the newest status report of each.
+//! Liveness of the members: the newest heartbeat and status report of each.
 
-use std::{
-    collections::BTreeMap,
-    pin::pin,
-    sync::{Arc, atomic::Ordering::Relaxed},
-    time::Duration,
-};
+use std::{collections::BTreeMap, time::Duration};
 
 use bytes::Bytes;
 use parking_lot::{Mutex, MutexGuard};
-use tokio::{
-    sync::watch,
-    time::{Instant, MissedTickBehavior, interval},
-};
+use tokio::{sync::watch, time::Instant};
 
 use super::{
     super::RawReport,
-    client::CallError,
-    member::Member,
-    membership::ANOTHER_MESH,
-    messages::{HELLO, HELLO_TIME_MAX, Hello, REPORT, REPORT_BYTES_MAX},
+    messages::{Hello, REPORT_BYTES_MAX},
     types::Id,
 };
-
-/// Time between two status reports to a member that does not lead. It shows them to operators, and waits for one before it stops
-/// the store of an old master.
-const FOLLOWER_REPORT_PERIOD: Duration = Duration::from_secs(5);
 
 /// The last answer to a greeting and the newest report of each member. Only members of the config have an entry, which limits the
 /// memory.
@@ -109,75 +94,5 @@ impl Liveness {
 
     fn hellos(&self) -> MutexGuard<'_, BTreeMap<Id, LastHello>> {
         self.hellos.lock()
-    }
-}
-
-/// Returns the greeting of this node.
-pub fn own_hello(member: &Member) -> Hello {
-    Hello {
-        mesh: super::membership::mesh_of(&member.raft_metrics()),
-        members: member.roster.members.iter().copied().collect(),
-        voters: member.roster.voters.iter().copied().collect(),
-        incomplete: member.is_incomplete(),
-    }
-}
-
-impl Member {
-    /// Greets the sidecar at the address of a member, and records its answer.
-    async fn greet(&self, other: Id, time_max: Duration) -> Result<(), CallError> {
-        let hello = self.client.call(other, HELLO, &own_hello(self), time_max).await?;
-        self.liveness.record_hello(other, hello);
-        Ok(())
-    }
-
-    /// Returns whether the sidecar at the address of a member belongs to this mesh. It is asked if its last answer does not say
-    /// so, because it may have joined since. The caller, which waits for a heartbeat's time, is to get the answer in time.
-    pub async fn is_in_mesh(&self, other: Id, mesh: u64) -> bool {
-        let answered = || self.liveness.hello(other).is_some_and(|hello| hello.mesh == Some(mesh));
-        answered() || (self.greet(other, self.timing.heartbeat / 2).await.is_ok() && answered())
-    }
-}
-
-/// Greets another member periodically, and sends it this node's report. While it leads, it gets each new one at once, and
-/// the last one again with every greeting, so that a new leader receives it. Otherwise it gets one now and then.
-pub async fn run(member: Arc<Member>, other: Id) {
-    let mut ticks = interval(member.timing.hello);
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let mut own_report = member.liveness.own_report();
-    let mut sent_at: Option<Instant> = None;
-    loop {
-        let is_tick = {
-            let (tick, changed) = (pin!(ticks.tick()), pin!(own_report.changed()));
-            tokio::select! {
-                _ = tick => true,
-                changed = changed => changed.is_err(),
-            }
-        };
-        if is_tick {
-            match member.greet(other, HELLO_TIME_MAX).await {
-                Ok(()) => {
-                    if member.is_foreign(other)
-                        && let Some(unsaid) = member.log_throttle.allow(other.as_str(), Instant::now().into())
-                    {
-                        tracing::warn!(unsaid, "the sidecar at the address of {other} {ANOTHER_MESH}");
-                    }
-                }
-                Err(error) => tracing::debug!(%error, "a member of the mesh did not answer the greeting"),
-            }
-        }
-        let report = own_report.borrow_and_update().clone();
-        // A mesh refuses reports of sidecars that it has not admitted yet.
-        let is_admitted = member.client.mesh().load(Relaxed) != 0
-            || member.liveness.hello(other).is_none_or(|hello| hello.mesh.is_none());
-        let is_due = member.raft_metrics().current_leader == Some(other)
-            || sent_at.is_none_or(|at| at.elapsed() >= FOLLOWER_REPORT_PERIOD);
-        if let Some(report) = report.filter(|_| is_due && is_admitted) {
-            sent_at = Some(Instant::now());
-            let age_ms = Instant::now().saturating_duration_since(report.at).as_millis();
-            let path = format!("{REPORT}{age_ms}");
-            if let Err(error) = member.client.send(other, &path, report.body, HELLO_TIME_MAX).await {
-                tracing::debug!(%error, "a member of the mesh did not receive this node's status report");
-            }
-        }
     }
 }

@@ -11,8 +11,8 @@ use segue_base::log_throttle::LogThrottle;
 use tokio::time::{MissedTickBehavior, interval, timeout};
 
 use super::{
-    liveness,
-    member::{KEPT_ENTRIES, Member},
+    heartbeat,
+    member::{ANOTHER_MESH, KEPT_ENTRIES, Member, mesh_of},
     messages::Hello,
     types::{Id, Node, RaftMetrics},
 };
@@ -20,15 +20,6 @@ use super::{
 /// Largest number of entries that a new voter may lag. It receives them from the log, without a snapshot, and so does
 /// not delay the next agreement.
 const LAG_ENTRIES_MAX: u64 = KEPT_ENTRIES;
-
-/// End of a message about a sidecar that can't be a member of this mesh.
-pub const ANOTHER_MESH: &str = "belongs to another mesh: check its mesh address in [[peer]]; only if both are of one cluster, \
-                                stop one of the two sidecars, delete the folder mesh in its state.dir, and start it again";
-
-/// Returns the ID of the mesh that this node is a member of.
-pub fn mesh_of(raft: &RaftMetrics) -> Option<u64> {
-    raft.membership_config.nodes().map(|(_, node)| node.mesh).find(|mesh| *mesh != 0)
-}
 
 pub async fn run(member: Arc<Member>) {
     let mut ticks = interval(member.timing.hello);
@@ -141,7 +132,7 @@ fn names(ids: &BTreeSet<Id>) -> String {
 }
 
 fn check_same_config(member: &Member, other: Id, hello: &Hello) -> Result<(), String> {
-    let own = liveness::own_hello(member);
+    let own = heartbeat::own_hello(member);
     if (&own.members, &own.voters) == (&hello.members, &hello.voters) {
         return Ok(());
     }

@@ -3,21 +3,23 @@
 //! | module | content |
 //! |---|---|
 //! | here | [`start`], and the implementation of [`Consensus`] |
-//! | `member` | the data that a member's tasks share, and their start and end |
+//! | `member`, `lifecycle` | the data that a member's tasks share, and their start and end |
 //! | `roster` | the members and voters in the config, and the time limits |
 //! | `membership` | forms the mesh, and changes its members |
 //! | `incomplete` | elections after the loss of a disk |
 //! | `propose`, `leader_transfer` | proposals, and the transfer of the leadership |
-//! | `liveness`, `status` | greetings and status reports, and the mesh as this node sees it |
+//! | `heartbeat`, `liveness`, `status` | heartbeats and status reports, and the mesh as this node sees it |
 //! | `log_storage`, `state_machine` | the log on disk, and the agreed state |
 //! | `messages`, `client`, `network`, `server` | requests between members |
 //! | `types` | raft's types |
 //! | `library_log` | warnings of the raft library in Segue's log |
 
 mod client;
+mod heartbeat;
 mod incomplete;
 mod leader_transfer;
 mod library_log;
+mod lifecycle;
 mod liveness;
 mod log_storage;
 mod member;

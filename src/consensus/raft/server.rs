@@ -39,10 +39,9 @@ use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use super::{
     client::IDLE_MAX,
-    incomplete, liveness,
+    heartbeat, incomplete,
     log_storage::LogStorageError,
-    member::Member,
-    membership::ANOTHER_MESH,
+    member::{ANOTHER_MESH, Member},
     messages::{
         APPEND, BODY_BYTES_MAX, BODY_TIME_MAX, ELECT, HANDSHAKE_TIME_MAX, HEADER_BYTES_MAX, HELLO, Hello,
         IDLE_TIME_MAX, MESH_HEADER, NODE_HEADER, PROPOSE, Proposal, REPORT, REPORT_BYTES_MAX, SNAPSHOT,
@@ -169,7 +168,7 @@ async fn handle(
         HELLO => {
             // It is not recorded: a foreign sidecar whose config has a wrong address greets with the name of a member too.
             let _greeting: Hello = decode(&body)?;
-            encode(&liveness::own_hello(member))
+            encode(&heartbeat::own_hello(member))
         }
         PROPOSE => {
             let Proposal { entry, time_max_ms } = decode(&body)?;

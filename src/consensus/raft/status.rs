@@ -6,8 +6,7 @@ use tokio::time::{MissedTickBehavior, interval};
 
 use super::{
     super::{ConsensusStatus, MemberStatus},
-    member::Member,
-    membership,
+    member::{Member, mesh_of},
     types::RaftMetrics,
 };
 
@@ -40,7 +39,7 @@ async fn notice_renewal(member: &Member) {
 pub fn refresh(member: &Member) {
     let raft = member.raft_metrics();
     member.record_failure(&raft);
-    if let Some(mesh) = membership::mesh_of(&raft) {
+    if let Some(mesh) = mesh_of(&raft) {
         member.client.mesh().store(mesh, std::sync::atomic::Ordering::Relaxed);
     }
     let leads = member.leads(&raft);

@@ -1,0 +1,75 @@
+//! Values that several tables share.
+
+use std::{net::SocketAddr, path::Path};
+
+use segue_core::PeerName;
+
+use super::{Credentials, ReleaseSetting, Secret, StoreAddress, document::Located, problem::Problems};
+
+pub(super) const LISTEN_EXPECTED: &str = "an IP address and a port, such as \"127.0.0.1:7401\"";
+
+/// The table `[node]` or `[[peer]]`.
+#[derive(Default)]
+pub(super) struct RawStore {
+    pub id: Option<Located<PeerName>>,
+    pub store: Option<Located<StoreAddress>>,
+    pub bus_port: Option<u16>,
+    pub release: Option<Located<ReleaseSetting>>,
+    pub username: Option<Located<String>>,
+    pub password_file: Option<Located<String>>,
+    pub tls: Option<Located<bool>>,
+    /// Only in `[node]`.
+    pub number: Option<u32>,
+    /// Only in `[node]`, as the next one.
+    pub sentinel_username: Option<Located<String>>,
+    pub sentinel_password_file: Option<Located<String>>,
+    /// Only in `[[peer]]`.
+    pub dial: Option<StoreAddress>,
+    /// Only in `[[peer]]`.
+    pub mesh: Option<Located<StoreAddress>>,
+    pub witness: bool,
+}
+
+pub(super) fn listen_address(text: &str) -> Result<SocketAddr, String> {
+    text.parse().map_err(|_| format!("expected {LISTEN_EXPECTED}"))
+}
+
+pub(super) fn non_empty(text: &str) -> Result<String, &'static str> {
+    if text.is_empty() { Err("expected a string that is not empty") } else { Ok(text.to_owned()) }
+}
+
+pub(super) fn credentials(
+    username: Option<Located<String>>,
+    password_file: Option<Located<String>>,
+    password_key: &str,
+    folder: &Path,
+    problems: &mut Problems,
+) -> Option<Credentials> {
+    let Some(file) = password_file else {
+        if let Some(username) = username {
+            username.problem(problems, format!("a user name requires a password; set {password_key}"));
+        }
+        return None;
+    };
+    let password = secret(&file, "password", folder, problems)?;
+    let password_file = folder.join(&file.value);
+    Some(Credentials { username: username.map(|username| username.value), password_file, password })
+}
+
+pub(super) fn secret(
+    file: &Located<String>,
+    content: &str,
+    folder: &Path,
+    problems: &mut Problems,
+) -> Option<Secret> {
+    let path = folder.join(&file.value);
+    Secret::from_file(&path)
+        .map_err(|reason| {
+            let path = path.display();
+            file.problem(
+                problems,
+                format!("cannot read {path}: {reason}; expected a file that holds the {content}"),
+            );
+        })
+        .ok()
+}
