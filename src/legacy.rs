@@ -34,11 +34,7 @@ impl From<Start> for SidecarOptions {
             set_log_level,
         } = start;
         let probe = registry::family(protocol.name()).and_then(|family| family.probe);
-        let family = StoreFamily {
-            protocol,
-            probe,
-            driver: |options| Arc::new(segue_family_redis::RedisDriver::new(options)),
-        };
+        let family = StoreFamily { protocol, probe, driver: segue_family_redis::family().driver };
         Self { config, config_file, family, takeover, passed, notifier, program, search_path, set_log_level }
     }
 }

@@ -11,9 +11,7 @@ use parking_lot::Mutex;
 use segue_config::{Config, upgrade::DriverKind};
 use segue_core::{Protocol, Release};
 use segue_described::{Described, Diagnostic};
-use segue_family_redis::{RedisDriver, RedisProbe};
 use segue_passthrough::Passthrough;
-use segue_redis::Redis;
 use segue_store::{
     directory::{DriverOptions, NodeDirectory},
     driver::{Driver, Probe},
@@ -21,14 +19,7 @@ use segue_store::{
     no_driver::NoDriver,
 };
 
-/// A protocol and how its stores are asked and controlled.
-pub struct StoreFamily {
-    pub protocol: Arc<dyn Protocol>,
-    /// Absent where releases make no difference: no store is asked for its own.
-    pub probe: Option<Arc<dyn Probe>>,
-    /// Makes the driver that an upgrade uses unless the config says `driver = "exec"`.
-    pub driver: fn(DriverOptions) -> Arc<dyn Driver>,
-}
+pub use segue_store::family::StoreFamily;
 
 /// Descriptions of protocols that come with Segue, by their names.
 const SHIPPED: [(&str, &str); 3] = [
@@ -133,23 +124,15 @@ fn described() -> BTreeMap<String, Arc<Described>> {
 
 /// Returns all known families.
 fn families() -> Vec<StoreFamily> {
-    let redis_driver = |options| -> Arc<dyn Driver> { Arc::new(RedisDriver::new(options)) };
+    let redis = segue_family_redis::family();
     let described = described().into_values().map(|protocol| StoreFamily {
         protocol,
         probe: None,
         driver: |_| Arc::new(NoDriver),
     });
-    let mut families = vec![
-        StoreFamily {
-            protocol: Arc::new(Redis),
-            probe: Some(Arc::new(RedisProbe(Redis.capabilities()))),
-            driver: redis_driver,
-        },
-        // Its links may join stores of any kind; `driver = "redis"`, the default, fits those that answer as Redis does.
-        StoreFamily { protocol: Arc::new(Passthrough), probe: None, driver: redis_driver },
-    ];
-    families.extend(described);
-    families
+    // Its links may join stores of any kind; `driver = "redis"`, the default, fits those that answer as Redis does.
+    let passthrough = StoreFamily { protocol: Arc::new(Passthrough), probe: None, driver: redis.driver };
+    [redis, passthrough].into_iter().chain(described).collect()
 }
 
 /// Returns the family whose protocol has this name.
@@ -236,6 +219,8 @@ pub fn nearest_releases(protocol: &dyn Protocol, name: &str) -> String {
 #[cfg(test)]
 mod tests {
     use segue_config::{LinkTarget, ReleaseSetting};
+
+    use segue_redis::Redis;
 
     use super::*;
 

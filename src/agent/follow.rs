@@ -17,7 +17,7 @@ use super::{Agent, clock::UpgradeClock};
 /// Time after the end of a transaction, as this process has seen it, in which a secondary is still led to its master. Later, its
 /// operator decides whom it follows.
 const LATE_TIME_MAX: Duration = Duration::from_secs(600);
-/// Time in which sentinels that have promoted a store name it as master: they do so every 2 s.
+/// Time in which managers that have promoted a server announce it as master.
 const PROMOTION_NAMED_TIME_MAX: Duration = Duration::from_secs(5);
 
 /// Makes this node's store follow the agreed master, unless it does already. `own` is the store's newest status.

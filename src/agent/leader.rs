@@ -314,7 +314,7 @@ pub fn differ(a: &Topology, b: &Topology) -> bool {
     (&a.losses, &a.rollback_only) != (&b.losses, &b.rollback_only) || without_offsets(a) != without_offsets(b)
 }
 
-/// Detects that somebody else, such as a sentinel or an operator, made another node master than the agreed one.
+/// Detects that somebody else, such as a manager or an operator, made another node master than the agreed one.
 #[derive(Default)]
 pub struct UnexpectedMaster {
     since: Option<(PeerName, Instant)>,

@@ -1,4 +1,4 @@
-//! Which nodes host a part of a manager, such as a sentinel. One of these nodes is upgraded at a time.
+//! Which nodes host a part of a manager. One of these nodes is upgraded at a time.
 
 use std::collections::BTreeSet;
 

@@ -1,7 +1,7 @@
 //! Finds a master for a cluster whose agreed one came back as a secondary.
 //!
 //! A store that was promoted during an upgrade still has the start options of a secondary. If its machine is restarted, it
-//! follows its predecessor, which follows it: no store is master, and none would become one. Sentinels replace such a master
+//! follows its predecessor, which follows it: no store is master, and none would become one. Managers replace such a master
 //! only after half a minute. So where they watch, the sidecar of the store that they name acts before. `circle` does the same
 //! after the upgrade.
 
@@ -29,7 +29,7 @@ use super::{
 
 /// Time without a master after which the leader agrees with the others on the store that has the newest data.
 const ELECTED_AFTER: Duration = Duration::from_secs(2);
-/// Time without any master after which the agreed one is promoted. Until then, the leader can prefer another store, and sentinels
+/// Time without any master after which the agreed one is promoted. Until then, the leader can prefer another store, and managers
 /// that have begun a failover promote one.
 pub const PROMOTED_AFTER: Duration = Duration::from_secs(4);
 

@@ -1,4 +1,4 @@
-//! Measures for how long clients could not write because a master was down: what a failover by sentinels, by a cluster or by an
+//! Measures for how long clients could not write because a master was down: what a failover by a manager, by a cluster or by an
 //! operator costs them. A sidecar that moves the role itself measures its own pause.
 
 use std::{

@@ -249,7 +249,7 @@ impl Agent {
                     loading: status.loading,
                     offset: status.offset,
                     replication_id: status.replication_id.clone(),
-                    behind_bytes: master.and_then(|master| behind_bytes(&status, &master)),
+                    behind_bytes: master.and_then(|master| driver.progress(&status, &master).bytes_behind()),
                     appointed: appointed(&driver.managers()),
                     is_reserve: status.is_reserve,
                     hosts_manager: driver.hosts_manager(),
@@ -286,11 +286,6 @@ impl Agent {
             sidecar: report.sidecar.clone(),
         }
     }
-}
-
-/// Returns how far this node's store is behind its master, or `None` if their offsets can't be compared.
-pub fn behind_bytes(own: &StoreStatus, master: &StoreStatus) -> Option<u64> {
-    (own.replication_id == master.replication_id).then(|| master.offset.saturating_sub(own.offset))
 }
 
 /// Returns the newest decision by which a manager has made this node's store master.

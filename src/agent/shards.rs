@@ -35,7 +35,7 @@ const VAIN_PAUSES_MAX: u32 = 3;
 /// What this node knows of the cluster's shards.
 #[derive(Default)]
 pub struct KnownShards {
-    /// The shards as this node's store last named them, in the order of their slots. Empty without a cluster.
+    /// The shards as this node's store last named them, in the order of their key ranges. Empty without a cluster.
     shards: ArcSwap<Vec<Shard>>,
     /// The latest number of moves of the transaction's masters, and the time at which it was first seen here.
     moves: Mutex<Option<(u64, Instant)>>,
@@ -63,7 +63,7 @@ impl KnownShards {
         latest.1.elapsed() > REPORT_AGE_MAX
     }
 
-    /// Returns the number of the node's shard, from 1 on in the order of the slots.
+    /// Returns the number of the node's shard, from 1 on in the order of the key ranges.
     pub fn number_of(&self, node: &PeerName) -> Option<u32> {
         position(&self.shards.load(), node).and_then(|at| u32::try_from(at + 1).ok())
     }

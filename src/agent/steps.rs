@@ -13,18 +13,18 @@ use segue_config::{
     StoreAddress, Upgrade,
     hook::{Hook, Placeholder},
 };
-use segue_core::{Protocol, Release, Verdict};
+use segue_core::{Protocol, Release};
 use segue_hosts::hooks;
 use segue_store::{
     cause::{Cause, StepError},
-    driver::{Driver, StoreStatus},
+    driver::{DataPlan, Driver, Progress, StoreStatus},
 };
 use segue_upgrade::{
     steps::{Action, Generation},
     transaction::Transaction,
 };
 
-use super::{Agent, is_release, report::behind_bytes};
+use super::{Agent, is_release};
 
 /// Time between a hook's limit and the deadline of its step, so that the hook's output can still be reported.
 pub(super) const REPORT_TIME: Duration = Duration::from_secs(3);
@@ -206,12 +206,12 @@ impl Agent {
             return Ok(());
         };
         let master = context.driver.status_of(&store).await?;
-        if behind_bytes(own, &master).is_none() {
+        if context.driver.progress(own, &master) == Progress::Incomparable {
             return Ok(());
         }
         // This node's store is asked again after its master, so that it does not seem to be behind when it is not.
         let own = context.driver.status().await?;
-        let behind = behind_bytes(&own, &master).unwrap_or(0);
+        let behind = context.driver.progress(&own, &master).bytes_behind().unwrap_or(0);
         if behind > context.upgrade.lag_bytes_max {
             let max = context.upgrade.lag_bytes_max;
             return Err(StepError::NotYet(Cause::Lag { behind, max }));
@@ -358,7 +358,7 @@ impl Agent {
         context: &StepContext,
         run: &mut StepRun<'_>,
     ) -> Result<(), StepError> {
-        let value = |placeholder| self.placeholder_value(placeholder, &context.transaction, generation);
+        let value = |placeholder| self.placeholder_value(placeholder, context, generation);
 
         let left = self.time_left(run.action).unwrap_or_default();
         let time_max = context.upgrade.hooks.time_max.min(left.saturating_sub(REPORT_TIME).max(left / 2));
@@ -371,7 +371,7 @@ impl Agent {
     fn placeholder_value(
         &self,
         placeholder: Placeholder,
-        transaction: &Transaction,
+        StepContext { driver, transaction, .. }: &StepContext,
         generation: Generation,
     ) -> String {
         if let Some(value) = self.config().own_value(placeholder) {
@@ -383,7 +383,9 @@ impl Agent {
             Placeholder::Release => release_of(transaction, generation).to_string(),
             Placeholder::From => transaction.from.to_string(),
             Placeholder::To => transaction.to.to_string(),
-            Placeholder::Data => data_action(self.relay.protocol(), transaction, generation).to_owned(),
+            Placeholder::Data => {
+                data_action(&**driver, self.relay.protocol(), transaction, generation).to_owned()
+            }
             Placeholder::Master => master(ToString::to_string),
             Placeholder::MasterHost => master(|master| master.host().to_owned()),
             Placeholder::MasterPort => master(|master| master.port().to_string()),
@@ -416,14 +418,18 @@ impl Agent {
     }
 }
 
-/// Returns the value of `{data}`: whether the data on disk, which the other generation wrote, is kept or moved away. A store that can
-/// read everything that the other one sends can also read everything that it writes.
-fn data_action(protocol: &dyn Protocol, transaction: &Transaction, target: Generation) -> &'static str {
+/// Returns the value of `{data}`: whether the data on disk, which the other generation wrote, is kept or moved away.
+fn data_action(
+    driver: &dyn Driver,
+    protocol: &dyn Protocol,
+    transaction: &Transaction,
+    target: Generation,
+) -> &'static str {
     let reader = release_of(transaction, target);
     let writer = if target == Generation::New { &transaction.from } else { &transaction.to };
-    match protocol.verdict(writer, reader) {
-        Verdict::Same => Placeholder::KEEP,
-        Verdict::Rewrite | Verdict::Refuse(_) => Placeholder::MOVE,
+    match driver.data_plan(protocol, writer, reader) {
+        DataPlan::Keep => Placeholder::KEEP,
+        DataPlan::SetAside => Placeholder::MOVE,
     }
 }
 
@@ -460,7 +466,8 @@ mod tests {
             )
             .unwrap()
             .0;
-            let actions = [Generation::New, Generation::Old].map(|to| data_action(&Redis, &transaction, to));
+            let actions = [Generation::New, Generation::Old]
+                .map(|to| data_action(&segue_store::no_driver::NoDriver, &Redis, &transaction, to));
             assert_eq!(actions, [upgrade, rollback], "{from} to {to}");
         }
     }

@@ -261,7 +261,7 @@ pub struct PlanStatus {
     /// Managers, as in [`UpgradeStatus::managers`].
     #[serde(default)]
     pub managers: Vec<String>,
-    /// Nodes of which one is upgraded at a time although a batch has room for more, because a sentinel runs on the host of each.
+    /// Nodes of which one is upgraded at a time although a batch has room for more, because a manager runs on the host of each.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub apart: Vec<String>,
     /// Modules that the stores have and that the release `to` does not bring by itself, with their versions: `bf 20802`.

@@ -11,7 +11,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use segue_base::tls::Keys;
 use segue_config::{Credentials, StoreAddress};
-use segue_core::{Capabilities, Content, Held, PeerName, StreamPosition};
+use segue_core::{Capabilities, Content, Held, PeerName, Protocol, Release, StreamPosition, Verdict};
 
 pub use crate::cause::DriverError;
 use crate::cause::StepError;
@@ -206,10 +206,37 @@ impl StoreStatus {
     }
 }
 
+/// How a replica's position relates to its master's.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Progress {
+    /// Zero bytes means that the replica has everything.
+    Behind { bytes: u64 },
+    /// The positions belong to different histories, as on a translated link.
+    Incomparable,
+}
+
+impl Progress {
+    #[must_use]
+    pub const fn bytes_behind(self) -> Option<u64> {
+        match self {
+            Self::Behind { bytes } => Some(bytes),
+            Self::Incomparable => None,
+        }
+    }
+}
+
+/// What happens to a node's data files when its release changes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum DataPlan {
+    Keep,
+    /// The next release can't read them.
+    SetAside,
+}
+
 /// What a store tells about an upgrade in advance.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Survey {
-    /// Rights that the sidecar's user lacks, as the store grants them, such as `+replicaof`.
+    /// Rights that the sidecar's user lacks, as the store grants them.
     pub missing_rights: Vec<String>,
     /// Command by which an operator grants them.
     pub grant: String,
@@ -319,6 +346,24 @@ pub trait Driver: Send + Sync + 'static {
     /// Returns the status of another node's store, at the address by which the sidecar reaches it.
     async fn status_of(&self, store: &StoreAddress) -> Result<StoreStatus, DriverError>;
 
+    /// Compares a replica's position in the replication stream with its master's. The default suits servers that count bytes under a
+    /// replication ID.
+    fn progress(&self, replica: &StoreStatus, master: &StoreStatus) -> Progress {
+        match master.offset.saturating_sub(replica.offset) {
+            _ if replica.replication_id != master.replication_id => Progress::Incomparable,
+            bytes => Progress::Behind { bytes },
+        }
+    }
+
+    /// Decides what happens to the data files of one release before another starts. The default suits servers that can read the
+    /// files of every release whose link they can read.
+    fn data_plan(&self, protocol: &dyn Protocol, writer: &Release, reader: &Release) -> DataPlan {
+        match protocol.verdict(writer, reader) {
+            Verdict::Same => DataPlan::Keep,
+            Verdict::Rewrite | Verdict::Refuse(_) => DataPlan::SetAside,
+        }
+    }
+
     /// Makes this node's store follow `master`, unless it does already. Returns `Some` if it was a master until then.
     async fn follow(&self, master: &StoreAddress) -> Result<Option<Demoted>, DriverError>;
 
@@ -359,7 +404,7 @@ pub trait Driver: Send + Sync + 'static {
         Vec::new()
     }
 
-    /// Sets the login for managers that ask for one, such as sentinels with a password.
+    /// Sets the login for managers that ask for one.
     fn set_manager_login(&self, _login: Option<&Credentials>) {}
 
     /// Finds out at once who else decides which store is master, for a process in which [`Driver::watch_managers`] does not
@@ -368,7 +413,7 @@ pub trait Driver: Send + Sync + 'static {
         Ok(Vec::new())
     }
 
-    /// Names a part of a manager that was there lately and is not now, or not since a moment: a sentinel that is being upgraded,
+    /// Names a part of a manager that was there lately and is not now, or not since a moment: one that is being upgraded,
     /// or all of them. Tells an operator how to go on.
     fn silent_manager(&self, _since: Option<Instant>) -> Option<String> {
         None
@@ -411,7 +456,7 @@ pub trait Driver: Send + Sync + 'static {
     async fn compare(&self, master: &StoreAddress, keys: usize) -> Result<Vec<String>, DriverError>;
 }
 
-/// A master that has slots, and the replicas that follow it.
+/// A master that owns keys, and the replicas that follow it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Shard {
     pub master: PeerName,
@@ -436,7 +481,7 @@ pub struct ClusterLimits {
 /// is master, and is only asked to move the role.
 #[async_trait]
 pub trait ClusterDriver: Send + Sync {
-    /// Returns the shards that these nodes form, in the order of their slots. Returns none if this node's store is not a node
+    /// Returns the shards that these nodes form, in the order of their key ranges. Returns none if this node's store is not a node
     /// of a cluster. `nodes` includes this one. A node that has never answered is left out.
     async fn shards(&self, nodes: &[ClusterNode]) -> Result<Vec<Shard>, DriverError>;
 

@@ -7,6 +7,7 @@ pub mod config_file;
 pub mod directory;
 pub mod driver;
 pub mod exec;
+pub mod family;
 mod legacy;
 pub mod master_finder;
 pub mod no_driver;

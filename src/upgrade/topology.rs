@@ -61,7 +61,7 @@ pub struct NodeView {
     /// own.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub shard: Option<u32>,
-    /// True if a part of a manager, such as a sentinel, runs on the node's host. It may be restarted with the store.
+    /// True if a part of a manager runs on the node's host. It may be restarted with the store.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub hosts_manager: bool,
 }

@@ -36,7 +36,7 @@ pub struct Files {
     pub ca: PathBuf,
 }
 
-/// Policy for certificates of dialers, like `tls-auth-clients` of Redis.
+/// Policy for certificates of dialers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AuthClients {
     Yes,

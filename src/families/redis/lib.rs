@@ -28,6 +28,12 @@ mod switchover;
 mod wording;
 mod write_refusal;
 
+use std::sync::Arc;
+
+use segue_core::Protocol;
+use segue_redis::Redis;
+use segue_store::family::StoreFamily;
+
 pub use connection::same_address;
 pub use driver::RedisDriver;
 pub use fuzz::fuzz_answer;
@@ -36,3 +42,13 @@ pub use wording::WORDING;
 
 #[doc(hidden)]
 pub use crate::legacy::*;
+
+/// Returns the family of Redis, Valkey and Redict.
+#[must_use]
+pub fn family() -> StoreFamily {
+    StoreFamily {
+        protocol: Arc::new(Redis),
+        probe: Some(Arc::new(RedisProbe(Redis.capabilities()))),
+        driver: |options| Arc::new(RedisDriver::new(options)),
+    }
+}
