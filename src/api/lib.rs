@@ -5,6 +5,11 @@
 //!
 //! Internal crate. It may depend on `segue-core` and serde. It does no I/O, because the planner uses it.
 
+#![cfg_attr(
+    not(test),
+    deny(clippy::disallowed_methods, clippy::disallowed_types, clippy::iter_over_hash_type)
+)]
+
 pub mod agreement;
 pub mod code;
 pub mod strategy;

@@ -25,6 +25,11 @@
 //!
 //! Internal crate. It may depend on `api` and `segue-core` only.
 
+#![cfg_attr(
+    not(test),
+    deny(clippy::disallowed_methods, clippy::disallowed_types, clippy::iter_over_hash_type)
+)]
+
 mod finalize;
 pub mod forecast;
 pub mod format;

@@ -307,6 +307,7 @@ impl Transaction {
     }
 
     #[cfg(any(test, feature = "fixtures"))]
+    #[allow(clippy::unwrap_used, reason = "only tests call it")]
     pub fn keep_down(&mut self, node: &PeerName) {
         let steps = Step::sequence(Generation::New);
         let done = steps.iter().position(|step| *step == Step::Install).unwrap();

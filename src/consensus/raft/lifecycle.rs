@@ -19,7 +19,7 @@ use super::{
     MeshError, RaftOptions,
     client::Client,
     heartbeat,
-    liveness::{self, Liveness},
+    liveness::Liveness,
     log_storage::LogStorage,
     member::{KEPT_ENTRIES, Member},
     membership,

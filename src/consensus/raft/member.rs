@@ -16,7 +16,7 @@ use super::{
     super::ConsensusStatus,
     Metrics,
     client::Client,
-    liveness::{self, Liveness},
+    liveness::Liveness,
     log_storage::LogStorage,
     roster::{Roster, Timing},
     types::{Id, LogId, Raft, RaftMetrics},

@@ -18,6 +18,11 @@
 //! | [`tap`] | [`TappedMessage`]: a message before and after its translation |
 //! | [`buffer`] | the memory of buffers that are used again |
 
+#![cfg_attr(
+    not(test),
+    deny(clippy::disallowed_methods, clippy::disallowed_types, clippy::iter_over_hash_type)
+)]
+
 pub mod buffer;
 pub mod capabilities;
 pub mod change;

@@ -19,6 +19,11 @@
 //! | `decode`, `remark` | the messages of captures, for people |
 //! | `show` | what a pair of releases does to each message |
 
+#![cfg_attr(
+    not(test),
+    deny(clippy::disallowed_methods, clippy::disallowed_types, clippy::iter_over_hash_type)
+)]
+
 mod checksum;
 mod compile;
 mod constants;

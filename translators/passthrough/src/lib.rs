@@ -2,6 +2,11 @@
 //!
 //! Passthrough never inspects a byte, not even the first one, so that either end may send first.
 
+#![cfg_attr(
+    not(test),
+    deny(clippy::disallowed_methods, clippy::disallowed_types, clippy::iter_over_hash_type)
+)]
+
 use bytes::BytesMut;
 use segue_core::{
     Answer, Effect, Effects, Fault, Flow, Hints, Limits, Note, Protocol, Release, Session, Side, Verdict,

@@ -25,6 +25,11 @@
 //! Sources: the Redis serialization protocol, `replication.c` and `rdb.c` of the releases from Redis 5.0 on,
 //! and the observed traffic of their servers.
 
+#![cfg_attr(
+    not(test),
+    deny(clippy::disallowed_methods, clippy::disallowed_types, clippy::iter_over_hash_type)
+)]
+
 pub mod aof;
 mod bus;
 pub mod capabilities;

@@ -177,6 +177,7 @@ impl MissingKeys {
         }
     }
 
+    #[allow(clippy::iter_over_hash_type, clippy::disallowed_methods, reason = "only a set and a sum result")]
     fn on_all_keys(&mut self, name: &[u8], command: &Command) {
         let swapped = [1, 2].map(|at| command.get(at).and_then(|db| databases::number(db)));
         let selected = self.db;
