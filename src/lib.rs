@@ -34,6 +34,12 @@ pub mod upgrade {
 
 /// Access to the servers of the cluster.
 pub mod stores {
-    pub use segue_family_redis as redis;
     pub use segue_store::*;
+
+    /// The probe and the driver of Redis, Valkey and Redict.
+    pub mod redis {
+        #[doc(hidden)]
+        pub use segue_family_redis::legacy::*;
+        pub use segue_family_redis::{RedisDriver, RedisProbe, fuzz_answer, rehearsal, same_address};
+    }
 }

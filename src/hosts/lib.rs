@@ -1,4 +1,4 @@
-//! How a server process is stopped, replaced and started.
+//! Stops, replaces and starts server processes.
 //!
 //! Internal crate. It may depend on `store` and the crates below it, but on no server family.
 

@@ -15,7 +15,8 @@ mod fuzz;
 mod info;
 pub mod init;
 pub mod leave;
-mod legacy;
+#[doc(hidden)]
+pub mod legacy;
 mod probe;
 pub mod rehearsal;
 pub mod rehearse;
@@ -39,9 +40,6 @@ pub use driver::RedisDriver;
 pub use fuzz::fuzz_answer;
 pub use probe::RedisProbe;
 pub use wording::WORDING;
-
-#[doc(hidden)]
-pub use crate::legacy::*;
 
 /// Returns the family of Redis, Valkey and Redict.
 #[must_use]
