@@ -492,4 +492,17 @@ mod tests {
         assert_eq!(noted, Noted { group: 4242, started: 1_234_567 });
         assert_eq!(serde_json::to_string(&noted).unwrap(), stored);
     }
+
+    #[tokio::test]
+    async fn the_kind_of_a_failure_does_not_depend_on_the_output() {
+        for (script, time_max, fault) in [
+            ("true", LONG, None),
+            ("echo cannot run x; exit 1", LONG, Some(Fault::Failed)),
+            ("sleep 60", Duration::from_millis(10), Some(Fault::TimedOut)),
+        ] {
+            let arguments = ["-c".to_owned(), script.to_owned()];
+            assert_eq!(run_with("sh", &arguments, time_max, None).await.1, fault, "{script}");
+        }
+        assert_eq!(run_with("/nowhere/hook", &[], LONG, None).await.1, Some(Fault::NotStarted));
+    }
 }
