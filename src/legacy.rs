@@ -2,16 +2,52 @@
 
 use std::{ffi::OsString, net::TcpListener, path::PathBuf, sync::Arc};
 
+use segue_config::Config;
+use segue_core::Protocol;
+use segue_family_redis::RedisDriver;
+use segue_store::{
+    directory::{DriverOptions, NodeDirectory},
+    driver::{Driver, Probe},
+    no_driver::NoDriver,
+};
+
 use crate::{
-    registry::{self, StoreFamily},
+    registry,
     sidecar::{Notifier, Program, SetLogLevel, SidecarOptions},
 };
 
+/// The protocol, the probe and the driver of a kind of server, as [`SidecarOptions`] takes them.
+pub struct StoreFamily {
+    pub protocol: Arc<dyn Protocol>,
+    pub probe: Option<Arc<dyn Probe>>,
+    pub driver: fn(DriverOptions) -> Arc<dyn Driver>,
+}
+
+/// Returns the family whose protocol has this name.
+pub fn family(protocol: &str) -> Option<StoreFamily> {
+    let family = registry::find(protocol)?;
+    let driver = if registry::is_described(protocol) { |_| Arc::new(NoDriver) as _ } else { redis_driver };
+    Some(StoreFamily { protocol: family.protocol(), probe: family.probe(), driver })
+}
+
+fn redis_driver(options: DriverOptions) -> Arc<dyn Driver> {
+    Arc::new(RedisDriver::new(options))
+}
+
+/// Returns the driver of the node's store, or `None` for a witness. `program` is as in [`DriverOptions`].
+pub fn driver(
+    config: &Config,
+    directory: Arc<NodeDirectory>,
+    program: Option<PathBuf>,
+) -> Option<Arc<dyn Driver>> {
+    Some(Arc::new(registry::store(config, directory, program)?))
+}
+
 /// The former [`SidecarOptions`], with a protocol in place of a family.
 pub struct Start {
-    pub config: segue_config::Config,
+    pub config: Config,
     pub config_file: PathBuf,
-    pub protocol: Arc<dyn segue_core::Protocol>,
+    pub protocol: Arc<dyn Protocol>,
     pub takeover: bool,
     pub passed: Vec<TcpListener>,
     pub notifier: Notifier,
@@ -33,8 +69,8 @@ impl From<Start> for SidecarOptions {
             search_path,
             set_log_level,
         } = start;
-        let probe = registry::family(protocol.name()).and_then(|family| family.probe);
-        let family = StoreFamily { protocol, probe, driver: segue_family_redis::family().driver };
+        let probe = family(protocol.name()).and_then(|family| family.probe);
+        let family = StoreFamily { protocol, probe, driver: redis_driver };
         Self { config, config_file, family, takeover, passed, notifier, program, search_path, set_log_level }
     }
 }

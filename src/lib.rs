@@ -34,7 +34,7 @@ pub mod upgrade {
 
 /// Access to the servers of the cluster.
 pub mod stores {
-    pub use segue_store::*;
+    pub use segue_store::{config_file, directory, driver, exec, master_finder, no_driver};
 
     /// The probe and the driver of Redis, Valkey and Redict.
     pub mod redis {

@@ -11,15 +11,18 @@ use parking_lot::Mutex;
 use segue_config::{Config, upgrade::DriverKind};
 use segue_core::{Protocol, Release};
 use segue_described::{Described, Diagnostic};
+use segue_family_redis::RedisFamily;
 use segue_passthrough::Passthrough;
 use segue_store::{
+    control::Store,
     directory::{DriverOptions, NodeDirectory},
-    driver::{Driver, Probe},
+    driver::Probe,
     exec::{ExecDriver, ExecProbe},
+    family::{Family, Wording},
     no_driver::NoDriver,
 };
 
-pub use segue_store::family::StoreFamily;
+pub use crate::legacy::{StoreFamily, driver, family};
 
 /// Descriptions of protocols that come with Segue, by their names.
 const SHIPPED: [(&str, &str); 3] = [
@@ -122,37 +125,74 @@ fn described() -> BTreeMap<String, Arc<Described>> {
     DESCRIBED.lock().clone()
 }
 
-/// Returns all known families.
-fn families() -> Vec<StoreFamily> {
-    let redis = segue_family_redis::family();
-    let described = described().into_values().map(|protocol| StoreFamily {
-        protocol,
-        probe: None,
-        driver: |_| Arc::new(NoDriver),
-    });
-    // Its links may join stores of any kind; `driver = "redis"`, the default, fits those that answer as Redis does.
-    let passthrough = StoreFamily { protocol: Arc::new(Passthrough), probe: None, driver: redis.driver };
-    [redis, passthrough].into_iter().chain(described).collect()
+/// Links that are copied unchanged may join servers of any kind. `driver = "redis"`, the default, fits those that answer as Redis
+/// does.
+struct PassthroughFamily;
+
+impl Family for PassthroughFamily {
+    fn protocol(&self) -> Arc<dyn Protocol> {
+        Arc::new(Passthrough)
+    }
+
+    fn probe(&self) -> Option<Arc<dyn Probe>> {
+        None
+    }
+
+    fn connect(&self, options: DriverOptions) -> Arc<dyn Store> {
+        RedisFamily.connect(options)
+    }
+
+    fn wording(&self) -> Wording {
+        RedisFamily.wording()
+    }
+}
+
+/// Servers of a described protocol, which only the operator's commands can control.
+struct DescribedFamily(Arc<Described>);
+
+impl Family for DescribedFamily {
+    fn protocol(&self) -> Arc<dyn Protocol> {
+        self.0.clone()
+    }
+
+    fn probe(&self) -> Option<Arc<dyn Probe>> {
+        None
+    }
+
+    fn connect(&self, _: DriverOptions) -> Arc<dyn Store> {
+        Arc::new(NoDriver)
+    }
+
+    fn wording(&self) -> Wording {
+        Wording::default()
+    }
+}
+
+fn families() -> impl Iterator<Item = Box<dyn Family>> {
+    let built_in: [Box<dyn Family>; 2] = [Box::new(RedisFamily), Box::new(PassthroughFamily)];
+    built_in
+        .into_iter()
+        .chain(described().into_values().map(|protocol| Box::new(DescribedFamily(protocol)) as _))
 }
 
 /// Returns the family whose protocol has this name.
-pub fn family(protocol: &str) -> Option<StoreFamily> {
-    families().into_iter().find(|family| family.protocol.name() == protocol)
+pub(crate) fn find(protocol: &str) -> Option<Box<dyn Family>> {
+    families().find(|family| family.protocol().name() == protocol)
 }
 
 /// Returns the driver that an upgrade uses for the node's store, or `None` for a witness. `program` is as in
 /// [`DriverOptions`].
-pub fn driver(
+pub(crate) fn store(
     config: &Config,
     directory: Arc<NodeDirectory>,
     program: Option<PathBuf>,
-) -> Option<Arc<dyn Driver>> {
+) -> Option<Arc<dyn Store>> {
     config.node.store.as_ref()?;
     match config.upgrade.as_ref().map(|upgrade| &upgrade.driver) {
         None | Some(DriverKind::BuiltIn) => {
             let options = DriverOptions { directory, state_dir: config.state.dir.clone(), program };
-            let driver = (family(&config.node.protocol)?.driver)(options);
-            driver.set_manager_login(config.node.sentinel_login.as_ref());
+            let driver = find(&config.node.protocol)?.connect(options);
+            driver.managers().set_login(config.node.sentinel_login.as_ref());
             Some(driver)
         }
         Some(DriverKind::Exec(commands)) => {
@@ -176,12 +216,12 @@ pub fn probe(config: &Config, of_family: Option<Arc<dyn Probe>>) -> Option<Arc<d
 
 /// Returns every protocol that a config may name.
 pub fn protocols() -> Vec<Arc<dyn Protocol>> {
-    families().into_iter().map(|family| family.protocol).collect()
+    families().map(|family| family.protocol()).collect()
 }
 
 /// Returns the protocol with this name.
 pub fn protocol(name: &str) -> Option<Arc<dyn Protocol>> {
-    family(name).map(|family| family.protocol)
+    find(name).map(|family| family.protocol())
 }
 
 /// Number of known releases that are suggested for an unknown one.

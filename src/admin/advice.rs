@@ -2,13 +2,18 @@
 
 /// Returns the remedy for a refused link, by its reason and the detail that the sidecar reports.
 pub(crate) fn for_refused_link(reason: &str, detail: &str) -> Option<&'static str> {
-    // The detail of a loss begins as `redis-6.0 cannot represent vector-set: …`.
-    let kind = detail.split_once(" cannot represent ").and_then(|(_, loss)| loss.split(':').next());
-    kind.filter(|_| reason == "loss").and_then(for_refused_loss).or_else(|| for_refusal(reason))
+    let kind = loss_kind(detail).filter(|_| reason == "loss");
+    kind.and_then(for_refused_loss).or_else(|| for_refusal(reason))
+}
+
+/// Returns the kind of a refused loss. The released API has no field for it, so the form of the detail is frozen:
+/// `redis-6.0 cannot represent vector-set: …`.
+fn loss_kind(detail: &str) -> Option<&str> {
+    detail.split_once(" cannot represent ")?.1.split(':').next()
 }
 
 /// Returns the remedy for a link that was refused because of a loss, if deleting a key is not the best one.
-fn for_refused_loss(kind: &str) -> Option<&'static str> {
+pub(crate) fn for_refused_loss(kind: &str) -> Option<&'static str> {
     Some(match kind {
         "database" => {
             "delete the keys in that database on the master (FLUSHDB), or configure the replica with as many databases \

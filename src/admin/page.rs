@@ -76,7 +76,7 @@ impl Tables {
         let (mut releases, mut rules) = (BTreeMap::new(), BTreeMap::new());
         let (mut refused_losses, mut losses) = (BTreeMap::new(), BTreeMap::new());
         let mut add = |kind: &'static str| {
-            let refused = advice::for_refused_link("loss", &format!("the replica cannot represent {kind}: "));
+            let refused = advice::for_refused_loss(kind).or_else(|| advice::for_refusal("loss"));
             refused_losses.extend(refused.map(|remedy| (kind, remedy)));
             losses.extend(advice::for_loss(kind).map(|remedy| (kind, remedy)));
         };

@@ -11,7 +11,10 @@ use std::{
 
 use parking_lot::Mutex;
 use segue_core::PeerName;
-use segue_store::driver::{Driver, DriverError, StoreStatus};
+use segue_store::{
+    control::Store,
+    driver::{DriverError, StoreStatus},
+};
 use segue_upgrade::state::State;
 
 use super::{
@@ -76,7 +79,7 @@ impl Agent {
     /// Ends a circle of stores after an upgrade: the one with the newest data becomes master, and the others follow it.
     pub(super) async fn end_circle(
         &self,
-        driver: &dyn Driver,
+        driver: &dyn Store,
         state: &State,
         own: &StoreStatus,
     ) -> Result<(), DriverError> {
@@ -92,7 +95,7 @@ impl Agent {
         let follows = followed(&reports, Duration::MAX);
         let lasts = self.circle.is_there.note(leads_to_circle(&self.node, &follows)).unwrap_or_default();
         self.masterless.set_waits_for(None);
-        let is_named = name_own_store(&driver.managers());
+        let is_named = name_own_store(&driver.managers().known());
         if is_named == Some(false) {
             return Ok(());
         }
@@ -134,15 +137,15 @@ impl Agent {
             self.masterless.set_waits_for(tells.then(|| missing.clone()));
             return Ok(());
         }
-        let positions = loaded.iter().map(|(node, status)| (*node, &*status.replication_id, status.offset));
+        let positions = loaded.iter().map(|(node, status)| (*node, status.position()));
         let last_master = state.transaction.as_ref().and_then(|ended| ended.topology.master());
         let preferred = if is_named.is_some() { Some(&self.node) } else { last_master };
-        let newest = newest_of(&positions.collect::<Vec<_>>(), preferred)
-            .filter(|newest| *newest == self.node || is_named.is_some());
+        let newest =
+            newest_of(positions, preferred).filter(|newest| *newest == self.node || is_named.is_some());
         if let Some(newest) = newest
             && self.can_agree().await
             && is_possible(&self.state())
-            && name_own_store(&driver.managers()) != Some(false)
+            && name_own_store(&driver.managers().known()) != Some(false)
         {
             self.appoint(driver, &newest).await?;
             self.circle.end();

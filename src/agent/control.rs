@@ -6,6 +6,7 @@ use async_trait::async_trait;
 use segue_api::upgrade::UpgradeNode;
 use segue_consensus::{ConsensusStatus, ProposeError};
 use segue_core::{PeerName, Release};
+use segue_store::driver::JOIN_REMEDY;
 use segue_upgrade::{
     format,
     plan::Command,
@@ -114,7 +115,8 @@ impl UpgradeControl for Agent {
         let mut topology =
             if status.leads { self.observed_topology(&state) } else { registered_topology(&state, &status) };
         shards::place(&mut topology, &self.shards.get(), None);
-        shards::check_placed(&topology)?;
+        let cluster = self.driver.as_ref().and_then(|driver| driver.cluster());
+        shards::check_placed(&topology, cluster.map_or(JOIN_REMEDY, |cluster| cluster.join_remedy()))?;
         // The level rises when an upgrade starts, if all members know it.
         let members = self.members(&state);
         if state.format >= format::MANAGERS || state.too_old_for(format::MANAGERS, &members).is_none() {
@@ -138,7 +140,7 @@ impl UpgradeControl for Agent {
     }
 
     fn managers(&self) -> Vec<String> {
-        let managers = self.driver.as_ref().map(|driver| driver.managers()).unwrap_or_default();
+        let managers = self.driver.as_ref().map(|driver| driver.managers().known()).unwrap_or_default();
         managers.into_iter().map(|manager| manager.description).collect()
     }
 

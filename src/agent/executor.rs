@@ -178,7 +178,7 @@ impl Agent {
             return Err(StepError::not_yet("the upgrade is over"));
         };
         // A reload may have changed it.
-        driver.set_manager_login(self.config().node.sentinel_login.as_ref());
+        driver.managers().set_login(self.config().node.sentinel_login.as_ref());
         Ok(StepContext { driver, upgrade, transaction })
     }
 

@@ -9,7 +9,10 @@ use std::{
 use parking_lot::Mutex;
 use segue_config::StoreAddress;
 use segue_core::PeerName;
-use segue_store::driver::{Demoted, Driver, DriverError, StoreStatus};
+use segue_store::{
+    control::Store,
+    driver::{Demoted, DriverError, StoreStatus},
+};
 use segue_upgrade::{state::State, transaction::Transaction};
 
 use super::{Agent, clock::UpgradeClock};
@@ -33,7 +36,7 @@ pub async fn follow_agreed(agent: &Agent, own: &StoreStatus) {
 
 async fn try_follow(
     agent: &Agent,
-    driver: &dyn Driver,
+    driver: &dyn Store,
     state: &State,
     own: &StoreStatus,
 ) -> Result<(), DriverError> {
@@ -66,12 +69,12 @@ async fn try_follow(
         return Ok(());
     }
     // A manager's decision is not undone. The leader adopts it.
-    if driver.managers().iter().any(|manager| {
+    if driver.managers().known().iter().any(|manager| {
         manager.names_own_store || !own.is_master && own.follows.as_ref() == Some(&manager.master)
     }) {
         return Ok(());
     }
-    if !driver.managers().is_empty() && may_be_promoted(unagreed_time) {
+    if !driver.managers().known().is_empty() && may_be_promoted(unagreed_time) {
         return Ok(());
     }
     // A store that is no master itself, or doesn't answer, must not be followed.
@@ -140,7 +143,7 @@ impl Agent {
     /// as a master. Returns true if that was necessary.
     pub(super) async fn yield_role(
         &self,
-        driver: &dyn Driver,
+        driver: &dyn Store,
         running: &Transaction,
         own: &StoreStatus,
     ) -> Result<bool, DriverError> {
@@ -162,7 +165,7 @@ impl Agent {
     /// and counted.
     pub(super) async fn follow(
         &self,
-        driver: &dyn Driver,
+        driver: &dyn Store,
         master: &PeerName,
         dial: &StoreAddress,
     ) -> Result<(), DriverError> {

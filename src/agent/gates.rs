@@ -32,7 +32,7 @@ impl Agent {
         pass(self.full_disk(upgrade))?;
         // The parts of a manager are often upgraded with the stores, and only a majority could replace a master that dies.
         let hook_ended_at = if gate == Step::GateAfter { self.hook_ended_at() } else { None };
-        pass(driver.silent_manager(hook_ended_at).map(|why| Cause::Family(Code::GateManager, why)))?;
+        pass(driver.managers().silent(hook_ended_at).map(|why| Cause::Family(Code::GateManager, why)))?;
         self.check_shards(context, gate).await?;
         let master = transaction.topology.master_of(&self.node);
         let is_master = master == Some(&self.node);

@@ -249,7 +249,7 @@ pub fn topology(reports: &[ReceivedReport], state: &State, lag_bytes_max: u64, n
         let fresh = store.filter(|(store, is_fresh)| *is_fresh && store.error.is_none());
         let position = u32::try_from(position).unwrap_or(u32::MAX);
         let is_comparable = |store: &StoreReport| {
-            master.is_none_or(|(master, _)| master.replication_id == store.replication_id)
+            master.is_none_or(|(master, _)| master.position().shares_history(&store.position()))
         };
         let view = NodeView {
             number: store
@@ -269,7 +269,7 @@ pub fn topology(reports: &[ReceivedReport], state: &State, lag_bytes_max: u64, n
             // The highest offset is elected, so that a reserve becomes master only if there is no other secondary.
             offset: fresh
                 .filter(|(store, _)| is_comparable(store) && !store.is_reserve)
-                .map_or(0, |(store, _)| store.offset),
+                .map_or(0, |(store, _)| store.position().rank()),
             shard: before.and_then(|before| before.shard),
             hosts_manager: false,
         };

@@ -1,17 +1,38 @@
 //! Names from earlier releases of the Rust API.
 
-use std::{io, path::Path};
+use std::{ffi::OsString, io, path::Path, sync::Arc};
 
 use segue_api::RefusalStatus;
 use segue_config::{Config, Upgrade};
-use segue_consensus::ConsensusStatus;
+use segue_consensus::{Consensus, ConsensusStatus};
+use segue_relay::RelayContext;
 use segue_store::{
     cause::Cause,
     driver::{Driver, StoreStatus},
+    legacy::Foreign,
 };
-use segue_upgrade::{steps::Step, transaction::Transaction};
+use segue_upgrade::{state::State, steps::Step, transaction::Transaction};
 
-use crate::{gates, preflight};
+use crate::{Agent, AgentParts, Metrics, gates, loss_counter::LossCounters, preflight};
+
+/// The released form of [`AgentParts`].
+pub struct AgentOptions {
+    pub relay: Arc<RelayContext>,
+    pub consensus: Arc<dyn Consensus<State>>,
+    pub driver: Option<Arc<dyn Driver>>,
+    pub search_path: Option<OsString>,
+    pub losses: Arc<LossCounters>,
+    pub metrics: Metrics,
+}
+
+impl Agent {
+    #[must_use]
+    pub fn new(options: AgentOptions) -> Arc<Self> {
+        let AgentOptions { relay, consensus, driver, search_path, losses, metrics } = options;
+        let driver = driver.map(|driver| Arc::new(Foreign(driver)) as _);
+        Self::with(AgentParts { relay, consensus, driver, search_path, losses, metrics })
+    }
+}
 
 fn text(cause: Option<Cause>) -> Option<String> {
     cause.as_ref().map(Cause::to_string)
@@ -49,7 +70,7 @@ pub fn full_disk(state_dir: &Path, upgrade: &Upgrade) -> Option<String> {
 
 #[deprecated = "the agent reports typed causes"]
 pub async fn check_announced(config: &Config, driver: &dyn Driver, is_watched: bool) -> Result<(), String> {
-    preflight::check_address(config, driver, is_watched).await.map_err(|cause| cause.to_string())
+    preflight::check_address(config, &Foreign(driver), is_watched).await.map_err(|cause| cause.to_string())
 }
 
 #[doc(hidden)]

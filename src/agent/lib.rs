@@ -77,7 +77,7 @@ use segue_config::{Config, StoreAddress};
 use segue_consensus::{Consensus, ProposeError};
 use segue_core::{PeerName, Release};
 use segue_relay::RelayContext;
-use segue_store::driver::{Driver, StoreStatus};
+use segue_store::{control::Store, driver::StoreStatus};
 use segue_upgrade::{
     state::{Entry, EntryResponse, State},
     steps::{Action, Timestamp},
@@ -93,6 +93,7 @@ use clock::UpgradeClock;
 use finalize::Reconnecting;
 use follow::SeenEnd;
 use lasting::Lasting;
+pub use legacy::AgentOptions;
 use loss_counter::LossCounters;
 use master_moved::NewMasterRecord;
 use masterless::Masterless;
@@ -106,11 +107,12 @@ use switchover_record::SwitchoverRecord;
 const PERIOD: Duration = Duration::from_secs(1);
 
 /// Everything that an [`Agent`] needs from the rest of the sidecar.
-pub struct AgentOptions {
+#[doc(hidden)]
+pub struct AgentParts {
     pub relay: Arc<RelayContext>,
     pub consensus: Arc<dyn Consensus<State>>,
     /// `None` for a witness.
-    pub driver: Option<Arc<dyn Driver>>,
+    pub driver: Option<Arc<dyn Store>>,
     /// `PATH`, where the programs of hooks are looked up.
     pub search_path: Option<OsString>,
     pub losses: Arc<LossCounters>,
@@ -121,7 +123,7 @@ pub struct Agent {
     node: PeerName,
     relay: Arc<RelayContext>,
     consensus: Arc<dyn Consensus<State>>,
-    driver: Option<Arc<dyn Driver>>,
+    driver: Option<Arc<dyn Store>>,
     search_path: Option<OsString>,
     losses: Arc<LossCounters>,
     reconnecting: Mutex<Reconnecting>,
@@ -152,8 +154,9 @@ pub struct Agent {
 
 impl Agent {
     #[must_use]
-    pub fn new(options: AgentOptions) -> Arc<Self> {
-        let AgentOptions { relay, consensus, driver, search_path, losses, metrics } = options;
+    #[doc(hidden)]
+    pub fn with(parts: AgentParts) -> Arc<Self> {
+        let AgentParts { relay, consensus, driver, search_path, losses, metrics } = parts;
         let config = relay.config();
         Arc::new(Self {
             node: config.node.id.clone(),
@@ -195,7 +198,7 @@ impl Agent {
         tasks.spawn(until(stop.clone(), master_moved::run(self.clone())));
         if let Some(driver) = self.driver.clone() {
             let agent = self.clone();
-            tasks.spawn(until(stop.clone(), async move { driver.watch_managers(&*agent).await }));
+            tasks.spawn(until(stop.clone(), async move { driver.managers().watch(&*agent).await }));
         }
         tasks.spawn(until(stop, executor::run(self.clone())));
         while let Some(ended) = tasks.join_next().await {

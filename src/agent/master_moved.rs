@@ -300,8 +300,10 @@ impl Agent {
             None if transaction.topology.master_moves > 0 && upgrade.hooks.master_moved.is_some() => {
                 let now = driver.status_of(&self.store_of(master)?).await.ok();
                 let reported = report.store.as_ref().filter(|store| store.is_master);
-                let reported_id = reported.map(|store| &store.replication_id);
-                if reported_id.is_some() && reported_id == now.as_ref().map(|now| &now.replication_id) {
+                if reported
+                    .zip(now)
+                    .is_some_and(|(reported, now)| reported.position().shares_history(&now.position()))
+                {
                     return None;
                 }
                 "its sidecar has not told yet whether the hook master_moved has ended".to_owned()

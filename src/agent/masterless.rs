@@ -5,10 +5,7 @@
 //! only after half a minute. So where they watch, the sidecar of the store that they name acts before. `circle` does the same
 //! after the upgrade.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    time::Duration,
-};
+use std::{collections::BTreeSet, time::Duration};
 
 use async_trait::async_trait;
 use parking_lot::Mutex;
@@ -16,7 +13,9 @@ use segue_api::upgrade::NodeProblem;
 use segue_core::PeerName;
 use segue_store::{
     cause::Cause,
-    driver::{Driver, DriverError, Manager, StoreStatus, Switchover, SwitchoverControl},
+    control::Store,
+    driver::{DriverError, Manager, StoreStatus, Switchover, SwitchoverControl},
+    position::Position,
 };
 use segue_upgrade::{state::Entry, transaction::Transaction};
 use tokio::time::timeout;
@@ -77,8 +76,7 @@ fn newest_secondary(reports: &[ReceivedReport], running: &Transaction) -> Option
     if running.is_moving_master() || is_managed || has_master || missing(running, &nodes).is_some() {
         return None;
     }
-    let positions = loaded.iter().map(|(node, store)| (*node, &*store.replication_id, store.offset));
-    newest_of(&positions.collect::<Vec<_>>(), None)
+    newest_of(loaded.iter().map(|(node, store)| (*node, store.position())), None)
 }
 
 /// Returns a node that may be master or have newer data than those that answer. The upgrade stops a store while its master and the
@@ -91,17 +89,14 @@ fn missing<'t>(running: &'t Transaction, answering: &[&PeerName]) -> Option<&'t 
     silent.find(|node| !has_replacement || is_master(node) || !running.keeps_down(node))
 }
 
-/// Returns the node with the newest data, given the replication ID and the offset of each. Of several, it is the preferred one.
-pub fn newest_of(stores: &[(&PeerName, &str, u64)], preferred: Option<&PeerName>) -> Option<PeerName> {
-    // A store that has lost its data begins a replication ID of its own. Offsets of different IDs can't be compared.
-    let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
-    for (_, id, _) in stores {
-        *counts.entry(id).or_default() += 1;
-    }
-    let newest = stores
-        .iter()
-        .max_by_key(|(node, id, offset)| (counts.get(id), *offset, Some(*node) == preferred, *node));
-    newest.map(|(node, ..)| (*node).clone())
+/// Returns the node with the newest data. Of several, it is the preferred one.
+pub fn newest_of<'n>(
+    stores: impl Iterator<Item = (&'n PeerName, Position)>,
+    preferred: Option<&PeerName>,
+) -> Option<PeerName> {
+    let candidates: Vec<_> =
+        stores.map(|(node, position)| ((Some(node) == preferred, node), position)).collect();
+    Position::newest(&candidates).map(|(_, node)| (*node).clone())
 }
 
 /// Returns whether all managers name this node's store as the master, or `None` if there are no managers.
@@ -114,7 +109,7 @@ impl Agent {
     /// that doesn't answer.
     pub(super) async fn ask_all<'n>(
         &self,
-        driver: &dyn Driver,
+        driver: &dyn Store,
         nodes: impl Iterator<Item = &'n PeerName>,
         own: &StoreStatus,
     ) -> Vec<(&'n PeerName, Option<StoreStatus>)> {
@@ -133,12 +128,13 @@ impl Agent {
     /// Gives the cluster a master if this node's store is to be that but runs as a secondary, and no other store is master.
     pub(super) async fn take_role(
         &self,
-        driver: &dyn Driver,
+        driver: &dyn Store,
         running: &Transaction,
         own: &StoreStatus,
     ) -> Result<(), DriverError> {
         let is_to_be_master = |running: &Transaction| {
-            name_own_store(&driver.managers()).unwrap_or_else(|| running.topology.is_master(&self.node))
+            name_own_store(&driver.managers().known())
+                .unwrap_or_else(|| running.topology.is_master(&self.node))
         };
         let mut is_masterless =
             !own.is_master && !own.loading && !running.is_moving_master() && is_to_be_master(running);
@@ -150,11 +146,11 @@ impl Agent {
         let answering: Vec<_> = stores.iter().map(|(node, _)| *node).collect();
         let waits_for = missing(running, &answering).filter(|_| is_masterless);
         self.masterless.set_waits_for(waits_for.cloned());
-        let positions = stores.iter().map(|(node, status)| (*node, &*status.replication_id, status.offset));
+        let positions = stores.iter().map(|(node, status)| (*node, status.position()));
         // Without managers, the leader lets another store with newer data be master, perhaps only once that one's sidecar is back in
         // the mesh.
-        let newest = newest_of(&positions.collect::<Vec<_>>(), Some(&self.node))
-            .filter(|newest| *newest == self.node || !driver.managers().is_empty());
+        let newest = newest_of(positions, Some(&self.node))
+            .filter(|newest| *newest == self.node || !driver.managers().known().is_empty());
         let is_ready = is_masterless && waits_for.is_none() && newest.is_some();
         if self.masterless.is_masterless.note(is_ready) < Some(PROMOTED_AFTER) {
             return Ok(());
@@ -178,7 +174,7 @@ impl Agent {
     }
 
     /// Promotes a store. If it is another one than this node's, which managers name, this is a switchover, and they are told.
-    pub(super) async fn appoint(&self, driver: &dyn Driver, newest: &PeerName) -> Result<(), DriverError> {
+    pub(super) async fn appoint(&self, driver: &dyn Store, newest: &PeerName) -> Result<(), DriverError> {
         if *newest == self.node {
             return driver.promote().await;
         }
@@ -191,7 +187,8 @@ impl Agent {
         let pause_time_max =
             self.config().upgrade.as_ref().map_or(Duration::ZERO, |upgrade| upgrade.pause_time_max);
         let switchover = Switchover { to, dial, pause_time_max };
-        driver.switch_over(&switchover, &Appointment(self)).await.map(drop)
+        driver.switch_over(&switchover, &Appointment(self)).await?;
+        Ok(())
     }
 }
 

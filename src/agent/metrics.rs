@@ -81,7 +81,7 @@ impl Metrics {
             )?,
             manager_disagrees: gauges(
                 "segue_store_manager_disagrees",
-                "1 while a manager, such as the sentinels of a group, and the node's store disagree on whether the store \
+                "1 while a manager and the node's store disagree on whether the store \
                  is master, by the group's name",
                 &["manager"],
             )?,

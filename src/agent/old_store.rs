@@ -18,7 +18,7 @@ pub struct OldStore {
     transaction: u64,
     /// The configuration files, as the store named them.
     pub files: Vec<PathBuf>,
-    /// See [`Driver::rights`](segue_store::driver::Driver::rights).
+    /// See [`Setup::rights`](segue_store::control::Setup::rights).
     rights: Vec<String>,
 }
 
@@ -36,8 +36,8 @@ impl Agent {
     /// Records what belongs to this node's store, which still runs the old release. What can't be recorded is not compared
     /// later, which the journal tells.
     pub(super) async fn record_old_store(&self, context: &StepContext, run: &mut StepRun<'_>) {
-        let files = context.driver.settings_files().await.unwrap_or_default();
-        let rights = context.driver.rights().await.unwrap_or_else(|error| {
+        let files = context.driver.setup().settings_files().await.unwrap_or_default();
+        let rights = context.driver.setup().rights().await.unwrap_or_else(|error| {
             run.output.push(format!("the rights of the store's users are not compared: {error}"));
             Vec::new()
         });
@@ -56,7 +56,7 @@ impl Agent {
         if old.rights.is_empty() {
             return Ok(());
         }
-        let lost = context.driver.lost_rights(&old.rights).await?;
+        let lost = context.driver.setup().lost_rights(&old.rights).await?;
         if lost.is_empty() { Ok(()) } else { Err(StepError::NotYet(Cause::RightsLost(lost))) }
     }
 }

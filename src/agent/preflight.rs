@@ -5,7 +5,7 @@ use segue_config::{Config, ReleaseSetting, intercept::InterceptMode};
 use segue_core::PeerName;
 use segue_store::{
     cause::{Cause, StepError},
-    driver::Driver,
+    control::Store,
 };
 use segue_upgrade::{
     format,
@@ -70,7 +70,7 @@ impl Agent {
             self.check_dials(context).await?;
             let missing = context.driver.preflight().await?;
             // The order of the nodes depends on it, and a sidecar that was just started has not found the managers yet.
-            if context.driver.hosts_manager()
+            if context.driver.managers().are_on_own_host()
                 && self.state().format >= format::MANAGERS
                 && !context.transaction.topology.hosts_manager(&self.node)
             {
@@ -79,7 +79,7 @@ impl Agent {
                 ));
             }
             run.output.extend(missing);
-            let is_watched = !context.driver.managers().is_empty();
+            let is_watched = !context.driver.managers().known().is_empty();
             check_address(&self.config(), &*context.driver, is_watched).await.map_err(StepError::Failed)?;
         }
         let from = &context.transaction.from;
@@ -134,17 +134,17 @@ impl Agent {
 ///
 /// # Errors
 /// The reason, for an operator.
-pub async fn check_address(config: &Config, driver: &dyn Driver, is_watched: bool) -> Result<(), Cause> {
+pub async fn check_address(config: &Config, driver: &dyn Store, is_watched: bool) -> Result<(), Cause> {
     let hides_address =
         config.intercept.as_ref().is_some_and(|intercept| intercept.mode == InterceptMode::Redirect);
     if !is_watched || !hides_address {
         return Ok(());
     }
-    let announced = driver.announced().await.map_err(|error| Cause::Other(error.to_string()))?;
+    let announced = driver.setup().announced().await.map_err(|error| Cause::Other(error.to_string()))?;
     if announced.iter().any(|(setting, _)| setting.ends_with("-ip")) {
         return Ok(());
     }
-    Err(Cause::Family(Code::ManagerAddress, driver.hidden_address().to_owned()))
+    Err(Cause::Family(Code::ManagerAddress, driver.managers().hidden_address().to_owned()))
 }
 
 /// Returns whether a node saves the snapshot of its shard: the first secondary does, or the master if there is none.

@@ -96,7 +96,7 @@ impl Agent {
             peer: None,
             detail: why.chars().take(DETAIL_CHARS_MAX).collect(),
         });
-        let foreign_orders = self.driver.as_ref().and_then(|driver| driver.foreign_orders());
+        let foreign_orders = self.driver.as_ref().and_then(|driver| driver.managers().foreign_orders());
         let foreign_orders = foreign_orders.map(|detail| NodeProblem {
             reason: NodeProblem::FOREIGN_ORDERS.to_owned(),
             peer: None,

@@ -11,7 +11,11 @@ use segue_api::upgrade::{NodeProblem, RehearsalStatus};
 use segue_config::{Config, StoreAddress};
 use segue_consensus as consensus;
 use segue_core::PeerName;
-use segue_store::driver::{Driver, Manager, StoreStatus};
+use segue_store::{
+    control::Store,
+    driver::{Manager, StoreStatus},
+    position::Position,
+};
 use segue_upgrade::{
     format,
     state::{Entry, EntryResponse, NodeRecord, State},
@@ -69,7 +73,7 @@ pub async fn report_loop(agent: Arc<Agent>) {
         if let (Some(driver), Some(store)) = (&agent.driver, &report.store) {
             let refuses_writes = store.is_master && agent.refuses_writes(&**driver).await;
             let shard = agent.shards.number_of(&agent.node);
-            agent.metrics.observe_store(store, refuses_writes, shard, &driver.managers());
+            agent.metrics.observe_store(store, refuses_writes, shard, &driver.managers().known());
         }
         let _woken = timeout(PERIOD, agent.poll_now.notified()).await;
     }
@@ -203,7 +207,7 @@ impl Agent {
     }
 
     /// Returns whether this node's store, which is a master, refuses writes. Logs the reason, which the metrics don't have.
-    async fn refuses_writes(&self, driver: &dyn Driver) -> bool {
+    async fn refuses_writes(&self, driver: &dyn Store) -> bool {
         let asked = timeout(STATUS_TIME_MAX, driver.write_refusal()).await;
         let Some(reason) = asked.ok().and_then(Result::ok).flatten() else { return false };
         // A sidecar that moves the master's role may block writes by the same settings.
@@ -217,7 +221,7 @@ impl Agent {
     /// Returns a report on this node's store. Where the store doesn't answer, the report repeats `last` with the error.
     async fn poll_store(
         &self,
-        driver: &dyn Driver,
+        driver: &dyn Store,
         state: &State,
         last: &StoreReport,
     ) -> (StoreReport, Option<StoreStatus>) {
@@ -249,10 +253,12 @@ impl Agent {
                     loading: status.loading,
                     offset: status.offset,
                     replication_id: status.replication_id.clone(),
-                    behind_bytes: master.and_then(|master| driver.progress(&status, &master).bytes_behind()),
-                    appointed: appointed(&driver.managers()),
+                    behind_bytes: master.and_then(|master| {
+                        driver.progress(&status.position(), &master.position()).bytes_behind()
+                    }),
+                    appointed: appointed(&driver.managers().known()),
                     is_reserve: status.is_reserve,
-                    hosts_manager: driver.hosts_manager(),
+                    hosts_manager: driver.managers().are_on_own_host(),
                     ..report
                 };
                 (report, Some(status))
@@ -362,6 +368,11 @@ pub struct StoreReport {
 }
 
 impl StoreReport {
+    #[must_use]
+    pub fn position(&self) -> Position {
+        Position::new(&self.replication_id, self.offset)
+    }
+
     /// Returns whether the store has everything that its master has, except for at most `lag_bytes_max` bytes.
     pub fn is_in_sync(&self, lag_bytes_max: u64) -> bool {
         let follows = self.link_up && self.behind_bytes.is_none_or(|behind| behind <= lag_bytes_max);

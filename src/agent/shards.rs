@@ -15,7 +15,8 @@ use segue_config::StoreAddress;
 use segue_core::{PeerName, StreamPosition};
 use segue_store::{
     cause::{Cause, StepError},
-    driver::{ClusterDriver, ClusterLimits, ClusterNode, Driver, Shard, SwitchoverControl},
+    control::Store,
+    driver::{ClusterDriver, ClusterLimits, ClusterNode, Shard, SwitchoverControl},
 };
 use segue_upgrade::{
     steps::{Action, Step},
@@ -43,7 +44,7 @@ pub struct KnownShards {
 
 impl KnownShards {
     /// Asks this node's store for the shards. They stay as they are if it doesn't answer.
-    pub async fn update(&self, driver: &dyn Driver, nodes: &[ClusterNode]) {
+    pub async fn update(&self, driver: &dyn Store, nodes: &[ClusterNode]) {
         let Some(cluster) = driver.cluster() else { return };
         if let Ok(shards) = cluster.shards(nodes).await {
             self.shards.store(Arc::new(shards));
@@ -146,14 +147,13 @@ pub fn adopt_roles(topology: &mut Topology, reports: &[ReceivedReport], before: 
 /// Checks that each node of a cluster belongs to a shard.
 ///
 /// # Errors
-/// Names a node that doesn't, with the remedy.
-pub fn check_placed(topology: &Topology) -> Result<(), String> {
+/// Identifies a node that doesn't, with the remedy.
+pub fn check_placed(topology: &Topology, remedy: &str) -> Result<(), String> {
     let mut outside = topology.members.iter().filter(|(_, member)| member.shard.is_none());
     match outside.next().filter(|_| topology.has_shards()) {
-        Some((node, _)) => Err(format!(
-            "{node} belongs to no shard of the cluster: start its store, and let it replicate a master that has slots \
-             (CLUSTER REPLICATE)"
-        )),
+        Some((node, _)) => {
+            Err(format!("{node} belongs to no shard of the cluster: start its store, and {remedy}"))
+        }
         None => Ok(()),
     }
 }
@@ -240,7 +240,7 @@ fn to_ask(mut nodes: Vec<ClusterNode>, own: &PeerName, topology: &Topology) -> V
     nodes
 }
 
-fn cluster(driver: &dyn Driver) -> Result<&dyn ClusterDriver, StepError> {
+fn cluster(driver: &dyn Store) -> Result<&dyn ClusterDriver, StepError> {
     driver
         .cluster()
         .ok_or_else(|| StepError::failed("the driver of this node controls no cluster with shards"))

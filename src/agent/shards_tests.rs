@@ -73,10 +73,10 @@ fn a_replica_without_a_link_is_in_sync_only_while_its_master_is_down() {
 #[test]
 fn a_node_without_a_shard_is_named() {
     let mut topology = Topology::of_shards(2, 2);
-    assert_eq!(check_placed(&topology), Ok(()));
-    assert_eq!(check_placed(&Topology::of_nodes(3)), Ok(()));
+    assert_eq!(check_placed(&topology, ""), Ok(()));
+    assert_eq!(check_placed(&Topology::of_nodes(3), ""), Ok(()));
     topology.members.get_mut("n4").unwrap().shard = None;
-    assert!(check_placed(&topology).unwrap_err().starts_with("n4 belongs to no shard"));
+    assert!(check_placed(&topology, "").unwrap_err().starts_with("n4 belongs to no shard"));
 }
 
 #[test]

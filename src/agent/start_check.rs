@@ -89,7 +89,7 @@ impl Agent {
         run: &mut StepRun<'_>,
     ) -> Result<(), StepError> {
         let before = OldStore::read(&self.config().state.dir, context.transaction.id);
-        let files = context.driver.settings_files().await?;
+        let files = context.driver.setup().settings_files().await?;
         let has_own_file =
             |before: &OldStore| !before.files.is_empty() && before.files.first() != files.first();
         if before.as_ref().is_some_and(has_own_file) {

@@ -17,7 +17,9 @@ use segue_core::{Protocol, Release};
 use segue_hosts::hooks;
 use segue_store::{
     cause::{Cause, StepError},
-    driver::{DataPlan, Driver, Progress, StoreStatus},
+    control::{DataPlan, Store},
+    driver::StoreStatus,
+    position::Progress,
 };
 use segue_upgrade::{
     steps::{Action, Generation},
@@ -68,7 +70,7 @@ impl<'a> StepRun<'a> {
 
 /// Everything that a step on a node with a store needs. Each try gets a new one.
 pub struct StepContext {
-    pub driver: Arc<dyn Driver>,
+    pub driver: Arc<dyn Store>,
     pub upgrade: Upgrade,
     pub transaction: Transaction,
 }
@@ -95,14 +97,14 @@ impl Agent {
             }
             Ok(own) if !run.hook_done => {
                 // Without its store, the manager would have to find out by itself where clients can write.
-                if let Some(manager) = context.driver.managers().iter().find(|m| m.names_own_store) {
+                if let Some(manager) = context.driver.managers().known().iter().find(|m| m.names_own_store) {
                     return Err(StepError::NotYet(Cause::ManagerBehind {
                         manager: manager.description.clone(),
                     }));
                 }
                 // On the way up, a gate waits for all of them.
                 if self.target_generation(&context.transaction) == Generation::Old
-                    && let Some(why) = context.driver.needed_manager()
+                    && let Some(why) = context.driver.managers().needed()
                 {
                     return Err(StepError::NotYet(Cause::Family(Code::GateManager, why)));
                 }
@@ -206,12 +208,12 @@ impl Agent {
             return Ok(());
         };
         let master = context.driver.status_of(&store).await?;
-        if context.driver.progress(own, &master) == Progress::Incomparable {
+        if context.driver.progress(&own.position(), &master.position()) == Progress::Incomparable {
             return Ok(());
         }
         // This node's store is asked again after its master, so that it does not seem to be behind when it is not.
         let own = context.driver.status().await?;
-        let behind = context.driver.progress(&own, &master).bytes_behind().unwrap_or(0);
+        let behind = context.driver.progress(&own.position(), &master.position()).bytes_behind().unwrap_or(0);
         if behind > context.upgrade.lag_bytes_max {
             let max = context.upgrade.lag_bytes_max;
             return Err(StepError::NotYet(Cause::Lag { behind, max }));
@@ -251,7 +253,7 @@ impl Agent {
         if self.target_generation(&context.transaction) == Generation::New {
             return Ok(());
         }
-        let Some(why) = context.driver.silent_manager(Some(hook_ended_at)) else { return Ok(()) };
+        let Some(why) = context.driver.managers().silent(Some(hook_ended_at)) else { return Ok(()) };
         if hook_ended_at.elapsed() < MANAGER_TIME_MAX {
             return Err(StepError::NotYet(Cause::Family(Code::GateManager, why)));
         }
@@ -420,7 +422,7 @@ impl Agent {
 
 /// Returns the value of `{data}`: whether the data on disk, which the other generation wrote, is kept or moved away.
 fn data_action(
-    driver: &dyn Driver,
+    driver: &dyn Store,
     protocol: &dyn Protocol,
     transaction: &Transaction,
     target: Generation,

@@ -59,7 +59,7 @@ impl Agent {
         }
         let switchover = Switchover { to: store, dial, pause_time_max: upgrade.pause_time_max };
         let fence = Fence { agent: self, action, target, own, transaction, pauses: Mutex::default() };
-        let moved = driver.move_role(&switchover, &fence).await;
+        let moved = driver.switch_over(&switchover, &fence).await;
         self.tell_pauses(run, fence.pauses, moved.is_ok()).await;
         let moved = moved?;
         if moved.had_moved && run.write_pause.is_none() {

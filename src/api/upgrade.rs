@@ -18,7 +18,7 @@ pub struct UpgradeStatus {
     pub nodes: Vec<UpgradeNode>,
     /// The latest upgrade, even if it is over.
     pub transaction: Option<TransactionStatus>,
-    /// Managers that also decide which store is master, as this node sees them, such as `3 sentinels of "cache"`.
+    /// Managers that also decide which store is master, as this node sees them.
     #[serde(default)]
     pub managers: Vec<String>,
     /// Earlier upgrades, newest first.

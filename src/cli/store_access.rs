@@ -5,37 +5,36 @@ use std::sync::Arc;
 use prometheus::{IntCounterVec, Opts};
 use segue_base::tls::ReloadingKeys;
 use segue_config::Config;
-use segue_family_redis::WORDING;
+
 use segue_ops::{Error, Servers};
-use segue_store::{directory::NodeDirectory, driver::Driver};
+use segue_store::{control::Store, directory::NodeDirectory};
 
 use crate::registry;
 
 pub(super) fn servers(config: &Config) -> Servers {
-    let (protocol, probe) =
-        registry::family(&config.node.protocol).map(|family| (family.protocol, family.probe)).unzip();
+    let family = registry::find(&config.node.protocol);
     Servers {
-        protocol,
-        probe: probe.flatten(),
+        protocol: family.as_ref().map(|family| family.protocol()),
+        probe: family.as_ref().and_then(|family| family.probe()),
         driver,
         unknown_release: registry::unknown_release,
-        wording: &WORDING,
+        wording: family.map(|family| family.wording()).unwrap_or_default(),
     }
 }
 
 /// Returns the driver of the node's store, or `None` for a witness. It logs in as the sidecar does.
-fn driver(config: &Config) -> Result<Option<Arc<dyn Driver>>, Error> {
+fn driver(config: &Config) -> Result<Option<Arc<dyn Store>>, Error> {
     let Some(directory) = directory(config)? else { return Ok(None) };
-    Ok(registry::driver(config, Arc::new(directory), None))
+    Ok(registry::store(config, Arc::new(directory), None))
 }
 
 /// Returns how to reach the stores. They are reached as the sidecar does.
 pub(super) fn directory(config: &Config) -> Result<Option<NodeDirectory>, Error> {
-    let Some(family) = registry::family(&config.node.protocol) else { return Ok(None) };
+    let Some(family) = registry::find(&config.node.protocol) else { return Ok(None) };
     // Only the sidecar marks its connections: interception redirects those of the store's user, and a mark needs rights.
     let unmarked = Config { intercept: None, ..config.clone() };
     let renewals = IntCounterVec::new(Opts::new("renewals", "Not published."), &["outcome"]);
     let keys = ReloadingKeys::new(config.tls.clone(), renewals.map_err(Error::failed)?);
-    let probe = registry::probe(config, family.probe);
-    Ok(Some(NodeDirectory::new(&unmarked, family.protocol, probe, Arc::new(keys))))
+    let probe = registry::probe(config, family.probe());
+    Ok(Some(NodeDirectory::new(&unmarked, family.protocol(), probe, Arc::new(keys))))
 }

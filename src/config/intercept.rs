@@ -76,7 +76,7 @@ pub enum InterceptMode {
 pub enum StoreProcess {
     /// User that the store runs as, by name or number.
     User(String),
-    /// Path of its cgroup v2, relative to the root: `system.slice/redis-server.service`.
+    /// Path of its cgroup v2, relative to the root: `system.slice/UNIT.service`.
     Cgroup(String),
 }
 
@@ -326,7 +326,7 @@ pub(super) fn check(
 
 const MODE_EXPECTED: &str = "\"redirect\" or \"tproxy\"";
 const ON_FAILURE_EXPECTED: &str = "\"open\" or \"closed\"";
-const CGROUP_EXPECTED: &str = "a cgroup v2, such as \"system.slice/redis-server.service\"";
+const CGROUP_EXPECTED: &str = "a cgroup v2, such as \"system.slice/UNIT.service\"";
 
 fn mode(text: &str) -> Result<InterceptMode, String> {
     match text {

@@ -117,7 +117,7 @@ pub struct Node {
     pub tls: bool,
     /// Position among the secondaries. Without it, the position of the id counts.
     pub number: Option<u32>,
-    /// Login for the sentinels that watch the store.
+    /// Login for the managers that monitor the store.
     pub sentinel_login: Option<Credentials>,
 }
 

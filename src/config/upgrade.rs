@@ -196,7 +196,7 @@ fn master_restart(section: &mut Section<'_>, problems: &mut Problems) -> Option<
 }
 
 fn read_hooks(mut section: Section<'_>, as_secondary: bool, problems: &mut Problems) -> Option<Hooks> {
-    const EXPECTED: &str = "a program and its arguments, such as [\"systemctl\", \"stop\", \"redis\"]";
+    const EXPECTED: &str = "a program and its arguments, such as [\"systemctl\", \"stop\", \"UNIT\"]";
     let line = section.line();
     let mut hook = |key| {
         if !section.has(key) && ![CHECK_START, SAVE_SNAPSHOT, MASTER_MOVED].contains(&key) {

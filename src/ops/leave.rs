@@ -13,7 +13,7 @@ use segue_api::{LinkStatus, Status, upgrade::UpgradeStatus};
 use segue_config::{Config, LinkTarget, StoreAddress};
 use segue_core::{Protocol, Release, Verdict};
 use segue_intercept::{self as intercept, Plan, watch};
-use segue_store::driver::{Driver, StoreStatus};
+use segue_store::{control::Store, driver::StoreStatus};
 use tokio::time::{Instant, sleep};
 
 use crate::{
@@ -43,7 +43,7 @@ pub async fn run(
     config: &Config,
     accepts_full_sync: bool,
     servers: &Servers,
-    check_addresses: impl AsyncFn(&Config, &dyn Driver) -> Result<(), Error>,
+    check_addresses: impl AsyncFn(&Config, &dyn Store) -> Result<(), Error>,
     progress: &Progress,
 ) -> Result<Report, Error> {
     check_no_upgrade(config).await?;
@@ -139,7 +139,7 @@ async fn check_no_upgrade(config: &Config) -> Result<(), Error> {
 }
 
 /// Checks that the stores understand each other without a translation.
-async fn check_releases(config: &Config, servers: &Servers, driver: &dyn Driver) -> Result<(), Error> {
+async fn check_releases(config: &Config, servers: &Servers, driver: &dyn Store) -> Result<(), Error> {
     let Some(protocol) = servers.protocol.as_deref() else { return Ok(()) };
     let own = driver.status().await.map_err(Error::failed)?;
     for peer in &config.peers {
@@ -173,7 +173,7 @@ fn understand_each_other(protocol: &dyn Protocol, one: &StoreStatus, other: &Sto
 /// Makes this node's store follow its master's store, if it follows a sidecar. Returns the address that it has left.
 async fn leave_sidecars(
     config: &Config,
-    driver: &dyn Driver,
+    driver: &dyn Store,
     accepts_full_sync: bool,
     progress: &Progress,
 ) -> Result<Option<StoreAddress>, Error> {
@@ -193,7 +193,7 @@ async fn leave_sidecars(
     })?;
     let master_status = driver.status_of(&master.store).await.map_err(Error::failed)?;
     // A translated stream is counted by a replication ID that the master does not know.
-    if own.replication_id != master_status.replication_id && !accepts_full_sync {
+    if !own.position().shares_history(&master_status.position()) && !accepts_full_sync {
         return Err(Error::failed(format_args!(
             "the store of {node} counts a translated stream by a replication ID of its own, so that it needs a full sync \
              from {}: repeat this at a quiet time with --full-sync",
@@ -221,7 +221,7 @@ async fn leave_sidecars(
 }
 
 /// Waits until this node's store is linked with this master.
-async fn wait_until_linked(driver: &dyn Driver, master: &StoreAddress) -> Result<(), String> {
+async fn wait_until_linked(driver: &dyn Store, master: &StoreAddress) -> Result<(), String> {
     let mut until = Instant::now() + LINK_TIME_MAX;
     loop {
         let why = match driver.status().await {

@@ -10,6 +10,6 @@ pub mod leave;
 mod outcome;
 mod text;
 
-pub use family::{Servers, Wording};
+pub use family::Servers;
 pub use outcome::{Error, Event, Progress};
 pub use text::{escape_control, split_command};

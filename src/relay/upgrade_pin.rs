@@ -80,7 +80,7 @@ fn end_outdated(context: &Arc<RelayContext>, is_concerned: impl Fn(&Link) -> boo
     let ends_buses =
         matches!(context.sessions.translation.settings().of(None).mode, Mode::Auto | Mode::Shadow(_));
     context.listeners.runtime.clone().spawn(async move {
-        // A session of the bus watches for slots that are handed over by offset while a replica's offsets may differ.
+        // A session of the bus watches for keys that are handed over by offset while a replica's offsets may differ.
         let is_old_bus = |link: &Link| ends_buses && link.id <= last_id && link.info().bus;
         drain(&context, |link| is_concerned(link) && (is_old_bus(link) || is_outdated(&context, link))).await;
     });

@@ -13,7 +13,7 @@ use std::{
 
 use rustix::fs::{FlockOperation, flock};
 use segue_agent as agent;
-use segue_agent::{Agent, AgentOptions, loss_counter::LossCounters};
+use segue_agent::{Agent, AgentParts, loss_counter::LossCounters};
 use segue_base::{log_throttle::LogThrottle, net::Acceptor};
 use segue_config::{Etcd, Mesh};
 use segue_consensus::{Consensus, etcd, raft};
@@ -54,10 +54,10 @@ impl MeshSupervisor {
         let Some(_lock) = stop.run_until_cancelled(lock_node(&state_dir)).await else { return };
         let losses = handle.losses.get_or_init(|| Arc::new(LossCounters::open(&state_dir)));
         while let Some(consensus) = stop.run_until_cancelled(self.join(&handle)).await {
-            let agent = Agent::new(AgentOptions {
+            let agent = Agent::with(AgentParts {
                 relay: handle.relay.clone(),
                 consensus: consensus.clone(),
-                driver: registry::driver(
+                driver: registry::store(
                     &handle.relay.config(),
                     handle.relay.directory(),
                     Some(self.program.clone()),

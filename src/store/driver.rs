@@ -1,17 +1,12 @@
-//! Interfaces to stores of any kind: a probe identifies a store, a driver controls it.
+//! The probe that identifies a store of any kind, and the data that probes and drivers exchange with the core.
 
-use std::{
-    net::IpAddr,
-    path::PathBuf,
-    sync::Arc,
-    time::{Duration, Instant},
-};
+use std::{net::IpAddr, path::PathBuf, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use bytes::Bytes;
 use segue_base::tls::Keys;
 use segue_config::{Credentials, StoreAddress};
-use segue_core::{Capabilities, Content, Held, PeerName, Protocol, Release, StreamPosition, Verdict};
+use segue_core::{Capabilities, Content, Held, PeerName, StreamPosition};
 
 pub use crate::cause::DriverError;
 use crate::cause::StepError;
@@ -37,7 +32,7 @@ pub struct ConnectOptions {
 /// A store's program and its version.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ServerVersion {
-    /// The program's name, such as `redis`, `valkey` or `redict`.
+    /// The product's name, as in its release names.
     pub store: String,
     /// The version as the store writes it, such as `8.0.6`.
     pub version: String,
@@ -149,7 +144,7 @@ pub struct StoreDescription {
     pub bus_port: Option<u16>,
     /// True if it connects to other stores by TLS. `None` if it doesn't tell.
     pub uses_tls: Option<bool>,
-    /// Number of sentinels that watch it.
+    /// Number of managers that monitor it.
     pub sentinels: u64,
     /// Names of its modules.
     pub modules: Vec<String>,
@@ -162,7 +157,7 @@ pub struct StoreDescription {
 /// A store's own report of its state.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StoreStatus {
-    /// `redis`, `valkey`, …, with [`StoreStatus::version`] as the store writes it.
+    /// The product's name, as in [`ServerVersion`].
     pub store: String,
     pub version: String,
     pub is_master: bool,
@@ -206,33 +201,6 @@ impl StoreStatus {
     }
 }
 
-/// How a replica's position relates to its master's.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Progress {
-    /// Zero bytes means that the replica has everything.
-    Behind { bytes: u64 },
-    /// The positions belong to different histories, as on a translated link.
-    Incomparable,
-}
-
-impl Progress {
-    #[must_use]
-    pub const fn bytes_behind(self) -> Option<u64> {
-        match self {
-            Self::Behind { bytes } => Some(bytes),
-            Self::Incomparable => None,
-        }
-    }
-}
-
-/// What happens to a node's data files when its release changes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum DataPlan {
-    Keep,
-    /// The next release can't read them.
-    SetAside,
-}
-
 /// What a store tells about an upgrade in advance.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Survey {
@@ -240,7 +208,7 @@ pub struct Survey {
     pub missing_rights: Vec<String>,
     /// Command by which an operator grants them.
     pub grant: String,
-    /// Number of sentinels that watch the store, if it tells.
+    /// Number of managers that monitor the store, if it reports that.
     pub sentinels: Option<u64>,
     /// Time by which the clock of the store's host is ahead of the one of this host, if the store tells.
     pub clock_ahead_ms: Option<i64>,
@@ -273,12 +241,12 @@ pub struct Moved {
     pub had_moved: bool,
 }
 
-/// Somebody else who decides which store is master, such as a group of sentinels.
+/// A system other than Segue that monitors the servers and replaces a failed master.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Manager {
     /// The name by which it knows the master and its replicas.
     pub group: String,
-    /// A name for operators, such as `3 sentinels of "cache"`.
+    /// A name for operators.
     pub description: String,
     /// The store that it takes for the master.
     pub master: StoreAddress,
@@ -286,174 +254,6 @@ pub struct Manager {
     pub epoch: u64,
     /// True if `master` is this node's store.
     pub names_own_store: bool,
-}
-
-/// Controls this node's store during an upgrade. Every call can be repeated after an interruption at any point.
-#[async_trait]
-pub trait Driver: Send + Sync + 'static {
-    /// Returns the status of this node's store.
-    async fn status(&self) -> Result<StoreStatus, DriverError>;
-
-    /// Returns why this node's store, which is a master, refuses writes, or `None` if it is not known to.
-    async fn write_refusal(&self) -> Result<Option<String>, DriverError> {
-        Ok(None)
-    }
-
-    /// Fails if the driver can't control this node's store. Called before an upgrade touches anything. Returns what an operator
-    /// should know, such as a missing right without which an upgrade takes longer.
-    async fn check_supported(&self) -> Result<Vec<String>, DriverError> {
-        Ok(Vec::new())
-    }
-
-    /// Does what [`Driver::check_supported`] does. A driver overrides this if its causes have codes.
-    async fn preflight(&self) -> Result<Vec<String>, StepError> {
-        Ok(self.check_supported().await?)
-    }
-
-    /// Finds out what a store would refuse in an upgrade, without changing it. With `compares_keys`, reading keys counts as
-    /// needed. A driver that can't tell returns an empty survey.
-    async fn survey(&self, _store: &StoreAddress, _compares_keys: bool) -> Result<Survey, DriverError> {
-        Ok(Survey::default())
-    }
-
-    /// Returns the configuration files that this node's store reads when it starts, as it names them.
-    async fn settings_files(&self) -> Result<Vec<PathBuf>, DriverError> {
-        Ok(Vec::new())
-    }
-
-    /// Returns the rights of the users of this node's store, without their passwords, in a form for [`Driver::lost_rights`].
-    async fn rights(&self) -> Result<Vec<String>, DriverError> {
-        Ok(Vec::new())
-    }
-
-    /// Describes which of these rights the users of this node's store have no longer, each with the remedy.
-    async fn lost_rights(&self, _before: &[String]) -> Result<Vec<String>, DriverError> {
-        Ok(Vec::new())
-    }
-
-    /// Returns the settings by which this node's store tells other stores another address than its own, with their values, as far
-    /// as the sidecar may ask for them. Names of hosts end with `-ip`, names of ports with `-port`.
-    async fn announced(&self) -> Result<Vec<(&'static str, String)>, DriverError> {
-        Ok(Vec::new())
-    }
-
-    /// Explains why managers need the server to announce its address while interception hides it.
-    fn hidden_address(&self) -> &'static str {
-        "managers watch the servers, and [intercept] mode = \"redirect\" shows a master its replicas at its own address, so \
-         they would make it a replica of itself: use mode = \"tproxy\""
-    }
-
-    /// Returns the status of another node's store, at the address by which the sidecar reaches it.
-    async fn status_of(&self, store: &StoreAddress) -> Result<StoreStatus, DriverError>;
-
-    /// Compares a replica's position in the replication stream with its master's. The default suits servers that count bytes under a
-    /// replication ID.
-    fn progress(&self, replica: &StoreStatus, master: &StoreStatus) -> Progress {
-        match master.offset.saturating_sub(replica.offset) {
-            _ if replica.replication_id != master.replication_id => Progress::Incomparable,
-            bytes => Progress::Behind { bytes },
-        }
-    }
-
-    /// Decides what happens to the data files of one release before another starts. The default suits servers that can read the
-    /// files of every release whose link they can read.
-    fn data_plan(&self, protocol: &dyn Protocol, writer: &Release, reader: &Release) -> DataPlan {
-        match protocol.verdict(writer, reader) {
-            Verdict::Same => DataPlan::Keep,
-            Verdict::Rewrite | Verdict::Refuse(_) => DataPlan::SetAside,
-        }
-    }
-
-    /// Makes this node's store follow `master`, unless it does already. Returns `Some` if it was a master until then.
-    async fn follow(&self, master: &StoreAddress) -> Result<Option<Demoted>, DriverError>;
-
-    /// Returns the command by which an operator makes a store a master, if stores of this kind have one.
-    fn promotion_command(&self) -> Option<&'static str> {
-        None
-    }
-
-    /// Makes this node's store a master. Called only if no other store is one.
-    async fn promote(&self) -> Result<(), DriverError> {
-        Err(DriverError::Failed("this driver has no way to promote a store; do it by hand".to_owned()))
-    }
-
-    /// Returns whether this node's store, which is a master, has followed another one since it had this replication ID as a master.
-    async fn has_followed_since(&self, _replication_id: &str) -> bool {
-        true
-    }
-
-    /// Moves the master's role from this node's store to a secondary: pauses writes until the secondary has them all, makes
-    /// this node's store follow it, then promotes it. At no point do both accept writes. Managers are told before writes go on.
-    async fn switch_over(
-        &self,
-        switchover: &Switchover,
-        control: &(dyn SwitchoverControl + '_),
-    ) -> Result<Moved, DriverError>;
-
-    /// Does what [`Driver::switch_over`] does. A driver overrides this if its causes have codes.
-    async fn move_role(
-        &self,
-        switchover: &Switchover,
-        control: &(dyn SwitchoverControl + '_),
-    ) -> Result<Moved, StepError> {
-        Ok(self.switch_over(switchover, control).await?)
-    }
-
-    /// Returns who else decides which store is master, as [`Driver::watch_managers`] has found out.
-    fn managers(&self) -> Vec<Manager> {
-        Vec::new()
-    }
-
-    /// Sets the login for managers that ask for one.
-    fn set_manager_login(&self, _login: Option<&Credentials>) {}
-
-    /// Finds out at once who else decides which store is master, for a process in which [`Driver::watch_managers`] does not
-    /// run. Changes nothing.
-    async fn find_managers(&self) -> Result<Vec<Manager>, DriverError> {
-        Ok(Vec::new())
-    }
-
-    /// Names a part of a manager that was there lately and is not now, or not since a moment: one that is being upgraded,
-    /// or all of them. Tells an operator how to go on.
-    fn silent_manager(&self, _since: Option<Instant>) -> Option<String> {
-        None
-    }
-
-    /// Returns whether a part of a manager runs on the host of this node's store. It may be restarted with the store.
-    fn hosts_manager(&self) -> bool {
-        false
-    }
-
-    /// Names a part of a manager, as [`Driver::silent_manager`] does, that has to be back before the one on the host of the own
-    /// store may be restarted.
-    fn needed_manager(&self) -> Option<String> {
-        None
-    }
-
-    /// Finds out who else decides which store is master, for as long as this runs. Tells `listener` if another node's sidecar
-    /// has made this node's store master, and holds that sidecar's clients back meanwhile.
-    async fn watch_managers(&self, _listener: &(dyn RoleListener + '_)) {
-        std::future::pending().await
-    }
-
-    /// Describes the orders by which somebody else keeps telling this node's store whom to follow.
-    fn foreign_orders(&self) -> Option<String> {
-        None
-    }
-
-    /// Waits until this node's store, which answers when this is called, has gone down. Never returns if the driver
-    /// can't notice that at once.
-    async fn wait_until_down(&self) {
-        std::future::pending().await
-    }
-
-    /// Returns the control of this node's store as a node of a cluster with shards, if stores of this kind can be one.
-    fn cluster(&self) -> Option<&dyn ClusterDriver> {
-        None
-    }
-
-    /// Compares up to `keys` keys of this node's store with those of `master`, and returns the names of those that differ.
-    async fn compare(&self, master: &StoreAddress, keys: usize) -> Result<Vec<String>, DriverError>;
 }
 
 /// A master that owns keys, and the replicas that follow it.
@@ -465,6 +265,9 @@ pub struct Shard {
 
 /// A node of a cluster, with the address by which the sidecar reaches its store.
 pub type ClusterNode = (PeerName, StoreAddress);
+
+/// Remedy for a node that belongs to no shard, in terms that fit every family.
+pub const JOIN_REMEDY: &str = "let it replicate the master of a shard";
 
 /// Conditions under which a cluster is ready for the next change.
 #[derive(Clone, Copy, Debug)]
@@ -494,6 +297,11 @@ pub trait ClusterDriver: Send + Sync {
     /// Does what [`ClusterDriver::check`] does. A driver overrides this if its causes have codes.
     async fn check_health(&self, nodes: &[ClusterNode], limits: ClusterLimits) -> Result<(), StepError> {
         Ok(self.check(nodes, limits).await?)
+    }
+
+    /// Returns the remedy for a node that belongs to no shard.
+    fn join_remedy(&self) -> &'static str {
+        JOIN_REMEDY
     }
 
     /// Makes this node's store a replica in the shard of `master`, unless the cluster has made it a replica by itself.

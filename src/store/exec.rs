@@ -10,7 +10,7 @@ use std::{
 use async_trait::async_trait;
 use segue_base::process::{self, ProcessGroup};
 use segue_config::{StoreAddress, exec::ExecCommands};
-use segue_core::Capabilities;
+use segue_core::{Capabilities, Protocol, Release};
 use serde::{Deserialize, de::DeserializeOwned};
 use tokio::{
     io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader, copy, sink},
@@ -19,11 +19,14 @@ use tokio::{
 };
 
 use crate::{
+    cause::StepError,
+    control::{DataPlan, Managers, Setup, Store, Unknown},
     directory::NodeDirectory,
     driver::{
-        ConnectOptions, Demoted, Driver, DriverError, Moved, Probe, ServerVersion, StoreStatus, Switchover,
-        SwitchoverControl,
+        ClusterDriver, ConnectOptions, Demoted, DriverError, Moved, Probe, ServerVersion, StoreStatus,
+        Switchover, SwitchoverControl,
     },
+    position::{Position, Progress},
 };
 
 /// Most bytes that a command may print. One that prints more is killed.
@@ -63,7 +66,7 @@ pub struct ExecDriver {
 }
 
 impl ExecDriver {
-    /// Makes a driver that notes in a file which command changes the store, as [`process::run_noted`] does.
+    /// Makes a driver that notes in a file which command changes the store, as it is done for hooks.
     #[must_use]
     pub fn new(directory: Arc<NodeDirectory>, commands: ExecCommands, note: Option<PathBuf>) -> Self {
         Self { directory, commands, changes: Changes { note, running: Mutex::default() } }
@@ -134,7 +137,7 @@ impl Probe for ExecProbe {
 }
 
 #[async_trait]
-impl Driver for ExecDriver {
+impl Store for ExecDriver {
     async fn status(&self) -> Result<StoreStatus, DriverError> {
         self.status_of(&self.own_store()?).await
     }
@@ -175,10 +178,10 @@ impl Driver for ExecDriver {
         &self,
         switchover: &Switchover,
         control: &(dyn SwitchoverControl + '_),
-    ) -> Result<Moved, DriverError> {
+    ) -> Result<Moved, StepError> {
         // Asked here as well, because a command may leave the question out.
         if !control.still_wanted().await {
-            return Err(DriverError::NotYet("the upgrade no longer wants this switchover".to_owned()));
+            return Err(StepError::not_yet("the upgrade no longer wants this switchover"));
         }
         let placeholders = Placeholders::default()
             .address("store", &self.own_store()?)
@@ -197,6 +200,46 @@ impl Driver for ExecDriver {
             .address("master", master)
             .number("keys", keys as u128);
         Ok(self.run::<Compared>(&self.commands.compare, &placeholders).await?.differ)
+    }
+
+    async fn write_refusal(&self) -> Result<Option<String>, DriverError> {
+        Ok(None)
+    }
+
+    async fn wait_until_down(&self) {
+        std::future::pending().await
+    }
+
+    async fn preflight(&self) -> Result<Vec<String>, StepError> {
+        Ok(Vec::new())
+    }
+
+    fn progress(&self, replica: &Position, master: &Position) -> Progress {
+        replica.bytes_behind(master)
+    }
+
+    fn data_plan(&self, protocol: &dyn Protocol, writer: &Release, reader: &Release) -> DataPlan {
+        DataPlan::by_link(protocol, writer, reader)
+    }
+
+    async fn promote(&self) -> Result<(), DriverError> {
+        Err(DriverError::Failed("this driver has no way to promote a store; do it by hand".to_owned()))
+    }
+
+    async fn has_followed_since(&self, _: &str) -> bool {
+        true
+    }
+
+    fn setup(&self) -> &dyn Setup {
+        &Unknown
+    }
+
+    fn managers(&self) -> &dyn Managers {
+        &Unknown
+    }
+
+    fn cluster(&self) -> Option<&dyn ClusterDriver> {
+        None
     }
 }
 

@@ -1,19 +1,36 @@
-//! A family of servers: a protocol, a probe and a driver.
+//! A kind of server, as the root crate registers it.
 
 use std::sync::Arc;
 
 use segue_core::Protocol;
 
-use crate::{
-    directory::DriverOptions,
-    driver::{Driver, Probe},
-};
+use crate::{control::Store, directory::DriverOptions, driver::Probe};
 
-/// A protocol and how its stores are asked and controlled.
-pub struct StoreFamily {
-    pub protocol: Arc<dyn Protocol>,
-    /// Absent where releases make no difference: no store is asked for its own.
-    pub probe: Option<Arc<dyn Probe>>,
-    /// Makes the driver that an upgrade uses unless the config says `driver = "exec"`.
-    pub driver: fn(DriverOptions) -> Arc<dyn Driver>,
+pub trait Family {
+    fn protocol(&self) -> Arc<dyn Protocol>;
+
+    /// Returns `None` if the servers can't be queried for their release, or if releases make no difference.
+    fn probe(&self) -> Option<Arc<dyn Probe>>;
+
+    /// Creates the driver that an upgrade uses unless the config has `driver = "exec"`.
+    fn connect(&self, options: DriverOptions) -> Arc<dyn Store>;
+
+    fn wording(&self) -> Wording;
+}
+
+/// Terms, settings and commands of a family that appear in the messages of `init`, `check` and `leave`.
+#[derive(Clone, Copy, Default)]
+pub struct Wording {
+    /// Name of a process that monitors the servers and replaces a failed master.
+    pub manager: &'static str,
+    /// Pointer to the manual's section about such processes.
+    pub manager_guide: &'static str,
+    /// Warning about a server that accepts only local clients, behind a link that other hosts can reach.
+    pub unprotected: &'static str,
+    /// Setting with a server's TLS port.
+    pub tls_port: &'static str,
+    /// Remedy for a server that replicates without TLS.
+    pub enable_tls: &'static str,
+    pub example_program: &'static str,
+    pub example_user: &'static str,
 }

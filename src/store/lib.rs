@@ -4,10 +4,13 @@
 
 pub mod cause;
 pub mod config_file;
+pub mod control;
 pub mod directory;
 pub mod driver;
 pub mod exec;
 pub mod family;
-mod legacy;
+#[doc(hidden)]
+pub mod legacy;
 pub mod master_finder;
 pub mod no_driver;
+pub mod position;

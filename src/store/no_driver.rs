@@ -2,8 +2,14 @@
 
 use async_trait::async_trait;
 use segue_config::StoreAddress;
+use segue_core::{Protocol, Release};
 
-use super::driver::{Demoted, Driver, DriverError, Moved, StoreStatus, Switchover, SwitchoverControl};
+use crate::{
+    cause::StepError,
+    control::{DataPlan, Managers, Setup, Store, Unknown},
+    driver::{ClusterDriver, Demoted, DriverError, Moved, StoreStatus, Switchover, SwitchoverControl},
+    position::{Position, Progress},
+};
 
 pub struct NoDriver;
 
@@ -13,13 +19,13 @@ fn missing<T>() -> Result<T, DriverError> {
 }
 
 #[async_trait]
-impl Driver for NoDriver {
+impl Store for NoDriver {
     async fn status(&self) -> Result<StoreStatus, DriverError> {
         missing()
     }
 
-    async fn check_supported(&self) -> Result<Vec<String>, DriverError> {
-        missing()
+    async fn preflight(&self) -> Result<Vec<String>, StepError> {
+        Ok(missing()?)
     }
 
     async fn status_of(&self, _store: &StoreAddress) -> Result<StoreStatus, DriverError> {
@@ -34,8 +40,44 @@ impl Driver for NoDriver {
         &self,
         _switchover: &Switchover,
         _control: &(dyn SwitchoverControl + '_),
-    ) -> Result<Moved, DriverError> {
+    ) -> Result<Moved, StepError> {
+        Ok(missing()?)
+    }
+
+    async fn write_refusal(&self) -> Result<Option<String>, DriverError> {
+        Ok(None)
+    }
+
+    async fn wait_until_down(&self) {
+        std::future::pending().await
+    }
+
+    fn progress(&self, _: &Position, _: &Position) -> Progress {
+        Progress::Incomparable
+    }
+
+    fn data_plan(&self, protocol: &dyn Protocol, writer: &Release, reader: &Release) -> DataPlan {
+        DataPlan::by_link(protocol, writer, reader)
+    }
+
+    async fn promote(&self) -> Result<(), DriverError> {
         missing()
+    }
+
+    async fn has_followed_since(&self, _: &str) -> bool {
+        true
+    }
+
+    fn setup(&self) -> &dyn Setup {
+        &Unknown
+    }
+
+    fn managers(&self) -> &dyn Managers {
+        &Unknown
+    }
+
+    fn cluster(&self) -> Option<&dyn ClusterDriver> {
+        None
     }
 
     async fn compare(&self, _master: &StoreAddress, _keys: usize) -> Result<Vec<String>, DriverError> {

@@ -122,8 +122,8 @@ pub enum Rejected {
     #[error("shard {0} has no single master; let its other stores replicate from one master")]
     NoShardMaster(u32),
     #[error(
-        "no replica that is in sync could take over from {master} in shard {shard}: an upgrade would stop its slots; \
-         give it a replica by CLUSTER REPLICATE, or wait until the one it has is in sync"
+        "no replica that is in sync could take over from {master} in shard {shard}: an upgrade would stop the shard; \
+         add a replica to it, or wait until the one it has is in sync"
     )]
     NoReplica { shard: u32, master: PeerName },
 }

@@ -54,7 +54,7 @@ fn a_master_without_a_replica_in_sync_is_refused_with_the_remedy() {
     topology.members.get_mut("n5").unwrap().in_sync = false;
     let refused = begin(topology.clone()).unwrap_err();
     assert_eq!(refused, Rejected::NoReplica { shard: 2, master: "n2".into() });
-    assert!(refused.to_string().contains("CLUSTER REPLICATE"));
+    assert!(refused.to_string().contains("add a replica"));
     topology.members.remove("n2");
     assert_eq!(begin(topology).unwrap_err(), Rejected::NoShardMaster(2));
 }

@@ -71,7 +71,7 @@ pub struct NodeRecord {
     pub node: PeerName,
     /// Address at which clients reach the node's store; `None` for a witness.
     pub store: Option<String>,
-    /// Release that the store reports, such as `redis-8.0`.
+    /// Release that the store reports.
     pub release: Option<String>,
     pub master: Option<bool>,
     pub in_sync: bool,

@@ -8,12 +8,12 @@ use std::path::PathBuf;
 use clap::Args;
 use segue_base::tls::Files;
 use segue_config::{KnownProtocol, StoreAddress};
-use segue_family_redis::{WORDING, init::RedisRecipes};
+use segue_family_redis::{RedisFamily, init::RedisRecipes};
 use segue_ops::init::{
     self, Context, Options, Plan,
     hooks::{self, Hook},
 };
-use segue_store::driver::Probe;
+use segue_store::{driver::Probe, family::Family};
 
 use super::{Failure, print, sample};
 use crate::registry;
@@ -136,7 +136,7 @@ async fn write(
         witness: args.witness,
         ports: args.ports,
     };
-    let (recipes, wording, script) = (&RedisRecipes, &WORDING, sample::text);
+    let (recipes, wording, script) = (&RedisRecipes, &RedisFamily.wording(), sample::text);
     let context = Context { protocol: PROTOCOL, probe, recipes, wording, protocols, script, questions };
     Ok(init::run(&options, &context).await?)
 }

@@ -80,7 +80,7 @@ fn hooks_are_complete_and_use_known_placeholders() {
             "segue.toml:30: [upgrade.hooks]: the table is missing; expected stop, install, start and set_aside",
         ],
     );
-    let expected = "expected a program and its arguments, such as [\"systemctl\", \"stop\", \"redis\"]";
+    let expected = "expected a program and its arguments, such as [\"systemctl\", \"stop\", \"UNIT\"]";
     assert_refused(
         &replaced("stop = [\"stop\"]\n", ""),
         &[&format!("segue.toml:32: [upgrade.hooks]: the key \"stop\" is missing; {expected}")],

@@ -11,13 +11,16 @@ use redis::{FromRedisValue, RedisResult, Value};
 use segue_api::code::Code;
 use segue_base::log_throttle::LogThrottle;
 use segue_config::{Credentials, StoreAddress};
+use segue_core::{Protocol, Release};
 use segue_store::{
     cause::{Cause, StepError},
+    control::{DataPlan, Managers, Setup, Store},
     directory::{DriverOptions, NodeDirectory},
     driver::{
-        ClusterDriver, ConnectOptions, Demoted, Driver, DriverError, Manager, Moved, RoleListener,
-        StoreStatus, Survey, Switchover, SwitchoverControl,
+        ClusterDriver, ConnectOptions, Demoted, DriverError, Manager, Moved, RoleListener, StoreStatus,
+        Survey, Switchover, SwitchoverControl,
     },
+    position::{Position, Progress},
 };
 use tokio::sync::Mutex;
 
@@ -126,7 +129,7 @@ impl RedisDriver {
 }
 
 #[async_trait]
-impl Driver for RedisDriver {
+impl Store for RedisDriver {
     async fn status(&self) -> Result<StoreStatus, DriverError> {
         let options = self.directory.own_options().await?;
         let info = read_info(&options).await?;
@@ -137,10 +140,6 @@ impl Driver for RedisDriver {
     async fn write_refusal(&self) -> Result<Option<String>, DriverError> {
         let options = self.directory.own_options().await?;
         write_refusal::reason(&mut connect(&options).await?).await.map_err(not_yet(&options))
-    }
-
-    async fn check_supported(&self) -> Result<Vec<String>, DriverError> {
-        Ok(self.preflight().await?)
     }
 
     async fn preflight(&self) -> Result<Vec<String>, StepError> {
@@ -175,36 +174,6 @@ impl Driver for RedisDriver {
             ));
         }
         Ok(notes)
-    }
-
-    async fn survey(&self, store: &StoreAddress, compares_keys: bool) -> Result<Survey, DriverError> {
-        survey::survey(&self.directory.connect_options(store).await, compares_keys).await
-    }
-
-    async fn settings_files(&self) -> Result<Vec<PathBuf>, DriverError> {
-        acl::settings_files(&self.directory.own_options().await?).await
-    }
-
-    async fn rights(&self) -> Result<Vec<String>, DriverError> {
-        acl::rights(&self.directory.own_options().await?).await
-    }
-
-    async fn lost_rights(&self, before: &[String]) -> Result<Vec<String>, DriverError> {
-        acl::lost_rights(&self.directory.own_options().await?, before).await
-    }
-
-    async fn announced(&self) -> Result<Vec<(&'static str, String)>, DriverError> {
-        let mut own = connect(&self.directory.own_options().await?).await?;
-        let mut announced = Vec::new();
-        for name in ANNOUNCEMENTS {
-            announced.extend(own.announced(name).await.map(|value| (name, value)));
-        }
-        Ok(announced)
-    }
-
-    fn hidden_address(&self) -> &'static str {
-        "sentinels watch the stores, and [intercept] mode = \"redirect\" shows a master its replicas at an address of its own, so \
-         that they would make it a replica of itself: use mode = \"tproxy\", or set replica-announce-ip on each store"
     }
 
     async fn status_of(&self, store: &StoreAddress) -> Result<StoreStatus, DriverError> {
@@ -247,14 +216,6 @@ impl Driver for RedisDriver {
         &self,
         switchover: &Switchover,
         control: &(dyn SwitchoverControl + '_),
-    ) -> Result<Moved, DriverError> {
-        Ok(self.move_role(switchover, control).await?)
-    }
-
-    async fn move_role(
-        &self,
-        switchover: &Switchover,
-        control: &(dyn SwitchoverControl + '_),
     ) -> Result<Moved, StepError> {
         let own = self.directory.own_options().await?;
         let secondary = self.directory.connect_options(&switchover.to).await;
@@ -264,10 +225,6 @@ impl Driver for RedisDriver {
         let others: Vec<_> = peers.filter(|store| *store != switchover.to).collect();
         let (stores, backoff, sentinels) = ([&own, &secondary], &self.backoff, &self.sentinels);
         switchover::switch_over(stores, &others, switchover, control, backoff, sentinels, &self.tools).await
-    }
-
-    fn promotion_command(&self) -> Option<&'static str> {
-        Some("REPLICAOF NO ONE")
     }
 
     async fn promote(&self) -> Result<(), DriverError> {
@@ -281,41 +238,20 @@ impl Driver for RedisDriver {
         read_info(&options).await.map_or(true, |info| info.has_followed_since(replication_id))
     }
 
-    fn managers(&self) -> Vec<Manager> {
-        self.sentinels.managers()
+    fn progress(&self, replica: &Position, master: &Position) -> Progress {
+        replica.bytes_behind(master)
     }
 
-    fn set_manager_login(&self, login: Option<&Credentials>) {
-        self.sentinels.set_login(login);
+    fn data_plan(&self, protocol: &dyn Protocol, writer: &Release, reader: &Release) -> DataPlan {
+        DataPlan::by_link(protocol, writer, reader)
     }
 
-    async fn find_managers(&self) -> Result<Vec<Manager>, DriverError> {
-        self.sentinels.find(&self.directory.own_options().await?).await
+    fn setup(&self) -> &dyn Setup {
+        self
     }
 
-    fn silent_manager(&self, since: Option<Instant>) -> Option<String> {
-        self.sentinels.silent(since)
-    }
-
-    fn hosts_manager(&self) -> bool {
-        self.sentinels.are_on_own_host()
-    }
-
-    fn needed_manager(&self) -> Option<String> {
-        self.sentinels.needed()
-    }
-
-    async fn watch_managers(&self, listener: &(dyn RoleListener + '_)) {
-        tokio::join!(
-            self.restore_settings(),
-            self.repeat(Watch::Sentinels),
-            self.repeat(Watch::Promotions(listener)),
-            self.repeat(Watch::ForeignOrders)
-        );
-    }
-
-    fn foreign_orders(&self) -> Option<String> {
-        self.foreign_orders.repeated()
+    fn managers(&self) -> &dyn Managers {
+        self
     }
 
     fn cluster(&self) -> Option<&dyn ClusterDriver> {
@@ -333,6 +269,83 @@ impl Driver for RedisDriver {
         let (own, master) =
             (self.directory.own_options().await?, self.directory.connect_options(master).await);
         compare::compare(&own, &master, keys).await
+    }
+}
+
+#[async_trait]
+impl Setup for RedisDriver {
+    async fn survey(&self, store: &StoreAddress, compares_keys: bool) -> Result<Survey, DriverError> {
+        survey::survey(&self.directory.connect_options(store).await, compares_keys).await
+    }
+
+    async fn settings_files(&self) -> Result<Vec<PathBuf>, DriverError> {
+        acl::settings_files(&self.directory.own_options().await?).await
+    }
+
+    async fn rights(&self) -> Result<Vec<String>, DriverError> {
+        acl::rights(&self.directory.own_options().await?).await
+    }
+
+    async fn lost_rights(&self, before: &[String]) -> Result<Vec<String>, DriverError> {
+        acl::lost_rights(&self.directory.own_options().await?, before).await
+    }
+
+    async fn announced(&self) -> Result<Vec<(&'static str, String)>, DriverError> {
+        let mut own = connect(&self.directory.own_options().await?).await?;
+        let mut announced = Vec::new();
+        for name in ANNOUNCEMENTS {
+            announced.extend(own.announced(name).await.map(|value| (name, value)));
+        }
+        Ok(announced)
+    }
+
+    fn promotion_command(&self) -> Option<&'static str> {
+        Some("REPLICAOF NO ONE")
+    }
+}
+
+#[async_trait]
+impl Managers for RedisDriver {
+    fn set_login(&self, login: Option<&Credentials>) {
+        self.sentinels.set_login(login);
+    }
+
+    async fn watch(&self, listener: &(dyn RoleListener + '_)) {
+        tokio::join!(
+            self.restore_settings(),
+            self.repeat(Watch::Sentinels),
+            self.repeat(Watch::Promotions(listener)),
+            self.repeat(Watch::ForeignOrders)
+        );
+    }
+
+    fn known(&self) -> Vec<Manager> {
+        self.sentinels.managers()
+    }
+
+    async fn find(&self) -> Result<Vec<Manager>, DriverError> {
+        self.sentinels.find(&self.directory.own_options().await?).await
+    }
+
+    fn silent(&self, since: Option<Instant>) -> Option<String> {
+        self.sentinels.silent(since)
+    }
+
+    fn are_on_own_host(&self) -> bool {
+        self.sentinels.are_on_own_host()
+    }
+
+    fn needed(&self) -> Option<String> {
+        self.sentinels.needed()
+    }
+
+    fn foreign_orders(&self) -> Option<String> {
+        self.foreign_orders.repeated()
+    }
+
+    fn hidden_address(&self) -> &'static str {
+        "sentinels watch the stores, and [intercept] mode = \"redirect\" shows a master its replicas at an address of its own, so \
+         that they would make it a replica of itself: use mode = \"tproxy\", or set replica-announce-ip on each store"
     }
 }
 

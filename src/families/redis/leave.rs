@@ -6,7 +6,7 @@ use std::net::{IpAddr, SocketAddr};
 use segue_base::net;
 use segue_config::{Config, Link, StoreAddress};
 use segue_ops::{Error, escape_control};
-use segue_store::driver::{Driver, Manager};
+use segue_store::{control::Store, driver::Manager};
 
 use crate::connection::same_address;
 
@@ -19,11 +19,11 @@ pub const ADDRESS_SETTINGS: &str = "replicaof, replica-announce-* or cluster-ann
 ///
 /// # Errors
 /// Names each address of a sidecar, with the commands that replace it.
-pub async fn check_addresses(config: &Config, driver: &dyn Driver) -> Result<(), Error> {
+pub async fn check_addresses(config: &Config, driver: &dyn Store) -> Result<(), Error> {
     let Some(own) = config.node.store.as_ref().filter(|_| !config.links.is_empty()) else { return Ok(()) };
-    let announced = driver.announced().await.map_err(Error::failed)?;
+    let announced = driver.setup().announced().await.map_err(Error::failed)?;
     let mut problems: Vec<_> = announced_link(config, own, &announced).into_iter().collect();
-    for manager in driver.find_managers().await.map_err(Error::failed)? {
+    for manager in driver.managers().find().await.map_err(Error::failed)? {
         if let Some(store) = store_behind(config, own, &manager.master).await {
             problems.push(watched_link(&manager, &store));
         }
@@ -31,7 +31,7 @@ pub async fn check_addresses(config: &Config, driver: &dyn Driver) -> Result<(),
     if problems.is_empty() { Ok(()) } else { Err(Error::failed(problems.join("\n"))) }
 }
 
-/// Returns what to do if this node's store announces the address of a link. `announced` is as in [`Driver::announced`].
+/// Returns what to do if this node's store announces the address of a link. `announced` is as in [`Setup::announced`](segue_store::control::Setup::announced).
 fn announced_link(config: &Config, own: &StoreAddress, announced: &[(&str, String)]) -> Option<String> {
     let listens = |port: u16| config.links.iter().filter(move |link| link.listen.port() == port);
     let own_ports = [Some(own.port()), config.node.bus_port];

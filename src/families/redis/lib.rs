@@ -33,20 +33,36 @@ use std::sync::Arc;
 
 use segue_core::Protocol;
 use segue_redis::Redis;
-use segue_store::family::StoreFamily;
+use segue_store::{
+    control::Store,
+    directory::DriverOptions,
+    driver::Probe,
+    family::{Family, Wording},
+};
 
 pub use connection::same_address;
 pub use driver::RedisDriver;
 pub use fuzz::fuzz_answer;
 pub use probe::RedisProbe;
-pub use wording::WORDING;
+use wording::WORDING;
 
-/// Returns the family of Redis, Valkey and Redict.
-#[must_use]
-pub fn family() -> StoreFamily {
-    StoreFamily {
-        protocol: Arc::new(Redis),
-        probe: Some(Arc::new(RedisProbe(Redis.capabilities()))),
-        driver: |options| Arc::new(RedisDriver::new(options)),
+/// Redis, Valkey and Redict.
+pub struct RedisFamily;
+
+impl Family for RedisFamily {
+    fn protocol(&self) -> Arc<dyn Protocol> {
+        Arc::new(Redis)
+    }
+
+    fn probe(&self) -> Option<Arc<dyn Probe>> {
+        Some(Arc::new(RedisProbe(Redis.capabilities())))
+    }
+
+    fn connect(&self, options: DriverOptions) -> Arc<dyn Store> {
+        Arc::new(RedisDriver::new(options))
+    }
+
+    fn wording(&self) -> Wording {
+        WORDING
     }
 }

@@ -1,11 +1,10 @@
 //! The Redis terms in the messages of `segue init` and `segue check`.
 
-use segue_ops::Wording;
+use segue_store::family::Wording;
 
 pub const WORDING: Wording = Wording {
     manager: "sentinel",
     manager_guide: "see docs/master.md, With Sentinel",
-    join_shard: "let it replicate a master that has slots (CLUSTER REPLICATE)",
     unprotected: "the store has no password, so its protected-mode refuses everyone there whose address no [[peer]] names; \
                   for others, set a password in the store, or auth_clients = \"yes\" under [tls]",
     tls_port: "tls-port",

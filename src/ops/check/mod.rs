@@ -15,9 +15,12 @@ use std::{ffi::OsStr, net::SocketAddr, sync::Arc};
 
 use segue_config::{Config, LinkTarget, ReleaseSetting, StoreAddress};
 use segue_core::{Protocol, Release};
-use segue_store::driver::{ConnectOptions, Probe};
+use segue_store::{
+    driver::{ConnectOptions, Probe},
+    family::Wording,
+};
 
-use crate::{Error, Servers, Wording};
+use crate::{Error, Servers};
 pub use findings::{Finding, Findings, Outcome};
 
 /// Runs every check of `--live`. The programs of hooks are looked up in `search_path`.
@@ -38,7 +41,7 @@ pub async fn warnings(config: &Config, servers: &Servers) -> Vec<String> {
     let Some(protocol) = servers.protocol.as_deref() else { return Vec::new() };
     let mut warnings = release_warnings(config, protocol);
     if let Some(probe) = servers.probe.as_deref() {
-        warnings.extend(store_warnings(config, protocol, probe, servers.wording).await);
+        warnings.extend(store_warnings(config, protocol, probe, &servers.wording).await);
     }
     warnings
 }

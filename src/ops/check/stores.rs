@@ -6,12 +6,14 @@ use segue_agent::preflight;
 use segue_base::net;
 use segue_config::{Config, Credentials, LinkTarget, Peer, StoreAddress};
 use segue_core::PeerName;
-use segue_store::driver::{
-    ClusterDriver, ClusterLimits, ClusterNode, Driver, DriverError, StoreStatus, Survey,
+use segue_store::{
+    control::Store,
+    driver::{ClusterDriver, ClusterLimits, ClusterNode, DriverError, StoreStatus, Survey},
+    family::Wording,
 };
 
 use super::findings::Findings;
-use crate::{Error, Servers, Wording};
+use crate::{Error, Servers};
 
 /// Difference between two clocks from which on it is reported: it confuses whoever compares the logs of two hosts, and
 /// certificates begin and end at other times.
@@ -22,7 +24,7 @@ const DIAL_TIME_MAX: Duration = Duration::from_secs(3);
 const CLUSTER_TRIES_MAX: u32 = 4;
 const CLUSTER_RETRY_PERIOD: Duration = Duration::from_secs(1);
 
-struct Store<'a> {
+struct Server<'a> {
     node: &'a str,
     address: &'a StoreAddress,
     credentials: Option<&'a Credentials>,
@@ -31,17 +33,17 @@ struct Store<'a> {
 }
 
 pub async fn check(config: &Config, servers: &Servers, findings: &mut Findings) -> Result<(), Error> {
-    let wording = servers.wording;
+    let wording = &servers.wording;
     let (Some(driver), Some(own)) = ((servers.driver)(config)?, &config.node.store) else {
         return Ok(());
     };
-    let own = Store {
+    let own = Server {
         node: &config.node.id,
         address: own,
         credentials: config.node.credentials.as_ref(),
         table: "[node]".to_owned(),
     };
-    let peers = config.peers.iter().map(|peer| Store {
+    let peers = config.peers.iter().map(|peer| Server {
         node: &peer.id,
         address: &peer.store,
         credentials: peer.credentials.as_ref(),
@@ -67,14 +69,14 @@ pub async fn check(config: &Config, servers: &Servers, findings: &mut Findings) 
         }
     }
     check_dials(config, servers, &run_ids, findings).await?;
-    if check_cluster(config, &*driver, is_complete, wording, findings).await {
+    if check_cluster(config, &*driver, is_complete, findings).await {
         return Ok(());
     }
     if let Err(why) = preflight::check_address(config, &*driver, is_watched).await {
         findings.failed("sentinels", &config.node.id, why.to_string(), wording.manager_guide);
     }
     check_ways_to_master(config, is_watched, wording, findings);
-    match driver.check_supported().await {
+    match driver.preflight().await {
         Err(error) if is_complete => {
             findings.failed("driver", &config.node.id, error, "correct that before the upgrade");
         }
@@ -134,9 +136,8 @@ async fn check_dials(
 /// Checks the shards as the preflight of an upgrade does. Returns false if this node's store is not a node of a cluster.
 async fn check_cluster(
     config: &Config,
-    driver: &dyn Driver,
+    driver: &dyn Store,
     is_complete: bool,
-    wording: &Wording,
     findings: &mut Findings,
 ) -> bool {
     // By its status, the driver learns whether this node's store is one.
@@ -149,7 +150,7 @@ async fn check_cluster(
     let lag_bytes_max = config.upgrade.as_ref().map_or(u64::MAX, |upgrade| upgrade.lag_bytes_max);
     let mut tries = 1;
     let found = loop {
-        match try_cluster(cluster, &nodes, lag_bytes_max, wording).await {
+        match try_cluster(cluster, &nodes, lag_bytes_max).await {
             Err(_) if tries < CLUSTER_TRIES_MAX => tries += 1,
             found => break found,
         }
@@ -173,7 +174,6 @@ async fn try_cluster(
     cluster: &dyn ClusterDriver,
     nodes: &[ClusterNode],
     lag_bytes_max: u64,
-    wording: &Wording,
 ) -> Result<usize, String> {
     let shards = cluster.shards(nodes).await.map_err(|error| error.to_string())?;
     if shards.is_empty() {
@@ -184,12 +184,12 @@ async fn try_cluster(
     let is_placed =
         |name: &PeerName| shards.iter().any(|shard| shard.master == *name || shard.replicas.contains(name));
     match nodes.iter().find(|(name, _)| !is_placed(name)) {
-        Some((outside, _)) => Err(format!("{outside} belongs to no shard: {}", wording.join_shard)),
+        Some((outside, _)) => Err(format!("{outside} belongs to no shard: {}", cluster.join_remedy())),
         None => Ok(shards.len()),
     }
 }
 
-fn check_status(servers: &Servers, store: &Store<'_>, status: &StoreStatus, findings: &mut Findings) {
+fn check_status(servers: &Servers, store: &Server<'_>, status: &StoreStatus, findings: &mut Findings) {
     let protocol = servers.protocol.as_deref();
     let release = protocol.and_then(|protocol| protocol.recognize(&status.store, &status.version));
     let name =
@@ -238,13 +238,13 @@ fn check_ways_to_master(config: &Config, is_watched: bool, wording: &Wording, fi
 /// Returns whether managers watch the store.
 async fn check_survey(
     config: &Config,
-    driver: &dyn Driver,
-    store: &Store<'_>,
+    driver: &dyn Store,
+    store: &Server<'_>,
     wording: &Wording,
     findings: &mut Findings,
 ) -> bool {
     let compares_keys = config.upgrade.as_ref().is_none_or(|upgrade| upgrade.sample_keys > 0);
-    let survey: Result<Survey, DriverError> = driver.survey(store.address, compares_keys).await;
+    let survey: Result<Survey, DriverError> = driver.setup().survey(store.address, compares_keys).await;
     let Survey { missing_rights, grant, sentinels, clock_ahead_ms } = match survey {
         Ok(survey) => survey,
         Err(error) => {
@@ -286,7 +286,7 @@ async fn check_survey(
 
 fn check_masters(
     config: &Config,
-    driver: &dyn Driver,
+    driver: &dyn Store,
     masters: &[String],
     is_complete: bool,
     findings: &mut Findings,
@@ -297,7 +297,7 @@ fn check_masters(
         [] if !is_complete => {}
         [] => {
             let command =
-                driver.promotion_command().map(|command| format!(" ({command})")).unwrap_or_default();
+                driver.setup().promotion_command().map(|command| format!(" ({command})")).unwrap_or_default();
             let remedy = format!("make one the master{command}, then let the others follow it");
             findings.failed("master", node, "no store is a master", remedy);
         }

@@ -9,9 +9,12 @@ use std::{
 
 use segue_base::tls::Keys;
 use segue_config::{Credentials, StoreAddress, mesh::MEMBERS_MAX};
-use segue_store::driver::{ConnectOptions, DriverError, Probe, StoreDescription};
+use segue_store::{
+    driver::{ConnectOptions, DriverError, Probe, StoreDescription},
+    family::Wording,
+};
 
-use crate::{Error, Wording};
+use crate::Error;
 
 /// Time limit for each step of a conversation with a store.
 const STORE_TIME_MAX: Duration = Duration::from_secs(3);

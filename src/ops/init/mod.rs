@@ -26,9 +26,9 @@ use std::{
 
 use segue_base::tls::{Files, Keys};
 use segue_config::{Config, Credentials, KnownProtocol, Secret, StoreAddress};
-use segue_store::driver::Probe;
+use segue_store::{driver::Probe, family::Wording};
 
-use crate::{Error, Wording};
+use crate::Error;
 pub use cluster::Node;
 use config::{Content, Ports};
 pub use config::{Member, Way};

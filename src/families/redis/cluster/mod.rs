@@ -84,6 +84,10 @@ impl ClusterDriver for RedisCluster {
         health::problem(&answers, limits).map_or(Ok(()), |cause| Err(StepError::NotYet(cause)))
     }
 
+    fn join_remedy(&self) -> &'static str {
+        "let it replicate a master that has slots (CLUSTER REPLICATE)"
+    }
+
     async fn replicate(&self, master: &StoreAddress) -> Result<(), DriverError> {
         let options = self.directory.own_options().await?;
         let view = read_view(&options).await?;

@@ -88,11 +88,11 @@ struct StorePair<'a> {
     tools: &'a Tools,
 }
 
-/// Carries out a switchover, or completes or undoes one that was interrupted. See [`Driver::switch_over`].
+/// Carries out a switchover, or completes or undoes one that was interrupted. See [`Store::switch_over`].
 ///
 /// `others` are the stores of all nodes but these two.
 ///
-/// [`Driver::switch_over`]: segue_store::driver::Driver::switch_over
+/// [`Store::switch_over`]: segue_store::control::Store::switch_over
 pub async fn switch_over(
     [own_options, secondary_options]: [&ConnectOptions; 2],
     others: &[StoreAddress],

@@ -1,0 +1,95 @@
+//! Positions in a replication stream.
+
+use std::collections::BTreeMap;
+
+use crate::driver::StoreStatus;
+
+/// How much of a replication stream a server has applied.
+///
+/// A witness elects masters without knowing the family. Every family must therefore choose its positions so that, within one
+/// history, a higher offset means newer data.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Position {
+    offset: u64,
+    history: String,
+}
+
+/// How a replica's position relates to its master's.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Progress {
+    /// Zero bytes means that the replica has everything.
+    Behind { bytes: u64 },
+    /// The positions belong to different histories, as on a translated link.
+    Incomparable,
+}
+
+impl Progress {
+    #[must_use]
+    pub const fn bytes_behind(self) -> Option<u64> {
+        match self {
+            Self::Behind { bytes } => Some(bytes),
+            Self::Incomparable => None,
+        }
+    }
+}
+
+impl Position {
+    #[must_use]
+    pub fn new(history: &str, offset: u64) -> Self {
+        Self { offset, history: history.to_owned() }
+    }
+
+    #[must_use]
+    pub fn shares_history(&self, other: &Self) -> bool {
+        self.history == other.history
+    }
+
+    /// Returns the number by which the agreed topology orders the servers of one history.
+    #[must_use]
+    pub const fn rank(&self) -> u64 {
+        self.offset
+    }
+
+    /// Implements [`Store::progress`](crate::control::Store::progress) for servers whose offsets count bytes.
+    #[must_use]
+    pub fn bytes_behind(&self, master: &Self) -> Progress {
+        match master.offset.saturating_sub(self.offset) {
+            bytes if self.shares_history(master) => Progress::Behind { bytes },
+            _ => Progress::Incomparable,
+        }
+    }
+
+    /// Returns the candidate with the newest data in the most common history, or the greatest of several. A server that has lost
+    /// its data starts a history of its own.
+    #[must_use]
+    pub fn newest<T: Ord>(candidates: &[(T, Self)]) -> Option<&T> {
+        let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
+        for (_, position) in candidates {
+            *counts.entry(&position.history).or_default() += 1;
+        }
+        let ranked = candidates.iter().map(|(name, at)| (counts.get(&*at.history), at.offset, name));
+        ranked.max().map(|(.., name)| name)
+    }
+}
+
+impl StoreStatus {
+    #[must_use]
+    pub fn position(&self) -> Position {
+        Position::new(&self.replication_id, self.offset)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_positions_of_one_history_are_compared() {
+        let behind = |history, offset| Position::new(history, offset).bytes_behind(&Position::new("a", 10));
+        assert_eq!([behind("a", 7), behind("a", 12)], [3, 0].map(|bytes| Progress::Behind { bytes }));
+        assert_eq!(behind("b", 7), Progress::Incomparable);
+        let candidates = [("n1", "a", 9), ("n2", "a", 7), ("n3", "b", 99)];
+        let candidates = candidates.map(|(node, history, offset)| (node, Position::new(history, offset)));
+        assert_eq!(Position::newest(&candidates), Some(&"n1"));
+    }
+}
