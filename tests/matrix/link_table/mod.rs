@@ -6,6 +6,8 @@
 //! By default, `SEGUE_SEED` chooses one master for each mode. `SEGUE_TIER=all` tries every row, and
 //! `SEGUE_ONLY=redis-8.0/login` or `SEGUE_ONLY=redis-8.0/login/valkey-8.1` repeats one.
 
+use std::thread;
+
 use anyhow::{Context, Result, ensure};
 use fastrand::Rng;
 use segue_lab::{
@@ -24,6 +26,8 @@ pub mod modules;
 const SEED: u64 = 1;
 /// Number of replicas that the chosen master of a cluster gets by default, because each needs a cluster.
 const CLUSTERS: usize = 3;
+/// Number of rows that are tried at the same time. Most of a row's time is spent waiting for replicas that never link.
+const ROWS_AT_ONCE: usize = 3;
 /// The newest store that can load the modules of Redis 7.4.
 const NEWEST_WITH_MODULES: &str = "redis-8.2";
 
@@ -78,42 +82,50 @@ fn rows() -> Result<Vec<Row>> {
 
 #[test]
 fn what_links_natively_links_through_segue() -> Result<()> {
-    let mut wrong = Vec::new();
-    for row in rows()? {
-        let Row { master, mode, replicas, enough } = &row;
-        // The nodes of a cluster would mix their roles, so that each pair gets one of its own.
-        let groups: Vec<&[String]> =
-            if *mode == Mode::Cluster { replicas.chunks(1).collect() } else { vec![replicas] };
-        let (mut native, mut failed) = (0, Vec::new());
-        for group in groups {
-            if native >= *enough {
-                break;
-            }
-            match compare_links(master, *mode, group) {
-                Ok((linked, problems)) => {
-                    native += linked;
-                    failed.extend(problems);
-                }
-                Err(error) => failed.push((group.join(", "), format!("{error:#}"))),
-            }
+    let rows = rows()?;
+    let wrong = thread::scope(|scope| {
+        let share = |first| {
+            let own = rows.iter().skip(first).step_by(ROWS_AT_ONCE);
+            scope.spawn(|| own.map(try_row).collect::<Result<Vec<_>>>())
+        };
+        let shares: Vec<_> = (0..ROWS_AT_ONCE).map(share).collect();
+        shares.into_iter().map(|share| share.join().unwrap()).collect::<Result<Vec<_>>>()
+    })?;
+    let wrong = wrong.concat().concat();
+    ensure!(wrong.is_empty(), "{} links work only without Segue:\n{}", wrong.len(), wrong.join("\n\n"));
+    Ok(())
+}
+
+/// Describes the links of a row that work only without Segue.
+fn try_row(row: &Row) -> Result<Vec<String>> {
+    let Row { master, mode, replicas, enough } = row;
+    // The nodes of a cluster would mix their roles, so that each pair gets one of its own.
+    let groups: Vec<&[String]> =
+        if *mode == Mode::Cluster { replicas.chunks(1).collect() } else { vec![replicas] };
+    let (mut native, mut failed) = (0, Vec::new());
+    for group in groups {
+        if native >= *enough {
+            break;
         }
-        println!(
-            "{master:12} {mode:12} {native:2} of {} link natively, {} fail",
-            replicas.len(),
-            failed.len()
-        );
-        // A row in which nothing links shows nothing.
-        let is_whole = replicas.len() > 1 && (*mode != Mode::Modules || loads_modules(master));
-        ensure!(native > 0 || !is_whole, "{master} has no replica without Segue in the mode {mode}");
-        wrong.extend(failed.into_iter().map(|(replica, problem)| {
+        match compare_links(master, *mode, group) {
+            Ok((linked, problems)) => {
+                native += linked;
+                failed.extend(problems);
+            }
+            Err(error) => failed.push((group.join(", "), format!("{error:#}"))),
+        }
+    }
+    println!("{master:12} {mode:12} {native:2} of {} link natively, {} fail", replicas.len(), failed.len());
+    // A row in which nothing links shows nothing.
+    let is_whole = replicas.len() > 1 && (*mode != Mode::Modules || loads_modules(master));
+    ensure!(native > 0 || !is_whole, "{master} has no replica without Segue in the mode {mode}");
+    let described = failed.into_iter().map(|(replica, problem)| {
             format!(
                 "{master} to {replica}, {mode}: {problem}\nto repeat it: SEGUE_ONLY={master}/{mode}/{replica} cargo \
                  test --test matrix link_table"
             )
-        }));
-    }
-    ensure!(wrong.is_empty(), "{} links work only without Segue:\n{}", wrong.len(), wrong.join("\n\n"));
-    Ok(())
+        });
+    Ok(described.collect())
 }
 
 /// Returns how many of the replicas follow the master natively, and those of them that don't do so through Segue.

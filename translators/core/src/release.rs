@@ -4,7 +4,7 @@ use crate::Refusal;
 
 /// A named protocol release of a store: `redis-6.2`, `valkey-9.1`, `redis-8.0.6`.
 ///
-/// A release is an identity, not an ordered number: Redis and Valkey both use RDB 12 and later, incompatibly.
+/// A release is an identity, not an ordered number: two forks may use the same format number, incompatibly.
 /// `patch` is set only where a patch release changed the wire. Without it, the name stands for the most
 /// conservative patch release.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
