@@ -106,3 +106,19 @@ pub mod stream {
     #[deprecated = "use `SharedTcp`"]
     pub type Wire = crate::tls::stream::SharedTcp;
 }
+
+pub mod process {
+    use std::{path::Path, time::Duration};
+
+    use crate::process::{CommandResult, run_noted_with_fault};
+
+    #[deprecated = "use `run_noted_with_fault`"]
+    pub async fn run_noted(
+        note: &Path,
+        program: &str,
+        arguments: &[String],
+        time_max: Duration,
+    ) -> CommandResult {
+        run_noted_with_fault(note, program, arguments, time_max).await.0
+    }
+}

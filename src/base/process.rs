@@ -21,6 +21,9 @@ use tokio::{
 
 use crate::atomic_file;
 
+#[doc(hidden)]
+pub use crate::legacy::process::*;
+
 /// Number of output lines that are kept, the last ones. With [`OUTPUT_LINE_BYTES_MAX`] it limits a hook's output to
 /// 32 KiB, because the sidecars agree on it as a part of the upgrade's journal.
 pub const OUTPUT_LINES_MAX: usize = 64;
@@ -75,17 +78,7 @@ impl CommandResult {
 }
 
 /// Runs a program as [`run`] does, and notes it in a file meanwhile. If this process is killed, the program goes on. The next
-/// process ends it before it runs another one with the same note.
-pub async fn run_noted(
-    note: &Path,
-    program: &str,
-    arguments: &[String],
-    time_max: Duration,
-) -> CommandResult {
-    run_noted_with_fault(note, program, arguments, time_max).await.0
-}
-
-/// Does what [`run_noted`] does, and also returns the kind of a failure.
+/// process ends it before it runs another one with the same note. Also returns the kind of a failure.
 pub async fn run_noted_with_fault(
     note: &Path,
     program: &str,
@@ -465,7 +458,8 @@ mod tests {
             atomic_file::write_json(folder.path(), &note, &noted).unwrap();
             // The program runs before it is noted.
             let script = format!("until grep -q '\"group\":'$$ {}; do sleep 0.01; done", note.display());
-            let ended = run_noted(&note, "/bin/sh", &["-c".to_owned(), script], LONG).await.ended;
+            let ended =
+                run_noted_with_fault(&note, "/bin/sh", &["-c".to_owned(), script], LONG).await.0.ended;
             assert_eq!(ended, Ok(()));
             assert_eq!(left.try_wait().unwrap().is_none(), is_left);
             assert!(!note.exists());

@@ -3,10 +3,11 @@
 use std::time::{Duration, UNIX_EPOCH};
 
 use segue_api::{AuditEntry, AuditStatus};
+use segue_ops::client;
 use serde_json::Value;
 
 use super::{
-    AuditArgs, Failure, client, print,
+    AuditArgs, Failure, print,
     status::{now_unix_s, typed},
     table::{Align, escape_control, table},
 };

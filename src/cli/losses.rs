@@ -1,9 +1,10 @@
 //! `segue losses`.
 
 use segue_api::LossesStatus;
+use segue_ops::client;
 
 use super::{
-    Failure, LossesArgs, client, print, render,
+    Failure, LossesArgs, print, render,
     status::{now_unix_s, typed},
 };
 

@@ -16,7 +16,6 @@
 //! | [`protocol`] | `segue protocol`: descriptions of protocols |
 //! | [`manual`] | `segue completions` and `segue man` |
 //! | [`verdicts`] | `segue verdicts`: the differences between releases |
-//! | `client` | requests to the admin API |
 //! | `progress` | the progress of an engine |
 //! | `render` | status and losses as text for an operator |
 //! | `table` | aligned columns |
@@ -30,7 +29,6 @@
 //! No module here reads the environment: `main.rs` does, and passes the values on.
 
 mod brief;
-mod client;
 mod progress;
 mod render;
 mod store_access;
@@ -68,11 +66,11 @@ use clap::{Args, Parser, Subcommand, ValueEnum};
 use segue_api::INHERIT;
 use segue_config::{Config, Secret, time::time};
 use segue_core::{LossPolicy, Mode, Release};
+pub use segue_ops::client::AdminAddress;
+use segue_ops::client::Sidecar;
 
 use crate::admin::advice;
 pub use crate::failure::{Exit, Failure};
-pub use client::AdminAddress;
-use client::Sidecar;
 pub use terminal::Terminal;
 
 /// Translates the links between the nodes of a storage cluster, so that its stores can be upgraded and

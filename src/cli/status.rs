@@ -6,13 +6,10 @@ use std::{
 };
 
 use segue_api::Status;
+use segue_ops::client::{self, Sidecar};
 use serde_json::Value;
 
-use super::{
-    Failure, StatusArgs, Terminal,
-    client::{self, Sidecar},
-    print, print_more, render,
-};
+use super::{Failure, StatusArgs, Terminal, print, print_more, render};
 
 const REFRESH: Duration = Duration::from_secs(1);
 

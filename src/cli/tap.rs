@@ -7,8 +7,9 @@ use std::{
 
 use clap::Args;
 use segue_api::tap::{TapLine, TappedMessage};
+use segue_ops::client;
 
-use super::{AdminArgs, Failure, client, print_more, table::escape_control};
+use super::{AdminArgs, Failure, print_more, table::escape_control};
 
 /// Latest time that can be written with four digits for the year, in milliseconds.
 const TIME_MAX_MS: u64 = 253_402_300_799_999;

@@ -1,9 +1,11 @@
 //! `segue translate`.
 
+use hyper::Method;
 use segue_api::{TranslationChange, TranslationStatus};
 use segue_core::LossPolicy;
+use segue_ops::client;
 
-use super::{Failure, TranslateArgs, client, print, render, status::typed};
+use super::{Failure, TranslateArgs, print, render, status::typed};
 
 /// Changes the translation mode of a sidecar, or of all. `user` is recorded as the author.
 ///
@@ -24,13 +26,13 @@ pub async fn run(args: &TranslateArgs, user: Option<String>) -> Result<(), Failu
     let body = serde_json::to_vec(&change).map_err(Failure::failed)?;
     let admin = args.admin.sidecar()?;
     if args.all {
-        let response = client::put(&admin, "/v1/translation/all", body).await?;
+        let response = client::request(&admin, Method::PUT, "/v1/translation/all", body).await?;
         if args.json {
             return print(&format!("{response:#}\n"));
         }
         return print("the change applies to all nodes; see segue upgrade status\n");
     }
-    let response = client::put(&admin, "/v1/translation", body).await?;
+    let response = client::request(&admin, Method::PUT, "/v1/translation", body).await?;
     if args.json {
         return print(&format!("{response:#}\n"));
     }

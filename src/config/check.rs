@@ -65,34 +65,14 @@ pub(super) fn check(
     });
     let state_dir = state_dir(raw.state_dir, folder);
     let admin = admin::check(raw.admin, folder, &state_dir, problems);
-    let intercept = match intercept {
-        Some(checked) => Some(checked?),
-        None => None,
-    };
-    let tls = match tls {
-        Some(checked) => Some(checked?),
-        None => None,
-    };
-    let upgrade = match upgrade {
-        Some(checked) => Some(checked?),
-        None => None,
-    };
-    let mesh = match mesh {
-        Some(checked) => Some(checked?),
-        None => None,
-    };
-    let etcd = match etcd {
-        Some(checked) => Some(checked?),
-        None => None,
-    };
     Some(Config {
         node: node?,
         peers,
         links,
-        intercept,
-        mesh,
-        etcd,
-        tls,
+        intercept: optional(intercept)?,
+        mesh: optional(mesh)?,
+        etcd: optional(etcd)?,
+        tls: optional(tls)?,
         translation: Translation {
             mode: raw.translation.mode.map_or(Mode::Auto, |mode| mode.value),
             loss: raw.translation.loss.map_or(LossPolicy::Refuse, |loss| loss.value),
@@ -101,7 +81,7 @@ pub(super) fn check(
                 .second_connection
                 .map_or(SecondConnection::Strip, |second| second.value),
         },
-        upgrade,
+        upgrade: optional(upgrade)?,
         admin: admin?,
         metrics: raw.metrics.map_or(METRICS_DEFAULT, |listen| listen.value),
         state: StateDir { dir: state_dir },
@@ -116,6 +96,11 @@ pub(super) fn check(
 
 pub(super) fn state_dir(raw: Option<Located<String>>, folder: &Path) -> PathBuf {
     folder.join(raw.map_or(STATE_FOLDER_DEFAULT.to_owned(), |dir| dir.value))
+}
+
+/// Returns `None` for an optional table that is present but invalid.
+fn optional<T>(table: Option<Option<T>>) -> Option<Option<T>> {
+    table.map_or(Some(None), |checked| checked.map(Some))
 }
 
 fn known_protocol<'a>(

@@ -21,15 +21,12 @@ mod view;
 mod wait;
 mod watch;
 
+use hyper::Method;
 use segue_api::upgrade::{PlanStatus, UpgradeStatus};
+use segue_ops::client::{self, Sidecar};
 use serde_json::{Value, json};
 
-use super::{
-    Exit, Failure, Terminal,
-    client::{self, Sidecar},
-    print,
-    status::typed,
-};
+use super::{Exit, Failure, Terminal, print, status::typed};
 pub use arguments::{
     ActionArgs, LongActionArgs, RequestArgs, RollbackArgs, ShowArgs, StartArgs, UpgradeArgs, UpgradeCommand,
     WaitArgs,
@@ -75,7 +72,7 @@ pub async fn run(args: &UpgradeArgs, user: Option<String>, terminal: Terminal) -
 async fn plan(args: &RequestArgs) -> Result<(), Failure> {
     let admin = args.admin.sidecar()?;
     let body = serde_json::to_vec(&args.request(None)).map_err(Failure::failed)?;
-    let response = client::post(&admin, "/v1/upgrade/plan", body).await?;
+    let response = client::request(&admin, Method::POST, "/v1/upgrade/plan", body).await?;
     if args.json {
         return print(&format!("{response:#}\n"));
     }
@@ -97,7 +94,7 @@ async fn start(args: &StartArgs, user: Option<String>, terminal: Terminal) -> Re
         print(&render::rehearsal(&watch::fetch(&admin).await?))?;
     }
     let body = serde_json::to_vec(&args.request(user)).map_err(Failure::failed)?;
-    let response = client::post(&admin, "/v1/upgrade/start", body).await?;
+    let response = client::request(&admin, Method::POST, "/v1/upgrade/start", body).await?;
     if let Some(waiting) = waiting {
         return waiting.run(&admin, Goal::UPGRADED, args.json).await;
     }
@@ -182,7 +179,7 @@ async fn rollback(args: &RollbackArgs, user: Option<String>) -> Result<(), Failu
 }
 
 async fn post_action(admin: &Sidecar, name: &str, body: Value) -> Result<Value, Failure> {
-    client::post(admin, &format!("/v1/upgrade/{name}"), body.to_string().into_bytes()).await
+    Ok(client::request(admin, Method::POST, &format!("/v1/upgrade/{name}"), body.to_string().into()).await?)
 }
 
 fn print_answer(response: &Value, json: bool, text: &str) -> Result<(), Failure> {

@@ -3,10 +3,11 @@
 use std::time::Duration;
 
 use segue_api::upgrade::{TransactionStatus, UpgradeStatus};
+use segue_ops::client::Sidecar;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::{
-    super::{Exit, Failure, client::Sidecar, print, print_more, table::escape_control},
+    super::{Exit, Failure, print, print_more, table::escape_control},
     WaitArgs,
     watch::{EventLines, REFRESH, fetch},
 };

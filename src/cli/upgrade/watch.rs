@@ -7,16 +7,12 @@ use std::{
 };
 
 use segue_api::upgrade::{JournalLine, UpgradeStatus};
+use segue_ops::client::{self, Sidecar};
 use serde_json::{Value, json};
 use tokio::signal::unix::{SignalKind, signal};
 
 use super::{
-    super::{
-        Failure, Terminal,
-        client::{self, Sidecar},
-        print_more,
-        status::typed,
-    },
+    super::{Failure, Terminal, print_more, status::typed},
     render,
     tui::Screen,
     view::View,
@@ -79,7 +75,9 @@ async fn print_json(admin: &Sidecar, mut response: Value) -> Result<(), Failure>
             match client::get(admin, "/v1/upgrade").await {
                 Ok(response) => break response,
                 Err(failure) if !std::mem::replace(&mut is_silent, true) => {
-                    if print_more(&format!("{}\n", json!({ "error": failure.message })))?.is_break() {
+                    if print_more(&format!("{}\n", json!({ "error": Failure::from(failure).message })))?
+                        .is_break()
+                    {
                         return Ok(());
                     }
                 }
