@@ -85,6 +85,16 @@ impl Plan<'_> {
 }
 
 impl Cluster {
+    /// Runs commands on the master.
+    pub fn run(&self, commands: &[&str]) -> Result<()> {
+        let mut master = self.master.client()?;
+        for command in commands {
+            let words: Vec<_> = command.split(' ').collect();
+            redis::cmd(words[0]).arg(&words[1..]).exec(&mut master)?;
+        }
+        Ok(())
+    }
+
     pub fn replicate(&self) -> Result<()> {
         self.replica.replicate_from(self.link_port)
     }

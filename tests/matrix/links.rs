@@ -9,7 +9,7 @@ use segue_lab::{
     stores::Store,
 };
 
-use crate::cluster::{Plan, SYNC_TIME_MAX, WAIT_MS};
+use crate::cluster::{Cluster, Plan, SYNC_TIME_MAX, WAIT_MS};
 
 #[test]
 fn a_link_between_equal_releases_passes_unchanged() -> Result<()> {
@@ -75,6 +75,11 @@ fn of_two_sidecars_on_a_link_exactly_one_translates() -> Result<()> {
     let (older_end, link) = outbound(&cluster.replica, &format!("127.0.0.1:{}", cluster.link_port), "")?;
     cluster.replica.replicate_from(link)?;
     cluster.await_link_up()?;
+    assert_only_newer_end_translates(&cluster, &older_end).map(drop)
+}
+
+/// Returns the link as the older end reports it.
+pub fn assert_only_newer_end_translates(cluster: &Cluster, older_end: &Sidecar) -> Result<serde_json::Value> {
     redis::cmd("SET").arg("k").arg("v").arg("EX").arg(1000).exec(&mut cluster.master.client()?)?;
     cluster.assert_equal()?;
     let newer = cluster.link_status()?;
@@ -87,7 +92,7 @@ fn of_two_sidecars_on_a_link_exactly_one_translates() -> Result<()> {
         older["verdict"] == "same" && older["messages_rewritten"] == 0,
         "the older store's sidecar does not pass the link unchanged: {older:#}"
     );
-    Ok(())
+    Ok(older)
 }
 
 #[test]

@@ -26,18 +26,8 @@ const DISABLED: &[&str] = &["--rename-command", "SADD", ""];
 fn link<'a>(replica: &'a str, replica_arguments: &'a [&'a str]) -> Result<Cluster> {
     let plan = Plan { master_arguments: RENAMED, replica_arguments, ..Plan::new("redis-8.0", replica) };
     let cluster = plan.link()?;
-    run(&cluster, &["SET old 1", "SET kept 2"])?;
+    cluster.run(&["SET old 1", "SET kept 2"])?;
     Ok(cluster)
-}
-
-/// Runs commands on the master.
-fn run(cluster: &Cluster, commands: &[&str]) -> Result<()> {
-    let mut master = cluster.master.client()?;
-    for command in commands {
-        let words: Vec<_> = command.split(' ').collect();
-        redis::cmd(words[0]).arg(&words[1..]).exec(&mut master)?;
-    }
-    Ok(())
 }
 
 /// The replica has the same names as its master, or the original ones. The `GT` needs a script on 6.0.
@@ -46,10 +36,13 @@ fn renamed_commands_reach_the_replica() -> Result<()> {
     for replica in ["redis-6.0", "redis-7.0"] {
         for replica_arguments in [RENAMED, &[]] {
             let cluster = link(replica, replica_arguments)?;
-            run(
-                &cluster,
-                &["zap old", "rank z 1 a 2 b", "rank z GT 3 a 1 b", "include s a b", "SET k v EX 1000"],
-            )?;
+            cluster.run(&[
+                "zap old",
+                "rank z 1 a 2 b",
+                "rank z GT 3 a 1 b",
+                "include s a b",
+                "SET k v EX 1000",
+            ])?;
             let comparison = cluster.assert_equal()?;
             ensure!(comparison.keys == 4, "{} keys instead of 4", comparison.keys);
             ensure!(cluster.data_losses()?.is_empty(), "{:#?}", cluster.data_losses()?);
@@ -63,7 +56,7 @@ fn renamed_commands_reach_the_replica() -> Result<()> {
 fn the_first_command_is_right_where_only_the_replica_has_renamed_it() -> Result<()> {
     let replica_arguments = &["--rename-command", "DEL", "zap", "--rename-command", "EVAL", ""];
     let cluster = Plan { replica_arguments, ..Plan::new("redis-8.0", "redis-6.0") }.link()?;
-    run(&cluster, &["SET old 1", "SET kept 2", "DEL old", "SET timed 3 EX 1000"])?;
+    cluster.run(&["SET old 1", "SET kept 2", "DEL old", "SET timed 3 EX 1000"])?;
     let comparison = cluster.assert_equal()?;
     ensure!(comparison.keys == 2, "{} keys instead of 2", comparison.keys);
     ensure!(cluster.data_losses()?.is_empty(), "{:#?}", cluster.data_losses()?);
@@ -78,7 +71,7 @@ fn a_second_sidecar_understands_the_scripts_of_the_first_one() -> Result<()> {
     let last = Server::start(&Store::want("redis-5.0")?, Options::new())?;
     last.replicate_from(through)?;
     last.await_link_up()?;
-    run(&cluster, &["zap old", "rank z 1 a 2 b", "rank z GT 3 a 1 b", "SET end 1"])?;
+    cluster.run(&["zap old", "rank z 1 a 2 b", "rank z GT 3 a 1 b", "SET end 1"])?;
     cluster.assert_equal()?;
     await_acknowledged_by(1, &cluster.replica)?;
     let comparison = compare::compare(cluster.master.port(), last.port())?;
@@ -89,7 +82,7 @@ fn a_second_sidecar_understands_the_scripts_of_the_first_one() -> Result<()> {
 #[test]
 fn a_command_that_the_replica_has_disabled_is_refused() -> Result<()> {
     let cluster = link("redis-6.0", DISABLED)?;
-    run(&cluster, &["zap old", "include s a"])?;
+    cluster.run(&["zap old", "include s a"])?;
     let detail = wait_for(SYNC_TIME_MAX, || {
         let status = cluster.sidecar.status()?;
         Ok(status["refusals"][0]["detail"].as_str().map(str::to_owned))
@@ -110,14 +103,14 @@ fn expired_keys_are_deleted_where_both_stores_have_disabled_deletions() -> Resul
             ..Plan::new(master, replica)
         };
         let cluster = plan.link()?;
-        run(&cluster, &["SET kept 1", "HSET h old 1", "PEXPIRE h 50"])?;
+        cluster.run(&["SET kept 1", "HSET h old 1", "PEXPIRE h 50"])?;
         let mut client = cluster.master.client()?;
         wait_for(SYNC_TIME_MAX, || {
             let left: u64 = redis::cmd("EXISTS").arg("h").query(&mut client)?;
             Ok((left == 0).then_some(()))
         })?
         .context("the key does not expire")?;
-        run(&cluster, &["HSET h new 2"])?;
+        cluster.run(&["HSET h new 2"])?;
         let comparison = cluster.assert_equal()?;
         ensure!(comparison.keys == 2, "{} keys instead of 2", comparison.keys);
         let (full_syncs, _) = cluster.syncs()?;

@@ -7,16 +7,6 @@ use segue_lab::child::wait_for;
 
 use crate::cluster::{Cluster, Plan, SYNC_TIME_MAX};
 
-/// Runs commands on the master.
-fn run(cluster: &Cluster, commands: &[&str]) -> Result<()> {
-    let mut master = cluster.master.client()?;
-    for command in commands {
-        let words: Vec<_> = command.split(' ').collect();
-        redis::cmd(words[0]).arg(&words[1..]).exec(&mut master)?;
-    }
-    Ok(())
-}
-
 /// Lets the next snapshot of the replica fail, because a folder has the name of its file.
 fn fail_to_save(cluster: &Cluster) -> Result<()> {
     const NAME: &str = "folder";
@@ -42,18 +32,15 @@ fn claims_reach_a_replica_that_can_not_save() -> Result<()> {
     for replica in ["redis-6.2.14", "redis-5.0"] {
         let cluster = Plan::new("redis-7.0", replica).link()?;
         fail_to_save(&cluster)?;
-        run(
-            &cluster,
-            &[
-                "XADD s 1-1 f v",
-                "XADD s 1-2 f v",
-                "XADD s 1-3 f v",
-                "XGROUP CREATE s g 0",
-                "XREADGROUP GROUP g a STREAMS s >",
-                "XDEL s 1-2",
-                "XCLAIM s g b 0 1-1 1-2",
-            ],
-        )?;
+        cluster.run(&[
+            "XADD s 1-1 f v",
+            "XADD s 1-2 f v",
+            "XADD s 1-3 f v",
+            "XGROUP CREATE s g 0",
+            "XREADGROUP GROUP g a STREAMS s >",
+            "XDEL s 1-2",
+            "XCLAIM s g b 0 1-1 1-2",
+        ])?;
         cluster.assert_equal()?;
         let pending: redis::Value =
             redis::cmd("XPENDING").arg(&["s", "g"]).query(&mut cluster.replica.client()?)?;
@@ -69,17 +56,17 @@ fn a_replica_that_can_not_save_misses_no_command_that_becomes_a_script() -> Resu
     for replica in ["redis-6.0", "redis-5.0"] {
         let cluster = Plan::new("redis-7.0", replica).link()?;
         fail_to_save(&cluster)?;
-        run(&cluster, &["ZADD z 1 a", "ZADD z GT 5 a", "SET k v"])?;
+        cluster.run(&["ZADD z 1 a", "ZADD z GT 5 a", "SET k v"])?;
         let mut client = cluster.replica.client()?;
         let is_right = wait_for(SYNC_TIME_MAX, || {
-            run(&cluster, &["SET k v"])?;
+            cluster.run(&["SET k v"])?;
             let score: Option<f64> =
                 redis::cmd("ZSCORE").arg(&["z", "a"]).query(&mut client).unwrap_or_default();
             Ok((score == Some(5.0)).then_some(()))
         })?;
         is_right.with_context(|| format!("{replica} keeps the old score"))?;
         // The link is refused as long as it would need a script.
-        run(&cluster, &["ZADD z GT 7 a"])?;
+        cluster.run(&["ZADD z GT 7 a"])?;
         redis::cmd("CONFIG").arg(&["SET", "stop-writes-on-bgsave-error", "no"]).exec(&mut client)?;
         cluster.assert_equal()?;
     }
@@ -92,21 +79,18 @@ fn references_to_entries_end_on_a_replica_that_replicates_whole_scripts() -> Res
     let replica_arguments = &["--lua-replicate-commands", "no"];
     for replica in ["redis-6.2.14", "redis-5.0"] {
         let cluster = Plan { replica_arguments, ..Plan::new("redis-8.2", replica) }.link()?;
-        run(
-            &cluster,
-            &[
-                "XADD s 1-1 f v",
-                "XADD s 1-2 f v",
-                "XADD s 1-3 f v",
-                "XADD s 1-4 f v",
-                "XGROUP CREATE s g 0",
-                "XREADGROUP GROUP g a STREAMS s >",
-                "XDELEX s DELREF IDS 1 1-1",
-                "XACKDEL s g DELREF IDS 1 1-2",
-                "XTRIM s MAXLEN 1 DELREF",
-                "XADD s DELREF MAXLEN 1 1-5 f v",
-            ],
-        )?;
+        cluster.run(&[
+            "XADD s 1-1 f v",
+            "XADD s 1-2 f v",
+            "XADD s 1-3 f v",
+            "XADD s 1-4 f v",
+            "XGROUP CREATE s g 0",
+            "XREADGROUP GROUP g a STREAMS s >",
+            "XDELEX s DELREF IDS 1 1-1",
+            "XACKDEL s g DELREF IDS 1 1-2",
+            "XTRIM s MAXLEN 1 DELREF",
+            "XADD s DELREF MAXLEN 1 1-5 f v",
+        ])?;
         cluster.assert_equal()?;
         let left: u64 = redis::cmd("XLEN").arg("s").query(&mut cluster.replica.client()?)?;
         ensure!(left == 1, "{replica}: {left} entries instead of 1");

@@ -171,18 +171,7 @@ fn of_two_sidecars_on_a_tls_link_exactly_one_translates() -> Result<()> {
     cluster.link_port = link;
     cluster.replicate()?;
     cluster.await_link_up()?;
-    redis::cmd("SET").arg("k").arg("v").arg("EX").arg(1000).exec(&mut cluster.master.client()?)?;
-    cluster.assert_equal()?;
-    let newer = cluster.link_status()?;
-    ensure!(
-        newer["verdict"] == "rewrite" && newer["messages_rewritten"].as_u64() > Some(0),
-        "the newer store's sidecar does not translate: {newer:#}"
-    );
-    let older = older_end.status()?["links"][0].clone();
-    ensure!(
-        older["verdict"] == "same" && older["messages_rewritten"] == 0,
-        "the older store's sidecar does not pass the link unchanged: {older:#}"
-    );
+    let older = crate::links::assert_only_newer_end_translates(&cluster, &older_end)?;
     ensure!(
         older["dialer"]["tls"].is_string() && older["listener"]["tls"].is_string(),
         "the link does not use TLS at both ends: {older:#}"
