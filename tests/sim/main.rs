@@ -57,7 +57,7 @@ fn run_all(start: impl Fn(u64) -> Run + Sync, seeds: u64, test: &str) -> Option<
     if let Some(seed) = tier::seed().unwrap() {
         let mut run = start(seed);
         run.verbose = true;
-        println!("{:?}", run.finish());
+        println!("{:?}", run.finish().unwrap_or_else(|why| panic!("seed {seed}: {why}")));
         return None;
     }
     let seeds = if tier::is_all() { SEEDS_ALL } else { seeds };

@@ -226,16 +226,16 @@ impl Run {
     }
 
     /// Elects a replica in place of a crashed master, as a cluster does by itself. What the replica has not received is
-    /// lost by the crash.
+    /// lost by the crash. If the stop hook ran after the crash, the master never returns, so even a lagging replica is elected.
     fn replace_dead_master(&mut self, shard: Option<u32>) {
         let of_shard = |node: &&mut Node| node.shard == shard;
         let Some(master) =
-            self.nodes.values_mut().filter(of_shard).find(|node| node.is_master && node.crashed)
+            self.nodes.values_mut().filter(of_shard).find(|node| node.is_master && !node.running)
         else {
             return;
         };
-        let had = master.writes;
-        let able = |node: &&mut Node| node.running && had - node.writes < IN_SYNC_WRITES;
+        let (had, returns) = (master.writes, master.crashed);
+        let able = |node: &&mut Node| node.running && (!returns || had - node.writes < IN_SYNC_WRITES);
         let Some(next) = self.nodes.values_mut().filter(of_shard).filter(able).max_by_key(|node| node.writes)
         else {
             return;
@@ -279,7 +279,10 @@ impl Run {
         self.check_order(action)?;
         let one_in = if action.step == Step::Preflight { 60 } else { 25 };
         if !action.step.is_gate() && self.fault_happens(one_in) {
-            return Ok(Outcome::Failed("the hook failed".into()));
+            // Like the agent, the sidecar reports no failure of a master that serves data which only the new release reads.
+            let serves = self.transaction().may_serve(&action.node) && self.nodes[&action.node].running;
+            let why = "the hook failed".into();
+            return Ok(if serves { Outcome::NotYet(why) } else { Outcome::Failed(why) });
         }
         if let (Step::MoveMaster, Some(to)) = (action.step, &action.new_master) {
             return self.move_master(&action.node, to);
