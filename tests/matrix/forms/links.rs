@@ -110,7 +110,8 @@ impl<'a> Links<'a> {
     pub fn await_received(&self) -> Result<()> {
         let count = self.replicas.iter().chain(self.direct).count();
         let mut client = self.master.client()?;
-        command!("PING").exec(&mut client)?;
+        // Recent masters only wait for what this client has added to the stream.
+        command!("PUBLISH", "received", "").exec(&mut client)?;
         let received: usize = command!("WAIT", count, WAIT_MS).query(&mut client)?;
         ensure!(received >= count, "only {received} of {count} replicas have received everything");
         Ok(())

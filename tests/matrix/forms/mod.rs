@@ -94,6 +94,10 @@ fn run<'a>(
                 Taken::Yes => taken.push(form),
                 Taken::No(refused) => board.refused(form.name, refused),
             }
+            // From 7.4 on, a replica can't resume if its link closes during a flush, as it does when the offsets first diverge.
+            if form.name.starts_with("flush") {
+                links.await_received()?;
+            }
         }
         links.await_received()?;
         links.collect_losses()?;
