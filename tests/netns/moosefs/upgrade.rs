@@ -119,9 +119,9 @@ fn config(nodes: &[Node<'_>], at: usize, authority: &TestCa) -> Result<String> {
         "[upgrade]\norder = \"master-first\"\nrestart_master_within = \"{}s\"\none_way_master = true\n\
          start_as_secondary = true\nsample_keys = 0\ndisk_free_bytes_min = 1000000\ndriver = \"exec\"\n\
          [upgrade.hooks]\nstop = {}\ninstall = {}\nset_aside = {}\nstart = {}\n\
-         [upgrade.exec]\nsee = [\"python3\", {driver:?}, \"see\", \"{{store_host}}\", \"{{store_port}}\", \"{master}\"]\n\
-         follow = [\"python3\", {driver:?}, \"follow\"]\nswitch = [\"python3\", {driver:?}, \"switch\"]\n\
-         compare = [\"python3\", {driver:?}, \"compare\"]\n",
+         [upgrade.exec]\nsee = [\"/usr/bin/python3\", {driver:?}, \"see\", \"{{store_host}}\", \"{{store_port}}\", \"{master}\"]\n\
+         follow = [\"/usr/bin/python3\", {driver:?}, \"follow\"]\nswitch = [\"python3\", {driver:?}, \"switch\"]\n\
+         compare = [\"/usr/bin/python3\", {driver:?}, \"compare\"]\n",
         AWAY_TIME_MAX.as_secs(),
         hook("stop"),
         hook("install"),
