@@ -179,6 +179,12 @@ impl Info {
         self.text.lines().filter_map(replica).collect()
     }
 
+    /// Returns whether this master may still be withholding its stream from a replica that has acknowledged this offset. After a
+    /// diskless sync it waits for the first acknowledgement, which takes a replica older than 6.2 up to a second.
+    pub fn may_withhold_stream(&self, acknowledged: u64) -> bool {
+        acknowledged == 0 && self.is_set("master_repl_offset")
+    }
+
     /// Returns true if the field exists and is not `0`.
     pub fn is_set(&self, name: &str) -> bool {
         self.get(name).is_some_and(|value| value != "0")

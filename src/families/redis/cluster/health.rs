@@ -62,15 +62,15 @@ fn problem_at(answer: &Answer, limits: ClusterLimits) -> Option<String> {
     unserved(&answer.cluster)
 }
 
-/// Checks that replicas are linked and have acknowledged nearly everything. A link alone is not enough, because its stream
-/// begins only with the replica's first acknowledgement.
+/// Checks that replicas are linked and have acknowledged nearly everything.
 fn lagging_replicas(answer: &Answer, limits: ClusterLimits) -> Option<String> {
     let Answer { view, replication, .. } = answer;
-
     let own_id = &view.myself()?.id;
     let expected = view.nodes.iter().filter(|node| node.follows.as_ref() == Some(own_id)).count();
     let written = replication.offset().unwrap_or_default();
-    let is_close = |offset: u64| written.saturating_sub(offset) <= limits.lag_bytes_max;
+    let is_close = |offset: u64| {
+        !replication.may_withhold_stream(offset) && written.saturating_sub(offset) <= limits.lag_bytes_max
+    };
     let replicas = replication.replicas();
     let close = replicas.iter().filter(|replica| replica.online && is_close(replica.offset)).count();
     (close + limits.away < expected).then(|| {
@@ -136,6 +136,8 @@ mod tests {
         names(problem_of(INFO, &third, REPLICATION, 0), "knows 3 nodes of the cluster, and 2 have a sidecar");
         names(problem_of(INFO, &NODES.replace("0-16383", "0-16383 [5->-b]"), REPLICATION, 0), "migrating");
         names(problem_of(INFO, NODES, &REPLICATION.replace("=90", "=89"), 0), "0 of its 1 replicas");
+        let just_synced = REPLICATION.replace("=90", "=0").replace(":100", ":5");
+        names(problem_of(INFO, NODES, &just_synced, 0), "0 of its 1 replicas");
         names(problem_of(INFO, NODES, "role:slave\r\nmaster_link_status:down\r\n", 0), "not linked");
         let failing = NODES.replace("slave a", "slave,fail? a");
         names(problem_of(INFO, &failing, REPLICATION, 0), "sees the node b as fail?");

@@ -319,25 +319,24 @@ impl StorePair<'_> {
         }
     }
 
-    /// Waits until the secondary is about to acknowledge what it has received, if only that tells how far it is. It does so
-    /// once a second, and writes are paused until then.
+    /// Waits until the secondary's stream flows. If only acknowledgements tell how far it is, returns when the next is about due:
+    /// they come once a second, and writes are paused until then.
     pub(super) async fn await_acknowledgement(
         &mut self,
         addresses: &ReplicaAddresses,
     ) -> Result<Option<Instant>, DriverError> {
-        if self.control.secondary_position().is_some() {
-            return Ok(None);
-        }
         // Without writes, nothing new is acknowledged.
         let until = Instant::now() + ACKNOWLEDGEMENT_PERIOD + ACKNOWLEDGEMENT_LEAD * 4;
         let mut first = None;
         while Instant::now() < until {
             let own = self.own.info().await.map_err(not_yet(self.own_options))?;
             let secondary = self.secondary.info().await.map_err(not_yet(self.secondary_options))?;
-            if own.replication_id() == secondary.replication_id() {
+            let acknowledged = addresses.acknowledged(&own.replicas());
+            let is_comparable = self.control.secondary_position().is_some()
+                || own.replication_id() == secondary.replication_id();
+            if is_comparable && !acknowledged.is_some_and(|offset| own.may_withhold_stream(offset)) {
                 return Ok(None);
             }
-            let acknowledged = addresses.acknowledged(&own.replicas());
             if *first.get_or_insert(acknowledged) != acknowledged {
                 return Ok(Some(Instant::now() + ACKNOWLEDGEMENT_PERIOD - ACKNOWLEDGEMENT_LEAD));
             }
