@@ -38,7 +38,8 @@ fn start_sentinels(site: &Site, release: &str, lines: &[String]) -> Result<Vec<S
         Sentinel::start_with(&store, &options, lines)
     };
     let sentinels = lines.iter().map(start).collect::<Result<Vec<_>>>()?;
-    let know = || sentinels.iter().all(|sentinel| sentinel.knows(lines.len() - 1, 1));
+    let replicas = site.stores[0].info("replication")?.get("connected_slaves").unwrap_or_default().parse()?;
+    let know = || sentinels.iter().all(|sentinel| sentinel.knows(lines.len() - 1, replicas));
     let logs = || sentinels.iter().map(Sentinel::log_text).collect::<Vec<_>>().join("\n");
     wait_for(SYNC_TIME_MAX, || Ok(know().then_some(())))?.with_context(logs)?;
     Ok(sentinels)
@@ -86,15 +87,27 @@ fn assert_sentinels_follow_on(site: &Site, mut sentinels: Vec<Sentinel>) -> Resu
             tokio::time::sleep(RETRY_PERIOD).await;
         }
     };
-    site.runtime.block_on(async {
-        tokio::select! {
-            () = first.watch_managers(&NoHook) => bail!("the driver stopped watching"),
-            missed = tokio::time::timeout(SYNC_TIME_MAX, is_missed) => missed.context("nobody misses a sentinel"),
-        }
-    })
+    let is_missed = async { tokio::time::timeout(SYNC_TIME_MAX, is_missed).await };
+    site.listen_during(0, is_missed)?.context("nobody misses a sentinel")
 }
 
 impl Site {
+    /// Applies ACL rules to the sidecar's user on both stores.
+    fn grant(&self, rules: &str) -> Result<()> {
+        let set = command!("ACL", "SETUSER", "segue", Vec::from_iter(rules.split(' ')));
+        self.stores.iter().try_for_each(|store| Ok(set.exec(&mut store.client()?)?))
+    }
+
+    /// Creates the sidecar's user, and lets the drivers log in as it.
+    fn log_in(&mut self, rules: &str, password: &str) -> Result<()> {
+        self.grant(rules)?;
+        let file = self.folders[0].path().join("password");
+        std::fs::write(&file, password)?;
+        let login = format!("username = \"segue\"\npassword_file = {file:?}\n");
+        self.drivers = drivers_with_login(self.seen_at, &self.folders, &login)?;
+        Ok(())
+    }
+
     /// Moves the role while the old master's driver listens to the sentinels. Tries again for as long as the driver answers that it
     /// is too early.
     fn switch_while_listening(&self, to: usize) -> Result<()> {
@@ -165,27 +178,40 @@ fn sentinels_name_the_new_master_whenever_the_driver_dies() -> Result<()> {
     writers.assert_nothing_lost(site.stores[master].port())
 }
 
+#[test]
+fn the_role_moves_back_only_after_a_sentinel_has_finished_its_failover() -> Result<()> {
+    let site = Site::start(["redis-8.0", "redis-8.0"], true)?;
+    let third =
+        Server::start(&Store::want("redis-8.0")?, Options::new().arguments(&["--replica-priority", "0"]))?;
+    third.replicate_from(site.stores[0].port())?;
+    third.await_link_up()?;
+    let lines = format!("sentinel failover-timeout {} 600000\n", sentinel::GROUP);
+    let sentinels = start_sentinels(&site, "redis-8.0", &vec![lines; 2])?;
+    // The failover lasts until the third store can log in to its new master.
+    command!("CONFIG", "SET", "masterauth", "wrong").exec(&mut third.client()?)?;
+    command!("SENTINEL", "FAILOVER", sentinel::GROUP).exec(&mut sentinels[0].client()?)?;
+    let all_name = |at: usize| {
+        sentinels.iter().all(|one| one.master().is_ok_and(|named| named.port() == site.dials[at]))
+    };
+    wait_for(SYNC_TIME_MAX, || Ok(all_name(1).then_some(())))?.with_context(|| sentinels[0].log_text())?;
+    site.stores[0].replicate_from(site.dials[1])?;
+    site.await_follows(0)?;
+    let early = site.listen_during(1, site.drivers[1].switch_over(&site.to(0), &Wanted(true)))?;
+    ensure!(format!("{early:?}").contains("has not finished its failover") && all_name(1), "{early:?}");
+    command!("CONFIG", "SET", "masterauth", "").exec(&mut third.client()?)?;
+    site.switch_while_listening(0)?;
+    ensure!(all_name(0), "{}", sentinels[0].log_text());
+    Ok(())
+}
+
 /// The user of `docs/upgrade.md`, section "Permissions".
 #[test]
 fn the_documented_user_has_all_rights() -> Result<()> {
     let mut site = Site::start(["redis-8.0", "valkey-8.1"], true)?;
-    let rules = segue_lab::documented_user()?;
-    for store in &site.stores {
-        let rules: Vec<&str> = rules.split(' ').collect();
-        redis::cmd("ACL").arg("SETUSER").arg("segue").arg(rules).exec(&mut store.client()?)?;
-    }
-    let file = site.folders[0].path().join("password");
-    std::fs::write(&file, segue_lab::DOCUMENTED_PASSWORD)?;
-    let login = format!("username = \"segue\"\npassword_file = {file:?}\n");
-    site.drivers = drivers_with_login(site.seen_at, &site.folders, &login)?;
+    site.log_in(&segue_lab::documented_user()?, segue_lab::DOCUMENTED_PASSWORD)?;
     assert_sentinels_follow_on(&site, start_sentinels(&site, "redis-8.0", &vec![String::new(); 3])?)?;
     let logs = site.stores.iter().map(Server::log_text).collect::<String>();
-    let denied: Vec<String> = redis::cmd("ACL")
-        .arg("LOG")
-        .query::<Vec<redis::Value>>(&mut site.stores[0].client()?)?
-        .iter()
-        .map(|entry| format!("{entry:?}"))
-        .collect();
+    let denied: Vec<redis::Value> = command!("ACL", "LOG").query(&mut site.stores[0].client()?)?;
     ensure!(denied.is_empty(), "the user lacks rights: {denied:#?}\n{logs}");
     Ok(())
 }
@@ -194,14 +220,7 @@ fn the_documented_user_has_all_rights() -> Result<()> {
 #[test]
 fn sentinels_that_can_not_be_told_replace_the_master_themselves() -> Result<()> {
     let mut site = Site::start(["redis-8.0", "redis-8.0"], true)?;
-    for store in &site.stores {
-        let rules = ["SETUSER", "segue", "on", ">pw", "~*", "&*", "+@all", "-publish"];
-        redis::cmd("ACL").arg(&rules).exec(&mut store.client()?)?;
-    }
-    let file = site.folders[0].path().join("password");
-    std::fs::write(&file, "pw")?;
-    let login = format!("username = \"segue\"\npassword_file = {file:?}\n");
-    site.drivers = drivers_with_login(site.seen_at, &site.folders, &login)?;
+    site.log_in("on >pw ~* &* +@all -publish", "pw")?;
     let sentinels = start_sentinels(&site, "redis-8.0", &vec![String::new(); 3])?;
     site.switch_while_listening(1)?;
     let logs = || sentinels.iter().map(Sentinel::log_text).collect::<Vec<_>>().join("\n");
@@ -217,14 +236,7 @@ fn sentinels_that_can_not_be_told_replace_the_master_themselves() -> Result<()> 
 #[test]
 fn the_role_stays_where_sentinels_can_not_be_heard() -> Result<()> {
     let mut site = Site::start(["redis-8.0", "redis-8.0"], true)?;
-    for store in &site.stores {
-        let rules = ["SETUSER", "segue", "on", ">pw", "~*", "resetchannels", "+@all"];
-        redis::cmd("ACL").arg(&rules).exec(&mut store.client()?)?;
-    }
-    let file = site.folders[0].path().join("password");
-    std::fs::write(&file, "pw")?;
-    let login = format!("username = \"segue\"\npassword_file = {file:?}\n");
-    site.drivers = drivers_with_login(site.seen_at, &site.folders, &login)?;
+    site.log_in("on >pw ~* resetchannels +@all", "pw")?;
     let _sentinels = start_sentinels(&site, "redis-8.0", &vec![String::new(); 3])?;
     let driver = &site.drivers[0];
     site.listen_during(0, async {
@@ -236,8 +248,7 @@ fn the_role_stays_where_sentinels_can_not_be_heard() -> Result<()> {
         );
         let moved = driver.switch_over(&site.to(1), &Wanted(true)).await;
         ensure!(moved.is_err() && driver.status().await?.is_master, "the role moved: {moved:?}");
-        let grant = ["SETUSER", "segue", "&__sentinel__:hello"];
-        redis::cmd("ACL").arg(&grant).exec(&mut site.stores[0].client()?)?;
+        site.grant("&__sentinel__:hello")?;
         driver.check_supported().await?;
         Ok(())
     })?
@@ -247,29 +258,10 @@ fn the_role_stays_where_sentinels_can_not_be_heard() -> Result<()> {
 #[test]
 fn the_role_stays_where_sentinels_could_not_learn_of_a_new_master() -> Result<()> {
     let mut site = Site::start(["redis-8.0", "redis-8.0"], true)?;
-    let acl = |store: &Server, rules: &[&str]| -> Result<()> {
-        Ok(redis::cmd("ACL").arg("SETUSER").arg("segue").arg(rules).exec(&mut store.client()?)?)
-    };
-    for store in &site.stores {
-        acl(store, &["on", ">pw", "~*", "&*", "+@all", "-publish"])?;
-    }
-    let file = site.folders[0].path().join("password");
-    std::fs::write(&file, "pw")?;
-    let login = format!("username = \"segue\"\npassword_file = {file:?}\n");
-    site.drivers = drivers_with_login(site.seen_at, &site.folders, &login)?;
-    let release = Store::want("redis-8.0")?;
-    let start = |port| {
-        let master = address(site.dials[0]);
-        let options = sentinel::Options { port, bind: None, master, down_after_ms: 30_000, user: None };
-        Sentinel::start(&release, &options)
-    };
-    let sentinels = port::free_ports::<2>()?.into_iter().map(start).collect::<Result<Vec<_>>>()?;
-    let know = || sentinels.iter().all(|sentinel| sentinel.knows(1, 1));
-    wait_for(SYNC_TIME_MAX, || Ok(know().then_some(())))?.context("the sentinels do not find each other")?;
+    site.log_in("on >pw ~* &* +@all -publish", "pw")?;
+    let sentinels = start_sentinels(&site, "redis-8.0", &vec![String::new(); 2])?;
     for sentinel in &sentinels {
-        redis::cmd("ACL")
-            .arg(&["SETUSER", "default", "resetpass", ">secret"])
-            .exec(&mut sentinel.client()?)?;
+        command!("ACL", "SETUSER", "default", "resetpass", ">secret").exec(&mut sentinel.client()?)?;
     }
     let driver = &site.drivers[0];
     let tried = async {
@@ -282,9 +274,7 @@ fn the_role_stays_where_sentinels_could_not_learn_of_a_new_master() -> Result<()
         let refused = driver.switch_over(&site.to(1), &Wanted(true)).await;
         ensure!(matches!(refused, Err(DriverError::NotYet(_))), "the role moved: {refused:?}");
         ensure!(driver.status().await?.is_master, "the role moved, and the sentinels don't know it");
-        for store in &site.stores {
-            acl(store, &["+publish"])?;
-        }
+        site.grant("+publish")?;
         ensure!(driver.check_supported().await?.is_empty(), "something is still missing");
         driver.switch_over(&site.to(1), &Wanted(true)).await?;
         ensure!(
@@ -293,12 +283,7 @@ fn the_role_stays_where_sentinels_could_not_learn_of_a_new_master() -> Result<()
         );
         Ok(())
     };
-    site.runtime.block_on(async {
-        tokio::select! {
-            () = driver.watch_managers(&NoHook) => bail!("the driver stopped watching"),
-            tried = tried => tried,
-        }
-    })
+    site.listen_during(0, tried)?
 }
 
 /// The sentinel ignores a message in its own name, and refuses to be asked without its password.
@@ -323,12 +308,7 @@ fn a_single_sentinel_with_a_password_names_the_new_master() -> Result<()> {
         driver.switch_over(&site.to(1), &Wanted(true)).await?;
         anyhow::Ok(())
     };
-    site.runtime.block_on(async {
-        tokio::select! {
-            () = driver.watch_managers(&NoHook) => bail!("the driver stopped watching"),
-            tried = tried => tried,
-        }
-    })?;
+    site.listen_during(0, tried)??;
     let ask = redis::cmd("SENTINEL").arg("GET-MASTER-ADDR-BY-NAME").arg(sentinel::GROUP).take();
     let (_, port): (String, u16) = ask.query(&mut client)?;
     ensure!(port == site.dials[1], "the sentinel names the old master\n{}", sentinels[0].log_text());

@@ -143,6 +143,20 @@ pub async fn check_way(
     }
 }
 
+/// Fails while a sentinel leads a failover. Until that ends, it names the store that it has promoted, even if a hello gives the role
+/// back to the previous master. Sentinels that don't answer are skipped.
+pub async fn check_at_rest(group: &SentinelGroup, own: &ConnectOptions) -> Result<(), String> {
+    let ask = redis::cmd("SENTINEL").arg("MASTER").arg(&group.name).take();
+    for hello in group.hellos() {
+        let Ok(mut sentinel) = open(hello, group, own).await else { continue };
+        let master: HashMap<String, String> = sentinel.ask(&ask).await.unwrap_or_default();
+        if master.get("flags").is_some_and(|flags| flags.contains("failover_in_progress")) {
+            return Err(format!("the sentinel at {} has not finished its failover", hello.sentinel));
+        }
+    }
+    Ok(())
+}
+
 /// Checks that one of the sentinels answers.
 async fn ask_any(group: &SentinelGroup, own: &ConnectOptions) -> Result<(), String> {
     let mut last = "none was heard".to_owned();

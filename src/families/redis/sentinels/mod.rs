@@ -22,7 +22,7 @@ use segue_store::driver::{ConnectOptions, Manager};
 use super::connection::{Connection, StoreError, subscribe_uncounted};
 pub use check::count;
 pub use hello::{CHANNEL, Hello};
-pub use inform::{check_way, confirm, prefer, tell};
+pub use inform::{check_at_rest, check_way, confirm, prefer, tell};
 pub use priority::OldPriority;
 
 /// Age up to which a hello counts. A sentinel sends one every 2 s.

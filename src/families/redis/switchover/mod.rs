@@ -259,6 +259,7 @@ impl StorePair<'_> {
     async fn prepare_sentinels(&mut self, known_as: &StoreAddress) -> Result<(), StepError> {
         self.sentinels.await_hellos(&mut self.own, self.own_options).await?;
         for group in &self.sentinels.groups() {
+            sentinels::check_at_rest(group, self.own_options).await.map_err(StepError::not_yet)?;
             let (store, options) = (&mut self.secondary, self.secondary_options);
             // Nothing has changed yet, so the operator can grant the right while the step waits.
             let missing = sentinels::check_way(group, self.own_options, store, options)
