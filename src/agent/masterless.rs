@@ -91,7 +91,7 @@ fn missing<'t>(running: &'t Transaction, answering: &[&PeerName]) -> Option<&'t 
 
 /// Returns the node with the newest data. Of several, it is the preferred one.
 pub fn newest_of<'n>(
-    stores: impl Iterator<Item = (&'n PeerName, Position)>,
+    stores: impl Iterator<Item = (&'n PeerName, Position<'n>)>,
     preferred: Option<&PeerName>,
 ) -> Option<PeerName> {
     let candidates: Vec<_> =

@@ -369,7 +369,7 @@ pub struct StoreReport {
 
 impl StoreReport {
     #[must_use]
-    pub fn position(&self) -> Position {
+    pub fn position(&self) -> Position<'_> {
         Position::new(&self.replication_id, self.offset)
     }
 

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use prometheus::{IntCounterVec, Opts};
 use segue_base::tls::ReloadingKeys;
 use segue_config::Config;
-
 use segue_ops::{Error, Servers};
 use segue_store::{control::Store, directory::NodeDirectory};
 

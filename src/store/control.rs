@@ -33,7 +33,7 @@ pub trait Store: Send + Sync {
     /// missing right without which the upgrade takes longer.
     async fn preflight(&self) -> Result<Vec<String>, StepError>;
 
-    fn progress(&self, replica: &Position, master: &Position) -> Progress;
+    fn progress(&self, replica: &Position<'_>, master: &Position<'_>) -> Progress;
 
     /// Decides what happens to the data files of one release before another starts.
     fn data_plan(&self, protocol: &dyn Protocol, writer: &Release, reader: &Release) -> DataPlan;

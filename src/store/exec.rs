@@ -214,7 +214,7 @@ impl Store for ExecDriver {
         Ok(Vec::new())
     }
 
-    fn progress(&self, replica: &Position, master: &Position) -> Progress {
+    fn progress(&self, replica: &Position<'_>, master: &Position<'_>) -> Progress {
         replica.bytes_behind(master)
     }
 

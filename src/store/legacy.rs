@@ -317,7 +317,7 @@ impl<D: Deref<Target = dyn Driver> + Send + Sync> Store for Foreign<D> {
         self.0.cluster()
     }
 
-    fn progress(&self, replica: &Position, master: &Position) -> Progress {
+    fn progress(&self, replica: &Position<'_>, master: &Position<'_>) -> Progress {
         replica.bytes_behind(master)
     }
 

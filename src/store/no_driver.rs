@@ -52,7 +52,7 @@ impl Store for NoDriver {
         std::future::pending().await
     }
 
-    fn progress(&self, _: &Position, _: &Position) -> Progress {
+    fn progress(&self, _: &Position<'_>, _: &Position<'_>) -> Progress {
         Progress::Incomparable
     }
 

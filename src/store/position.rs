@@ -8,10 +8,10 @@ use crate::driver::StoreStatus;
 ///
 /// A witness elects masters without knowing the family. Every family must therefore choose its positions so that, within one
 /// history, a higher offset means newer data.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Position {
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Position<'a> {
     offset: u64,
-    history: String,
+    history: &'a str,
 }
 
 /// How a replica's position relates to its master's.
@@ -33,10 +33,10 @@ impl Progress {
     }
 }
 
-impl Position {
+impl<'a> Position<'a> {
     #[must_use]
-    pub fn new(history: &str, offset: u64) -> Self {
-        Self { offset, history: history.to_owned() }
+    pub const fn new(history: &'a str, offset: u64) -> Self {
+        Self { offset, history }
     }
 
     #[must_use]
@@ -65,16 +65,16 @@ impl Position {
     pub fn newest<T: Ord>(candidates: &[(T, Self)]) -> Option<&T> {
         let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
         for (_, position) in candidates {
-            *counts.entry(&position.history).or_default() += 1;
+            *counts.entry(position.history).or_default() += 1;
         }
-        let ranked = candidates.iter().map(|(name, at)| (counts.get(&*at.history), at.offset, name));
+        let ranked = candidates.iter().map(|(name, at)| (counts.get(at.history), at.offset, name));
         ranked.max().map(|(.., name)| name)
     }
 }
 
 impl StoreStatus {
     #[must_use]
-    pub fn position(&self) -> Position {
+    pub fn position(&self) -> Position<'_> {
         Position::new(&self.replication_id, self.offset)
     }
 }

@@ -238,7 +238,7 @@ impl Store for RedisDriver {
         read_info(&options).await.map_or(true, |info| info.has_followed_since(replication_id))
     }
 
-    fn progress(&self, replica: &Position, master: &Position) -> Progress {
+    fn progress(&self, replica: &Position<'_>, master: &Position<'_>) -> Progress {
         replica.bytes_behind(master)
     }
 
