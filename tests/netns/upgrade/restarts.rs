@@ -210,16 +210,13 @@ fn a_secondary_that_its_master_has_given_up_does_not_take_over_without_the_lates
         other.unblock("start")?;
         let version = next.info("server")?.get("redis_version").unwrap_or_default().to_owned();
         ensure!(version.starts_with("6.0"), "the next master runs {version}");
-        // Until the restarts have been observed, the reserve would be elected by its offset from before.
+        // Until the agreed state has its new offset, the reserve would be elected by the one from before its restart.
+        let successor = format!("let {} catch up", crate::lab::node_id(&next.host));
         let is_back = || {
-            let status = lab.status().unwrap_or_default();
-            let in_sync = |site: &Site| {
-                let mut nodes = status["nodes"].as_array().into_iter().flatten();
-                nodes.find(|node| node["id"] == crate::lab::node_id(&site.host) && node["in_sync"] == true)
-            };
-            let is_idle = status["transaction"]["pending"].as_array().is_some_and(Vec::is_empty);
-            let has_no_offset = in_sync(other).is_some_and(|node| node["behind_bytes"].is_null());
-            Ok((is_idle && has_no_offset && in_sync(next).is_some()).then_some(()))
+            let transaction = &lab.status().unwrap_or_default()["transaction"];
+            let is_idle = transaction["pending"].as_array().is_some_and(Vec::is_empty);
+            let is_elected = transaction["next"].as_str().is_some_and(|step| step.contains(&successor));
+            Ok((is_idle && is_elected).then_some(()))
         };
         wait_for(TRANSACTION_TIME_MAX, is_back)?.with_context(|| lab.logs())?;
         // The secondary itself takes longer to notice.
