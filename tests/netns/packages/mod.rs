@@ -216,6 +216,13 @@ fn copy(from: &Path, to: &Path) -> Result<()> {
     Ok(())
 }
 
+/// Builds the package, and returns it with a lock that keeps other tests from overwriting it.
+fn make_package(symbols: &str) -> Result<(PathBuf, fs::File)> {
+    let lock = fs::File::create(workspace().join("target/package.lock"))?;
+    lock.lock()?;
+    Ok((package::make(Path::new(env!("CARGO_BIN_EXE_segue")), "dev", &["--fast", symbols])?, lock))
+}
+
 /// Returns the paths that a package installs.
 fn installed_by(package: &Path) -> Result<String> {
     let output = Command::new("dpkg-deb").arg("--contents").arg(package).output()?;
@@ -226,7 +233,7 @@ fn installed_by(package: &Path) -> Result<String> {
 #[test]
 #[ignore = "too long for every change: builds cargo-deb, and packs the debug symbols"]
 fn the_package_has_a_stripped_program_with_all_that_belongs_to_it() -> Result<()> {
-    let package = package::make(Path::new(env!("CARGO_BIN_EXE_segue")), "dev", &["--fast", "--dbgsym"])?;
+    let (package, _lock) = make_package("--dbgsym")?;
     let paths = installed_by(&package)?;
     for path in [
         "usr/bin/segue",
@@ -267,9 +274,9 @@ fn a_cluster_from_packages_is_upgraded_and_left_without_a_file_written_by_hand()
     let boot = |host: &Host| Machine::boot(host, &root, folder.path().join(host.ipv4()));
     let machines = hosts.iter().map(boot).collect::<Result<Vec<_>>>()?;
     let first = machines.first().context("no machine")?;
+    let (package, _lock) = make_package("--no-dbgsym")?;
     let begun = Instant::now();
     let tell = |what: &str| println!("{:4} s: {what}", begun.elapsed().as_secs());
-    let package = package::make(Path::new(env!("CARGO_BIN_EXE_segue")), "dev", &["--fast", "--no-dbgsym"])?;
     for machine in &machines {
         machine.start_store(&first.host)?;
         copy(&package, &machine.path("/root/segue.deb"))?;
