@@ -5,7 +5,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use segue_base::atomic_file;
 use segue_relay::DataLosses;
 use serde::{Deserialize, Serialize};
@@ -111,7 +111,7 @@ impl LossCounter {
     /// Returns the losses since the transaction began. `total` is the number that this process has counted since its
     /// start. `agreed` is the count that all sidecars know, or `None` while that may be older than this process.
     pub fn since(&self, agreed: Option<Count>, total: u64) -> Count {
-        let mut counter = self.lock();
+        let mut counter = self.counter.lock();
         if let Some(agreed) = agreed {
             counter.compare(agreed, total);
         }
@@ -131,7 +131,7 @@ impl LossCounter {
     /// # Errors
     /// The file can't be written.
     pub fn save_for_successor(&self, total: u64) -> io::Result<()> {
-        let counter = self.lock();
+        let counter = self.counter.lock();
         let count = counter.at(total).count.saturating_sub(counter.newest.count);
         if count == 0 {
             return Ok(());
@@ -144,7 +144,7 @@ impl LossCounter {
     /// # Errors
     /// The file can't be written. The next call tries again.
     pub fn persist(&self) -> io::Result<()> {
-        let mut counter = self.lock();
+        let mut counter = self.counter.lock();
         if counter.saved != counter.newest {
             self.write(self.files.count, counter.newest)?;
             counter.saved = counter.newest;
@@ -158,10 +158,6 @@ impl LossCounter {
 
     fn write(&self, file: &str, count: Count) -> io::Result<()> {
         atomic_file::write_json(&self.dir, &self.dir.join(file), &count)
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Counter> {
-        self.counter.lock()
     }
 }
 

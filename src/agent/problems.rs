@@ -6,7 +6,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use segue_api::upgrade::{NodeProblem, PROBLEMS_MAX, UpgradeNode};
 use segue_config::{Config, LinkTarget, StoreAddress};
 use segue_consensus::ConsensusStatus;
@@ -50,7 +50,7 @@ impl RecentChanges {
             }
         };
         let is_moving = state.running().is_some_and(|running| running.is_moving_master());
-        let mut recent = self.lock();
+        let mut recent = self.0.lock();
         if is_moving || recent.masters != masters {
             (recent.masters, recent.moved_at) = (masters, Some(now));
         }
@@ -62,18 +62,14 @@ impl RecentChanges {
     /// Returns whether a report of this age may be from before the last move of the master's role. Its store may follow another
     /// one now.
     fn is_outdated(&self, age: Duration, now: Instant) -> bool {
-        let moved_at = self.lock().moved_at;
+        let moved_at = self.0.lock().moved_at;
         moved_at.is_some_and(|at| now.saturating_duration_since(at) < age.saturating_add(REPORT_LAG))
     }
 
     fn last_leader(&self, now: Instant) -> Option<PeerName> {
-        let recent = self.lock();
+        let recent = self.0.lock();
         let (leader, at) = recent.leader.as_ref()?;
         (now.saturating_duration_since(*at) < LEADERLESS_TIME_MAX).then(|| leader.clone())
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Recent> {
-        self.0.lock()
     }
 }
 

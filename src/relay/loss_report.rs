@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use segue_api::{LOSSES_KEPT_MAX, LossCount, LossStatus, LossesStatus};
 use segue_core::{Grade, Loss, PeerName, Release};
 
@@ -72,7 +72,7 @@ impl LossReport {
             db: loss.db,
         };
         let counted = Counted { kind: loss.kind, grade, peer: peer.cloned() };
-        let mut inner = self.lock();
+        let mut inner = self.inner.lock();
         if loss.grade == Grade::Data {
             inner.data.all = inner.data.all.saturating_add(1);
             inner.data.rollback_only = inner.data.rollback_only.saturating_add(rollback_only.into());
@@ -95,30 +95,25 @@ impl LossReport {
     /// Returns the peers on whose links content was left out that a user would miss.
     #[must_use]
     pub fn peers(&self) -> BTreeSet<PeerName> {
-        let inner = self.lock();
+        let inner = self.inner.lock();
         let data = inner.counts.keys().filter(|counted| counted.grade == Grade::Data.label());
         data.filter_map(|counted| counted.peer.clone()).collect()
     }
 
     #[must_use]
     pub fn data_totals(&self) -> DataLosses {
-        self.lock().data
+        self.inner.lock().data
     }
 
     #[must_use]
     pub fn snapshot(&self) -> LossesStatus {
-        let inner = self.lock();
+        let inner = self.inner.lock();
         LossesStatus {
             shadow: None,
             total: inner.total,
             counts: inner.counts.iter().map(|(counted, count)| counted.status(*count)).collect(),
             recent: inner.recent.iter().cloned().collect(),
         }
-    }
-
-    /// Locks the counts, also after a panic of another holder: no code panics while the counts are half changed.
-    fn lock(&self) -> MutexGuard<'_, Inner> {
-        self.inner.lock()
     }
 }
 

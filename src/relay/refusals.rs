@@ -10,7 +10,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use segue_api::{REFUSALS_KEPT_MAX, RefusalStatus};
 use segue_core::{Capabilities, Held, PeerName, Refusal, Release};
 
@@ -64,7 +64,7 @@ pub enum LastRefusal {
 
 impl Refusals {
     pub fn record(&self, peer: Option<PeerName>, status: RefusalStatus, now: Instant) {
-        let mut inner = self.lock();
+        let mut inner = self.inner.lock();
         if let Some(peer) = peer {
             if inner.by_peer.len() >= PEERS_MAX {
                 inner.by_peer.clear();
@@ -85,7 +85,7 @@ impl Refusals {
     /// Starts or doubles the backoff of a peer whose attempt, begun at `began`, was refused because of what its master
     /// holds.
     pub fn back_off(&self, peer: &PeerName, refusal: &Refusal, began: Instant, now: Instant) {
-        let mut inner = self.lock();
+        let mut inner = self.inner.lock();
         if inner.backoffs.len() >= PEERS_MAX {
             inner.backoffs.clear();
         }
@@ -108,7 +108,7 @@ impl Refusals {
 
     /// Records whether the master of a peer that is backing off still has the refused key.
     pub fn on_held(&self, peer: &PeerName, held: &Held) {
-        let mut inner = self.lock();
+        let mut inner = self.inner.lock();
         let Some(backoff) = inner.backoffs.get_mut(peer) else { return };
         match held {
             Held::Yes(_) | Held::Large(_) => backoff.is_lasting = true,
@@ -127,7 +127,7 @@ impl Refusals {
         store: Option<(&Release, &Capabilities)>,
         now: Instant,
     ) -> Option<LastRefusal> {
-        let mut inner = self.lock();
+        let mut inner = self.inner.lock();
         let backoff = inner.backoffs.get_mut(peer)?;
         match (&backoff.store, store) {
             (Some((release, capabilities)), Some(now)) if (release, capabilities) != now => {
@@ -150,18 +150,18 @@ impl Refusals {
 
     /// Ends every backoff, because a change may let the peers link now.
     pub fn clear(&self) {
-        self.lock().backoffs.clear();
+        self.inner.lock().backoffs.clear();
     }
 
     /// Ends the backoff of a peer that is linked.
     pub fn on_linked(&self, peer: &PeerName, now: Instant) {
-        if let Some(backoff) = self.lock().backoffs.get_mut(peer) {
+        if let Some(backoff) = self.inner.lock().backoffs.get_mut(peer) {
             (backoff.refusal, backoff.until) = (None, now);
         }
     }
 
     pub fn recent(&self) -> Vec<RefusalStatus> {
-        self.lock().recent.iter().cloned().collect()
+        self.inner.lock().recent.iter().cloned().collect()
     }
 
     /// Returns the newest refusal of each peer, if it is no older than `age_max`, ordered by peer. `is_linked_since` tells
@@ -172,7 +172,7 @@ impl Refusals {
         now: Instant,
         is_linked_since: impl Fn(&PeerName, &str, Instant) -> bool,
     ) -> Vec<RefusalStatus> {
-        let mut inner = self.lock();
+        let mut inner = self.inner.lock();
         // The link that shows that the peer has recovered may end before the next call.
         inner.by_peer.retain(|peer, (at, refusal)| !is_linked_since(peer, &refusal.listen, *at));
         let is_recent = |(at, _): &&(Instant, RefusalStatus)| now.saturating_duration_since(*at) <= age_max;
@@ -180,10 +180,6 @@ impl Refusals {
             inner.by_peer.values().filter(is_recent).map(|(_, refusal)| refusal.clone()).collect();
         found.sort_by(|a, b| a.peer.cmp(&b.peer));
         found
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Inner> {
-        self.inner.lock()
     }
 }
 

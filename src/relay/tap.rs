@@ -10,7 +10,7 @@ use std::{
     time::{SystemTime, UNIX_EPOCH},
 };
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use segue_api::tap::{self, TapLine, TappedLoss};
 use segue_core::{PeerName, TappedMessage, TappedWord};
 use tokio::sync::mpsc;
@@ -75,7 +75,7 @@ impl Taps {
         shows_values: bool,
         ended: Option<CancellationToken>,
     ) -> Result<Tap, String> {
-        let mut open = self.lock();
+        let mut open = self.open.lock();
         open.retain(|tap| !tap.messages.is_closed());
         if open.len() >= TAPS_MAX {
             return Err(format!(
@@ -93,7 +93,7 @@ impl Taps {
         let at_unix_ms = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis();
         let at_unix_ms = u64::try_from(at_unix_ms).unwrap_or(u64::MAX);
         let seen = Arc::new(Seen { at_unix_ms, link, peer, message });
-        let mut open = self.lock();
+        let mut open = self.open.lock();
         // Closed taps are removed here, so that closing one needs no lock.
         open.retain(|tap| !tap.messages.is_closed());
         self.is_open.store(!open.is_empty(), Relaxed);
@@ -102,10 +102,6 @@ impl Taps {
                 tap.dropped.fetch_add(1, Relaxed);
             }
         }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Vec<OpenTap>> {
-        self.open.lock()
     }
 }
 

@@ -5,7 +5,7 @@
 
 use std::{collections::VecDeque, io, path::Path, sync::Arc, time::Duration};
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use segue_api::{
     CHANGES_KEPT_MAX, PeerTranslation, TranslationAuditEntry, TranslationChange, TranslationStatus,
 };
@@ -90,17 +90,17 @@ impl Translation {
 
     /// Returns the settings as operators made them.
     pub fn settings(&self) -> Arc<Settings> {
-        self.lock().settings.clone()
+        self.inner.lock().settings.clone()
     }
 
     /// Returns true if an operator has switched the translation off, so that bytes of any protocol may pass.
     pub fn is_off(&self) -> bool {
-        self.lock().settings.of(None).mode == Mode::Off
+        self.inner.lock().settings.of(None).mode == Mode::Off
     }
 
     /// Returns the settings for a new link with this peer. An operator's own mode outranks an upgrade's pin.
     pub fn effective(&self, peer: Option<&PeerName>) -> TranslationSettings {
-        let Inner { settings, pin, exceeded_by, accepts_losses, .. } = &*self.lock();
+        let Inner { settings, pin, exceeded_by, accepts_losses, .. } = &*self.inner.lock();
         let settings = settings.of(peer);
         let loss = if *accepts_losses { LossPolicy::Degrade } else { settings.loss };
         match (&settings.mode, pin) {
@@ -118,7 +118,7 @@ impl Translation {
     /// Ends the effect of an upgrade's pin, because the pinned release can't hold `content`. Returns the release, or
     /// `None` if the pin had no effect already.
     pub fn exceed_pin(&self, content: &str) -> Option<Release> {
-        let mut inner = self.lock();
+        let mut inner = self.inner.lock();
         let release = inner.pin.as_ref().filter(|_| inner.exceeded_by.is_none())?.release.clone();
         inner.exceeded_by = Some(content.to_owned());
         Some(release)
@@ -127,7 +127,7 @@ impl Translation {
     /// Returns the release that a rollback would lead to, and the content by which its pin has lost its effect, if the shadow
     /// translation of a link with this peer is for it and not for an operator.
     pub fn way_back(&self, peer: Option<&PeerName>) -> Option<(Release, String)> {
-        let inner = self.lock();
+        let inner = self.inner.lock();
         let (pin, content) = inner.pin.as_ref().zip(inner.exceeded_by.as_ref())?;
         (inner.settings.of(peer).mode == Mode::Auto).then(|| (pin.release.clone(), content.clone()))
     }
@@ -135,11 +135,11 @@ impl Translation {
     /// Lets new links leave out what an older release can't hold, while the operator rolls an upgrade back whose losses
     /// are accepted.
     pub fn accept_losses(&self, accepts_losses: bool) {
-        self.lock().accepts_losses = accepts_losses;
+        self.inner.lock().accepts_losses = accepts_losses;
     }
 
     pub fn status(&self) -> TranslationStatus {
-        let inner = self.lock();
+        let inner = self.inner.lock();
         let now = boot_time::now();
         let TranslationSettings { mode, loss, without_rules } = inner.settings.of(None);
         let [mode_ends, loss_ends] = inner.settings.ends(None, now);
@@ -180,7 +180,7 @@ impl Translation {
             who: who.clone(),
             forced,
         });
-        let mut inner = self.lock();
+        let mut inner = self.inner.lock();
         let peer = changed.peer.clone();
         Arc::make_mut(&mut inner.settings).set(changed, term.as_ref());
         self.save_temporary(&inner);
@@ -189,7 +189,7 @@ impl Translation {
 
     /// Applies a change to what holds once the temporary settings have ended.
     pub fn set_lasting(&self, changed: ChangedSettings) {
-        Arc::make_mut(&mut self.lock().settings).set_lasting(changed);
+        Arc::make_mut(&mut self.inner.lock().settings).set_lasting(changed);
     }
 
     /// Continues with the temporary settings of the process before this one, for the rest of their time.
@@ -199,7 +199,7 @@ impl Translation {
             (Vec::new(), true)
         });
         let now = boot_time::now();
-        let mut inner = self.lock();
+        let mut inner = self.inner.lock();
         for each in &saved {
             let why = match (is_same_boot, each.term().end > now) {
                 (true, true) if Arc::make_mut(&mut inner.settings).restore(each) => continue,
@@ -216,7 +216,7 @@ impl Translation {
 
     /// Ends the temporary settings that are over. A mode that `dependants` need stays until the next change.
     pub fn end_temporary(&self, is_over: impl Fn(&Term) -> bool, dependants: &[PeerName], at_unix_s: u64) {
-        let mut inner = self.lock();
+        let mut inner = self.inner.lock();
         for Ended { peer, who, dependants } in Arc::make_mut(&mut inner.settings).end(is_over, dependants) {
             let mut reason = format!("the time of the change by {who} is over");
             if !dependants.is_empty() {
@@ -252,7 +252,7 @@ impl Translation {
     /// The system's own; the next call tries again.
     pub fn save_pin(&self, pin: Option<&ReleasePin>) -> io::Result<()> {
         let exceeded_by = {
-            let inner = self.lock();
+            let inner = self.inner.lock();
             inner.exceeded_by.clone().filter(|_| inner.pin.as_ref() == pin)
         };
         self.pin_file.save(pin.map(|pin| KeptPin { pin: pin.clone(), exceeded_by }))
@@ -260,7 +260,7 @@ impl Translation {
 
     /// Applies the pin and records who asked for it. Returns false if it was applied already.
     pub fn set_pin(&self, pin: Option<ReleasePin>, who: &str, at_unix_s: u64) -> bool {
-        let mut inner = self.lock();
+        let mut inner = self.inner.lock();
         if inner.pin == pin {
             return false;
         }
@@ -301,10 +301,6 @@ impl Translation {
         }
         inner.changes.truncate(CHANGES_KEPT_MAX.saturating_sub(1));
         inner.changes.push_front(entry);
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Inner> {
-        self.inner.lock()
     }
 }
 

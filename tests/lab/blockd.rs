@@ -12,7 +12,7 @@ use std::{
 
 use anyhow::{Context, Result, bail, ensure};
 use bytes::{Buf, BufMut};
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::{TcpListener, TcpStream},
@@ -97,7 +97,7 @@ impl Replica {
     /// Returns all blocks by their offsets.
     #[must_use]
     pub fn blocks(&self) -> BTreeMap<u64, Block> {
-        lock(&self.blocks).clone()
+        self.blocks.lock().clone()
     }
 }
 
@@ -198,7 +198,7 @@ async fn serve(release: Release, mut master: TcpStream, blocks: Arc<Mutex<Blocks
     release.check_hello(&hello)?;
     loop {
         let question = receive(&mut master).await?;
-        let answer = answer(release, &question, &mut lock(&blocks))?;
+        let answer = answer(release, &question, &mut blocks.lock())?;
         send(&mut master, ANSWER, question.tag, &answer).await?;
     }
 }
@@ -337,8 +337,4 @@ async fn receive(from: &mut TcpStream) -> Result<Message> {
 
 async fn in_time<T>(answer: impl Future<Output = Result<T>>) -> Result<T> {
     timeout(ANSWER_TIME_MAX, answer).await.context("the other node does not answer")?
-}
-
-fn lock(blocks: &Mutex<Blocks>) -> MutexGuard<'_, Blocks> {
-    blocks.lock()
 }

@@ -74,7 +74,7 @@ impl Recorder {
     /// The bytes are not a replication stream.
     pub fn take(&self) -> Result<Vec<Command>> {
         let mut commands = Vec::new();
-        for (number, sent) in lock(&self.shared.sent).iter_mut().enumerate() {
+        for (number, sent) in self.shared.sent.lock().iter_mut().enumerate() {
             let more = sent.take().with_context(|| format!("connection {number} of a replica"))?;
             if !more.is_empty() {
                 drop_open_transaction(&mut commands);
@@ -90,7 +90,7 @@ impl Drop for Recorder {
         self.shared.is_ending.store(true, Relaxed);
         // Wakes the thread that waits for connections.
         let _ = TcpStream::connect((Ipv4Addr::LOCALHOST, self.port));
-        for stream in lock(&self.shared.streams).drain(..) {
+        for stream in self.shared.streams.lock().drain(..) {
             let _ = stream.shutdown(Shutdown::Both);
         }
         if let Some(accepting) = self.accepting.take() {
@@ -102,15 +102,15 @@ impl Drop for Recorder {
 impl Shared {
     fn connect(self: &Arc<Self>, replica: &TcpStream, to: u16) -> Result<()> {
         let sidecar = TcpStream::connect((Ipv4Addr::LOCALHOST, to))?;
-        lock(&self.streams).extend([replica.try_clone()?, sidecar.try_clone()?]);
+        self.streams.lock().extend([replica.try_clone()?, sidecar.try_clone()?]);
         let number = {
-            let mut sent = lock(&self.sent);
+            let mut sent = self.sent.lock();
             sent.push(Sent::default());
             sent.len() - 1
         };
         let shared = Arc::clone(self);
         let record = move |bytes: &[u8]| {
-            if let Some(sent) = lock(&shared.sent).get_mut(number) {
+            if let Some(sent) = shared.sent.lock().get_mut(number) {
                 sent.bytes.extend_from_slice(bytes);
             }
         };
@@ -134,10 +134,6 @@ fn forward(mut from: TcpStream, mut to: TcpStream, mut record: impl FnMut(&[u8])
         let _ = to.shutdown(Shutdown::Write);
         let _ = from.shutdown(Shutdown::Read);
     });
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> parking_lot::MutexGuard<'_, T> {
-    mutex.lock()
 }
 
 impl Sent {

@@ -76,7 +76,7 @@ impl ForeignOrders {
     pub async fn watch(&self, options: &ConnectOptions) -> Result<(), StoreError> {
         let mut store = Connection::open(options).await?;
         // The store may have been restarted, and counts from zero then.
-        self.lock().last = None;
+        self.seen.lock().last = None;
         loop {
             let mut ask = redis::pipe();
             ask.cmd("INFO").arg("replication").cmd("INFO").arg("commandstats");
@@ -86,7 +86,7 @@ impl ForeignOrders {
             let orders = stats.calls().into_iter().filter(|(name, _)| is_order(name)).map(|(_, calls)| calls);
             let orders: u64 = orders.sum();
             // The list is long on a store with many clients.
-            let from = if self.lock().last.as_ref().is_some_and(|last| last.orders < orders) {
+            let from = if self.seen.lock().last.as_ref().is_some_and(|last| last.orders < orders) {
                 orderer(&store.ask::<String>(redis::cmd("CLIENT").arg("LIST")).await?)
             } else {
                 None
@@ -108,12 +108,8 @@ impl ForeignOrders {
         SwitchoverOrders(&self.switchovers)
     }
 
-    fn lock(&self) -> parking_lot::MutexGuard<'_, OrderCounts> {
-        self.seen.lock()
-    }
-
     fn note(&self, count: Count, from: Option<String>) {
-        let mut seen = self.lock();
+        let mut seen = self.seen.lock();
         if let Some(last) = &seen.last {
             let foreign = count.foreign_since(last);
             if seen.periods.len() >= PERIODS {
@@ -127,7 +123,7 @@ impl ForeignOrders {
 
     /// Describes the orders, if somebody else repeats them.
     pub fn repeated(&self) -> Option<String> {
-        let seen = self.lock();
+        let seen = self.seen.lock();
         let repeated = seen.periods.iter().filter(|orders| **orders > 0).count();
         let total: u64 = seen.periods.iter().sum();
         let minutes = PERIOD.as_secs() * PERIODS as u64 / 60;

@@ -19,10 +19,7 @@ use segue_lab::{
     workspace,
 };
 
-use super::{
-    sentinels::{Sentinels, lock},
-    under_load, upgrade,
-};
+use super::{sentinels::Sentinels, under_load, upgrade};
 
 /// Number of sentinels. A node more has none.
 const SENTINELS: usize = 3;
@@ -46,15 +43,15 @@ fn upgrade_with_store(site: &Site, sentinel: &Mutex<Sentinel>, stop: &AtomicBool
             }
             sleep(LOOK_PERIOD);
         }
-        lock(sentinel).kill9()?;
+        sentinel.lock().kill9()?;
         fs::remove_file(file("hold-install"))?;
         sleep(DOWN_TIME);
         while text("installed") == installed && !stop.load(Relaxed) {
             sleep(LOOK_PERIOD);
         }
         let release = text("installed").trim().to_owned();
-        fit_file(&release, &lock(sentinel).config())?;
-        site.host.enter(|| lock(sentinel).restart_as(&Store::want(&release)?))?;
+        fit_file(&release, &sentinel.lock().config())?;
+        site.host.enter(|| sentinel.lock().restart_as(&Store::want(&release)?))?;
     }
 }
 
@@ -146,7 +143,7 @@ fn a_rollback_waits_for_a_sentinel_that_does_not_come_back() -> Result<()> {
     upgrade(&lab)?;
     // The old master's node goes back first.
     let (first, lost) = sentinels.pairs().next().context("no sentinel")?;
-    lock(lost).kill9()?;
+    lost.lock().kill9()?;
     lab.command(&["rollback"])?;
     let waiting = lab.await_status("a store that is not stopped", |status| {
         let pending = &status["transaction"]["pending"][0];
@@ -158,7 +155,7 @@ fn a_rollback_waits_for_a_sentinel_that_does_not_come_back() -> Result<()> {
     let is_old =
         |version: &Option<String>| version.as_ref().is_some_and(|version| version.starts_with("7.0."));
     ensure!(released.iter().map(is_old).eq([true, false, false]), "{released:?}: {waiting:#}");
-    first.host.enter(|| lock(lost).restart())?;
+    first.host.enter(|| lost.lock().restart())?;
     lab.await_phase("rolled-back")?;
     lab.assert_all_run("7.0.")?;
     sentinels.assert_agree()

@@ -3,7 +3,7 @@
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use anyhow::{Context, Result, ensure};
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use segue_lab::{
     child::wait_for,
     client_libraries::{Access, Library},
@@ -88,16 +88,16 @@ impl<'a> Sentinels<'a> {
     }
 
     pub fn each<T: Send>(&self, ask: impl Fn(&Sentinel) -> Result<T> + Sync) -> Result<Vec<T>> {
-        self.pairs().map(|(site, sentinel)| site.host.enter(|| ask(&lock(sentinel)))).collect()
+        self.pairs().map(|(site, sentinel)| site.host.enter(|| ask(&sentinel.lock()))).collect()
     }
 
     /// Kills the sentinel on the host of this node with SIGKILL.
     pub fn kill(&self, node: &Node) -> Result<()> {
-        lock(self.of(node)?).kill9()
+        self.of(node)?.lock().kill9()
     }
 
     pub fn restart(&self, node: &Node) -> Result<()> {
-        node.host.enter(|| lock(self.of(node)?).restart())
+        node.host.enter(|| self.of(node)?.lock().restart())
     }
 
     fn of(&self, node: &Node) -> Result<&Mutex<Sentinel>> {
@@ -121,7 +121,7 @@ impl<'a> Sentinels<'a> {
     /// Checks that the sentinels only followed.
     fn assert_passive(&self) -> Result<()> {
         for sentinel in &self.all {
-            let log = lock(sentinel).log_text();
+            let log = sentinel.lock().log_text();
             let found: Vec<&str> =
                 log.lines().filter(|line| INTERFERENCE.iter().any(|action| line.contains(action))).collect();
             ensure!(found.is_empty(), "a sentinel acted by itself: {found:#?}\n{}", self.lab.logs());
@@ -130,7 +130,7 @@ impl<'a> Sentinels<'a> {
     }
 
     pub fn logs(&self) -> String {
-        let logs = self.all.iter().map(|sentinel| tail(&lock(sentinel).log_text()));
+        let logs = self.all.iter().map(|sentinel| tail(&sentinel.lock().log_text()));
         logs.chain([self.lab.logs()]).collect::<Vec<_>>().join("\n")
     }
 }
@@ -187,10 +187,6 @@ fn assert_sentinels_follow(plan: Plan, libraries: &[Library]) -> Result<()> {
         ensure!(pause <= pause_time_max, "clients could not write for {pause:?}\n{}", lab.logs());
     }
     served.assert_no_longer_than_a_failover()
-}
-
-pub fn lock(sentinel: &Mutex<Sentinel>) -> MutexGuard<'_, Sentinel> {
-    sentinel.lock()
 }
 
 /// Returns what the sidecars say about the pauses of writes.
