@@ -188,9 +188,11 @@ impl Agent {
                 _ => Ok(()),
             };
         }
-        self.follow_master(context, &own).await?;
+        // A manager may have promoted this server. `follow_agreed` rules that out before it demotes one.
+        if !own.is_master || context.driver.managers().known().is_empty() {
+            self.follow_master(context, &own).await?;
+        }
         let own = context.driver.status().await?;
-
         if own.loading {
             return Err(StepError::NotYet(Cause::Loading));
         }

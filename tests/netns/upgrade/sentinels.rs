@@ -1,6 +1,6 @@
 //! Upgrades of a master and its secondaries that are watched by three sentinels.
 
-use std::{net::SocketAddr, sync::Arc, time::Duration};
+use std::{fs, net::SocketAddr, sync::Arc, time::Duration};
 
 use anyhow::{Context, Result, ensure};
 use parking_lot::Mutex;
@@ -206,7 +206,7 @@ fn assert_pause_is_shown(lab: &Cluster) -> Result<()> {
 /// Checks that the hook of the new master's node was told both addresses, as Sentinel tells them to its scripts.
 fn assert_hook_ran(lab: &Cluster) -> Result<()> {
     let (old, new) = (lab.node(0)?.site()?.address(), lab.master()?);
-    let told = std::fs::read_to_string(new.folder().join("moved")).unwrap_or_default();
+    let told = fs::read_to_string(new.folder().join("moved")).unwrap_or_default();
     let address = |address: SocketAddr| format!("{} {}", address.ip(), address.port());
     let expected = format!("mymaster leader start {} {}\n", address(old), address(new.address()));
     ensure!(told == expected, "the hook of the new master was told {told:?}");
@@ -259,6 +259,25 @@ fn an_upgrade_goes_on_with_the_master_that_sentinels_have_chosen() -> Result<()>
     let pause = written.longest_pause;
     ensure!(pause <= FAILOVER_TIME_MAX, "clients could not write for {pause:?}\n{}", sentinels.logs());
     assert_disagreement_is_measured(&lab)
+}
+
+#[test]
+fn a_replica_that_sentinels_promote_while_it_catches_up_stays_master() -> Result<()> {
+    let lab = Cluster::start(Plan { routing: Routing::Tproxy, ..Plan::on_hosts("redis-6.0", "redis-8.0") })?;
+    redis::cmd("CONFIG").arg(&["SET", "replica-priority", "0"]).exec(&mut lab.node(2)?.site()?.connect()?)?;
+    let (sentinels, second) = (Sentinels::start(&lab, "redis-6.0")?, lab.node(1)?);
+    // A wrong password keeps the replica at this step.
+    let options = second.site()?.folder().join("options");
+    fs::write(&options, fs::read_to_string(&options)? + " --masterauth wrong")?;
+    lab.command(&["start", "--to", lab.plan.to])?;
+    lab.await_status("catch-up", |status| status["transaction"]["pending"][0]["step"] == "catch-up")?;
+    lab.node(0)?.site()?.kill();
+    let is_adopted = || Ok((lab.status().unwrap_or_default()["nodes"][1]["role"] == "master").then_some(()));
+    wait_for(FAILOVER_TIME_MAX, is_adopted)?.with_context(|| sentinels.logs())?;
+    lab.await_status("the next step", |status| status["transaction"]["pending"][0]["step"] != "catch-up")?;
+    let demotions = second.host.enter(|| second.sidecar.metric("segue_upgrade_second_masters_total"))?;
+    ensure!(demotions == Some(0.0), "it was demoted\n{}", sentinels.logs());
+    Ok(())
 }
 
 /// Promotes a secondary behind the sentinels' back. They make it a secondary again.
