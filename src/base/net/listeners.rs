@@ -11,7 +11,7 @@ use std::{
     os::fd::OwnedFd,
 };
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use socket2::{Domain, SockRef, Socket, Type};
 
 use super::set_tcp_options;
@@ -65,7 +65,7 @@ impl Listeners {
         address: SocketAddr,
         bind: impl FnOnce(SocketAddr) -> io::Result<TcpListener>,
     ) -> io::Result<TcpListener> {
-        let mut inner = self.lock();
+        let mut inner = self.inner.lock();
         if let Some(open) = inner.open.get(&address) {
             return open.try_clone();
         }
@@ -83,16 +83,16 @@ impl Listeners {
 
     /// Closes the copy that is kept here. The kernel refuses connections once the accepting copy is closed too.
     pub fn close(&self, address: SocketAddr) {
-        self.lock().open.remove(&address);
+        self.inner.lock().open.remove(&address);
     }
 
     pub fn close_all(&self) {
-        self.lock().open.clear();
+        self.inner.lock().open.clear();
     }
 
     /// Closes the inherited sockets that were not requested, and returns their addresses.
     pub fn close_unclaimed(&self) -> Vec<SocketAddr> {
-        let unclaimed = std::mem::take(&mut self.lock().inherited);
+        let unclaimed = std::mem::take(&mut self.inner.lock().inherited);
         unclaimed.iter().filter_map(|socket| socket.local_addr().ok()).collect()
     }
 
@@ -101,11 +101,7 @@ impl Listeners {
     /// # Errors
     /// The process has no file descriptors left.
     pub fn copies(&self) -> io::Result<Vec<OwnedFd>> {
-        self.lock().open.values().map(|socket| Ok(socket.try_clone()?.into())).collect()
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Inner> {
-        self.inner.lock()
+        self.inner.lock().open.values().map(|socket| Ok(socket.try_clone()?.into())).collect()
     }
 }
 

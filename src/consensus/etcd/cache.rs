@@ -7,7 +7,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use segue_base::log_throttle::LogThrottle;
 use segue_config::Etcd;
 use segue_core::PeerName;
@@ -113,7 +113,7 @@ impl KeyCache {
             metrics,
             log_throttle: LogThrottle::default(),
         };
-        cache.publish(&cache.lock());
+        cache.publish(&cache.cached.lock());
         cache
     }
 
@@ -141,14 +141,14 @@ impl KeyCache {
     /// Lets this sidecar take part, because it has its node's key.
     pub fn admit(&self) {
         if self.admission.send_replace(Some(Ok(()))) != Some(Ok(())) {
-            self.publish(&self.lock());
+            self.publish(&self.cached.lock());
         }
     }
 
     /// Lets this sidecar take no part, for this reason.
     pub fn exclude(&self, why: ProposeError) {
         self.admission.send_replace(Some(Err(why)));
-        self.publish(&self.lock());
+        self.publish(&self.cached.lock());
     }
 
     pub fn is_admitted(&self) -> bool {
@@ -179,7 +179,7 @@ impl KeyCache {
     }
 
     pub fn leader(&self) -> Option<Leader> {
-        self.lock().leader.clone()
+        self.cached.lock().leader.clone()
     }
 
     pub fn leads(&self) -> bool {
@@ -188,7 +188,7 @@ impl KeyCache {
 
     /// Returns the other sidecars that could lead, each with its lease. The one with the newest report comes first.
     pub fn successors(&self) -> Vec<(PeerName, i64)> {
-        let cached = self.lock();
+        let cached = self.cached.lock();
         let successors = cached.nodes.iter().filter(|(name, node)| **name != self.own && node.lease != 0);
         let mut successors: Vec<_> =
             successors.map(|(name, node)| (name.clone(), node.lease, node.received)).collect();
@@ -197,11 +197,11 @@ impl KeyCache {
     }
 
     pub fn set_own_report(&self, report: &Bytes) {
-        self.lock().own_report = Some((report.clone(), Instant::now()));
+        self.cached.lock().own_report = Some((report.clone(), Instant::now()));
     }
 
     pub fn reports(&self) -> Vec<RawReport> {
-        let cached = self.lock();
+        let cached = self.cached.lock();
         let others = cached.nodes.iter().filter(|(name, node)| **name != self.own && !node.report.is_empty());
         let others =
             others.filter(|(_, node)| cached.follows_nodes || node.confirmed.elapsed() < FETCHED_AGE_MAX);
@@ -217,19 +217,19 @@ impl KeyCache {
 
     /// Returns whether this sidecar gets the reports of the others only by asking for them.
     pub fn must_fetch(&self) -> bool {
-        self.is_large() && self.is_admitted() && !self.lock().follows_nodes
+        self.is_large() && self.is_admitted() && !self.cached.lock().follows_nodes
     }
 
     /// Adopts the keys of all nodes, whose changes are watched from now on.
     pub fn follow_nodes(&self, all: Vec<KeyValue>) {
-        let mut cached = self.lock();
+        let mut cached = self.cached.lock();
         cached.follows_nodes = true;
         cached.unwatched.remove(&Watched::Nodes);
         self.replace_nodes(&mut cached, None, all);
     }
 
     pub fn unfollow_nodes(&self) {
-        let mut cached = self.lock();
+        let mut cached = self.cached.lock();
         cached.follows_nodes = false;
         cached.connected = cached.nodes.values().filter(|node| node.lease != 0).count();
         cached.unwatched.remove(&Watched::Nodes);
@@ -238,7 +238,7 @@ impl KeyCache {
 
     /// Adopts the answer to a request for the key of one node, or for those of all.
     pub fn set_fetched(&self, node: Option<&PeerName>, found: Vec<KeyValue>) {
-        let mut cached = self.lock();
+        let mut cached = self.cached.lock();
         // A watch that has begun meanwhile knows better.
         if !cached.follows_nodes {
             self.replace_nodes(&mut cached, node, found);
@@ -246,7 +246,7 @@ impl KeyCache {
     }
 
     pub fn set_connected(&self, count: usize) {
-        let mut cached = self.lock();
+        let mut cached = self.cached.lock();
         if cached.connected != count {
             cached.connected = count;
             self.publish(&cached);
@@ -254,7 +254,7 @@ impl KeyCache {
     }
 
     pub fn apply_node_events(&self, events: Vec<Event>) {
-        let mut cached = self.lock();
+        let mut cached = self.cached.lock();
         // The status lists all members, so it is not built again for a mere report.
         let mut has_news = false;
         for Event { kind, kv } in events {
@@ -272,14 +272,14 @@ impl KeyCache {
     }
 
     pub fn refresh_leader(&self, revision: i64, stored: Option<KeyValue>) {
-        let mut cached = self.lock();
+        let mut cached = self.cached.lock();
         self.set_leader(&mut cached, revision, stored);
         self.publish(&cached);
     }
 
     /// Notes that a watch has begun or ended. All members count as unreachable while one is missing.
     pub fn set_watched(&self, watched: Watched, is_watched: bool) {
-        let mut cached = self.lock();
+        let mut cached = self.cached.lock();
         let has_changed =
             if is_watched { cached.unwatched.remove(&watched) } else { cached.unwatched.insert(watched) };
         if has_changed {
@@ -288,11 +288,11 @@ impl KeyCache {
     }
 
     pub fn lease(&self) -> Option<Lease> {
-        self.lock().lease
+        self.cached.lock().lease
     }
 
     pub fn set_lease(&self, lease: Option<Lease>) {
-        let mut cached = self.lock();
+        let mut cached = self.cached.lock();
         cached.lease = lease;
         self.publish(&cached);
         self.lease_changed.notify_one();
@@ -305,17 +305,13 @@ impl KeyCache {
             match self.lease() {
                 Some(lease) if lease.until > Instant::now() => {
                     tokio::select! {
-                        () = sleep_until(lease.until) => self.publish(&self.lock()),
+                        () = sleep_until(lease.until) => self.publish(&self.cached.lock()),
                         () = changed => {}
                     }
                 }
                 _ => changed.await,
             }
         }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, CachedKeys> {
-        self.cached.lock()
     }
 
     fn set_leader(&self, cached: &mut CachedKeys, revision: i64, stored: Option<KeyValue>) {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use segue_core::PeerName;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use tokio::sync::watch;
@@ -81,7 +81,7 @@ impl<M: StateMachine> Replica<M> {
     }
 
     pub fn base(&self) -> VersionedState<M> {
-        self.lock().clone()
+        self.known.lock().clone()
     }
 
     /// Waits until the state meets a condition, and returns it.
@@ -102,13 +102,13 @@ impl<M: StateMachine> Replica<M> {
         let found = responses.wait_for(|last| last.as_ref().is_some_and(|(at, _)| *at == position)).await;
         let (_, response) = found.ok()?.clone()?;
         // The caller must find its entry in the state, which is published before the lock is released.
-        drop(self.lock());
+        drop(self.known.lock());
         Some(response)
     }
 
     /// Adopts the value that the key `state` has got in this revision, and the state that it stands for.
     pub fn commit(&self, revision: i64, state: M, stored: Bytes) {
-        let mut known = self.lock();
+        let mut known = self.known.lock();
         if revision > known.revision {
             self.replace(&mut known, revision, state, stored);
             known.revision = revision;
@@ -117,7 +117,7 @@ impl<M: StateMachine> Replica<M> {
 
     /// Adopts the keys of [`Keys::agreed`] at this revision, which are in the order of their names.
     pub fn load(&self, revision: i64, all: &[KeyValue]) -> Result<(), Unreadable> {
-        let mut known = self.lock();
+        let mut known = self.known.lock();
         if revision < known.revision {
             return Ok(());
         }
@@ -147,7 +147,7 @@ impl<M: StateMachine> Replica<M> {
             (Some(Key::State), EventKind::Put) => self.load(revision, &[kv])?,
             (Some(Key::State), EventKind::Delete) => self.load(revision, &[])?,
             (Some(Key::Batch(position)), EventKind::Put) => {
-                let mut known = self.lock();
+                let mut known = self.known.lock();
                 if known.has_log() && self.apply_batch(&mut known, position, &kv)? {
                     self.state.send_replace(known.state.clone());
                 }
@@ -218,10 +218,6 @@ impl<M: StateMachine> Replica<M> {
         *known =
             VersionedState { state: Arc::new(state), stored, mod_revision, position: mod_revision, ..*known };
         self.state.send_replace(known.state.clone());
-    }
-
-    fn lock(&self) -> MutexGuard<'_, VersionedState<M>> {
-        self.known.lock()
     }
 }
 
