@@ -1,7 +1,7 @@
-//! Keeps a store running until the secondaries follow a master that has moved.
+//! Keeps a server running until the other replicas receive the master's stream.
 //!
-//! After a switchover they follow the former master at first. Without that one, the new master would have no replica for a
-//! moment, and refuse writes if it is set to need one.
+//! After a switchover they replicate from the old master at first, and after a full sync the master may still withhold its stream.
+//! Until then, this server may be the only replica with the latest writes, and the only one that lets the master accept writes.
 
 use std::time::Duration;
 
@@ -16,12 +16,12 @@ use super::{
     steps::{StepContext, StepRun},
 };
 
-/// Time after which the store is stopped anyway, because a rollback must go on. The sidecars tell their stores within a second,
-/// and a store before 6.2 connects within another one.
+/// Time after which the server is stopped anyway, because a rollback must go on. A replica is repointed within a second, and
+/// one older than 6.2 needs another to connect and a third to acknowledge.
 const WAIT_MAX: Duration = Duration::from_secs(5);
 
 impl Agent {
-    /// Waits until this node's store and the secondaries that stay up are linked with the master itself.
+    /// Waits until the replicas that stay up receive the stream directly from this node's master.
     pub(super) async fn await_followers(
         &self,
         context: &StepContext,
@@ -29,24 +29,20 @@ impl Agent {
         own: &StoreStatus,
     ) -> Result<(), StepError> {
         let StepContext { driver, transaction, .. } = context;
-        let topology = &transaction.topology;
-        // The nodes of a cluster find their masters themselves.
-        if topology.master_moves == 0 || topology.has_shards() || own.followers.is_none() {
-            return Ok(());
-        }
-        let Some((master, store)) =
-            topology.master().and_then(|master| Some((master, self.store_of(master)?)))
-        else {
+        let staying = staying_replicas(transaction, &self.node);
+        let master = transaction.topology.master_of(&self.node);
+        let master = master.filter(|_| staying > 0 && !own.is_master && own.followers.is_some());
+        let Some((master, store)) = master.and_then(|master| Some((master, self.store_of(master)?))) else {
             return Ok(());
         };
         let status = timeout(STATUS_TIME_MAX, driver.status_of(&store)).await;
         let Ok(Ok(StoreStatus { followers: Some(followers), .. })) = status else { return Ok(()) };
-        // The master's count can't tell this node's store from another one, so it is expected too.
-        let expected = staying_secondaries(transaction) + 1;
+        // The master's count doesn't distinguish this server from the others, so it is expected too.
+        let expected = staying + 1;
         if followers >= expected {
             return Ok(());
         }
-        let why = format!("only {followers} of {expected} secondaries follow {master}");
+        let why = format!("only {followers} of {expected} replicas receive the stream of {master}");
         if self.time_waited(run.action, context) < WAIT_MAX.min(transaction.strategy.step_time_max / 4) {
             return Err(StepError::not_yet(why));
         }
@@ -55,10 +51,10 @@ impl Agent {
     }
 }
 
-/// Returns the number of secondaries that answer and stay up during the current batch. One that is changing its master is not in
-/// sync at the moment, and counts too.
-fn staying_secondaries(transaction: &Transaction) -> usize {
+/// Counts the reachable replicas in this node's shard that stay up during the current batch, whether or not they are in sync.
+fn staying_replicas(transaction: &Transaction, node: &PeerName) -> usize {
     let topology = &transaction.topology;
     let stays = |name: &PeerName| !topology.is_master(name) && !transaction.is_changing(name);
-    topology.members.iter().filter(|(name, member)| member.reachable && stays(name)).count()
+    let shard = topology.members.iter().filter(|(_, member)| member.shard == topology.shard_of(node));
+    shard.filter(|(name, member)| member.reachable && stays(name)).count()
 }

@@ -14,7 +14,7 @@
 //! | `problems` | what the sidecars report to each other for `segue upgrade explain` |
 //! | `leader` | turns the reports into a topology and proposes it |
 //! | `follow` | makes this node's store follow the agreed master |
-//! | `followers` | keeps the store running until the secondaries follow a new master |
+//! | `followers` | keeps a server running until the other replicas receive the master's stream |
 //! | `lasting` | measures for how long something has been true |
 //! | `outages` | measures how long clients could not write because a master was down |
 //! | `masterless` | finds a master where the agreed one came back as a secondary |

@@ -176,7 +176,7 @@ pub struct StoreStatus {
     pub run_id: Option<String>,
     /// True if operators have excluded the store from becoming master.
     pub is_reserve: bool,
-    /// Number of secondaries that are linked with this store itself, if it tells.
+    /// Number of replicas that receive their stream from this server, if it reports that.
     pub followers: Option<usize>,
 }
 

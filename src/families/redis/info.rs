@@ -88,8 +88,12 @@ impl Info {
             run_id: self.get("run_id").map(str::to_owned),
             // Sentinels never promote such a replica.
             is_reserve: self.get("slave_priority") == Some("0"),
-            followers: self.get("connected_slaves").and_then(|count| count.parse().ok()),
+            followers: self.get("connected_slaves").map(|_| self.streaming_replicas()),
         })
+    }
+
+    fn streaming_replicas(&self) -> usize {
+        self.replicas().iter().filter(|line| line.online && !self.may_withhold_stream(line.offset)).count()
     }
 
     /// Returns true if the store writes its append-only file, or is about to. A replica rewrites that file after each
@@ -200,11 +204,13 @@ mod tests {
         let info = Info::from(
             "role:master\r\nslave0:ip=::1,port=7612,state=online,offset=50,lag=0\r\n\
          slave1:ip=10.0.0.2,port=6379,state=wait_bgsave,offset=0,lag=0\r\nslave_priority:100\r\n\
+         slave2:ip=10.0.0.3,port=6379,state=online,offset=0,lag=0\r\nmaster_repl_offset:60\r\n\
          db0:keys=3,expires=0,avg_ttl=0\r\ndb7:keys=1,expires=1,avg_ttl=9\r\n"
                 .to_owned(),
         );
         let line = |ip: &str, port, online, offset| ReplicaLine { ip: ip.to_owned(), port, online, offset };
-        assert_eq!(info.replicas(), [line("::1", 7612, true, 50), line("10.0.0.2", 6379, false, 0)]);
+        assert_eq!(info.replicas()[..2], [line("::1", 7612, true, 50), line("10.0.0.2", 6379, false, 0)]);
+        assert_eq!(info.streaming_replicas(), 1, "the third replica has not acknowledged its snapshot");
         assert_eq!(info.databases(), [(0, 3), (7, 1)]);
     }
 

@@ -1,4 +1,4 @@
-//! The former master's store runs until the secondaries follow the new one, but not for ever.
+//! A replica is stopped only when the others receive the master's stream, or after a time limit.
 
 use anyhow::{Context, Result, ensure};
 use segue_lab::{child::wait_for, client, command};

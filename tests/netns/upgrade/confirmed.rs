@@ -7,7 +7,7 @@ use std::{
         atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
     },
     thread::{self, JoinHandle},
-    time::{Duration, Instant},
+    time::{Duration, Instant, SystemTime},
 };
 
 use anyhow::{Context, Result, anyhow, ensure};
@@ -26,8 +26,8 @@ pub struct ConfirmedWriter {
 
 /// Everything that the client has written.
 pub struct Written {
-    /// Numbers of the confirmed writes. Each wrote its own key.
-    pub confirmed: Vec<u64>,
+    /// Number and time of each confirmed write. Each wrote its own key.
+    pub confirmed: Vec<(u64, SystemTime)>,
     /// Longest time between two writes that the master has acknowledged.
     pub longest_pause: Duration,
 }
@@ -56,27 +56,15 @@ impl ConfirmedWriter {
 impl Written {
     /// Checks that the master has every confirmed write.
     pub fn assert_kept(&self, lab: &Cluster) -> Result<()> {
-        let lost = self.lost(&mut lab.master()?.connect()?)?;
-        let all = self.confirmed.len();
-        ensure!(
-            all > 0 && lost.is_empty(),
-            "{} of {all} confirmed writes are lost\n{}",
-            lost.len(),
-            lab.logs()
-        );
-        Ok(())
-    }
-
-    /// Returns the confirmed writes that a store lacks.
-    fn lost(&self, store: &mut Connection) -> Result<Vec<u64>> {
-        let mut lost = Vec::new();
-        for number in &self.confirmed {
-            let found: bool = cmd("EXISTS").arg(key(*number)).query(store)?;
-            if !found {
-                lost.push(*number);
+        let (mut master, mut lost) = (lab.master()?.connect()?, Vec::new());
+        for write in &self.confirmed {
+            if !cmd("EXISTS").arg(key(write.0)).query(&mut master)? {
+                lost.push(write);
             }
         }
-        Ok(lost)
+        ensure!(!self.confirmed.is_empty(), "no write was confirmed");
+        ensure!(lost.is_empty(), "{} confirmed writes are lost: {lost:?}\n{}", lost.len(), lab.logs());
+        Ok(())
     }
 }
 
@@ -104,7 +92,7 @@ fn write(sentinels: &[SocketAddr], stop: &AtomicBool, longest_pause_us: &AtomicU
             Ok(confirmed > 0)
         });
         match done {
-            Some(Ok(true)) => written.confirmed.push(number),
+            Some(Ok(true)) => written.confirmed.push((number, SystemTime::now())),
             Some(Ok(false)) => {}
             Some(Err(_)) | None => {
                 connection = None;
