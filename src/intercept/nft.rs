@@ -46,15 +46,16 @@ impl Plan {
     /// Returns commands for `nft -f -` after which new connections go directly, and those of before still pass the sidecar.
     #[must_use]
     pub fn release(&self) -> String {
-        let mut text = self.removal();
-        // The kernel keeps a redirection for as long as its connection lasts. Only the replies to a transparent one need a
-        // rule.
-        if self.mode == InterceptMode::Tproxy {
-            text += &format!("table inet {} {{\n", self.table);
-            let _infallible = self.write_reply_chain(&mut text, Table::Installed);
-            text.push_str("}\n");
+        let mut text = format!("{}table inet {} {{\n", self.removal(), self.table);
+        // The kernel stops translating redirected connections when its last NAT chain or its last `ct` expression is removed.
+        if self.mode == InterceptMode::Redirect || !self.outbound.is_empty() {
+            text +=
+                "\tchain kept {\n\t\ttype nat hook prerouting priority dstnat; ct status dnat accept\n\t}\n";
         }
-        text
+        if self.mode == InterceptMode::Tproxy {
+            let _infallible = self.write_reply_chain(&mut text, Table::Installed);
+        }
+        text + "}\n"
     }
 
     /// Returns the arguments of the `ip` commands that a plan needs. They deliver packets with the delivery mark to this

@@ -21,9 +21,10 @@ use anyhow::{Context, Result, ensure};
 use segue_lab::{
     acked_writes::{Finder, History, Writers},
     child::wait_for,
-    cluster::{CLIENT_PORT, Cluster, Plan, Routing, TRANSACTION_TIME_MAX, write_to},
+    cluster::{CLIENT_PORT, Cluster, Node, Plan, Routing, TRANSACTION_TIME_MAX, write_to},
 };
 
+use crate::lab::STORE_PORT;
 use limits::limit;
 use masters::Watch;
 
@@ -64,6 +65,8 @@ fn finalize(lab: &Cluster) -> Result<()> {
 /// Lets the stores of intercepted links reach each other directly again, ends all sidecars, and waits until clients have written
 /// again. `acknowledged` counts their writes.
 fn leave(lab: &Cluster, acknowledged: impl Fn() -> u64) -> Result<()> {
+    let connect = |node: &Node| Ok(redis::Client::open((node.host.ipv4(), STORE_PORT))?.get_connection()?);
+    let earlier: Vec<_> = lab.clients.enter(|| lab.nodes.iter().map(connect).collect())?;
     for node in &lab.nodes {
         let mut refusal = String::new();
         let left = wait_for(TRANSACTION_TIME_MAX, || {
@@ -75,7 +78,8 @@ fn leave(lab: &Cluster, acknowledged: impl Fn() -> u64) -> Result<()> {
         })?;
         left.with_context(|| format!("{} can't leave: {refusal}\n{}", node.id, lab.logs()))?;
     }
-    for node in &lab.nodes {
+    for (node, mut client) in lab.nodes.iter().zip(earlier) {
+        redis::cmd("PING").exec(&mut client).context("leave has broken the connection of a client")?;
         node.sidecar.stop()?;
     }
     let enough = acknowledged() + 200;
