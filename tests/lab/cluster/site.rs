@@ -268,23 +268,30 @@ pub fn form_shards(mut servers: Vec<(Connection, SocketAddr, u16)>, masters: usi
     for (_, address, bus) in others {
         command!("CLUSTER", "MEET", address.ip().to_string(), address.port(), *bus).exec(first)?;
     }
-    for (server, address, _) in &mut servers {
-        let mut known = String::new();
-        let met = wait_for(SYNC_TIME_MAX, || {
-            known = command!("CLUSTER", "NODES").query(server)?;
-            Ok((known.lines().count() == ids.len() && !known.contains("handshake")).then_some(()))
-        })?;
-        met.with_context(|| format!("{address} does not meet all nodes:\n{known}"))?;
-    }
+    await_views(&mut servers, |nodes| nodes.lines().count() == ids.len() && !nodes.contains("handshake"))?;
     for ((replica, ..), master) in servers.iter_mut().skip(masters).zip(&ids) {
         command!("CLUSTER", "REPLICATE", master).exec(replica)?;
     }
+    await_views(&mut servers, |nodes| nodes.matches("slave").count() == ids.len() - masters)?;
     for (server, address, _) in &mut servers {
         let served = wait_for(SYNC_TIME_MAX, || {
             let info = command!("CLUSTER", "INFO").query::<String>(server);
             Ok(info.is_ok_and(|info| info.contains("cluster_state:ok")).then_some(()))
         })?;
         served.with_context(|| format!("{address} does not serve all slots"))?;
+    }
+    Ok(())
+}
+
+/// Waits until gossip has brought every server's `CLUSTER NODES` up to date.
+fn await_views(servers: &mut [(Connection, SocketAddr, u16)], is_new: impl Fn(&str) -> bool) -> Result<()> {
+    for (server, address, _) in servers {
+        let mut nodes = String::new();
+        let learned = wait_for(SYNC_TIME_MAX, || {
+            nodes = command!("CLUSTER", "NODES").query(server)?;
+            Ok(is_new(&nodes).then_some(()))
+        })?;
+        learned.with_context(|| format!("{address} has an outdated view of the cluster:\n{nodes}"))?;
     }
     Ok(())
 }
