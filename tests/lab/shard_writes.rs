@@ -134,7 +134,8 @@ fn write(tag: &'static str, stores: &[SocketAddr], shared: &Shared) -> Written {
         let mut set = redis::cmd("SET");
         set.arg(key(tag, number)).arg(number);
         // A write without an answer may have been carried out or not, so its number is not used again.
-        if connection.as_mut().is_some_and(|connection| set.exec(connection).is_ok()) {
+        let reply = connection.as_mut().map(|connection| set.exec(connection));
+        if let Some(Ok(())) = reply {
             written.longest_pause = written.longest_pause.max(last.elapsed());
             let pause_us = u64::try_from(written.longest_pause.as_micros()).unwrap_or(u64::MAX);
             shared.longest_pause_us.fetch_max(pause_us, Relaxed);
@@ -146,9 +147,10 @@ fn write(tag: &'static str, stores: &[SocketAddr], shared: &Shared) -> Written {
             thread::sleep(WRITE_PERIOD);
             continue;
         }
-        // Another node may be the master by now.
+        // Like any cluster client, follow a `MOVED`, or else try the next node.
         turn += 1;
-        connection = stores.iter().cycle().nth(turn).and_then(|store| connect(*store));
+        let moved = reply.and_then(|reply| reply.err()?.redirect_node()?.0.parse().ok());
+        connection = moved.or_else(|| stores.iter().copied().cycle().nth(turn)).and_then(connect);
         if turn == stores.len() {
             turn = 0;
             thread::sleep(RETRY_PERIOD);
