@@ -49,14 +49,14 @@ enum Then {
 fn assert_file_is_restored(mut site: Site, file: &Path, then: Then) -> Result<()> {
     command!("CONFIG", "RESETSTAT").exec(&mut site.stores[0].client()?)?;
     let rewrite = async {
-        // The switchover goes on only between two questions.
         while replicas_to_write(&site.stores[0])? != "1000" {
             tokio::task::yield_now().await;
         }
         command!("CONFIG", "REWRITE").exec(&mut site.stores[0].client()?)?;
         left(file)
     };
-    let written = site.runtime.block_on(async {
+    // On a single thread, the switchover can't complete a round trip without `rewrite` being polled.
+    let written = tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(async {
         let switch = site.to(1);
         let switching = site.drivers[0].switch_over(&switch, &Wanted(true));
         tokio::pin!(switching);
@@ -77,10 +77,7 @@ fn assert_file_is_restored(mut site: Site, file: &Path, then: Then) -> Result<()
     await_restored(&site, file)?;
     if then == Then::CutOff {
         site.stores[0].restart()?;
-        // On a busy machine, the store may have been told to follow the other one before the sidecar was cut off.
-        if site.stores[0].info("replication")?.get("role") == Some("master") {
-            command!("SET", "after", 1).exec(&mut site.stores[0].client()?)?;
-        }
+        command!("SET", "after", 1).exec(&mut site.stores[0].client()?)?;
     }
     Ok(())
 }
