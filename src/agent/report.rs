@@ -107,10 +107,14 @@ pub async fn register_loop(agent: Arc<Agent>) {
             let with_new_sync = NodeRecord { in_sync: record.in_sync, ..before.clone() };
             *before == record || with_new_sync == record && at.elapsed() < REGISTER_PERIOD
         };
-        if registered.as_ref().is_some_and(is_registered) {
+        // A proposal that timed out may still take effect, even after a later one.
+        let is_agreed =
+            |agreed: &NodeRecord| agreed.release == record.release && agreed.master == record.master;
+        if registered.as_ref().is_some_and(is_registered)
+            && agent.state().nodes.get(&agent.node).is_some_and(is_agreed)
+        {
             continue;
         }
-        // A proposal that failed may take effect later. So the next record is sent even if it equals the last one.
         registered = None;
         if agent.propose(Entry::Register(record.clone())).await == Ok(EntryResponse::Done) {
             // The state known here includes an entry of this process now.
