@@ -21,6 +21,8 @@ use segue_lab::{
 
 /// Tests that run at once on each core. Most of them wait for servers. With more, starved sidecars keep losing their leader.
 const TESTS_PER_CORE: usize = 2;
+/// These mostly wait for failovers, and their limits are seconds, so two can share an idle machine.
+const FAULT_TESTS: &str = "upgrade::faults::";
 /// Longest time without output.
 const PROGRESS_PERIOD: Duration = Duration::from_secs(5);
 
@@ -131,8 +133,10 @@ fn run(mut arguments: Arguments) -> Result<ExitCode> {
     if *all {
         let alone = runner.list(&slow, &slow_names)?;
         let alone = alone.into_iter().filter(|test| suites.alone.iter().any(|part| test.contains(part)));
-        let alone: Vec<_> = alone.collect();
-        runner.test(if alone.is_empty() { &[] } else { &slow }, &alone, &[], "idle")?;
+        let (faults, pauses): (Vec<_>, Vec<_>) = alone.partition(|test| test.contains(FAULT_TESTS));
+        for alone in [faults, pauses].iter().filter(|alone| !alone.is_empty()) {
+            runner.test(&slow, alone, &[], "idle")?;
+        }
     }
 
     let Tally { passed, failed, has_error, .. } = runner.tally;
@@ -219,7 +223,8 @@ impl Runner<'_> {
         command.envs((!tier.is_empty()).then_some((tier::VARIABLE, tier)));
         let cores = thread::available_parallelism().map_or(1, NonZero::get);
         let threads = env::var("RUST_TEST_THREADS").unwrap_or_else(|_| (cores * TESTS_PER_CORE).to_string());
-        let threads = if tier == "idle" { "1" } else { &threads };
+        let idle_threads = if names.iter().all(|name| name.contains(FAULT_TESTS)) { "2" } else { "1" };
+        let threads = if tier == "idle" { idle_threads } else { &threads };
         command.env("RUST_TEST_THREADS", threads).env("NEXTEST_TEST_THREADS", threads);
         self.tally.watch(command).map(drop)
     }
