@@ -8,7 +8,6 @@
 //! Until the hook has succeeded, clients may be led to the old master. So the upgrade stops no store of the cluster meanwhile.
 
 use std::{
-    io,
     net::SocketAddr,
     path::{Path, PathBuf},
     sync::Arc,
@@ -16,7 +15,6 @@ use std::{
 };
 
 use async_trait::async_trait;
-use parking_lot::MutexGuard;
 use segue_api::upgrade::NodeProblem;
 use segue_base::{atomic_file, net};
 use segue_config::{
@@ -30,7 +28,7 @@ use segue_store::{
 };
 use segue_upgrade::transaction::Phase;
 use serde::{Deserialize, Serialize};
-use tokio::sync::Mutex;
+use tokio::sync::{Mutex, OwnedMutexGuard};
 
 use super::{
     Agent, PERIOD,
@@ -50,7 +48,7 @@ const NOT_ENDED: &str = "the hook master_moved has not ended yet";
 pub struct NewMasterRecord {
     dir: PathBuf,
     /// Held while the hook runs, so that it runs once for each promotion.
-    newest: Mutex<Option<Promotion>>,
+    newest: Arc<Mutex<Option<Promotion>>>,
     /// The promotion for which the hook has begun, and has not succeeded.
     open: parking_lot::Mutex<Option<OpenPromotion>>,
 }
@@ -75,19 +73,19 @@ impl NewMasterRecord {
         let advice = "it is not known whether the hook master_moved has run for the last promotion: check that clients are led \
                       to the master";
         let newest = atomic_file::read_json_or_log(&dir.join(FILE), advice);
-        Self { dir: dir.to_owned(), newest: Mutex::new(newest), open: parking_lot::Mutex::new(None) }
+        Self { dir: dir.to_owned(), newest: Arc::new(Mutex::new(newest)), open: None.into() }
     }
 
     /// Notes that the hook begins for this promotion. If it is repeated, the reason of its last failure stays known.
     fn note_begin(&self, replication_id: &str) {
-        let mut open = self.last_open();
+        let mut open = self.open.lock();
         if open.as_ref().is_none_or(|open| open.replication_id != replication_id) {
             *open = Some(OpenPromotion { replication_id: replication_id.to_owned(), failure: None });
         }
     }
 
     fn note_end(&self, replication_id: &str, ended: &Result<(), String>, now: Instant) {
-        *self.last_open() = ended.as_ref().err().map(|why| OpenPromotion {
+        *self.open.lock() = ended.as_ref().err().map(|why| OpenPromotion {
             replication_id: replication_id.to_owned(),
             failure: Some((now, why.clone())),
         });
@@ -95,7 +93,7 @@ impl NewMasterRecord {
 
     /// Returns whether the hook has failed for this promotion a moment ago.
     fn has_just_failed(&self, replication_id: &str, now: Instant) -> bool {
-        let open = self.last_open();
+        let open = self.open.lock();
         let failure = open.as_ref().filter(|open| open.replication_id == replication_id);
         failure
             .and_then(|open| open.failure.as_ref())
@@ -107,7 +105,7 @@ impl NewMasterRecord {
         if !own.is_master {
             return None;
         }
-        if let Some(open) = self.last_open().as_ref().filter(|open| open.replication_id == own.replication_id)
+        if let Some(open) = self.open.lock().as_ref().filter(|open| open.replication_id == own.replication_id)
         {
             return Some(match &open.failure {
                 Some((_, why)) => format!("the hook master_moved failed: {why}"),
@@ -120,18 +118,18 @@ impl NewMasterRecord {
         was_secondary.then(|| NOT_ENDED.to_owned())
     }
 
-    fn last_open(&self) -> MutexGuard<'_, Option<OpenPromotion>> {
-        self.open.lock()
-    }
-
-    fn save(&self, newest: &mut Option<Promotion>, new: Promotion) -> io::Result<()> {
-        if newest.as_ref() == Some(&new) {
-            return Ok(());
+    /// Updates the record, and writes its file in the background: writes may be paused until the caller returns. The lock is held
+    /// until the file is written, which keeps the updates in order.
+    fn save(&self, mut newest: OwnedMutexGuard<Option<Promotion>>, new: Promotion) {
+        if newest.replace(new) == *newest {
+            return;
         }
-        let saved = atomic_file::write_json(&self.dir, &self.dir.join(FILE), &new);
-        // Also if the disk is full: the hook must not run again and again.
-        *newest = Some(new);
-        saved
+        let dir = self.dir.clone();
+        tokio::task::spawn_blocking(move || {
+            if let Err(error) = atomic_file::write_json(&dir, &dir.join(FILE), &*newest) {
+                tracing::error!(%error, "cannot save that the hook master_moved has run; it runs again after a restart");
+            }
+        });
     }
 }
 
@@ -174,7 +172,7 @@ impl Agent {
     /// Runs the hook if this node's store has become master since it last ended.
     pub(super) async fn tell_of_promotion(&self, own: &StoreStatus, known_as: Option<StoreAddress>) {
         let (Some(hook), Some(driver)) = (self.master_moved_hook(), &self.driver) else { return };
-        let mut newest = self.new_master.newest.lock().await;
+        let newest = self.new_master.newest.clone().lock_owned().await;
         let new = match (&*newest, own.is_master) {
             (_, false) => {
                 let follows = own.follows.as_ref().map(ToString::to_string);
@@ -203,15 +201,7 @@ impl Agent {
                 Promotion { replication_id: Some(own.replication_id.clone()), follows }
             }
         };
-        if let Err(error) = self.new_master.save(&mut newest, new)
-            && let Some(unsaid) = self.log_allowed("master-moved")
-        {
-            tracing::error!(
-                %error,
-                unsaid,
-                "cannot save that the hook master_moved has run; it runs again after a restart"
-            );
-        }
+        self.new_master.save(newest, new);
     }
 
     async fn run_master_moved(
@@ -351,7 +341,7 @@ mod tests {
         let save = |replication_id: Option<&str>| {
             let promotion =
                 Promotion { replication_id: replication_id.map(str::to_owned), ..Promotion::default() };
-            record.save(&mut record.newest.try_lock().unwrap(), promotion).unwrap();
+            *record.newest.try_lock().unwrap() = Some(promotion);
         };
         assert_eq!(obstacle("a", true), None, "clients found the master before the sidecar came");
         save(None);
@@ -367,8 +357,8 @@ mod tests {
         assert_eq!(obstacle("a", true), None);
     }
 
-    #[test]
-    fn the_record_keeps_its_form() {
+    #[tokio::test]
+    async fn the_record_keeps_its_form() {
         let folder = tempfile::tempdir().unwrap();
         let file = folder.path().join("master-moved.json");
         for (stored, replication_id, follows) in [
@@ -377,13 +367,14 @@ mod tests {
         ] {
             std::fs::write(&file, stored).unwrap();
             let record = NewMasterRecord::open(folder.path());
-            let promotion = record.newest.try_lock().unwrap().clone().unwrap();
+            let promotion = record.newest.lock().await.take().unwrap();
             assert_eq!(
                 (promotion.replication_id.as_deref(), promotion.follows.as_deref()),
                 (replication_id, follows)
             );
             std::fs::remove_file(&file).unwrap();
-            record.save(&mut None, promotion).unwrap();
+            record.save(record.newest.clone().lock_owned().await, promotion);
+            let _written = record.newest.lock().await;
             assert_eq!(std::fs::read_to_string(&file).unwrap(), stored);
         }
     }
