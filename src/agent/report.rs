@@ -96,32 +96,27 @@ pub async fn watch_store(agent: Arc<Agent>) {
     }
 }
 
-/// Registers this node in the agreed state whenever its record has changed.
+/// Registers this node in the agreed state at start-up, and whenever the agreed record differs from its own.
 pub async fn register_loop(agent: Arc<Agent>) {
     let mut reports = agent.own_report.subscribe();
-    let mut registered: Option<(NodeRecord, Instant)> = None;
+    let mut registered_at = None;
     while reports.changed().await.is_ok() {
         let Some(report) = reports.borrow_and_update().clone() else { continue };
         let record = agent.record(&report);
-        let is_registered = |(before, at): &(NodeRecord, Instant)| {
-            let with_new_sync = NodeRecord { in_sync: record.in_sync, ..before.clone() };
-            *before == record || with_new_sync == record && at.elapsed() < REGISTER_PERIOD
+        // Compares with the agreed record, because a proposal that timed out may still take effect, even after a later one.
+        let is_agreed = |(agreed, at): (&NodeRecord, Instant)| {
+            let with_new_sync = NodeRecord { in_sync: record.in_sync, ..agreed.clone() };
+            *agreed == record || with_new_sync == record && at.elapsed() < REGISTER_PERIOD
         };
-        // A proposal that timed out may still take effect, even after a later one.
-        let is_agreed =
-            |agreed: &NodeRecord| agreed.release == record.release && agreed.master == record.master;
-        if registered.as_ref().is_some_and(is_registered)
-            && agent.state().nodes.get(&agent.node).is_some_and(is_agreed)
-        {
+        if agent.state().nodes.get(&agent.node).zip(registered_at).is_some_and(is_agreed) {
             continue;
         }
-        registered = None;
-        if agent.propose(Entry::Register(record.clone())).await == Ok(EntryResponse::Done) {
+        if agent.propose(Entry::Register(record)).await == Ok(EntryResponse::Done) {
             // The state known here includes an entry of this process now.
             if !agent.is_current.swap(true, Relaxed) {
                 agent.poll_now.notify_one();
             }
-            registered = Some((record, Instant::now()));
+            registered_at = Some(Instant::now());
         }
     }
 }
