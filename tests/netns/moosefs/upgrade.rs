@@ -160,15 +160,17 @@ impl Writers {
         Self { stop, thread }
     }
 
-    /// Returns the number of files, and the longest time in which none was completed.
+    /// Returns the number of files, and the longest time in which none was completed while new ones were begun. A locked file is
+    /// completed long after that.
     fn stop(self) -> Result<(usize, Duration)> {
+        let stopped = Instant::now();
         self.stop.store(true, Relaxed);
         let clients = self.thread.join().map_err(|_| anyhow!("the clients panicked"))?;
         let ended =
             clients.into_iter().map(|client| client.join().map_err(|_| anyhow!("a client panicked"))?);
         let mut ended = ended.collect::<Result<Vec<_>>>()?;
         ended.sort();
-        let pauses = ended.windows(2).map(|pair| pair[1] - pair[0]);
+        let pauses = ended.windows(2).map(|pair| pair[1].min(stopped).saturating_duration_since(pair[0]));
         Ok((ended.len(), pauses.max().unwrap_or_default()))
     }
 }
