@@ -189,10 +189,11 @@ fn a_store_without_outbound_ports_has_no_outbound_rules() {
 
 #[test]
 fn after_a_release_only_older_connections_are_led_to_the_sidecar() {
-    for mode in ["redirect", "tproxy"] {
-        let text = plan(&format!("mode = \"{mode}\"\nstore_user = \"redis\"")).release();
-        assert!(text.starts_with("table inet segue_n1\ndelete table inet segue_n1\n"), "{text}");
-        assert!(text.contains("type nat") && text.contains("chain answers") == (mode == "tproxy"), "{text}");
-        assert!(!text.contains("chain inbound") && !text.contains("chain outbound"), "{text}");
-    }
+    let release = |mode: &str| plan(&format!("mode = \"{mode}\"\nstore_user = \"redis\"")).release();
+    let kept = "table inet segue_n1\ndelete table inet segue_n1\ntable inet segue_n1 {\n\
+                \tchain kept {\n\t\ttype nat hook prerouting priority dstnat; ct status dnat accept\n\t}\n";
+    assert_eq!(release("redirect"), format!("{kept}}}\n"));
+    let tproxy = release("tproxy");
+    assert!(tproxy.starts_with(kept) && tproxy.contains("chain answers"), "{tproxy}");
+    assert!(!tproxy.contains("chain inbound") && !tproxy.contains("chain outbound"), "{tproxy}");
 }

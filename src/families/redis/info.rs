@@ -209,7 +209,9 @@ mod tests {
                 .to_owned(),
         );
         let line = |ip: &str, port, online, offset| ReplicaLine { ip: ip.to_owned(), port, online, offset };
-        assert_eq!(info.replicas()[..2], [line("::1", 7612, true, 50), line("10.0.0.2", 6379, false, 0)]);
+        let expected =
+            [line("::1", 7612, true, 50), line("10.0.0.2", 6379, false, 0), line("10.0.0.3", 6379, true, 0)];
+        assert_eq!(info.replicas(), expected);
         assert_eq!(info.streaming_replicas(), 1, "the third replica has not acknowledged its snapshot");
         assert_eq!(info.databases(), [(0, 3), (7, 1)]);
     }
