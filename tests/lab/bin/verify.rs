@@ -21,8 +21,6 @@ use segue_lab::{
 
 /// Tests that run at once on each core. Most of them wait for servers. With more, starved sidecars keep losing their leader.
 const TESTS_PER_CORE: usize = 2;
-/// These mostly wait for failovers, and their limits are seconds, so two can share an idle machine.
-const FAULT_TESTS: &str = "upgrade::faults::";
 /// Longest time without output.
 const PROGRESS_PERIOD: Duration = Duration::from_secs(5);
 
@@ -56,6 +54,7 @@ struct Suites {
     slow: Vec<String>,
     sample: Vec<String>,
     alone: Vec<String>,
+    paired: Vec<String>,
     manual: Vec<String>,
     areas: BTreeMap<String, Vec<String>>,
 }
@@ -96,6 +95,7 @@ fn run(mut arguments: Arguments) -> Result<ExitCode> {
 
     let has_nextest =
         cargo().args(["nextest", "--version"]).output().is_ok_and(|found| found.status.success());
+    let cores = thread::available_parallelism().map_or(1, NonZero::get);
     let mut runner = Runner {
         arguments: &arguments,
         nextest: (has_nextest && arguments.test_arguments.is_empty()).then_some(if is_default_tier {
@@ -104,6 +104,7 @@ fn run(mut arguments: Arguments) -> Result<ExitCode> {
             "long"
         }),
         skipped: if *all { suites.manual.clone() } else { Vec::new() },
+        threads: env::var("RUST_TEST_THREADS").unwrap_or_else(|_| (cores * TESTS_PER_CORE).to_string()),
         tally: Tally::new(),
     };
     let mut build = runner.cargo("test --no-run");
@@ -129,14 +130,14 @@ fn run(mut arguments: Arguments) -> Result<ExitCode> {
         doc_tests.arg("--").args(quick_names);
         runner.tally.watch(doc_tests)?;
     }
-    runner.test(&slow, &slow_names, if *all { &suites.alone } else { &[] }, tier)?;
-    if *all {
-        let alone = runner.list(&slow, &slow_names)?;
-        let alone = alone.into_iter().filter(|test| suites.alone.iter().any(|part| test.contains(part)));
-        let (faults, pauses): (Vec<_>, Vec<_>) = alone.partition(|test| test.contains(FAULT_TESTS));
-        for alone in [faults, pauses].iter().filter(|alone| !alone.is_empty()) {
-            runner.test(&slow, alone, &[], "idle")?;
-        }
+    let idle = if *all { vec![(2, suites.paired), (1, suites.alone)] } else { Vec::new() };
+    let measuring: Vec<_> = idle.iter().flat_map(|(_, parts)| parts.clone()).collect();
+    runner.test(&slow, &slow_names, &measuring, tier)?;
+    for (threads, parts) in idle {
+        let mut tests = runner.list(&slow, &slow_names)?;
+        tests.retain(|test| parts.iter().any(|part| test.contains(part)));
+        runner.threads = threads.to_string();
+        runner.test(if tests.is_empty() { &[] } else { &slow }, &tests, &[], "idle")?;
     }
 
     let Tally { passed, failed, has_error, .. } = runner.tally;
@@ -188,6 +189,7 @@ struct Runner<'a> {
     /// The profile of cargo-nextest, if that is used.
     nextest: Option<&'static str>,
     skipped: Vec<String>,
+    threads: String,
     tally: Tally,
 }
 
@@ -221,11 +223,7 @@ impl Runner<'_> {
         command.args(self.skipped.iter().chain(except).flat_map(|name| ["--skip", name]));
         command.args(self.arguments.all.then_some("--include-ignored"));
         command.envs((!tier.is_empty()).then_some((tier::VARIABLE, tier)));
-        let cores = thread::available_parallelism().map_or(1, NonZero::get);
-        let threads = env::var("RUST_TEST_THREADS").unwrap_or_else(|_| (cores * TESTS_PER_CORE).to_string());
-        let idle_threads = if names.iter().all(|name| name.contains(FAULT_TESTS)) { "2" } else { "1" };
-        let threads = if tier == "idle" { idle_threads } else { &threads };
-        command.env("RUST_TEST_THREADS", threads).env("NEXTEST_TEST_THREADS", threads);
+        command.env("RUST_TEST_THREADS", &self.threads).env("NEXTEST_TEST_THREADS", &self.threads);
         self.tally.watch(command).map(drop)
     }
 
@@ -365,9 +363,9 @@ mod tests {
                 tests.extend(names.map(|name| (target, format!("{module}::{name}"))));
             }
         }
-        let Suites { sample, alone, manual, areas, .. } = Suites::read();
+        let Suites { sample, alone, paired, manual, areas, .. } = Suites::read();
         let areas: Vec<_> = areas.into_values().flatten().collect();
-        for part in [&sample, &alone, &manual, &areas].into_iter().flatten() {
+        for part in [&sample, &alone, &paired, &manual, &areas].into_iter().flatten() {
             assert!(
                 tests.iter().any(|(_, test)| test.contains(part)),
                 "tests/suites.toml: no test matches {part}"
