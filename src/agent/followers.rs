@@ -46,7 +46,7 @@ impl Agent {
         if self.time_waited(run.action, context) < WAIT_MAX.min(transaction.strategy.step_time_max / 4) {
             return Err(StepError::not_yet(why));
         }
-        run.output.push(format!("the store is stopped, although {why}"));
+        run.output.push(format!("stopping the server although {why}"));
         Ok(())
     }
 }

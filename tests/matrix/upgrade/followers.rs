@@ -5,7 +5,7 @@ use segue_lab::{child::wait_for, client, command};
 
 use super::lab::{Lab, Plan, TRANSACTION_TIME_MAX};
 
-const GIVEN_UP: &str = "the store is stopped, although only";
+const GIVEN_UP: &str = "stopping the server although only";
 
 /// Starts an upgrade, and waits until the stop hook of the first master has begun.
 fn upgrade_until_stop_of_n1(lab: &Lab) -> Result<()> {
