@@ -8,14 +8,14 @@ use segue_upgrade::{state::State, steps::Step, transaction::Transaction};
 
 use super::{Agent, PERIOD, translation::AgreedTranslation};
 
-pub async fn run(agent: Arc<Agent>) {
+pub async fn run(agent: &Agent, relay: &Arc<RelayContext>) {
     let mut states = agent.consensus.state();
     let mut translation = AgreedTranslation::default();
     loop {
         let state = states.borrow_and_update().clone();
-        apply_pin(&agent, &state).await;
-        agent.relay.accept_losses(state.running().is_some_and(Transaction::accepts_losses));
-        translation.follow(&agent, &state).await;
+        apply_pin(agent, relay, &state).await;
+        relay.accept_losses(state.running().is_some_and(Transaction::accepts_losses));
+        translation.follow(agent, relay, &state).await;
         // Repeats without a new state too, because `is_current` may have changed, or a change may be over.
         if let Ok(Err(_)) = tokio::time::timeout(PERIOD, states.changed()).await {
             return;
@@ -23,7 +23,7 @@ pub async fn run(agent: Arc<Agent>) {
     }
 }
 
-async fn apply_pin(agent: &Arc<Agent>, state: &State) {
+async fn apply_pin(agent: &Agent, relay: &Arc<RelayContext>, state: &State) {
     let is_finalizing = state.running().is_some_and(|running| {
         running.unfinished().any(|action| action.node == agent.node && action.step == Step::Finalize)
     });
@@ -32,40 +32,36 @@ async fn apply_pin(agent: &Arc<Agent>, state: &State) {
         Some(_) if is_finalizing => {}
         Some(release) => {
             let transaction = state.running().map_or(0, |running| running.id);
-            agent.pin_release(Some(release.clone()), format!("upgrade transaction {transaction}")).await;
-            yield_with_others(agent, state);
+            pin_release(relay, Some(release.clone()), format!("upgrade transaction {transaction}")).await;
+            yield_with_others(relay, state);
         }
         // A state from before this start doesn't count: another transaction may have begun since.
-        None if agent.is_current() => agent.pin_release(None, "upgrade".to_owned()).await,
+        None if agent.is_current() => pin_release(relay, None, "upgrade".to_owned()).await,
         None => {}
     }
 }
 
 /// Lets the pin give way here too once it has on another node. Otherwise, a translation to the old release could change
 /// content that this node's replicas have already.
-fn yield_with_others(agent: &Agent, state: &State) {
+fn yield_with_others(relay: &Arc<RelayContext>, state: &State) {
     let Some(running) = state.running() else { return };
     let mut nodes = running.topology.rollback_only.iter().filter(|(_, losses)| **losses > 0);
     if let Some((node, _)) = nodes.next() {
-        agent.relay.yield_pin(&format!("content that {node} has sent, see segue losses there"));
+        relay.yield_pin(&format!("content that {node} has sent, see segue losses there"));
     }
 }
 
-impl Agent {
-    async fn pin_release(&self, release: Option<Release>, who: String) {
-        self.change_relay(move |relay| relay.pin_release(release, &who)).await;
-    }
+async fn pin_release(relay: &Arc<RelayContext>, release: Option<Release>, who: String) {
+    change_relay(relay, move |relay| relay.pin_release(release, &who)).await;
+}
 
-    /// Unpins all links, but keeps each replication link until its replica is reconnected.
-    pub(super) async fn unpin(&self, who: String) {
-        self.change_relay(move |relay| relay.unpin(&who)).await;
-    }
-
-    /// Runs a change of the relay outside of the async runtime, because it may wait for the disk.
-    async fn change_relay(&self, change: impl FnOnce(&Arc<RelayContext>) + Send + 'static) {
-        let relay = self.relay.clone();
-        if let Err(error) = tokio::task::spawn_blocking(move || change(&relay)).await {
-            tracing::error!(%error, "the release that links are pinned to could not be changed");
-        }
+/// Runs a change of the relay outside of the async runtime, because it may wait for the disk.
+pub async fn change_relay(
+    relay: &Arc<RelayContext>,
+    change: impl FnOnce(&Arc<RelayContext>) + Send + 'static,
+) {
+    let relay = relay.clone();
+    if let Err(error) = tokio::task::spawn_blocking(move || change(&relay)).await {
+        tracing::error!(%error, "the release that links are pinned to could not be changed");
     }
 }

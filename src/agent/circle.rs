@@ -93,7 +93,11 @@ impl Agent {
         };
         let reports = if is_possible(state) && !own.is_master { self.idle_reports() } else { Vec::new() };
         let follows = followed(&reports, Duration::MAX);
-        let lasts = self.circle.is_there.note(leads_to_circle(&self.node, &follows)).unwrap_or_default();
+        let lasts = self
+            .circle
+            .is_there
+            .note_at(leads_to_circle(&self.node, &follows), self.clock.now())
+            .unwrap_or_default();
         self.masterless.set_waits_for(None);
         let is_named = name_own_store(&driver.managers().known());
         if is_named == Some(false) {

@@ -1,13 +1,66 @@
-//! The time by which an upgrade waits and its steps end.
+//! The agent's only source of time, and the time by which an upgrade waits and its steps end.
 //!
 //! The clocks of hosts differ, and jump: after a pause of a virtual machine, or when somebody sets them. So while an upgrade
 //! runs, each sidecar continues the agreed time by its own monotonic clock. What was missed, such as the time in which no
 //! sidecar ran, makes a wait longer and never shorter.
 
-use std::time::{Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
+use async_trait::async_trait;
 use parking_lot::Mutex;
+use segue_base::boot_time;
 use segue_upgrade::{state::State, steps::Timestamp, transaction::Transaction};
+
+#[async_trait]
+pub trait Clock: Send + Sync {
+    /// Returns the monotonic time, which stands still while the host is suspended.
+    fn now(&self) -> Instant;
+
+    /// Returns the time since the host has started, including suspension.
+    fn uptime(&self) -> Duration;
+
+    /// Returns the time of day, which may jump.
+    fn time_of_day(&self) -> Timestamp;
+
+    async fn sleep(&self, time: Duration);
+}
+
+impl dyn Clock {
+    /// Returns `None` if the task takes longer than `time_max`.
+    pub async fn timeout<T>(&self, time_max: Duration, task: impl Future<Output = T>) -> Option<T> {
+        tokio::select! {
+            biased;
+            done = task => Some(done),
+            () = self.sleep(time_max) => None,
+        }
+    }
+
+    pub fn since(&self, earlier: Instant) -> Duration {
+        self.now().saturating_duration_since(earlier)
+    }
+}
+
+pub struct SystemClock;
+
+#[async_trait]
+impl Clock for SystemClock {
+    fn now(&self) -> Instant {
+        Instant::now()
+    }
+
+    fn uptime(&self) -> Duration {
+        boot_time::now()
+    }
+
+    fn time_of_day(&self) -> Timestamp {
+        let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+        Timestamp(u64::try_from(since.as_millis()).unwrap_or(u64::MAX))
+    }
+
+    async fn sleep(&self, time: Duration) {
+        tokio::time::sleep(time).await;
+    }
+}
 
 #[derive(Debug, Default)]
 pub struct UpgradeClock {
@@ -24,10 +77,10 @@ struct Base {
 
 impl UpgradeClock {
     /// Returns the time of the running transaction. Without one, that is the time of day.
-    pub fn now(&self, state: &State) -> Timestamp {
+    pub fn now(&self, state: &State, clock: &dyn Clock) -> Timestamp {
         match state.running() {
-            Some(running) => self.time_of(running, Instant::now()),
-            None => time_of_day(),
+            Some(running) => self.time_of(running, clock.now()),
+            None => clock.time_of_day(),
         }
     }
 
@@ -50,16 +103,8 @@ impl UpgradeClock {
     }
 }
 
-/// Returns the time of day, for records.
-pub fn time_of_day() -> Timestamp {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    Timestamp(u64::try_from(since.as_millis()).unwrap_or(u64::MAX))
-}
-
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use segue_upgrade::{strategy::UpgradeStrategy, topology::Topology};
 
     use super::*;

@@ -16,7 +16,7 @@ use segue_upgrade::{
     topology::{NodeView, Role, Topology},
 };
 
-use super::{Agent, clock::time_of_day, managers, shards};
+use super::{Agent, managers, shards};
 
 // The simulation runs the leader's rounds without an agent.
 pub use super::{
@@ -112,8 +112,11 @@ impl UpgradeControl for Agent {
         if status.leader.is_none() {
             return Err("the mesh has no leader: no majority of the sidecars answers".to_owned());
         }
-        let mut topology =
-            if status.leads { self.observed_topology(&state) } else { registered_topology(&state, &status) };
+        let mut topology = if status.leads {
+            self.observed_topology(&state)
+        } else {
+            registered_topology(&state, &status, self.clock.time_of_day())
+        };
         shards::place(&mut topology, &self.shards.get(), None);
         let cluster = self.driver.as_ref().and_then(|driver| driver.cluster());
         shards::check_placed(&topology, cluster.map_or(JOIN_REMEDY, |cluster| cluster.join_remedy()))?;
@@ -145,7 +148,7 @@ impl UpgradeControl for Agent {
     }
 
     fn modules_to_load(&self, release: &Release) -> Vec<String> {
-        self.relay.modules_to_load(release)
+        self.environment.modules_to_load(release)
     }
 
     async fn propose(&self, entry: Entry) -> Result<EntryResponse, ProposeError> {
@@ -161,7 +164,7 @@ impl UpgradeControl for Agent {
             }
             // Content that a client has written a moment ago may prevent the rollback.
             Entry::Command { command: Command::Rollback { accept_losses: false }, .. } => {
-                tokio::time::sleep(LOSSES_KNOWN_AFTER).await;
+                self.clock.sleep(LOSSES_KNOWN_AFTER).await;
             }
             _ => {}
         }
@@ -216,7 +219,7 @@ impl Agent {
 
 /// Builds the topology from the registry, for a sidecar that doesn't lead: only the leader receives all reports. The
 /// offsets are missing until the leader proposes its next topology.
-fn registered_topology(state: &State, status: &ConsensusStatus) -> Topology {
+fn registered_topology(state: &State, status: &ConsensusStatus, now: Timestamp) -> Topology {
     let unreachable: BTreeSet<_> =
         status.members.iter().filter(|member| !member.reachable).map(|member| &member.name).collect();
     let view = |(position, node): (usize, &NodeRecord)| {
@@ -232,9 +235,5 @@ fn registered_topology(state: &State, status: &ConsensusStatus) -> Topology {
         (node.node.clone(), view)
     };
     let stores = state.nodes.values().filter(|node| node.store.is_some());
-    Topology {
-        members: stores.enumerate().map(view).collect(),
-        seen_at: time_of_day(),
-        ..Topology::default()
-    }
+    Topology { members: stores.enumerate().map(view).collect(), seen_at: now, ..Topology::default() }
 }

@@ -32,8 +32,8 @@ pub async fn run(agent: Arc<Agent>) {
         let state = states.borrow_and_update().clone();
         if let Some(action) = agent.pending(&state) {
             agent.execute(action).await;
-            tokio::time::sleep(STATE_LAG).await;
-        } else if let Ok(Err(_)) = tokio::time::timeout(PERIOD, states.changed()).await {
+            agent.clock.sleep(STATE_LAG).await;
+        } else if let Some(Err(_)) = agent.clock.timeout(PERIOD, states.changed()).await {
             return;
         }
     }
@@ -54,10 +54,10 @@ impl Agent {
     /// Tries an action until it is done, has failed, or is no longer pending.
     async fn execute(&self, action: Action) {
         if action.id.attempt > 1 {
-            tokio::time::sleep(RETRY_PAUSE.min(self.time_left(&action).unwrap_or_default() / 4)).await;
+            self.clock.sleep(RETRY_PAUSE.min(self.time_left(&action).unwrap_or_default() / 4)).await;
         }
         if !self.claim(&action).await {
-            tokio::time::sleep(PERIOD).await;
+            self.clock.sleep(PERIOD).await;
             return;
         }
         let step = action.step.label();
@@ -69,12 +69,12 @@ impl Agent {
             let Some(left) = self.time_left(&action) else { return };
             let reserve = self.time_to_return(&action) / 2;
             let (outcome, code) =
-                match tokio::time::timeout(left.saturating_sub(reserve), self.try_step(&mut run)).await {
-                    Ok(tried) => tried,
-                    Err(_) if !reserve.is_zero() => {
+                match self.clock.timeout(left.saturating_sub(reserve), self.try_step(&mut run)).await {
+                    Some(tried) => tried,
+                    None if !reserve.is_zero() => {
                         (Outcome::Failed("the store did not answer in time".to_owned()), None)
                     }
-                    Err(_) => {
+                    None => {
                         tracing::warn!(action = %action.id, step, "upgrade step interrupted at its deadline");
                         return;
                     }
@@ -84,14 +84,15 @@ impl Agent {
             let output: Vec<_> = run.output.drain(..).map(|line| config.hide_secrets(&line)).collect();
             match outcome {
                 Outcome::NotYet(why) => {
-                    let is_reported =
-                        |(before, at): &(String, Instant)| *before == why || at.elapsed() < WAITS_PERIOD;
+                    let is_reported = |(before, at): &(String, Instant)| {
+                        *before == why || self.clock.since(*at) < WAITS_PERIOD
+                    };
                     if !output.is_empty() || !reported.as_ref().is_some_and(is_reported) {
                         tracing::info!(action = %action.id, step, why, "upgrade step waits");
-                        reported = Some((why.clone(), Instant::now()));
+                        reported = Some((why.clone(), self.clock.now()));
                         self.report_outcome(&action, Outcome::NotYet(why), code, output).await;
                     }
-                    tokio::time::sleep(PERIOD).await;
+                    self.clock.sleep(PERIOD).await;
                     if !self.is_pending(&action) {
                         tracing::info!(action = %action.id, step, "upgrade step cancelled");
                         return;
@@ -128,7 +129,7 @@ impl Agent {
             if self.propose(entry).await.is_ok() {
                 return;
             }
-            tokio::time::sleep(PERIOD).await;
+            self.clock.sleep(PERIOD).await;
         }
     }
 

@@ -35,15 +35,15 @@ impl Reconnect {
 
 impl Agent {
     pub(super) async fn finalize(&self, context: &StepContext) -> Result<(), StepError> {
-        self.unpin(format!("upgrade transaction {}", context.transaction.id)).await;
+        self.environment.unpin(format!("upgrade transaction {}", context.transaction.id)).await;
         let strategy = &context.transaction.strategy;
-        let replication = self.relay.replication_status();
+        let replication = self.environment.replication_status();
         let mut reconnecting = self.reconnecting.lock().await;
         for replica in reconnecting.keys().cloned().collect::<Vec<_>>() {
             let reconnect = &reconnecting[&replica];
             if self.is_reconnected(context, &replication, &replica, reconnect).await {
                 reconnecting.remove(&replica);
-            } else if reconnect.told_at.elapsed() >= strategy.gate_time_max {
+            } else if self.clock.since(reconnect.told_at) >= strategy.gate_time_max {
                 tracing::warn!(
                     replica = replica.as_deref(),
                     gate_time_max = ?strategy.gate_time_max,
@@ -57,8 +57,8 @@ impl Agent {
         while reconnecting.len() < strategy.batch
             && let Some(replica) = left.pop_first()
         {
-            self.relay.reconnect_replica(replica.clone());
-            reconnecting.insert(replica, Reconnect { told_at: Instant::now(), absent: Lasting::default() });
+            self.environment.reconnect_replica(replica.clone());
+            reconnecting.insert(replica, Reconnect { told_at: self.clock.now(), absent: Lasting::default() });
         }
         if reconnecting.is_empty() {
             return Ok(());
@@ -79,7 +79,7 @@ impl Agent {
         reconnect: &Reconnect,
     ) -> bool {
         let links: Vec<_> = replication.links.iter().filter(|link| link.replica == *replica).collect();
-        let has_left = reconnect.has_left(!links.is_empty(), Instant::now());
+        let has_left = reconnect.has_left(!links.is_empty(), self.clock.now());
         if links.is_empty() && !has_left || links.iter().any(|link| link.outdated || link.snapshot_under_way)
         {
             return false;

@@ -44,7 +44,7 @@ async fn try_follow(
     let running = state.running().or_else(|| agent.seen_end.lately(state, own));
     let is_agreed = |running: &Transaction| running.topology.is_master(&agent.node);
     let is_unagreed = own.is_master && running.is_some_and(|running| !is_agreed(running));
-    let unagreed_time = agent.unagreed_master.note(is_unagreed);
+    let unagreed_time = agent.unagreed_master.note_at(is_unagreed, agent.clock.now());
     let Some(running) = running else { return Ok(()) };
     // The nodes of a cluster find their masters themselves.
     if running.topology.has_shards() {

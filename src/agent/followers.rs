@@ -8,7 +8,6 @@ use std::time::Duration;
 use segue_core::PeerName;
 use segue_store::{cause::StepError, driver::StoreStatus};
 use segue_upgrade::transaction::Transaction;
-use tokio::time::timeout;
 
 use super::{
     Agent,
@@ -35,8 +34,8 @@ impl Agent {
         let Some((master, store)) = master.and_then(|master| Some((master, self.store_of(master)?))) else {
             return Ok(());
         };
-        let status = timeout(STATUS_TIME_MAX, driver.status_of(&store)).await;
-        let Ok(Ok(StoreStatus { followers: Some(followers), .. })) = status else { return Ok(()) };
+        let status = self.clock.timeout(STATUS_TIME_MAX, driver.status_of(&store)).await;
+        let Some(Ok(StoreStatus { followers: Some(followers), .. })) = status else { return Ok(()) };
         // The master's count doesn't distinguish this server from the others, so it is expected too.
         let expected = staying + 1;
         if followers >= expected {

@@ -27,7 +27,7 @@ impl Agent {
     pub(super) async fn check_gate(&self, context: &StepContext, gate: Step) -> Result<(), StepError> {
         let StepContext { driver, upgrade, transaction } = context;
         let consensus = self.consensus.status().borrow().clone();
-        let refused = self.relay.refused_peers(REFUSAL_AGE_MAX);
+        let refused = self.environment.refused_peers(REFUSAL_AGE_MAX);
         pass(cluster_obstacle(transaction, &consensus, upgrade.losses_max, &refused))?;
         pass(self.full_disk(upgrade))?;
         // The parts of a manager are often upgraded with the stores, and only a majority could replace a master that dies.

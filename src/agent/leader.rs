@@ -43,30 +43,30 @@ const TRANSFER_TIME_MAX: Duration = Duration::from_secs(5);
 pub async fn run(agent: Arc<Agent>) {
     let (mut observer, mut running_since) = (Observer::default(), None);
     loop {
-        tokio::time::sleep(PERIOD).await;
+        agent.clock.sleep(PERIOD).await;
         let state = agent.state();
         let Some(running) = state.running().filter(|_| agent.leads()) else {
             (observer, running_since) = Default::default();
             continue;
         };
-        let since = *running_since.get_or_insert_with(Instant::now);
+        let since = *running_since.get_or_insert_with(|| agent.clock.now());
         // The other nodes report every second only once they know of the transaction.
-        let is_known = since.elapsed() > REPORT_AGE_MAX;
+        let is_known = agent.clock.since(since) > REPORT_AGE_MAX;
         let reports = if is_known { agent.reports(|_| REPORT_AGE_MAX) } else { agent.idle_reports() };
         let round = Round {
             reports: &reports,
             shards: &agent.shards.get(),
-            is_settled: agent.shards.is_settled(running),
+            is_settled: agent.shards.is_settled(running, agent.clock.now()),
             lag_bytes_max: agent.lag_bytes_max(),
-            at: agent.clock.now(&state),
+            at: agent.now(),
         };
         // An entry that is not agreed on is proposed again in the next round.
-        if let Some(entry) = observer.observe(&round, &state, Instant::now()) {
+        if let Some(entry) = observer.observe(&round, &state, agent.clock.now()) {
             let _ = agent.propose(entry).await;
         }
         let agreed_ms = agent.now().0.saturating_sub(running.topology.seen_at.0);
-        let age = Duration::from_millis(agreed_ms).min(since.elapsed() + ELECTION_TIME);
-        if let Some(outage) = observer.ended_outage(&reports, running, age, Instant::now()) {
+        let age = Duration::from_millis(agreed_ms).min(agent.clock.since(since) + ELECTION_TIME);
+        if let Some(outage) = observer.ended_outage(&reports, running, age, agent.clock.now()) {
             agent.tell_pause(outage).await;
         }
         let now = agent.now();
@@ -86,10 +86,10 @@ impl Agent {
         if !self.leads() {
             return;
         }
-        match tokio::time::timeout(TRANSFER_TIME_MAX, self.consensus.transfer_leadership()).await {
-            Ok(Ok(())) => tracing::info!("leadership of the mesh transferred to another node"),
-            Ok(Err(error)) => tracing::warn!(%error, "the leadership of the mesh stays with this node"),
-            Err(_) => tracing::warn!(
+        match self.clock.timeout(TRANSFER_TIME_MAX, self.consensus.transfer_leadership()).await {
+            Some(Ok(())) => tracing::info!("leadership of the mesh transferred to another node"),
+            Some(Err(error)) => tracing::warn!(%error, "the leadership of the mesh stays with this node"),
+            None => tracing::warn!(
                 time_max = ?TRANSFER_TIME_MAX,
                 "the leadership of the mesh stays with this node: the transfer takes too long"
             ),
@@ -112,7 +112,7 @@ impl Agent {
 
     /// Returns the topology while no transaction runs.
     pub(super) fn observed_topology(&self, state: &State) -> Topology {
-        topology(&self.idle_reports(), state, self.lag_bytes_max(), self.clock.now(state))
+        topology(&self.idle_reports(), state, self.lag_bytes_max(), self.now())
     }
 }
 
@@ -157,7 +157,7 @@ impl Observer {
             );
             Some(master)
         } else {
-            self.masterless.elect(reports, running).inspect(|master| {
+            self.masterless.elect(reports, running, now).inspect(|master| {
                 tracing::warn!(
                     master = &**master,
                     "the agreed master came back as a secondary, and no store is master: the one with the newest data is \

@@ -13,7 +13,10 @@ use segue_store::{
 };
 use segue_upgrade::{state::State, steps::Step, transaction::Transaction};
 
-use crate::{Agent, AgentParts, Metrics, gates, loss_counter::LossCounters, preflight};
+use crate::{
+    Agent, AgentParts, Metrics, clock::SystemClock, environment::Sidecar, gates, loss_counter::LossCounters,
+    preflight,
+};
 
 /// The released form of [`AgentParts`].
 pub struct AgentOptions {
@@ -30,7 +33,8 @@ impl Agent {
     pub fn new(options: AgentOptions) -> Arc<Self> {
         let AgentOptions { relay, consensus, driver, search_path, losses, metrics } = options;
         let driver = driver.map(|driver| Arc::new(Foreign(driver)) as _);
-        Self::with(AgentParts { relay, consensus, driver, search_path, losses, metrics })
+        let (environment, clock) = (Arc::new(Sidecar(relay)), Arc::new(SystemClock));
+        Self::with(AgentParts { environment, clock, consensus, driver, search_path, losses, metrics })
     }
 }
 

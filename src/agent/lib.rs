@@ -3,7 +3,7 @@
 //! | module | holds |
 //! |---|---|
 //! | here | [`Agent`]: what its tasks share, its start and its end |
-//! | `clock` | the time by which the upgrade waits and its steps end |
+//! | [`clock`], [`environment`] | the time, the relay and the hooks, which a simulation replaces |
 //! | `executor` | claims, runs and reports the steps that are pending for this node |
 //! | `steps` | steps that run a hook, and those that wait until the store is in sync |
 //! | [`preflight`], [`gates`], `switchover`, `finalize` | the other steps |
@@ -34,8 +34,9 @@
 
 mod apply;
 mod circle;
-mod clock;
+pub mod clock;
 pub mod control;
+pub mod environment;
 mod executor;
 mod finalize;
 mod follow;
@@ -64,6 +65,7 @@ mod translation;
 
 use std::{
     ffi::OsString,
+    pin::Pin,
     sync::{
         Arc,
         atomic::{AtomicBool, Ordering::Relaxed},
@@ -76,7 +78,6 @@ use segue_base::log_throttle::LogThrottle;
 use segue_config::{Config, StoreAddress};
 use segue_consensus::{Consensus, ProposeError};
 use segue_core::{PeerName, Release};
-use segue_relay::RelayContext;
 use segue_store::{control::Store, driver::StoreStatus};
 use segue_upgrade::{
     state::{Entry, EntryResponse, State},
@@ -89,7 +90,8 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 
 use circle::KnownCircle;
-use clock::UpgradeClock;
+use clock::{Clock, UpgradeClock};
+use environment::Environment;
 use finalize::Reconnecting;
 use follow::SeenEnd;
 use lasting::Lasting;
@@ -109,7 +111,8 @@ const PERIOD: Duration = Duration::from_secs(1);
 /// Everything that an [`Agent`] needs from the rest of the sidecar.
 #[doc(hidden)]
 pub struct AgentParts {
-    pub relay: Arc<RelayContext>,
+    pub environment: Arc<dyn Environment>,
+    pub clock: Arc<dyn Clock>,
     pub consensus: Arc<dyn Consensus<State>>,
     /// `None` for a witness.
     pub driver: Option<Arc<dyn Store>>,
@@ -121,7 +124,8 @@ pub struct AgentParts {
 
 pub struct Agent {
     node: PeerName,
-    relay: Arc<RelayContext>,
+    environment: Arc<dyn Environment>,
+    clock: Arc<dyn Clock>,
     consensus: Arc<dyn Consensus<State>>,
     driver: Option<Arc<dyn Store>>,
     search_path: Option<OsString>,
@@ -147,7 +151,7 @@ pub struct Agent {
     seen_end: SeenEnd,
     unagreed_master: Lasting,
     recent: RecentChanges,
-    clock: UpgradeClock,
+    upgrade_clock: UpgradeClock,
     new_master: NewMasterRecord,
     log_throttle: LogThrottle,
 }
@@ -156,8 +160,8 @@ impl Agent {
     #[must_use]
     #[doc(hidden)]
     pub fn with(parts: AgentParts) -> Arc<Self> {
-        let AgentParts { relay, consensus, driver, search_path, losses, metrics } = parts;
-        let config = relay.config();
+        let AgentParts { environment, clock, consensus, driver, search_path, losses, metrics } = parts;
+        let config = environment.config();
         Arc::new(Self {
             node: config.node.id.clone(),
             losses,
@@ -165,7 +169,8 @@ impl Agent {
             switchovers: SwitchoverRecord::open(&config.state.dir),
             shards: KnownShards::default(),
             metrics,
-            relay,
+            environment,
+            clock,
             consensus,
             driver,
             search_path,
@@ -180,7 +185,7 @@ impl Agent {
             seen_end: SeenEnd::default(),
             unagreed_master: Lasting::default(),
             recent: RecentChanges::default(),
-            clock: UpgradeClock::default(),
+            upgrade_clock: UpgradeClock::default(),
             new_master: NewMasterRecord::open(&config.state.dir),
             log_throttle: LogThrottle::default(),
         })
@@ -189,18 +194,9 @@ impl Agent {
     /// Runs all tasks until `stop`. A hook that is running then is killed, and the next process runs it again.
     pub async fn run(self: Arc<Self>, stop: CancellationToken) {
         let mut tasks = JoinSet::new();
-        tasks.spawn(until(stop.clone(), report::report_loop(self.clone())));
-        tasks.spawn(until(stop.clone(), report::watch_store(self.clone())));
-        tasks.spawn(until(stop.clone(), report::register_loop(self.clone())));
-        tasks.spawn(until(stop.clone(), report::fetch_loop(self.clone())));
-        tasks.spawn(until(stop.clone(), leader::run(self.clone())));
-        tasks.spawn(until(stop.clone(), apply::run(self.clone())));
-        tasks.spawn(until(stop.clone(), master_moved::run(self.clone())));
-        if let Some(driver) = self.driver.clone() {
-            let agent = self.clone();
-            tasks.spawn(until(stop.clone(), async move { driver.managers().watch(&*agent).await }));
+        for task in self.tasks() {
+            tasks.spawn(stop.clone().run_until_cancelled_owned(task));
         }
-        tasks.spawn(until(stop, executor::run(self.clone())));
         while let Some(ended) = tasks.join_next().await {
             if let Err(error) = ended {
                 tracing::error!(%error, "an upgrade task failed");
@@ -211,8 +207,29 @@ impl Agent {
         self.count_losses(&self.state());
     }
 
+    /// Returns the loops that make up a running agent. They need no particular runtime.
+    #[doc(hidden)]
+    pub fn tasks(self: &Arc<Self>) -> Vec<Pin<Box<dyn Future<Output = ()> + Send>>> {
+        let (applying, watching) = (self.clone(), self.clone());
+        vec![
+            Box::pin(report::report_loop(self.clone())),
+            Box::pin(report::watch_store(self.clone())),
+            Box::pin(report::register_loop(self.clone())),
+            Box::pin(report::fetch_loop(self.clone())),
+            Box::pin(leader::run(self.clone())),
+            Box::pin(master_moved::run(self.clone())),
+            Box::pin(executor::run(self.clone())),
+            Box::pin(async move { applying.environment.apply_agreed(&applying).await }),
+            Box::pin(async move {
+                if let Some(driver) = &watching.driver {
+                    driver.managers().watch(&*watching).await;
+                }
+            }),
+        ]
+    }
+
     fn config(&self) -> Arc<Config> {
-        self.relay.config()
+        self.environment.config()
     }
 
     /// Returns the agreed state as far as it is known here.
@@ -222,7 +239,7 @@ impl Agent {
 
     /// Returns the time by which the upgrade waits; see [`UpgradeClock`].
     fn now(&self) -> Timestamp {
-        self.clock.now(&self.state())
+        self.upgrade_clock.now(&self.state(), &*self.clock)
     }
 
     /// Returns the time until an action's deadline, or `None` once it has passed.
@@ -262,12 +279,12 @@ impl Agent {
 
     /// Returns `None` if a line of this kind was logged lately, else the number of lines suppressed since then.
     fn log_allowed(&self, kind: &str) -> Option<u64> {
-        self.log_throttle.allow(kind, std::time::Instant::now())
+        self.log_throttle.allow(kind, self.clock.now())
     }
 
     /// Returns the release that a store reports. A version that the protocol doesn't know is named as reported.
     fn release_of(&self, status: &StoreStatus) -> Option<Release> {
-        let recognized = self.relay.protocol().recognize(&status.store, &status.version);
+        let recognized = self.environment.protocol().recognize(&status.store, &status.version);
         recognized.or_else(|| format!("{}-{}", status.store, status.version).parse().ok())
     }
 
@@ -285,8 +302,4 @@ impl Agent {
 /// Returns whether a release is the expected one. A name without a patch level stands for all patches.
 fn is_release(release: &Release, expected: &Release) -> bool {
     release == expected || release.short() == *expected || *release == expected.short()
-}
-
-async fn until(stop: CancellationToken, task: impl Future<Output = ()>) {
-    stop.run_until_cancelled(task).await;
 }

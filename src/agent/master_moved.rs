@@ -21,7 +21,6 @@ use segue_config::{
     StoreAddress,
     hook::{Hook, Placeholder},
 };
-use segue_hosts::hooks;
 use segue_store::{
     cause::{Cause, StepError},
     driver::{RoleListener, StoreStatus},
@@ -137,7 +136,7 @@ impl NewMasterRecord {
 pub async fn run(agent: Arc<Agent>) {
     let Some(driver) = agent.driver.clone() else { return };
     loop {
-        tokio::time::sleep(PERIOD).await;
+        agent.clock.sleep(PERIOD).await;
         if agent.is_interested()
             && let Ok(own) = driver.status().await
         {
@@ -185,14 +184,14 @@ impl Agent {
             {
                 Promotion { replication_id: Some(own.replication_id.clone()), follows: follows.clone() }
             }
-            (_, true) if self.new_master.has_just_failed(&own.replication_id, Instant::now()) => return,
+            (_, true) if self.new_master.has_just_failed(&own.replication_id, self.clock.now()) => return,
             (before, true) => {
                 let follows = before.as_ref().and_then(|before| before.follows.clone());
                 // Without a record, the sidecar is new here, and clients find the master already.
                 if before.is_some() {
                     self.new_master.note_begin(&own.replication_id);
                     let ended = self.run_master_moved(&hook, follows.as_deref(), known_as).await;
-                    self.new_master.note_end(&own.replication_id, &ended, Instant::now());
+                    self.new_master.note_end(&own.replication_id, &ended, self.clock.now());
                     // Writes are held until this returns, so the pause before the next try is not waited for here.
                     if ended.is_err() {
                         return;
@@ -235,7 +234,7 @@ impl Agent {
         };
 
         let time_max = config.upgrade.as_ref().map_or(RETRY_PERIOD, |upgrade| upgrade.hooks.time_max);
-        let (output, ended) = hooks::run("master-moved", hook, value, &config.state.dir, time_max).await;
+        let (output, ended) = self.environment.run_hook("master-moved", hook, &value, time_max).await;
         let output = config.hide_secrets(&output.join("\n"));
         let ended = ended.map_err(|cause| config.hide_secrets(&cause.to_string()));
         match &ended {

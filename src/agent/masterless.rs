@@ -18,7 +18,6 @@ use segue_store::{
     position::Position,
 };
 use segue_upgrade::{state::Entry, transaction::Transaction};
-use tokio::time::timeout;
 
 use super::{
     Agent,
@@ -54,9 +53,14 @@ impl Masterless {
     }
 
     /// Returns the node that is to become master in place of the agreed one, which answers as a secondary.
-    pub fn elect(&self, reports: &[ReceivedReport], running: &Transaction) -> Option<PeerName> {
+    pub fn elect(
+        &self,
+        reports: &[ReceivedReport],
+        running: &Transaction,
+        now: std::time::Instant,
+    ) -> Option<PeerName> {
         let newest = newest_secondary(reports, running);
-        let has_lasted = self.is_masterless.note(newest.is_some()) >= Some(ELECTED_AFTER);
+        let has_lasted = self.is_masterless.note_at(newest.is_some(), now) >= Some(ELECTED_AFTER);
         newest.filter(|newest| has_lasted && !running.topology.is_master(newest))
     }
 }
@@ -118,8 +122,8 @@ impl Agent {
             if *node == self.node {
                 answers.push((node, Some(own.clone())));
             } else if let Some(store) = self.store_of(node) {
-                let answer = timeout(STATUS_TIME_MAX, driver.status_of(&store)).await;
-                answers.push((node, answer.ok().and_then(Result::ok)));
+                let answer = self.clock.timeout(STATUS_TIME_MAX, driver.status_of(&store)).await;
+                answers.push((node, answer.and_then(Result::ok)));
             }
         }
         answers
@@ -152,7 +156,7 @@ impl Agent {
         let newest = newest_of(positions, Some(&self.node))
             .filter(|newest| *newest == self.node || !driver.managers().known().is_empty());
         let is_ready = is_masterless && waits_for.is_none() && newest.is_some();
-        if self.masterless.is_masterless.note(is_ready) < Some(PROMOTED_AFTER) {
+        if self.masterless.is_masterless.note_at(is_ready, self.clock.now()) < Some(PROMOTED_AFTER) {
             return Ok(());
         }
         if let Some(newest) = newest

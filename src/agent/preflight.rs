@@ -62,7 +62,7 @@ impl Agent {
                 }
                 Err(_) => tries += 1,
             }
-            tokio::time::sleep(super::PERIOD).await;
+            self.clock.sleep(super::PERIOD).await;
         };
         if context.transaction.topology.has_shards() {
             self.check_shards(context, Step::Preflight).await?;
@@ -113,7 +113,7 @@ impl Agent {
                     return Err(StepError::Failed(why));
                 }
                 tries += 1;
-                tokio::time::sleep(super::PERIOD).await;
+                self.clock.sleep(super::PERIOD).await;
             }
         }
         Ok(())

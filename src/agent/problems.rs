@@ -76,12 +76,12 @@ impl RecentChanges {
 impl Agent {
     pub(super) fn note_changes(&self) {
         let leader = self.consensus.status().borrow().leader.clone();
-        self.recent.note(&self.state(), leader.as_ref(), Instant::now());
+        self.recent.note(&self.state(), leader.as_ref(), self.clock.now());
     }
 
     /// Returns the mesh for an operator. For a moment without a leader, the last one is named.
     pub(super) fn steady_status(&self, status: ConsensusStatus) -> ConsensusStatus {
-        let leader = status.leader.clone().or_else(|| self.recent.last_leader(Instant::now()));
+        let leader = status.leader.clone().or_else(|| self.recent.last_leader(self.clock.now()));
         ConsensusStatus { leader, ..status }
     }
 
@@ -98,11 +98,12 @@ impl Agent {
             peer: None,
             detail,
         });
-        let refused = self.relay.refused_peers(REFUSAL_AGE_MAX).into_iter().map(|refusal| NodeProblem {
-            reason: refusal.reason,
-            peer: refusal.peer,
-            detail: refusal.detail.chars().take(DETAIL_CHARS_MAX).collect(),
-        });
+        let refused =
+            self.environment.refused_peers(REFUSAL_AGE_MAX).into_iter().map(|refusal| NodeProblem {
+                reason: refusal.reason,
+                peer: refusal.peer,
+                detail: refusal.detail.chars().take(DETAIL_CHARS_MAX).collect(),
+            });
         let config = self.config();
         let undialled = config.peers_without_dial().map(|peer| NodeProblem {
             reason: NodeProblem::MISSING_DIAL.to_owned(),
@@ -134,7 +135,7 @@ impl Agent {
             let received = ReceivedReport::parse(&raw, REPORT_AGE_MAX).filter(|received| received.is_fresh);
             let Some(received) = received else { continue };
             if let Some(node) = nodes.get_mut(&*received.node) {
-                let is_outdated = self.recent.is_outdated(raw.age, Instant::now());
+                let is_outdated = self.recent.is_outdated(raw.age, self.clock.now());
                 let follows = received.report.follows.filter(|_| !is_outdated);
                 node.follows = follows.map(|follows| follows.to_string());
                 if let Some(store) =

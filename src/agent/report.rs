@@ -21,7 +21,6 @@ use segue_upgrade::{
     state::{Entry, EntryResponse, NodeRecord, State},
 };
 use serde::{Deserialize, Serialize};
-use tokio::time::timeout;
 
 use super::{Agent, PERIOD, follow, loss_counter::Count, rehearsal};
 
@@ -46,14 +45,14 @@ pub async fn report_loop(agent: Arc<Agent>) {
     let mut published: Option<(Arc<NodeReport>, Instant)> = None;
     loop {
         agent.note_changes();
-        agent.seen_end.note(&agent.state(), Instant::now());
+        agent.seen_end.note(&agent.state(), agent.clock.now());
         let (report, status) = agent.poll(&last_store).await;
         if let Some(store) = &report.store {
             last_store = store.clone();
         }
         let report = Arc::new(report);
         let is_current = |(before, at): &(Arc<NodeReport>, Instant)| {
-            at.elapsed() < IDLE_PERIOD && !report.differs_from(before, agent.lag_bytes_max())
+            agent.clock.since(*at) < IDLE_PERIOD && !report.differs_from(before, agent.lag_bytes_max())
         };
         // Without a master, nobody can wait for the next idle report.
         let is_urgent = agent.state().running().is_some() || agent.circle.is_urgent();
@@ -64,7 +63,7 @@ pub async fn report_loop(agent: Arc<Agent>) {
                     tracing::error!(%error, "the status report of this node can't be written as JSON")
                 }
             }
-            published = Some((report.clone(), Instant::now()));
+            published = Some((report.clone(), agent.clock.now()));
         }
         agent.own_report.send_replace(Some(report.clone()));
         if let Some(status) = &status {
@@ -75,7 +74,7 @@ pub async fn report_loop(agent: Arc<Agent>) {
             let shard = agent.shards.number_of(&agent.node);
             agent.metrics.observe_store(store, refuses_writes, shard, &driver.managers().known());
         }
-        let _woken = timeout(PERIOD, agent.poll_now.notified()).await;
+        let _woken = agent.clock.timeout(PERIOD, agent.poll_now.notified()).await;
     }
 }
 
@@ -84,15 +83,15 @@ pub async fn watch_store(agent: Arc<Agent>) {
     let Some(driver) = &agent.driver else { return };
     loop {
         while !matches!(
-            timeout(STATUS_TIME_MAX, driver.status()).await,
-            Ok(Ok(StoreStatus { loading: false, .. }))
+            agent.clock.timeout(STATUS_TIME_MAX, driver.status()).await,
+            Some(Ok(StoreStatus { loading: false, .. }))
         ) {
             let is_upgrading = agent.state().running().is_some();
-            tokio::time::sleep(if is_upgrading { RETURN_PERIOD } else { PERIOD }).await;
+            agent.clock.sleep(if is_upgrading { RETURN_PERIOD } else { PERIOD }).await;
         }
         agent.poll_now.notify_one();
         driver.wait_until_down().await;
-        tokio::time::sleep(RETURN_PERIOD).await;
+        agent.clock.sleep(RETURN_PERIOD).await;
     }
 }
 
@@ -106,7 +105,7 @@ pub async fn register_loop(agent: Arc<Agent>) {
         // Compares with the agreed record, because a proposal that timed out may still take effect, even after a later one.
         let is_agreed = |(agreed, at): (&NodeRecord, Instant)| {
             let with_new_sync = NodeRecord { in_sync: record.in_sync, ..agreed.clone() };
-            *agreed == record || with_new_sync == record && at.elapsed() < REGISTER_PERIOD
+            *agreed == record || with_new_sync == record && agent.clock.since(at) < REGISTER_PERIOD
         };
         if agent.state().nodes.get(&agent.node).zip(registered_at).is_some_and(is_agreed) {
             continue;
@@ -116,7 +115,7 @@ pub async fn register_loop(agent: Arc<Agent>) {
             if !agent.is_current.swap(true, Relaxed) {
                 agent.poll_now.notify_one();
             }
-            registered_at = Some(Instant::now());
+            registered_at = Some(agent.clock.now());
         }
     }
 }
@@ -125,7 +124,7 @@ pub async fn register_loop(agent: Arc<Agent>) {
 /// way to its master, and all of them while there is a circle.
 pub async fn fetch_loop(agent: Arc<Agent>) {
     loop {
-        tokio::time::sleep(PERIOD).await;
+        agent.clock.sleep(PERIOD).await;
         let state = agent.state();
         if state.transaction.is_none() || state.running().is_some() {
             continue;
@@ -165,7 +164,7 @@ impl Agent {
         let follows = status.as_ref().and_then(|status| self.followed_node(status));
         let problems = self.problems(status.as_ref());
         let ended_circle = self.circle.has_ended();
-        let lacking = self.relay.lacking();
+        let lacking = self.environment.lacking();
         // Whoever asks this node for it gets a line in the log if the file is unreadable.
         let rehearsal = rehearsal::read(&self.config().state.dir).ok().flatten();
         let report = NodeReport {
@@ -195,7 +194,7 @@ impl Agent {
             transaction: id,
             count: counts.and_then(|counts| counts.get(&self.node)).copied().unwrap_or_default(),
         });
-        let count = self.losses.since(self.is_current().then_some(agreed), self.relay.data_totals());
+        let count = self.losses.since(self.is_current().then_some(agreed), self.environment.data_totals());
         if let Err(error) = self.losses.persist()
             && let Some(unsaid) = self.log_allowed("losses")
         {
@@ -207,8 +206,8 @@ impl Agent {
 
     /// Returns whether this node's store, which is a master, refuses writes. Logs the reason, which the metrics don't have.
     async fn refuses_writes(&self, driver: &dyn Store) -> bool {
-        let asked = timeout(STATUS_TIME_MAX, driver.write_refusal()).await;
-        let Some(reason) = asked.ok().and_then(Result::ok).flatten() else { return false };
+        let asked = self.clock.timeout(STATUS_TIME_MAX, driver.write_refusal()).await;
+        let Some(reason) = asked.and_then(Result::ok).flatten() else { return false };
         // A sidecar that moves the master's role may block writes by the same settings.
         let is_moving = self.state().running().is_some_and(|running| running.is_moving_master());
         if !is_moving && let Some(unsaid) = self.log_allowed("writes refused") {
@@ -233,17 +232,17 @@ impl Agent {
         // The master is asked first, so that this node's store does not seem to be behind when it is not.
         let master = match self.master_of(state, &config) {
             Some(master) => {
-                timeout(STATUS_TIME_MAX, driver.status_of(&master)).await.ok().and_then(Result::ok)
+                self.clock.timeout(STATUS_TIME_MAX, driver.status_of(&master)).await.and_then(Result::ok)
             }
             None => None,
         };
-        match timeout(STATUS_TIME_MAX, driver.status()).await {
-            Err(_) => {
+        match self.clock.timeout(STATUS_TIME_MAX, driver.status()).await {
+            None => {
                 let error = format!("no answer within {STATUS_TIME_MAX:?}");
                 (StoreReport { error: Some(error), ..report }, None)
             }
-            Ok(Err(error)) => (StoreReport { error: Some(error.to_string()), ..report }, None),
-            Ok(Ok(status)) => {
+            Some(Err(error)) => (StoreReport { error: Some(error.to_string()), ..report }, None),
+            Some(Ok(status)) => {
                 let report = StoreReport {
                     error: None,
                     release: self.release_of(&status).map(|release| release.to_string()),

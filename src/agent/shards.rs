@@ -56,12 +56,12 @@ impl KnownShards {
     }
 
     /// Returns whether fresh reports are newer than the last move of a master. Older ones would undo it.
-    pub fn is_settled(&self, running: &Transaction) -> bool {
+    pub fn is_settled(&self, running: &Transaction, now: Instant) -> bool {
         let mut moves = self.moves.lock();
-        let now = (running.topology.master_moves, Instant::now());
-        let latest = moves.filter(|(known, _)| *known == now.0).unwrap_or(now);
+        let seen = (running.topology.master_moves, now);
+        let latest = moves.filter(|(known, _)| *known == seen.0).unwrap_or(seen);
         *moves = Some(latest);
-        latest.1.elapsed() > REPORT_AGE_MAX
+        now.duration_since(latest.1) > REPORT_AGE_MAX
     }
 
     /// Returns the number of the node's shard, from 1 on in the order of the key ranges.
@@ -265,12 +265,12 @@ impl SwitchoverControl for Claimed<'_> {
     }
 
     fn secondary_position(&self) -> Option<StreamPosition> {
-        self.agent.relay.position_of(self.action.new_master.as_ref()?)
+        self.agent.environment.position_of(self.action.new_master.as_ref()?)
     }
 
     fn corrects_bus(&self) -> bool {
         let replica = self.action.new_master.as_ref();
-        replica.is_some_and(|replica| self.agent.relay.carries_bus_to(replica))
+        replica.is_some_and(|replica| self.agent.environment.carries_bus_to(replica))
     }
 }
 

@@ -107,7 +107,7 @@ impl Agent {
                     continue;
                 }
             };
-            if let Some(unknown) = self.relay.protocol().unknown_setting(&text, release) {
+            if let Some(unknown) = self.environment.protocol().unknown_setting(&text, release) {
                 let why = Cause::UnknownSetting { name: unknown.name, file, line: unknown.line };
                 return Err(self.would_not_start(release, why));
             }

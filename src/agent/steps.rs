@@ -5,7 +5,7 @@
 
 use std::{
     sync::{Arc, atomic::Ordering::Relaxed},
-    time::{Duration, Instant},
+    time::Duration,
 };
 
 use segue_api::code::Code;
@@ -14,7 +14,6 @@ use segue_config::{
     hook::{Hook, Placeholder},
 };
 use segue_core::{Protocol, Release};
-use segue_hosts::hooks;
 use segue_store::{
     cause::{Cause, StepError},
     control::{DataPlan, Store},
@@ -233,7 +232,7 @@ impl Agent {
         // The store may have gone down since it was in sync.
         self.catch_up(context, run).await?;
         // New links are translated for the release that the relay knows, so that has to be up to date too.
-        self.relay.ask_own_release().await;
+        self.environment.ask_own_release().await;
         let own = context.driver.status().await?;
         self.check_release(context, &own, generation)?;
         // The next transaction reads the releases from the registry.
@@ -256,7 +255,7 @@ impl Agent {
             return Ok(());
         }
         let Some(why) = context.driver.managers().silent(Some(hook_ended_at)) else { return Ok(()) };
-        if hook_ended_at.elapsed() < MANAGER_TIME_MAX {
+        if self.clock.since(hook_ended_at) < MANAGER_TIME_MAX {
             return Err(StepError::NotYet(Cause::Family(Code::GateManager, why)));
         }
         run.output.push(why);
@@ -366,8 +365,8 @@ impl Agent {
 
         let left = self.time_left(run.action).unwrap_or_default();
         let time_max = context.upgrade.hooks.time_max.min(left.saturating_sub(REPORT_TIME).max(left / 2));
-        let (output, ended) = hooks::run("hook", hook, value, &self.config().state.dir, time_max).await;
-        *self.hook_ended_at.lock() = Some(Instant::now());
+        let (output, ended) = self.environment.run_hook("hook", hook, &value, time_max).await;
+        *self.hook_ended_at.lock() = Some(self.clock.now());
         run.output.extend(output);
         ended.map_err(StepError::Failed)
     }
@@ -388,7 +387,7 @@ impl Agent {
             Placeholder::From => transaction.from.to_string(),
             Placeholder::To => transaction.to.to_string(),
             Placeholder::Data => {
-                data_action(&**driver, self.relay.protocol(), transaction, generation).to_owned()
+                data_action(&**driver, self.environment.protocol(), transaction, generation).to_owned()
             }
             Placeholder::Master => master(ToString::to_string),
             Placeholder::MasterHost => master(|master| master.host().to_owned()),

@@ -77,7 +77,7 @@ impl Agent {
     /// # Errors
     /// The reason, with the remedy.
     pub(super) async fn check_dial(&self, node: &PeerName, dial: &StoreAddress) -> Result<(), Cause> {
-        self.relay.try_dial(dial).await.map_err(|error| Cause::DialSilent {
+        self.environment.try_dial(dial).await.map_err(|error| Cause::DialSilent {
             node: self.node.clone(),
             peer: node.clone(),
             dial: dial.clone(),
@@ -143,10 +143,10 @@ impl SwitchoverControl for Fence<'_> {
     }
 
     fn secondary_position(&self) -> Option<StreamPosition> {
-        self.agent.relay.position_of(self.target)
+        self.agent.environment.position_of(self.target)
     }
 
     fn carries_secondary(&self) -> Option<bool> {
-        self.agent.relay.carries(self.target)
+        self.agent.environment.carries(self.target)
     }
 }

@@ -3,10 +3,11 @@
 //! Every sidecar measures the time of a change that ends by itself. The first one that finds it over tells the others, so
 //! that a sidecar that was cut off does not begin with it late.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use segue_api::{SettingEnd, TranslationAuditEntry, TranslationChange};
 use segue_base::boot_time;
+use segue_relay::RelayContext;
 use segue_upgrade::state::{Entry, State};
 
 use super::Agent;
@@ -25,10 +26,10 @@ pub struct AgreedTranslation {
 
 impl AgreedTranslation {
     /// Applies what is new in the agreed state, and tells the others if a change is over.
-    pub async fn follow(&mut self, agent: &Agent, state: &State) {
+    pub async fn follow(&mut self, agent: &Agent, relay: &Arc<RelayContext>, state: &State) {
         let newest = state.translations.front();
         if self.newest.as_ref() != newest {
-            self.apply(agent, state);
+            self.apply(agent, relay, state);
             self.newest = newest.cloned();
         }
         if let Some((change, end)) = &self.temporary
@@ -39,26 +40,26 @@ impl AgreedTranslation {
         }
     }
 
-    fn apply(&mut self, agent: &Agent, state: &State) {
+    fn apply(&mut self, agent: &Agent, relay: &Arc<RelayContext>, state: &State) {
         let newest = state.translations.front();
         let temporary = newest.filter(|change| change.for_s.is_some() && !change.over);
-        let running = running(agent);
+        let running = running(relay);
         let is_outdated = |end: &&SettingEnd| {
             end.who.ends_with(FOR_ALL) && Some(&end.who) != temporary.map(author).as_ref()
         };
-        running.iter().filter(is_outdated).for_each(|end| agent.relay.end_translation_of(&end.who));
+        running.iter().filter(is_outdated).for_each(|end| relay.end_translation_of(&end.who));
 
         let lasting = state.translations.iter().find(|change| change.for_s.is_none());
         if let Some(lasting) = lasting.filter(|lasting| self.lasting.as_ref() != Some(lasting)) {
             let is_new = agent.is_current() && temporary.is_none();
-            set_lasting(agent, lasting, is_new);
+            set_lasting(relay, lasting, is_new);
             self.lasting = Some(lasting.clone());
         }
 
         self.temporary = temporary.map(|change| {
             let left = running.iter().find(|end| end.who == author(change)).map(|end| end.in_s);
             if left.is_none() {
-                begin(agent, change);
+                begin(agent, relay, change);
             }
             let left = Duration::from_secs(left.or(change.for_s).unwrap_or_default());
             (change.clone(), boot_time::now().saturating_add(left))
@@ -67,8 +68,8 @@ impl AgreedTranslation {
 }
 
 /// Returns the ends of the settings that hold for a while on this node.
-fn running(agent: &Agent) -> Vec<SettingEnd> {
-    let status = agent.relay.translation();
+fn running(relay: &RelayContext) -> Vec<SettingEnd> {
+    let status = relay.translation();
     [status.mode_ends, status.loss_ends].into_iter().flatten().collect()
 }
 
@@ -89,21 +90,21 @@ fn change(agreed: &TranslationAuditEntry) -> TranslationChange {
 }
 
 /// Sets what holds until the next change. A change from before this process started leaves in force what holds for a while.
-fn set_lasting(agent: &Agent, agreed: &TranslationAuditEntry, is_new: bool) {
-    let current = agent.relay.translation();
+fn set_lasting(relay: &Arc<RelayContext>, agreed: &TranslationAuditEntry, is_new: bool) {
+    let current = relay.translation();
     let holds_for_a_while = current.mode_ends.is_some() || current.loss_ends.is_some();
     if holds_for_a_while && !is_new {
-        let set = agent.relay.set_lasting_translation(&change(agreed));
+        let set = relay.set_lasting_translation(&change(agreed));
         log(agreed, set.err());
     } else if holds_for_a_while || current.mode != agreed.mode || current.loss != agreed.loss {
-        log(agreed, agent.relay.set_translation(change(agreed)).err());
+        log(agreed, relay.set_translation(change(agreed)).err());
     }
 }
 
 /// Begins with a change that ends by itself.
-fn begin(agent: &Agent, agreed: &TranslationAuditEntry) {
+fn begin(agent: &Agent, relay: &Arc<RelayContext>, agreed: &TranslationAuditEntry) {
     if agent.is_current() {
-        log(agreed, agent.relay.set_translation(change(agreed)).err());
+        log(agreed, relay.set_translation(change(agreed)).err());
     } else {
         tracing::info!(
             mode = agreed.mode,

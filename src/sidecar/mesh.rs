@@ -13,7 +13,7 @@ use std::{
 
 use rustix::fs::{FlockOperation, flock};
 use segue_agent as agent;
-use segue_agent::{Agent, AgentParts, loss_counter::LossCounters};
+use segue_agent::{Agent, AgentParts, clock::SystemClock, environment, loss_counter::LossCounters};
 use segue_base::{log_throttle::LogThrottle, net::Acceptor};
 use segue_config::{Etcd, Mesh};
 use segue_consensus::{Consensus, etcd, raft};
@@ -55,7 +55,8 @@ impl MeshSupervisor {
         let losses = handle.losses.get_or_init(|| Arc::new(LossCounters::open(&state_dir)));
         while let Some(consensus) = stop.run_until_cancelled(self.join(&handle)).await {
             let agent = Agent::with(AgentParts {
-                relay: handle.relay.clone(),
+                environment: Arc::new(environment::Sidecar(handle.relay.clone())),
+                clock: Arc::new(SystemClock),
                 consensus: consensus.clone(),
                 driver: registry::store(
                     &handle.relay.config(),

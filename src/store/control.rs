@@ -13,6 +13,7 @@ use crate::{
         SwitchoverControl,
     },
     position::{Position, Progress},
+    switchover::Fencing,
 };
 
 /// Controls this node's server. Every call may be interrupted at any point and repeated.
@@ -57,6 +58,9 @@ pub trait Store: Send + Sync {
         switchover: &Switchover,
         control: &(dyn SwitchoverControl + '_),
     ) -> Result<Moved, StepError>;
+
+    /// Returns `None` if commands that are under way can't be cancelled, or only this node's server can be controlled.
+    fn fencing(&self) -> Option<&dyn Fencing>;
 
     fn setup(&self) -> &dyn Setup;
 

@@ -9,7 +9,7 @@ use segue_config::{Credentials, StoreAddress};
 use segue_core::{Capabilities, Content, Held, PeerName, StreamPosition};
 
 pub use crate::cause::DriverError;
-use crate::cause::StepError;
+use crate::{cause::StepError, switchover::Agreement};
 
 #[doc(hidden)]
 pub use crate::legacy::driver::*;
@@ -338,6 +338,16 @@ pub const PROMOTED_TIME_MAX: Duration = Duration::from_secs(1);
 pub trait SwitchoverControl: Send + Sync {
     /// Returns whether the switchover is still wanted. Asked shortly before the first step that can't be undone.
     async fn still_wanted(&self) -> bool;
+
+    /// Returns whether this sidecar still has the say over the roles. Checked before every command that changes one.
+    async fn may_act(&self) -> bool {
+        true
+    }
+
+    /// Returns `None` if the other sidecars can't take a switchover over.
+    fn agreement(&self) -> Option<&dyn Agreement> {
+        None
+    }
 
     /// Called after each pause of writes with its duration, also if the role has not moved.
     fn writes_paused(&self, _time: Duration) {}

@@ -27,6 +27,7 @@ use crate::{
         Switchover, SwitchoverControl,
     },
     position::{Position, Progress},
+    switchover::Fencing,
 };
 
 /// Most bytes that a command may print. One that prints more is killed.
@@ -228,6 +229,10 @@ impl Store for ExecDriver {
 
     async fn has_followed_since(&self, _: &str) -> bool {
         true
+    }
+
+    fn fencing(&self) -> Option<&dyn Fencing> {
+        None
     }
 
     fn setup(&self) -> &dyn Setup {

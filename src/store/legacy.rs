@@ -15,6 +15,7 @@ use crate::{
         Switchover, SwitchoverControl,
     },
     position::{Position, Progress},
+    switchover::Fencing,
 };
 
 #[doc(hidden)]
@@ -323,6 +324,10 @@ impl<D: Deref<Target = dyn Driver> + Send + Sync> Store for Foreign<D> {
 
     fn data_plan(&self, protocol: &dyn Protocol, writer: &Release, reader: &Release) -> DataPlan {
         DataPlan::by_link(protocol, writer, reader)
+    }
+
+    fn fencing(&self) -> Option<&dyn Fencing> {
+        None
     }
 
     fn setup(&self) -> &dyn Setup {

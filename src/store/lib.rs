@@ -14,3 +14,4 @@ pub mod legacy;
 pub mod master_finder;
 pub mod no_driver;
 pub mod position;
+pub mod switchover;

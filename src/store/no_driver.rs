@@ -9,6 +9,7 @@ use crate::{
     control::{DataPlan, Managers, Setup, Store, Unknown},
     driver::{ClusterDriver, Demoted, DriverError, Moved, StoreStatus, Switchover, SwitchoverControl},
     position::{Position, Progress},
+    switchover::Fencing,
 };
 
 pub struct NoDriver;
@@ -66,6 +67,10 @@ impl Store for NoDriver {
 
     async fn has_followed_since(&self, _: &str) -> bool {
         true
+    }
+
+    fn fencing(&self) -> Option<&dyn Fencing> {
+        None
     }
 
     fn setup(&self) -> &dyn Setup {

@@ -246,6 +246,10 @@ impl Store for RedisDriver {
         DataPlan::by_link(protocol, writer, reader)
     }
 
+    fn fencing(&self) -> Option<&dyn segue_store::switchover::Fencing> {
+        None
+    }
+
     fn setup(&self) -> &dyn Setup {
         self
     }
