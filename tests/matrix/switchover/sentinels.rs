@@ -1,6 +1,11 @@
 //! Switchovers of stores that sentinels watch.
 
-use std::net::{Ipv4Addr, SocketAddr};
+use std::{
+    future::poll_fn,
+    net::{Ipv4Addr, SocketAddr},
+    pin::pin,
+    task::Poll,
+};
 
 use segue::{
     config::{Credentials, Secret},
@@ -38,7 +43,9 @@ fn start_sentinels(site: &Site, release: &str, lines: &[String]) -> Result<Vec<S
         Sentinel::start_with(&store, &options, lines)
     };
     let sentinels = lines.iter().map(start).collect::<Result<Vec<_>>>()?;
-    let replicas = site.stores[0].info("replication")?.get("connected_slaves").unwrap_or_default().parse()?;
+    let linked: usize =
+        site.stores[0].info("replication")?.get("connected_slaves").unwrap_or_default().parse()?;
+    let replicas = linked + lines[0].matches("known-replica").count();
     let know = || sentinels.iter().all(|sentinel| sentinel.knows(lines.len() - 1, replicas));
     let logs = || sentinels.iter().map(Sentinel::log_text).collect::<Vec<_>>().join("\n");
     wait_for(SYNC_TIME_MAX, || Ok(know().then_some(())))?.with_context(logs)?;
@@ -68,6 +75,7 @@ fn assert_sentinels_follow_on(site: &Site, mut sentinels: Vec<Sentinel>) -> Resu
                     logs()
                 );
             }
+            assert_only_informed(&sentinels)?;
             site.await_follows(1 - to)?;
         }
         Ok(())
@@ -91,7 +99,28 @@ fn assert_sentinels_follow_on(site: &Site, mut sentinels: Vec<Sentinel>) -> Resu
     site.listen_during(0, is_missed)?.context("nobody misses a sentinel")
 }
 
+/// Checks that no Sentinel has started a failover, or has gained a peer in its memory or its config file.
+fn assert_only_informed(sentinels: &[Sentinel]) -> Result<()> {
+    let peers = sentinels.len() - 1;
+    for sentinel in sentinels {
+        let (log, config) = (sentinel.log_text(), std::fs::read_to_string(sentinel.config())?);
+        ensure!(!log.contains("+try-failover"), "{log}");
+        ensure!(sentinel.field("num-other-sentinels")? == Some(peers.to_string()), "{log}");
+        ensure!(config.matches("known-sentinel").count() == peers, "{config}");
+    }
+    Ok(())
+}
+
 impl Site {
+    /// Starts another replica of the first store.
+    fn third(&self, priority: &str) -> Result<Server> {
+        let options = Options::new().arguments(&["--replica-priority", priority]);
+        let third = Server::start(self.stores[0].store(), options)?;
+        third.replicate_from(self.dials[0])?;
+        third.await_link_up()?;
+        Ok(third)
+    }
+
     /// Applies ACL rules to the sidecar's user on both stores.
     fn grant(&self, rules: &str) -> Result<()> {
         let set = command!("ACL", "SETUSER", "segue", Vec::from_iter(rules.split(' ')));
@@ -216,9 +245,8 @@ fn the_documented_user_has_all_rights() -> Result<()> {
     Ok(())
 }
 
-/// Without the right to tell sentinels of a new master, the sidecar asks them for a failover.
 #[test]
-fn sentinels_that_can_not_be_told_replace_the_master_themselves() -> Result<()> {
+fn sentinels_are_informed_directly_without_the_right_to_publish() -> Result<()> {
     let mut site = Site::start(["redis-8.0", "redis-8.0"], true)?;
     site.log_in("on >pw ~* &* +@all -publish", "pw")?;
     let sentinels = start_sentinels(&site, "redis-8.0", &vec![String::new(); 3])?;
@@ -228,11 +256,10 @@ fn sentinels_that_can_not_be_told_replace_the_master_themselves() -> Result<()> 
         let named = sentinel.master()?.port();
         ensure!(named == site.dials[1], "a sentinel names {named}\n{}", logs());
     }
-    ensure!(logs().contains("+try-failover"), "nobody has asked the sentinels for a failover\n{}", logs());
-    Ok(())
+    assert_only_informed(&sentinels)
 }
 
-/// A sidecar that can't read the sentinels' messages does not know where they answer, and can't ask for a failover either.
+/// A sidecar that can't read the sentinels' messages does not know where they answer, and can't inform them directly either.
 #[test]
 fn the_role_stays_where_sentinels_can_not_be_heard() -> Result<()> {
     let mut site = Site::start(["redis-8.0", "redis-8.0"], true)?;
@@ -352,8 +379,102 @@ fn sentinels_name_a_new_master_by_the_name_that_it_announces() -> Result<()> {
     assert_named_hosts_are_followed("yes", 3)
 }
 
-/// The sentinel ignores a message in its own name, so it is asked for a failover.
+/// The Sentinel ignores a message in its own name on a server, so it is informed directly.
 #[test]
 fn a_single_sentinel_names_the_new_master() -> Result<()> {
     assert_sentinels_follow(["redis-8.0", "redis-8.0"], 1)
+}
+
+/// In a failover, the Sentinel would choose the third server or could not be relied on to choose the successor.
+#[test]
+fn a_single_sentinel_follows_whatever_the_priorities_are() -> Result<()> {
+    for (release, priority) in [("redis-5.0", "1"), ("valkey-9.1", "0")] {
+        let site = Site::start_with([release; 2], true, &["--replica-priority", priority])?;
+        let third = site.third("1")?;
+        assert_sentinels_follow_on(&site, start_sentinels(&site, release, &[String::new()])?)?;
+        ensure!(!third.log_text().contains("MASTER MODE enabled"), "{}", third.log_text());
+    }
+    Ok(())
+}
+
+/// The driver is frozen just before it sends the hello, and the Sentinel promotes another server meanwhile.
+#[test]
+fn a_late_hello_does_not_undo_a_newer_failover() -> Result<()> {
+    let site = Site::start(["redis-8.0", "redis-8.0"], true)?;
+    let third = site.third("1")?;
+    let sentinel = start_sentinels(&site, "redis-8.0", &[String::new()])?.remove(0);
+    let names_third = || anyhow::Ok(sentinel.master()?.port() == third.port());
+    let (switch, wanted) = (site.to(1), Wanted(true));
+    let moved = site.listen_during(0, async {
+        let mut moving = pin!(site.drivers[0].switch_over(&switch, &wanted));
+        poll_fn(|context| match moving.as_mut().poll(context) {
+            Poll::Ready(moved) => Poll::Ready(Err(anyhow::anyhow!("no epoch was reserved: {moved:?}"))),
+            Poll::Pending if sentinel.log_text().contains("+new-epoch") => Poll::Ready(Ok(())),
+            Poll::Pending => Poll::Pending,
+        })
+        .await?;
+        command!("SENTINEL", "FAILOVER", sentinel::GROUP).exec(&mut sentinel.client()?)?;
+        wait_for(SYNC_TIME_MAX, || Ok(names_third()?.then_some(())))?.with_context(|| sentinel.log_text())?;
+        anyhow::Ok(moving.await)
+    })??;
+    ensure!(moved.is_err() && names_third()?, "{moved:?}\n{}", sentinel.log_text());
+    Ok(())
+}
+
+/// The replica announces its link only after the preflight, so the Sentinels keep its own port as a second address.
+#[test]
+fn the_role_stays_while_sentinels_know_a_server_under_two_addresses() -> Result<()> {
+    let site = Site::start(["redis-8.0", "redis-8.0"], false)?;
+    let sentinels = start_sentinels(&site, "redis-8.0", &vec![String::new(); 2])?;
+    let driver = &site.drivers[0];
+    let [old, new] = [site.stores[1].port(), site.dials[1]].map(|port| address(port).to_string());
+    let await_replicas = |count: usize| {
+        let knows = |sentinel: &Sentinel| -> Result<bool> {
+            let replicas: Vec<std::collections::HashMap<String, String>> =
+                command!("SENTINEL", "REPLICAS", sentinel::GROUP).query(&mut sentinel.client()?)?;
+            Ok(replicas.iter().filter(|replica| !replica["runid"].is_empty()).count() == count)
+        };
+        for sentinel in &sentinels {
+            wait_for(SYNC_TIME_MAX, || Ok(knows(sentinel)?.then_some(())))?
+                .with_context(|| sentinel.log_text())?;
+        }
+        anyhow::Ok(())
+    };
+    let assert_role_stays = async || {
+        let moved = driver.switch_over(&site.to(1), &Wanted(true)).await;
+        let is_refused = |why: &str| why.contains(&old) && why.contains("SENTINEL RESET set");
+        ensure!(matches!(&moved, Err(DriverError::NotYet(why)) if is_refused(why)), "{moved:?}");
+        ensure!(driver.status().await?.is_master, "the role has moved");
+        Ok(())
+    };
+    site.listen_during(0, driver.check_supported())??;
+    command!("CONFIG", "SET", "replica-announce-port", site.dials[1]).exec(&mut site.stores[1].client()?)?;
+    // The setting takes effect when the replica reconnects, which an upgrade would cause.
+    await_replicas(1)?;
+    let refused = site.listen_during(1, site.drivers[1].check_supported())?.unwrap_err().to_string();
+    ensure!(refused.contains(&old) && refused.contains("CLIENT KILL TYPE master"), "{refused}");
+    command!("CLIENT", "KILL", "TYPE", "master").exec(&mut site.stores[1].client()?)?;
+    site.await_follows(1)?;
+    // The Sentinels need up to 10 s to discover the new address.
+    site.listen_during(0, assert_role_stays())??;
+    await_replicas(2)?;
+    let refused = site.listen_during(0, driver.check_supported())?.unwrap_err().to_string();
+    ensure!([&*old, &new, "SENTINEL RESET set"].iter().all(|part| refused.contains(part)), "{refused}");
+    site.listen_during(0, assert_role_stays())??;
+
+    for sentinel in &sentinels {
+        command!("SENTINEL", "RESET", sentinel::GROUP).exec(&mut sentinel.client()?)?;
+    }
+    await_replicas(1)?;
+    site.listen_during(0, driver.check_supported())??;
+    site.switch_while_listening(1)
+}
+
+#[test]
+fn a_dead_address_that_a_sentinel_remembers_blocks_nothing() -> Result<()> {
+    let site = Site::start(["redis-8.0", "redis-8.0"], true)?;
+    let lines = format!("sentinel known-replica {} 127.0.0.1 {}\n", sentinel::GROUP, port::free()?);
+    let sentinels = start_sentinels(&site, "redis-8.0", &[lines])?;
+    site.listen_during(0, site.drivers[0].check_supported())??;
+    assert_sentinels_follow_on(&site, sentinels)
 }

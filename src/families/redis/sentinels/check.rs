@@ -16,14 +16,15 @@ use super::{
         info::Info,
     },
     CHANNEL, HELLO_AGE_MAX, OwnAddresses, SentinelWatch, check_way,
+    view::views,
 };
 
 const POLL_PERIOD: Duration = Duration::from_millis(200);
 
 impl SentinelWatch {
-    /// Fails if the sentinels know a store by an address at which another one answers, because they would then make a
-    /// master its own replica, or take replicas off the sidecars. Also fails if they could not learn of a new master. Returns
-    /// the rights without which that takes longer.
+    /// Fails if the Sentinels know a server by two addresses, or by one at which another server answers, because they would then
+    /// make a master its own replica, or take replicas off the sidecars. Also fails if they could not learn of a new master.
+    /// Returns the rights without which that takes longer.
     pub async fn check(
         &self,
         own: &mut Connection,
@@ -87,7 +88,15 @@ impl SentinelWatch {
             tokio::time::sleep(POLL_PERIOD).await;
         }
         let mut missing = Vec::new();
+        let announced = own.announced("replica-announce-port").await;
         for group in self.groups() {
+            for view in views(&group, options).await.unwrap_or_default() {
+                let refuse = |why| StepError::Failed(Cause::Family(Code::ManagerAddress, why));
+                view.check_run_ids().map_err(refuse)?;
+                if let Some((run_id, port)) = info.get("run_id").zip(announced.as_deref()) {
+                    view.check_announced(run_id, port).map_err(refuse)?;
+                }
+            }
             missing.extend(check_way(&group, options, own, options).await?);
         }
         Ok(missing)

@@ -60,6 +60,14 @@ impl Hello {
             master.port()
         )
     }
+
+    /// Returns a hello that removes this Sentinel from the reader's peers and raises the reader's current epoch to `epoch`,
+    /// without changing the master. A Sentinel drops a peer whose address has changed, and can't add it again with an invalid
+    /// port.
+    pub fn withdrawal(&self, epoch: u64) -> String {
+        let Self { sentinel, run_id, group, master, .. } = self;
+        format!("{},-1,{run_id},{epoch},{group},{},{},0", sentinel.host(), master.host(), master.port())
+    }
 }
 
 #[cfg(test)]

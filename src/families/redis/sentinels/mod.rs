@@ -7,6 +7,7 @@ mod check;
 mod hello;
 mod inform;
 mod priority;
+mod view;
 
 use std::{
     collections::BTreeMap,
@@ -22,8 +23,9 @@ use segue_store::driver::{ConnectOptions, Manager};
 use super::connection::{Connection, StoreError, subscribe_uncounted};
 pub use check::count;
 pub use hello::{CHANNEL, Hello};
-pub use inform::{check_at_rest, check_way, confirm, prefer, tell};
+pub use inform::{check_way, confirm, tell};
 pub use priority::OldPriority;
+pub use view::check_at_rest;
 
 /// Age up to which a hello counts. A sentinel sends one every 2 s.
 const HELLO_AGE_MAX: Duration = Duration::from_secs(7);

@@ -1,25 +1,21 @@
-//! Lets sentinels prefer a replica to all others, for the time of a switchover.
+//! Restores a `replica-priority` that an earlier release of Segue has changed.
 //!
-//! The replica's own priority is saved first, so that it comes back although the sidecar may end at any moment.
+//! Those releases gave the successor the best priority before they requested a failover from a Sentinel, and saved its own
+//! priority in a file. The file remains if the sidecar exited during the switchover.
 
 use std::path::{Path, PathBuf};
 
 use segue_base::atomic_file;
 use segue_config::StoreAddress;
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 
-use super::super::{
-    connection::Connection,
-    settings::{SettingsError, get, set},
-};
+use super::super::{connection::Connection, settings::set};
 
 const FILE: &str = "replica-priority.json";
 const PRIORITY: &str = "replica-priority";
-/// Priority by which sentinels prefer a replica to all others.
-pub const BEST_PRIORITY: &str = "1";
 
 /// Content of the file.
-#[derive(Serialize, Deserialize)]
+#[derive(Deserialize)]
 struct Saved {
     store: String,
     priority: String,
@@ -45,24 +41,12 @@ impl OldPriority {
         read(dir)?.store.parse().ok()
     }
 
-    /// Gives the replica the best priority.
-    pub async fn raise(&mut self, replica: &mut Connection) -> Result<(), SettingsError> {
-        if self.value.is_some() {
-            return Ok(());
-        }
-        let priority = get(replica, PRIORITY).await?;
-        let saved = Saved { store: self.store.to_string(), priority: priority.clone() };
-        atomic_file::write_json(&self.dir, &self.dir.join(FILE), &saved)?;
-        self.value = Some(priority);
-        Ok(replica.ask::<()>(&set(PRIORITY, BEST_PRIORITY)).await?)
-    }
-
     /// Gives the store its own priority again. The sentinels may have saved the other one in the store's config file.
     pub async fn restore(&mut self, store: &mut Connection) {
         let Some(old) = self.value.take() else { return };
         if let Err(error) = store.ask::<()>(&set(PRIORITY, &old)).await {
             tracing::warn!(%error, store = %self.store,
-                "{PRIORITY} stays {BEST_PRIORITY} until the next start of this sidecar; before, it was {old}");
+                "{PRIORITY} stays 1 until the next start of this sidecar; before, it was {old}");
             return;
         }
         if let Err(error) = store.ask::<()>(redis::cmd("CONFIG").arg("REWRITE")).await {

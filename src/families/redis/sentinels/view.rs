@@ -1,0 +1,205 @@
+//! What the Sentinels themselves know about the master and its replicas.
+//!
+//! A Sentinel identifies servers by address and never forgets one. If two addresses lead to the same server and one of them
+//! becomes the master's, the Sentinel treats the other as a misconfigured replica and makes the master a replica of itself.
+
+use std::collections::HashMap;
+
+use redis::Cmd;
+use segue_config::StoreAddress;
+use segue_store::driver::ConnectOptions;
+use tokio::task::JoinSet;
+
+use super::{
+    super::connection::{Connection, StoreError, same_address},
+    Hello, SentinelGroup,
+    inform::open,
+};
+
+/// A server as `SENTINEL MASTER` or `SENTINEL REPLICAS` describes it.
+pub(super) struct Instance(pub HashMap<String, String>);
+
+impl Instance {
+    pub fn field(&self, name: &str) -> &str {
+        self.0.get(name).map_or("", String::as_str)
+    }
+
+    pub fn has_flag(&self, flag: &str) -> bool {
+        self.field("flags").split(',').any(|set| set == flag)
+    }
+
+    pub async fn is_at(&self, address: &StoreAddress) -> bool {
+        self.address_is(["ip", "port"], address).await
+    }
+
+    async fn address_is(&self, [host, port]: [&str; 2], address: &StoreAddress) -> bool {
+        let Some(own) = StoreAddress::from_parts(self.field(host), self.field(port)) else { return false };
+        same_address(&own, address).await
+    }
+
+    fn address(&self) -> Option<StoreAddress> {
+        StoreAddress::from_parts(self.field("ip"), self.field("port"))
+    }
+
+    pub fn label(&self) -> String {
+        self.address().map_or_else(|| self.field("name").to_owned(), |address| address.to_string())
+    }
+
+    /// Returns whether the address leads to a server. A dead one keeps the run ID that it had last.
+    fn is_alive(&self) -> bool {
+        !self.has_flag("disconnected") && !self.has_flag("s_down")
+    }
+}
+
+/// The answers of one Sentinel, and the connection to it.
+pub(super) struct View {
+    pub hello: Hello,
+    pub sentinel: Connection,
+    pub master: Instance,
+    replicas: Vec<Instance>,
+}
+
+impl View {
+    async fn read(hello: Hello, group: &SentinelGroup, own: &ConnectOptions) -> Result<Self, StoreError> {
+        let mut sentinel = open(&hello, group, own).await?;
+        let mut ask = redis::pipe();
+        ask.add_command(query("MASTER", group)).add_command(query("REPLICAS", group));
+        let (master, replicas): (_, Vec<_>) = sentinel.ask_all(&ask).await?;
+        let replicas = replicas.into_iter().map(Instance).collect();
+        Ok(Self { hello, sentinel, master: Instance(master), replicas })
+    }
+
+    /// Fails if the Sentinel knows one server under two addresses.
+    pub fn check_run_ids(&self) -> Result<(), String> {
+        let Some([one, other]) = same_server(std::iter::once(&self.master).chain(&self.replicas)) else {
+            return Ok(());
+        };
+        Err(self.alias(&format!("one server under two addresses, {one} and {other}")))
+    }
+
+    /// Fails if the Sentinel knows a replica under another port than it announces, because the upgrade restarts the server, and
+    /// the Sentinel then learns the second address.
+    pub fn check_announced(&self, run_id: &str, port: &str) -> Result<(), String> {
+        let is_outdated = |known: &&Instance| {
+            known.is_alive() && known.field("runid") == run_id && known.field("port") != port
+        };
+        let Some(known) = self.replicas.iter().find(is_outdated) else { return Ok(()) };
+        let problem = self.alias(&format!("a replica that announces port {port} as {}", known.label()));
+        Err(format!("{problem}, after CLIENT KILL TYPE master on that replica"))
+    }
+
+    /// Fails if the Sentinel knows a replica under an address that the master does not list. Run IDs reveal that only after up
+    /// to 10 s, which is too late if the replica has just been restarted with another address.
+    async fn check_listed(&self, listed: &[StoreAddress]) -> Result<(), String> {
+        let Some(master) = self.master.address() else { return Ok(()) };
+        let mut unlisted = Vec::new();
+        for replica in &self.replicas {
+            let mut is_listed = false;
+            for address in listed {
+                is_listed |= replica.is_at(address).await;
+            }
+            match (is_listed, replica.is_alive()) {
+                // The master lists some replica under a dead address, so a second one is no alias.
+                (true, false) => return Ok(()),
+                (false, true)
+                    if replica.field("master-link-status") == "ok"
+                        && replica.address_is(["master-host", "master-port"], &master).await =>
+                {
+                    unlisted.push(replica.label());
+                }
+                _ => {}
+            }
+        }
+        let Some(address) = unlisted.first() else { return Ok(()) };
+        Err(self.alias(&format!("a replica under the address {address}, which the master does not list")))
+    }
+
+    fn alias(&self, known: &str) -> String {
+        let Hello { sentinel, group, .. } = &self.hello;
+        format!(
+            "the sentinel at {sentinel} knows {known}, and would make it a replica of itself after a switchover: run \
+             SENTINEL RESET {group} on each Sentinel, one at a time"
+        )
+    }
+}
+
+/// Returns two live addresses that have the same run ID.
+fn same_server<'a>(instances: impl Iterator<Item = &'a Instance>) -> Option<[String; 2]> {
+    let mut seen = HashMap::new();
+    instances.filter(|instance| instance.is_alive() && !instance.field("runid").is_empty()).find_map(
+        |instance| Some([seen.insert(instance.field("runid"), instance)?.label(), instance.label()]),
+    )
+}
+
+pub(super) fn query(subcommand: &str, group: &SentinelGroup) -> Cmd {
+    redis::cmd("SENTINEL").arg(subcommand).arg(&group.name).take()
+}
+
+/// Queries all Sentinels of a group concurrently. Fails if none answers; otherwise skips those that don't.
+pub(super) async fn views(group: &SentinelGroup, own: &ConnectOptions) -> Result<Vec<View>, String> {
+    let mut queries = JoinSet::new();
+    for hello in group.hellos().cloned() {
+        let (group, own, address) = (group.clone(), own.clone(), hello.sentinel.clone());
+        queries.spawn(async move {
+            View::read(hello, &group, &own).await.map_err(|error| format!("{address}: {error}"))
+        });
+    }
+    let mut views = any_of(queries.join_all().await)?;
+    // The same problem should yield the same message on every attempt.
+    views.sort_by(|one, other| one.hello.run_id.cmp(&other.hello.run_id));
+    Ok(views)
+}
+
+/// Returns the successes, or an error if there are none.
+pub(super) fn any_of<T>(results: Vec<Result<T, String>>) -> Result<Vec<T>, String> {
+    if let Some(Err(error)) = results.first().filter(|_| results.iter().all(Result::is_err)) {
+        return Err(error.clone());
+    }
+    Ok(results.into_iter().flatten().collect())
+}
+
+/// Checks that the Sentinels will accept a switchover away from this node's server. Sentinels that don't answer are skipped.
+///
+/// # Errors
+/// A Sentinel knows a server under two addresses, or is leading a failover. Until that finishes, it reports the server that it
+/// has promoted, even if a hello gives the role back to the previous master.
+pub async fn check_at_rest(group: &SentinelGroup, own: &ConnectOptions) -> Result<(), String> {
+    let Ok(views) = views(group, own).await else { return Ok(()) };
+    let info = async { Connection::open(own).await?.info().await }.await;
+    let info = info.map_err(|error| format!("{}: {error}", own.address))?;
+    let listed = info.replicas();
+    let listed: Vec<_> =
+        listed.iter().filter_map(|line| StoreAddress::from_parts(&line.ip, &line.port.to_string())).collect();
+    for view in &views {
+        if view.master.has_flag("failover_in_progress") {
+            return Err(format!("the sentinel at {} has not finished its failover", view.hello.sentinel));
+        }
+        view.check_run_ids()?;
+        if info.is_master() && info.get("run_id") == Some(view.master.field("runid")) {
+            view.check_listed(&listed).await?;
+        }
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_live_addresses_with_the_same_run_id_are_one_server() {
+        let instance = |(port, run_id, flags)| {
+            let fields = [("ip", "10.0.0.1"), ("port", port), ("runid", run_id), ("flags", flags)];
+            Instance(fields.map(|(name, value): (&str, &str)| (name.to_owned(), value.to_owned())).into())
+        };
+        let known = [("1", "a", "master"), ("2", "b", "slave"), ("3", "", "slave")].map(instance);
+        let with = |run_id, flags| same_server(known.iter().chain([&instance(("4", run_id, flags))]));
+        assert_eq!(with("a", "slave").unwrap(), ["10.0.0.1:1", "10.0.0.1:4"]);
+        assert_eq!(with("b", "slave").unwrap(), ["10.0.0.1:2", "10.0.0.1:4"]);
+        for (run_id, flags) in
+            [("c", "slave"), ("", "slave"), ("b", "slave,disconnected"), ("b", "s_down,slave")]
+        {
+            assert_eq!(with(run_id, flags), None, "{run_id} {flags}");
+        }
+    }
+}
