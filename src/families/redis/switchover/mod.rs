@@ -48,7 +48,7 @@ use super::{
     connection::{self, Connection, StoreError, not_yet, same_address},
     info::Info,
     role_notice,
-    sentinels::{self, OldPriority, SentinelWatch},
+    sentinels::{self, SentinelWatch},
     served,
     settings::unreachable_master,
 };
@@ -81,8 +81,6 @@ struct StorePair<'a> {
     sentinels: &'a SentinelWatch,
     /// The stores of all other nodes.
     others: &'a [StoreAddress],
-    /// Priority of the secondary before the switchover.
-    old_priority: OldPriority,
     /// Offset of this node's store up to which the secondary is known to have everything, although it counts differently.
     synced_until: Option<u64>,
     tools: &'a Tools,
@@ -123,13 +121,10 @@ pub async fn switch_over(
         backoff,
         sentinels,
         others,
-        old_priority: OldPriority::of(tools.settings.dir(), &secondary_options.address),
         synced_until: None,
         tools,
     };
-    let moved = pair.begin_or_continue(switchover).await;
-    pair.old_priority.restore(&mut pair.secondary).await;
-    moved
+    pair.begin_or_continue(switchover).await
 }
 
 impl StorePair<'_> {
@@ -168,7 +163,7 @@ impl StorePair<'_> {
         let addresses =
             ReplicaAddresses::of(&mut self.secondary, &switchover.to, &switchover.dial, self.others).await;
         let known_as = addresses.known_as(&own.replicas());
-        self.prepare_sentinels(&known_as).await?;
+        self.prepare_sentinels().await?;
         let acknowledges_at = self.await_acknowledgement(&addresses).await?;
         if let Some(at) = acknowledges_at {
             tokio::time::sleep_until(at - WANTED_AGE_MAX / 2).await;
@@ -254,24 +249,16 @@ impl StorePair<'_> {
         Ok(Moved { had_moved: true, ..moved })
     }
 
-    /// Checks that the sentinels can learn of the new master. Those that can only be asked for a failover are made to prefer
-    /// the secondary, which they need some seconds to notice.
-    async fn prepare_sentinels(&mut self, known_as: &StoreAddress) -> Result<(), StepError> {
+    /// Checks that the sentinels can learn of the new master.
+    async fn prepare_sentinels(&mut self) -> Result<(), StepError> {
         self.sentinels.await_hellos(&mut self.own, self.own_options).await?;
         for group in &self.sentinels.groups() {
             sentinels::check_at_rest(group, self.own_options).await.map_err(StepError::not_yet)?;
             let (store, options) = (&mut self.secondary, self.secondary_options);
             // Nothing has changed yet, so the operator can grant the right while the step waits.
-            let missing = sentinels::check_way(group, self.own_options, store, options)
+            sentinels::check_way(group, self.own_options, store, options)
                 .await
                 .map_err(|error| StepError::NotYet(error.into_cause()))?;
-            if group.can_be_told() && missing.is_none() {
-                continue;
-            }
-            let old_priority = &mut self.old_priority;
-            sentinels::prefer(group, self.own_options, &mut self.secondary, known_as, old_priority)
-                .await
-                .map_err(StepError::not_yet)?;
         }
         Ok(())
     }
@@ -314,8 +301,7 @@ impl StorePair<'_> {
             }
         }
         if !self.sentinels.groups().is_empty() {
-            let (own, old_priority) = (self.own_options, &mut self.old_priority);
-            sentinels::confirm(self.sentinels, own, &mut self.secondary, known_as, old_priority)
+            sentinels::confirm(self.sentinels, self.own_options, &mut self.secondary, known_as)
                 .await
                 .map_err(StepError::not_yet)?;
         }
