@@ -10,6 +10,7 @@ const REFUSED_MS = 60_000;
 const NO_REFUSAL = {
   "missing-dial": "has no dial for",
   "foreign-orders": "gets foreign orders whom to follow",
+  "no-master": "sees no master",
 };
 const ROLES = { master: "master", secondary: "secondary", witness: "witness", unknown: "role unknown" };
 
@@ -213,6 +214,9 @@ function describe({ reason, peer, detail }) {
   }
   if (reason === "foreign-orders") {
     return `Somebody keeps telling this store whom to follow (${detail}). Pause that for the upgrade.`;
+  }
+  if (reason === "no-master") {
+    return "Sees no master that accepts writes.";
   }
   if (reason === "clients-misled") {
     return `Clients may not find this new master: ${detail}.`;

@@ -40,6 +40,7 @@ export function upgrade(known) {
       transaction ? `Upgrade ${transaction.id}` : "Upgrade",
       transaction && h("small", null, `${transaction.from} to ${transaction.to}`),
     ),
+    noMaster(mesh),
     mesh.mesh.failed &&
       h(
         "div",
@@ -60,6 +61,26 @@ export function upgrade(known) {
     transaction && details(transaction, mesh),
     agreement(mesh),
   ];
+}
+
+/** Returns an alarm if a sidecar reports that there is no master, or if a shard has none that answers. */
+function noMaster({ nodes, mesh }) {
+  const reports = nodes.flatMap((node) => node.problems).filter(({ reason }) => reason === "no-master");
+  const masters = mesh.failed ? [] : nodes.filter((node) => node.role === "master");
+  const served = new Set(masters.filter((node) => node.reachable).map((node) => node.shard));
+  const away = masters.filter((node) => !served.has(node.shard)).map((node) => node.id);
+  const why =
+    (reports.find(({ peer }) => peer) ?? reports[0])?.detail ??
+    (away.length > 0 && `the server or the sidecar of ${away.join(", ")} does not answer`);
+  return (
+    why &&
+    h(
+      "div",
+      { class: "alarm" },
+      h("p", null, h("b", null, "No master is known to accept writes: "), why, "."),
+      h("p", null, "For the remedy, run ", h("code", null, "segue upgrade explain"), "."),
+    )
+  );
 }
 
 function state(transaction, mesh) {

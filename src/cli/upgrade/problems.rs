@@ -2,21 +2,77 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use segue_api::upgrade::{NodeProblem, UpgradeNode};
+use segue_api::upgrade::{NodeProblem, NodeRole, UpgradeNode, UpgradeStatus};
 
 use super::{
-    super::{advice, table::escape_control},
+    super::{advice, brief::names, table::escape_control},
     causes::Cause,
+    render::capitalized,
 };
 
-/// Returns every reported problem with its remedy.
+/// Returns a single finding if a sidecar reports that there is no master, or if the status shows none that answers.
+pub(super) fn no_master(status: &UpgradeStatus) -> Option<Cause> {
+    const PROMOTE: &str = "promote the replica with the newest data (REPLICAOF NO ONE)";
+    let reports = status.nodes.iter().flat_map(|node| &node.problems);
+    let reports = reports.filter(|problem| problem.reason == NodeProblem::NO_MASTER);
+    let (problem, remedy) = match reports.min_by_key(|problem| problem.peer.is_none()) {
+        Some(NodeProblem { peer, detail, .. }) => (
+            capitalized(&escape_control(detail)),
+            match peer.as_deref().map(escape_control) {
+                Some(peer) => format!(
+                    "start or reconnect the server and the sidecar of {peer}; if you can't, and accept losing the writes that \
+                     only {peer} has, keep its server down and {PROMOTE}"
+                ),
+                None => format!(
+                    "wait a few seconds for the sidecars to restore a master; if they don't, start the servers and sidecars \
+                     that are down, and only as a last resort {PROMOTE}"
+                ),
+            },
+        ),
+        None => (
+            unreachable_masters(status)?,
+            format!(
+                "check the master's server and sidecar, and start whichever is down; if the server is lost and no failover \
+                 replaces it, {PROMOTE}"
+            ),
+        ),
+    };
+    Some(Cause::new(NodeProblem::NO_MASTER, problem, remedy))
+}
+
+/// Describes the masters that don't answer and have no successor. Such a master may still accept writes, because the status
+/// can't distinguish a silent server from a silent sidecar.
+fn unreachable_masters(status: &UpgradeStatus) -> Option<String> {
+    // The status of a sidecar that has left the mesh is outdated.
+    if status.mesh.failed.is_some() {
+        return None;
+    }
+    let masters = || status.nodes.iter().filter(|node| node.role == NodeRole::Master);
+    let served: BTreeSet<_> = masters().filter(|node| node.reachable).map(|node| node.shard).collect();
+    let away: Vec<_> = masters().filter(|node| !served.contains(&node.shard)).collect();
+    let who = names(away.iter().map(|node| &node.id));
+    let shards: BTreeSet<_> = away.iter().filter_map(|node| node.shard).collect();
+    let scope = match (shards.first(), shards.len()) {
+        (None, _) => String::new(),
+        (Some(shard), 1) => format!(" in shard {shard}"),
+        (_, count) => format!(" in {count} shards"),
+    };
+    (!away.is_empty()).then(|| {
+        format!(
+            "No master is known to accept writes{scope}: the server or the sidecar of {who} does not answer, and no other node \
+             has taken over"
+        )
+    })
+}
+
+/// Returns every reported problem with its remedy, except those that [`no_master`] covers.
 pub(super) fn reported(nodes: &[UpgradeNode]) -> Vec<Cause> {
     let problems = nodes.iter().flat_map(|node| node.problems.iter().map(move |problem| (node, problem)));
     let cause = |(node, reported): (&UpgradeNode, &NodeProblem)| {
         let (problem, remedy) = explain(&escape_control(&node.id), reported);
         Cause::new(&escape_control(&reported.reason), problem, remedy)
     };
-    problems.map(cause).collect()
+    problems.filter(|(_, problem)| problem.reason != NodeProblem::NO_MASTER).map(cause).collect()
 }
 
 fn explain(node: &str, NodeProblem { reason, peer, detail }: &NodeProblem) -> (String, String) {
@@ -42,17 +98,6 @@ fn explain(node: &str, NodeProblem { reason, peer, detail }: &NodeProblem) -> (S
             "find out who does it, and pause that for the upgrade: an operator of Kubernetes for example by scaling its \
              deployment to 0"
                 .to_owned(),
-        );
-    }
-    if reason == NodeProblem::NO_MASTER {
-        return (
-            format!(
-                "No store is master, and that of {peer}, which may have newer data, does not answer {node}"
-            ),
-            format!(
-                "start the store of {peer}; if its newest writes may be lost, let the store with the newest data of the others be \
-                 master (REPLICAOF NO ONE)"
-            ),
         );
     }
     if reason == NodeProblem::CLIENTS_MISLED {
@@ -128,9 +173,8 @@ mod tests {
         assert!(found[1].problem.starts_with("The config of n1 has no dial for n2: "), "{found:?}");
         assert_eq!(found[0].code, "loss");
         assert!(found[2].problem.contains("the store of n1 whom to follow (REPLICAOF, 5 times"), "{found:?}");
-        assert!(found[3].remedy.starts_with("start the store of n2; "), "{found:?}");
         assert!(
-            found[4].problem.ends_with("n1, the new master: the hook master_moved failed: no route"),
+            found[3].problem.ends_with("n1, the new master: the hook master_moved failed: no route"),
             "{found:?}"
         );
     }

@@ -60,11 +60,18 @@ pub(super) fn summary(status: &UpgradeStatus) -> String {
     lines.extend(notes(status));
     lines.extend(status.transaction.as_ref().and_then(progress));
     lines.extend(end(status));
-    let mut text = format!("{}\n{}\n\n{}", headline(status), mesh(status), nodes(&status.nodes));
+    let mut text = alarm(status).into_iter().map(|line| line + "\n").collect::<String>();
+    text += &format!("{}\n{}\n\n{}", headline(status), mesh(status), nodes(&status.nodes));
     if !lines.is_empty() {
         text += &format!("\n{}\n", lines.join("\n"));
     }
     text
+}
+
+/// Returns the lines that precede everything else while there is no master.
+pub(super) fn alarm(status: &UpgradeStatus) -> Vec<String> {
+    let Some(Cause { code, problem, remedy }) = problems::no_master(status) else { return Vec::new() };
+    vec![format!("[{code}] {problem}"), format!("what to do: {remedy}")]
 }
 
 pub(super) fn managers(status: &UpgradeStatus) -> Vec<String> {
@@ -372,7 +379,7 @@ pub(super) fn explanation(status: &UpgradeStatus, found: &[Cause]) -> String {
 
 /// Lists everything that an upgrade waits for, each with a remedy.
 pub(super) fn obstacles(status: &UpgradeStatus) -> Vec<Cause> {
-    let mut found = Vec::new();
+    let mut found = Vec::from_iter(problems::no_master(status));
     let mut add = |code: &str, problem: String, remedy: &str| found.push(Cause::new(code, problem, remedy));
     if status.mesh.failed.is_some() {
         add(
@@ -458,7 +465,7 @@ pub(super) fn silent_sidecars(names: &str) -> String {
     format!("These sidecars do not answer: {names}")
 }
 
-fn capitalized(text: &str) -> String {
+pub(super) fn capitalized(text: &str) -> String {
     let mut chars = text.chars();
     chars.next().map_or_else(String::new, |first| first.to_uppercase().chain(chars).collect())
 }

@@ -101,7 +101,12 @@ impl Drop for Screen {
 }
 
 fn draw(frame: &mut Frame<'_>, status: &UpgradeStatus, error: Option<&str>, paint: Paint) {
-    let area = frame.area();
+    let alarm: Vec<_> = render::alarm(status).into_iter().map(Line::from).collect();
+    let alarm = Paragraph::new(alarm).wrap(Wrap { trim: false }).style(paint.alarm());
+    let alarm_height = u16::try_from(alarm.line_count(frame.area().width)).unwrap_or(u16::MAX);
+    let [top, area] =
+        Layout::vertical([Constraint::Length(alarm_height), Constraint::Fill(1)]).areas(frame.area());
+    frame.render_widget(alarm, top);
     let is_paused = status.transaction.as_ref().is_some_and(|transaction| transaction.paused.is_some());
     let notes = notes(status, is_paused, paint);
     let rows = |lines: usize| u16::try_from(lines).unwrap_or(u16::MAX).saturating_add(BORDERS);
@@ -295,6 +300,19 @@ mod tests {
         for part in ["n2 ", "more nodes: segue upgrade status", "next: n2: stop the store", "journal"] {
             assert!(text.contains(part), "{part} is not in\n{text}");
         }
+    }
+
+    #[test]
+    fn a_missing_master_is_the_first_line() {
+        let mut status = upgrading();
+        let first_line = |status: &UpgradeStatus| {
+            let mut terminal = Terminal::new(TestBackend::new(80, 24)).unwrap();
+            terminal.draw(|frame| draw(frame, status, None, PAINT)).unwrap();
+            terminal.backend().to_string().lines().next().unwrap().to_owned()
+        };
+        assert!(first_line(&status).contains("upgrade 1"));
+        status.nodes[0].reachable = false;
+        assert!(first_line(&status).contains("[no-master] No master is known"));
     }
 
     #[test]

@@ -44,7 +44,8 @@ impl View {
         if !self.is_brief(status.nodes.len()) {
             return render::summary(status);
         }
-        let mut lines = vec![render::headline(status), self.mesh(status), totals(&status.nodes)];
+        let mut lines = render::alarm(status);
+        lines.extend([render::headline(status), self.mesh(status), totals(&status.nodes)]);
         lines.extend(status.transaction.as_ref().and_then(render::progress));
         lines.extend([String::new(), groups(&status.nodes)]);
         lines.extend(attention(&status.nodes));
@@ -215,7 +216,8 @@ fn attention(nodes: &[UpgradeNode]) -> Vec<String> {
             UpgradeNode { in_sync: false, .. } => Some("not in sync"),
             _ => None,
         };
-        for reason in state.into_iter().chain(node.problems.iter().map(|problem| &*problem.reason)) {
+        let reported = node.problems.iter().map(|problem| &*problem.reason);
+        for reason in state.into_iter().chain(reported.filter(|reason| *reason != NodeProblem::NO_MASTER)) {
             found.entry(escape_control(reason)).or_default().insert(&node.id);
         }
     }

@@ -91,3 +91,49 @@ fn the_plan_of_a_large_cluster_counts_its_steps() {
     plan.steps.truncate(1);
     assert!(DETAILS.plan(&plan).contains("shard 500: n500, replicated by n1000"));
 }
+
+/// Checks that `status` and `explain` begin with this finding, and mention it only once.
+#[track_caller]
+fn assert_no_master_first(status: &UpgradeStatus, problem: &str, remedy: &str) {
+    for (text, place) in [(BRIEF.status(status), "status"), (BRIEF.explain(status), "explain")] {
+        let text = text.split_whitespace().collect::<Vec<_>>().join(" ");
+        let (before, first) = text.split_once('[').unwrap();
+        assert!(place == "explain" || before.is_empty(), "{text}");
+        assert!(first.starts_with(&format!("no-master] {problem}")), "{text}");
+        assert!(first.split_once("what to do: ").unwrap().1.starts_with(remedy), "{text}");
+        assert!(!first.contains("[no-master]") && !first.contains("no-master:"), "{text}");
+    }
+}
+
+#[test]
+fn reports_of_a_missing_master_come_first_and_once() {
+    let report = |peer: Option<&str>, detail: &str| NodeProblem {
+        reason: NodeProblem::NO_MASTER.to_owned(),
+        peer: peer.map(str::to_owned),
+        detail: detail.to_owned(),
+    };
+    for mut status in [upgrading(), UpgradeStatus { transaction: None, ..upgrading() }, troubled()] {
+        assert!(!(BRIEF.status(&status) + &BRIEF.explain(&status)).contains("no-master"));
+        for node in &mut status.nodes {
+            node.problems =
+                vec![report(None, "no server accepts writes: the switchover from n1 was abandoned")];
+        }
+        assert_no_master_first(&status, "No server accepts writes: the switchover", "wait a few seconds");
+        status.nodes[1].problems =
+            vec![report(Some("n3"), "no store is master, and that of n3 does not answer")];
+        let remedy = "start or reconnect the server and the sidecar of n3";
+        assert_no_master_first(&status, "No store is master, and that of n3", remedy);
+    }
+}
+
+#[test]
+fn an_unreachable_master_comes_first_unless_its_shard_has_another() {
+    let (mut status, remedy) = (upgrading(), "check the master's server");
+    status.nodes[0].reachable = false;
+    let problem = "No master is known to accept writes: the server or the sidecar of n1 does not answer";
+    assert_no_master_first(&status, problem, remedy);
+    status.nodes[1].role = NodeRole::Master;
+    assert!(!BRIEF.status(&status).contains("no-master"));
+    (status.nodes[0].shard, status.nodes[1].shard) = (Some(2), Some(1));
+    assert_no_master_first(&status, "No master is known to accept writes in shard 2: ", remedy);
+}

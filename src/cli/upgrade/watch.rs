@@ -167,6 +167,8 @@ pub(super) struct EventLines {
     /// Newest journal line that was printed.
     newest: Option<JournalLine>,
     headline: String,
+    /// Lines about a missing master that were printed last.
+    alarm: Vec<String>,
     /// True if the sidecar did not answer the last request.
     is_silent: bool,
 }
@@ -175,6 +177,14 @@ impl EventLines {
     /// Returns lines for everything that has happened since the last call.
     pub fn update(&mut self, status: &UpgradeStatus) -> String {
         let mut text = String::new();
+        let (clock, alarm) = (render::clock(status.at_ms), render::alarm(status));
+        if alarm != self.alarm {
+            let cleared = alarm.is_empty().then_some("a master is available again");
+            text.extend(
+                alarm.iter().map(String::as_str).chain(cleared).map(|line| format!("{clock} {line}\n")),
+            );
+            self.alarm = alarm;
+        }
         let unseen = status.journal.iter().take_while(|line| Some(*line) != self.newest.as_ref());
         // The first call omits the journal, and returns the present state only.
         let unseen: Vec<_> = unseen.take_while(|_| self.newest.is_some()).collect();
@@ -184,7 +194,6 @@ impl EventLines {
         self.is_silent = false;
         let headline = render::headline(status);
         if headline != self.headline {
-            let clock = render::clock(status.at_ms);
             let notes = self.view.notes(status).into_iter().chain(render::end(status));
             text += &format!("{clock} {headline}\n");
             text.extend(notes.map(|note| format!("{clock} {note}\n")));

@@ -29,3 +29,15 @@ fn each_event_is_printed_once_and_in_order() {
     let printed = [(); 2].map(|()| events.on_failure(&failure));
     assert_eq!(printed, ["segue: gone\n", ""]);
 }
+
+#[test]
+fn the_loss_and_the_return_of_the_master_are_printed_once() {
+    let (mut events, mut status) = (EventLines::default(), upgrading());
+    events.update(&status);
+    status.nodes[0].reachable = false;
+    let lost = events.update(&status);
+    assert!(lost.lines().next().unwrap().contains("Z [no-master] No master is known"), "{lost}");
+    assert_eq!(events.update(&status), "");
+    status.nodes[0].reachable = true;
+    assert!(events.update(&status).ends_with("Z a master is available again\n"));
+}
