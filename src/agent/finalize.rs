@@ -12,7 +12,7 @@ use segue_core::PeerName;
 use segue_relay::ReplicationStatus;
 use segue_store::cause::StepError;
 
-use super::{Agent, lasting::Lasting, steps::StepContext};
+use super::{Agent, steps::StepContext};
 
 /// Time without a link here after which a replica is not expected back. A store notices the end of its link sooner, and tries
 /// again every second.
@@ -23,13 +23,14 @@ pub type Reconnecting = BTreeMap<Option<PeerName>, Reconnect>;
 
 pub struct Reconnect {
     told_at: Instant,
-    absent: Lasting,
+    absent_since: Option<Instant>,
 }
 
 impl Reconnect {
     /// Notes whether the replica has a link here, and returns whether it has had none for [`ABSENT_TIME_MAX`].
-    fn has_left(&self, is_linked: bool, now: Instant) -> bool {
-        self.absent.note_at(!is_linked, now).is_some_and(|time| time >= ABSENT_TIME_MAX)
+    fn has_left(&mut self, is_linked: bool, now: Instant) -> bool {
+        self.absent_since = (!is_linked).then(|| self.absent_since.unwrap_or(now));
+        self.absent_since.is_some_and(|since| now.duration_since(since) >= ABSENT_TIME_MAX)
     }
 }
 
@@ -40,7 +41,7 @@ impl Agent {
         let replication = self.environment.replication_status();
         let mut reconnecting = self.reconnecting.lock().await;
         for replica in reconnecting.keys().cloned().collect::<Vec<_>>() {
-            let reconnect = &reconnecting[&replica];
+            let Some(reconnect) = reconnecting.get_mut(&replica) else { continue };
             if self.is_reconnected(context, &replication, &replica, reconnect).await {
                 reconnecting.remove(&replica);
             } else if self.clock.since(reconnect.told_at) >= strategy.gate_time_max {
@@ -58,7 +59,7 @@ impl Agent {
             && let Some(replica) = left.pop_first()
         {
             self.environment.reconnect_replica(replica.clone());
-            reconnecting.insert(replica, Reconnect { told_at: self.clock.now(), absent: Lasting::default() });
+            reconnecting.insert(replica, Reconnect { told_at: self.clock.now(), absent_since: None });
         }
         if reconnecting.is_empty() {
             return Ok(());
@@ -76,7 +77,7 @@ impl Agent {
         context: &StepContext,
         replication: &ReplicationStatus,
         replica: &Option<PeerName>,
-        reconnect: &Reconnect,
+        reconnect: &mut Reconnect,
     ) -> bool {
         let links: Vec<_> = replication.links.iter().filter(|link| link.replica == *replica).collect();
         let has_left = reconnect.has_left(!links.is_empty(), self.clock.now());
@@ -109,7 +110,7 @@ mod tests {
     #[test]
     fn a_replica_has_left_only_after_an_unbroken_time_without_a_link() {
         let start = Instant::now();
-        let reconnect = Reconnect { told_at: start, absent: Lasting::default() };
+        let mut reconnect = Reconnect { told_at: start, absent_since: None };
         let seen = [
             (0, true),
             (60, true),

@@ -6,12 +6,11 @@
 use std::time::Duration;
 
 use segue_core::PeerName;
-use segue_store::{cause::StepError, driver::StoreStatus};
-use segue_upgrade::transaction::Transaction;
+use segue_store::cause::{Cause, StepError};
+use segue_upgrade::{roles::TIMERS, transaction::Transaction};
 
 use super::{
     Agent,
-    report::STATUS_TIME_MAX,
     steps::{StepContext, StepRun},
 };
 
@@ -20,22 +19,24 @@ use super::{
 const WAIT_MAX: Duration = Duration::from_secs(5);
 
 impl Agent {
-    /// Waits until the replicas that stay up receive the stream directly from this node's master.
+    /// Waits until this node's master serves, and the replicas that stay up receive the stream directly from it.
     pub(super) async fn await_followers(
         &self,
         context: &StepContext,
         run: &mut StepRun<'_>,
-        own: &StoreStatus,
     ) -> Result<(), StepError> {
         let StepContext { driver, transaction, .. } = context;
         let staying = staying_replicas(transaction, &self.node);
         let master = transaction.topology.master_of(&self.node);
-        let master = master.filter(|_| staying > 0 && !own.is_master && own.followers.is_some());
+        let master = master.filter(|_| transaction.strategy.master_restart.is_none());
         let Some((master, store)) = master.and_then(|master| Some((master, self.store_of(master)?))) else {
             return Ok(());
         };
-        let status = self.clock.timeout(STATUS_TIME_MAX, driver.status_of(&store)).await;
-        let Some(Ok(StoreStatus { followers: Some(followers), .. })) = status else { return Ok(()) };
+        let status = self.clock.timeout(TIMERS.probe, driver.status_of(&store)).await.and_then(Result::ok);
+        // Without a master, this server may have the only copy of the latest writes, and is about to be promoted.
+        let status = status.filter(|status| status.is_master && transaction.hold(master).is_none());
+        let status = status.ok_or_else(|| StepError::NotYet(Cause::NodeSilent(master.clone())))?;
+        let Some(followers) = status.followers.filter(|_| staying > 0) else { return Ok(()) };
         // The master's count doesn't distinguish this server from the others, so it is expected too.
         let expected = staying + 1;
         if followers >= expected {

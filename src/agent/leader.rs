@@ -19,7 +19,6 @@ use segue_upgrade::{
 
 use super::{
     Agent, PERIOD, managers,
-    masterless::Masterless,
     outages::Outages,
     report::{IDLE_PERIOD, NodeReport, REPORT_AGE_MAX, ReceivedReport, StoreReport},
     shards,
@@ -31,10 +30,7 @@ const IDLE_REPORT_AGE_MAX: Duration = IDLE_PERIOD.saturating_add(REPORT_AGE_MAX)
 const OFFSETS_PERIOD: Duration = Duration::from_secs(5);
 /// Longest time between two entries, from which a sidecar that was restarted learns how long the upgrade has waited.
 const TIME_PERIOD: Duration = Duration::from_secs(60);
-/// Time for which another node must be the only master, against what was agreed, before it is accepted as the master. A
-/// sidecar that moves the master's role reports it sooner. After this time somebody else has moved it, or that sidecar
-/// can't report it. A master that a manager has appointed is accepted at once, unless a sidecar moves the role.
-const ADOPTED_AFTER: Duration = Duration::from_secs(10);
+
 /// Time in which sidecars usually elect a new leader. The old one may have died with the master.
 const ELECTION_TIME: Duration = Duration::from_secs(2);
 /// Time limit for a transfer of the leadership. It is short because no upgrade step depends on the transfer.
@@ -49,6 +45,10 @@ pub async fn run(agent: Arc<Agent>) {
             (observer, running_since) = Default::default();
             continue;
         };
+        // Only a sidecar with a driver decides on the roles, and older sidecars do so only while they lead.
+        if agent.driver.is_none() && running.authority().is_none() && !running.topology.has_shards() {
+            agent.yield_leadership().await;
+        }
         let since = *running_since.get_or_insert_with(|| agent.clock.now());
         // The other nodes report every second only once they know of the transaction.
         let is_known = agent.clock.since(since) > REPORT_AGE_MAX;
@@ -77,7 +77,7 @@ pub async fn run(agent: Arc<Agent>) {
 }
 
 impl Agent {
-    fn leads(&self) -> bool {
+    pub(super) fn leads(&self) -> bool {
         self.consensus.status().borrow().leads
     }
 
@@ -131,8 +131,6 @@ pub struct Round<'a> {
 /// The leader's memory from one round to the next.
 #[derive(Default)]
 pub struct Observer {
-    unexpected: UnexpectedMaster,
-    masterless: Masterless,
     outages: Outages,
     proposed_at: Option<Instant>,
 }
@@ -148,26 +146,7 @@ impl Observer {
             managers::place(&mut topology, reports, Some(&running.topology));
         }
         shards::adopt_roles(&mut topology, reports, &running.topology, round.is_settled);
-        let new_master = if topology.has_shards() {
-            None
-        } else if let Some(master) = self.unexpected.adopt(reports, running, now) {
-            tracing::warn!(
-                master = &*master,
-                "another node than the agreed one was made master: the upgrade continues with it as the master"
-            );
-            Some(master)
-        } else {
-            self.masterless.elect(reports, running, now).inspect(|master| {
-                tracing::warn!(
-                    master = &**master,
-                    "the agreed master came back as a secondary, and no store is master: the one with the newest data is \
-                     to become it"
-                );
-            })
-        };
-        if let Some(master) = new_master {
-            topology.set_master(&master);
-        }
+
         if state.format >= format::LEVEL_OFFSETS {
             topology.level_offsets();
         }
@@ -199,7 +178,7 @@ impl Observer {
 }
 
 /// Returns the entry that tells all sidecars of this topology, in the form that every one of them can read.
-fn observation(state: &State, topology: Topology) -> Entry {
+pub fn observation(state: &State, topology: Topology) -> Entry {
     let at = topology.seen_at;
     match state.running() {
         Some(running) if state.format >= format::OBSERVE => {
@@ -312,72 +291,6 @@ pub fn differ(a: &Topology, b: &Topology) -> bool {
             .collect::<Vec<_>>()
     };
     (&a.losses, &a.rollback_only) != (&b.losses, &b.rollback_only) || without_offsets(a) != without_offsets(b)
-}
-
-/// Detects that somebody else, such as a manager or an operator, made another node master than the agreed one.
-#[derive(Default)]
-pub struct UnexpectedMaster {
-    since: Option<(PeerName, Instant)>,
-}
-
-impl UnexpectedMaster {
-    /// Returns the unexpected master once it has been the only master for [`ADOPTED_AFTER`].
-    pub fn adopt(
-        &mut self,
-        reports: &[ReceivedReport],
-        running: &Transaction,
-        now: Instant,
-    ) -> Option<PeerName> {
-        let found =
-            unexpected_master(reports, running).filter(|found| !is_handed_over(found, reports, running));
-        if let Some(found) = &found
-            && is_appointed(found, reports)
-            && !running.is_moving_master()
-        {
-            return Some(found.clone());
-        }
-        match (&self.since, found) {
-            (Some((before, since)), Some(found)) if *before == found => {
-                (now.duration_since(*since) >= ADOPTED_AFTER).then_some(found)
-            }
-            (_, found) => {
-                self.since = found.map(|found| (found, now));
-                None
-            }
-        }
-    }
-}
-
-/// Returns whether a sidecar has moved the role to this node and still completes that step: clients may be led to the old master
-/// until then, whose store must not be stopped yet.
-fn is_handed_over(to: &PeerName, reports: &[ReceivedReport], running: &Transaction) -> bool {
-    let mut moves = running.unfinished().filter(|action| action.new_master.as_ref() == Some(to));
-    moves.any(|action| {
-        let mut own = reports.iter().filter(|received| received.is_fresh && received.node == action.node);
-        own.any(|received| {
-            let answers = received.report.store.as_ref().is_some_and(|store| store.error.is_none());
-            answers && received.report.follows.as_ref() == Some(to)
-        })
-    })
-}
-
-/// Returns whether the newest decision of a manager has made this node master.
-fn is_appointed(node: &PeerName, reports: &[ReceivedReport]) -> bool {
-    let epoch = |received: &ReceivedReport| received.report.store.as_ref()?.appointed;
-    let newest = reports.iter().filter(|received| received.is_fresh).max_by_key(|received| epoch(received));
-    newest.is_some_and(|received| received.node == *node && epoch(received).is_some())
-}
-
-/// Returns the only node that reports to be master, unless it is the agreed one.
-fn unexpected_master(reports: &[ReceivedReport], running: &Transaction) -> Option<PeerName> {
-    let agreed = running.topology.master()?;
-    let mut masters = reports.iter().filter(|received| {
-        let store = received.report.store.as_ref();
-        let is_master = store.is_some_and(|store| store.error.is_none() && store.is_master);
-        received.is_fresh && is_master && running.topology.members.contains_key(&received.node)
-    });
-    let first = masters.next()?;
-    (masters.next().is_none() && first.node != *agreed).then(|| first.node.clone())
 }
 
 #[cfg(test)]
@@ -506,32 +419,5 @@ mod tests {
         let further = changed(|n1, n2| (store(n1).offset, store(n2).offset) = (2000, 1900));
         let state = State::default();
         assert!(!differ(&observe(&all(), &state), &observe(&further, &state)));
-    }
-
-    #[test]
-    fn an_unexpected_master_is_adopted_after_a_while() {
-        let state = running();
-        let running = state.running().unwrap();
-        let failed_over = changed(|n1, n2| (store(n1).is_master, store(n2).is_master) = (false, true));
-        let two = changed(|_, n2| store(n2).is_master = true);
-        let (mut unexpected, start) = (UnexpectedMaster::default(), Instant::now());
-        let at = |s| start + Duration::from_secs(s);
-        assert_eq!(unexpected.adopt(&failed_over, running, at(0)), None);
-        assert_eq!(unexpected.adopt(&failed_over, running, at(9)), None);
-        assert_eq!(unexpected.adopt(&failed_over, running, at(10)), Some("n2".into()));
-        let appointed = changed(|n1, n2| {
-            (store(n1).is_master, store(n2).is_master) = (false, true);
-            (store(n1).appointed, store(n2).appointed) = (Some(3), Some(4));
-        });
-        assert_eq!(UnexpectedMaster::default().adopt(&appointed, running, at(0)), Some("n2".into()));
-        let outdated = changed(|n1, n2| {
-            (store(n1).is_master, store(n2).is_master) = (false, true);
-            (store(n1).appointed, store(n2).appointed) = (Some(5), Some(4));
-        });
-        assert_eq!(UnexpectedMaster::default().adopt(&outdated, running, at(0)), None);
-        // Two masters at once start the time again.
-        assert_eq!(unexpected.adopt(&two, running, at(11)), None);
-        assert_eq!(unexpected.adopt(&failed_over, running, at(12)), None);
-        assert_eq!(unexpected.adopt(&all(), running, at(100)), None);
     }
 }

@@ -9,16 +9,13 @@
 //! | [`preflight`], [`gates`], `switchover`, `finalize` | the other steps |
 //! | `start_check` | checks that a release would start, before the store is stopped for it |
 //! | `old_store` | remembers the old store's files and the rights of its users |
-//! | `switchover_record` | remembers to which node the master's role may have moved |
+//! | `switchover_record` | remembers the successor of an unfenced switchover |
 //! | `report` | polls the store, reports to the leader, and registers changes |
 //! | `problems` | what the sidecars report to each other for `segue upgrade explain` |
 //! | `leader` | turns the reports into a topology and proposes it |
-//! | `follow` | makes this node's store follow the agreed master |
+//! | `roles` | corrects the roles of the servers, as `segue_upgrade::roles` decides |
 //! | `followers` | keeps a server running until the other replicas receive the master's stream |
-//! | `lasting` | measures for how long something has been true |
 //! | `outages` | measures how long clients could not write because a master was down |
-//! | `masterless` | finds a master where the agreed one came back as a secondary |
-//! | `circle` | does so after the upgrade, if the stores follow each other |
 //! | `master_moved` | runs the operator's hook when this node's store has become master, and waits for that of another node |
 //! | `apply`, `translation` | apply the agreed release and translation to the relay |
 //! | `shards` | the shards of a cluster, and the steps that are different there |
@@ -33,22 +30,18 @@
 //! Internal crate. It may depend on every crate of the core except `ops`, but on no server family.
 
 mod apply;
-mod circle;
 pub mod clock;
 pub mod control;
 pub mod environment;
 mod executor;
 mod finalize;
-mod follow;
 mod followers;
 pub mod gates;
-mod lasting;
 mod leader;
 mod legacy;
 pub mod loss_counter;
 mod managers;
 mod master_moved;
-mod masterless;
 pub mod metrics;
 mod old_store;
 mod outages;
@@ -56,6 +49,7 @@ pub mod preflight;
 mod problems;
 pub mod rehearsal;
 mod report;
+mod roles;
 mod shards;
 mod start_check;
 mod steps;
@@ -89,24 +83,21 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
-use circle::KnownCircle;
 use clock::{Clock, UpgradeClock};
 use environment::Environment;
 use finalize::Reconnecting;
-use follow::SeenEnd;
-use lasting::Lasting;
 pub use legacy::AgentOptions;
 use loss_counter::LossCounters;
 use master_moved::NewMasterRecord;
-use masterless::Masterless;
 pub use metrics::Metrics;
 use problems::RecentChanges;
 use report::NodeReport;
+use roles::{Observation, RoleReport};
 use shards::KnownShards;
 use switchover_record::SwitchoverRecord;
 
 /// Time between two polls of this node's store, and between two checks of the agreed state.
-const PERIOD: Duration = Duration::from_secs(1);
+const PERIOD: Duration = segue_upgrade::roles::TIMERS.poll;
 
 /// Everything that an [`Agent`] needs from the rest of the sidecar.
 #[doc(hidden)]
@@ -136,8 +127,9 @@ pub struct Agent {
     metrics: Metrics,
     /// Newest report of this node.
     own_report: watch::Sender<Option<Arc<NodeReport>>>,
-    /// Held while this node's store is told to follow a master, so that its lost writes are counted once.
-    following: Mutex<()>,
+    /// The newest poll of this node's store and its master.
+    polls: watch::Sender<Option<Arc<Observation>>>,
+    role_report: SyncMutex<RoleReport>,
     /// Wakes the task that polls this node's store.
     poll_now: Notify,
     /// True once the agreed state that is known here is no older than this process.
@@ -146,10 +138,6 @@ pub struct Agent {
     hook_ended_at: SyncMutex<Option<Instant>>,
     /// True if this node's store was found to be a master beside the agreed one since its start hook ran.
     was_second_master: AtomicBool,
-    masterless: Masterless,
-    circle: KnownCircle,
-    seen_end: SeenEnd,
-    unagreed_master: Lasting,
     recent: RecentChanges,
     upgrade_clock: UpgradeClock,
     new_master: NewMasterRecord,
@@ -175,15 +163,12 @@ impl Agent {
             driver,
             search_path,
             own_report: watch::Sender::new(None),
-            following: Mutex::default(),
+            polls: watch::Sender::new(None),
+            role_report: SyncMutex::default(),
             poll_now: Notify::new(),
             is_current: AtomicBool::new(false),
             hook_ended_at: SyncMutex::default(),
             was_second_master: AtomicBool::new(false),
-            masterless: Masterless::default(),
-            circle: KnownCircle::default(),
-            seen_end: SeenEnd::default(),
-            unagreed_master: Lasting::default(),
             recent: RecentChanges::default(),
             upgrade_clock: UpgradeClock::default(),
             new_master: NewMasterRecord::open(&config.state.dir),
@@ -215,7 +200,7 @@ impl Agent {
             Box::pin(report::report_loop(self.clone())),
             Box::pin(report::watch_store(self.clone())),
             Box::pin(report::register_loop(self.clone())),
-            Box::pin(report::fetch_loop(self.clone())),
+            Box::pin(roles::run(self.clone())),
             Box::pin(leader::run(self.clone())),
             Box::pin(master_moved::run(self.clone())),
             Box::pin(executor::run(self.clone())),

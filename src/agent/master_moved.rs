@@ -8,7 +8,6 @@
 //! Until the hook has succeeded, clients may be led to the old master. So the upgrade stops no store of the cluster meanwhile.
 
 use std::{
-    net::SocketAddr,
     path::{Path, PathBuf},
     sync::Arc,
     time::{Duration, Instant},
@@ -16,7 +15,7 @@ use std::{
 
 use async_trait::async_trait;
 use segue_api::upgrade::NodeProblem;
-use segue_base::{atomic_file, net};
+use segue_base::atomic_file;
 use segue_config::{
     StoreAddress,
     hook::{Hook, Placeholder},
@@ -24,6 +23,7 @@ use segue_config::{
 use segue_store::{
     cause::{Cause, StepError},
     driver::{RoleListener, StoreStatus},
+    switchover::reachable_from,
 };
 use segue_upgrade::transaction::Phase;
 use serde::{Deserialize, Serialize};
@@ -301,16 +301,6 @@ impl Agent {
         };
         Some(Cause::ClientsMisled { master: master.clone(), why })
     }
-}
-
-/// Returns the address at which others reach this node's store: a loopback address is replaced by the one that this host uses
-/// towards the old master.
-fn reachable_from(own: &StoreAddress, old: Option<&StoreAddress>) -> StoreAddress {
-    let is_loopback =
-        own.socket_addr().is_some_and(|own| own.ip().is_loopback()) || own.host() == "localhost";
-    let towards = old.and_then(StoreAddress::socket_addr).filter(|_| is_loopback);
-    let source = towards.and_then(|old| net::source_ip(old).ok());
-    source.map_or_else(|| own.clone(), |ip| SocketAddr::new(ip, own.port()).into())
 }
 
 #[cfg(test)]

@@ -110,10 +110,11 @@ impl Agent {
             peer: Some(peer.id.to_string()),
             detail: format!("[[peer]] {} has no dial", peer.id),
         });
-        misled
+        let no_master = self.role_report.lock().problem.clone();
+        no_master
             .into_iter()
+            .chain(misled)
             .chain(foreign_orders)
-            .chain(self.masterless.problem())
             .chain(refused)
             .chain(undialled)
             .take(PROBLEMS_MAX)
@@ -151,7 +152,7 @@ impl Agent {
 }
 
 /// Returns the node to which an address leads: its store, or a link to it.
-fn node_at(config: &Config, address: &StoreAddress) -> Option<PeerName> {
+pub fn node_at(config: &Config, address: &StoreAddress) -> Option<PeerName> {
     if let Some(peer) = config.peer_at(address) {
         return Some(peer.id.clone());
     }

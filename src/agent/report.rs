@@ -1,14 +1,14 @@
 //! Status reports: polls this node's store, reports to the leader, and registers changes in the agreed state.
 
 use std::{
-    collections::BTreeSet,
+    collections::BTreeMap,
     sync::{Arc, atomic::Ordering::Relaxed},
     time::{Duration, Instant},
 };
 
 use bytes::Bytes;
 use segue_api::upgrade::{NodeProblem, RehearsalStatus};
-use segue_config::{Config, StoreAddress};
+
 use segue_consensus as consensus;
 use segue_core::PeerName;
 use segue_store::{
@@ -18,11 +18,17 @@ use segue_store::{
 };
 use segue_upgrade::{
     format,
+    roles::TIMERS,
     state::{Entry, EntryResponse, NodeRecord, State},
 };
 use serde::{Deserialize, Serialize};
 
-use super::{Agent, PERIOD, follow, loss_counter::Count, rehearsal};
+use super::{
+    Agent, PERIOD,
+    loss_counter::Count,
+    rehearsal,
+    roles::{self, Observation},
+};
 
 /// Shortest time between two entries that only tell whether the node is in sync, because a node near the limit would
 /// otherwise cause an entry every second.
@@ -30,8 +36,7 @@ const REGISTER_PERIOD: Duration = Duration::from_secs(5);
 /// Time between two polls of a store that is down while an upgrade runs. If it comes back as a second master, it accepts
 /// writes until a poll notices it.
 const RETURN_PERIOD: Duration = Duration::from_millis(20);
-/// Time limit for the status of a store. A report that waited longer for a silent store would reach the leader too late.
-pub const STATUS_TIME_MAX: Duration = Duration::from_secs(1);
+
 /// Time after which a report is repeated although nothing has changed and no transaction runs. It is long, because an etcd
 /// keeps every report.
 pub const IDLE_PERIOD: Duration = Duration::from_secs(10);
@@ -39,14 +44,14 @@ pub const IDLE_PERIOD: Duration = Duration::from_secs(10);
 /// Largest age of a fresh report. Reports come every second, so a node whose report is older counts as unreachable.
 pub const REPORT_AGE_MAX: Duration = Duration::from_secs(5);
 
-/// Polls this node's store every second, publishes the report, and makes the store follow the agreed master.
+/// Polls this node's store every second, and publishes the result.
 pub async fn report_loop(agent: Arc<Agent>) {
     let mut last_store = StoreReport::default();
     let mut published: Option<(Arc<NodeReport>, Instant)> = None;
     loop {
         agent.note_changes();
-        agent.seen_end.note(&agent.state(), agent.clock.now());
-        let (report, status) = agent.poll(&last_store).await;
+
+        let report = agent.poll(&last_store).await;
         if let Some(store) = &report.store {
             last_store = store.clone();
         }
@@ -55,7 +60,7 @@ pub async fn report_loop(agent: Arc<Agent>) {
             agent.clock.since(*at) < IDLE_PERIOD && !report.differs_from(before, agent.lag_bytes_max())
         };
         // Without a master, nobody can wait for the next idle report.
-        let is_urgent = agent.state().running().is_some() || agent.circle.is_urgent();
+        let is_urgent = agent.state().running().is_some() || agent.role_report.lock().is_urgent;
         if is_urgent || !published.as_ref().is_some_and(is_current) {
             match serde_json::to_vec(&*report) {
                 Ok(body) => agent.consensus.publish_report(Bytes::from(body)),
@@ -66,9 +71,7 @@ pub async fn report_loop(agent: Arc<Agent>) {
             published = Some((report.clone(), agent.clock.now()));
         }
         agent.own_report.send_replace(Some(report.clone()));
-        if let Some(status) = &status {
-            follow::follow_agreed(&agent, status).await;
-        }
+
         if let (Some(driver), Some(store)) = (&agent.driver, &report.store) {
             let refuses_writes = store.is_master && agent.refuses_writes(&**driver).await;
             let shard = agent.shards.number_of(&agent.node);
@@ -83,7 +86,7 @@ pub async fn watch_store(agent: Arc<Agent>) {
     let Some(driver) = &agent.driver else { return };
     loop {
         while !matches!(
-            agent.clock.timeout(STATUS_TIME_MAX, driver.status()).await,
+            agent.clock.timeout(TIMERS.probe, driver.status()).await,
             Some(Ok(StoreStatus { loading: false, .. }))
         ) {
             let is_upgrading = agent.state().running().is_some();
@@ -120,33 +123,9 @@ pub async fn register_loop(agent: Arc<Agent>) {
     }
 }
 
-/// Fetches the reports by which this node finds and ends a circle of stores after an upgrade: those of the secondaries on the
-/// way to its master, and all of them while there is a circle.
-pub async fn fetch_loop(agent: Arc<Agent>) {
-    loop {
-        agent.clock.sleep(PERIOD).await;
-        let state = agent.state();
-        if state.transaction.is_none() || state.running().is_some() {
-            continue;
-        }
-        if agent.circle.is_urgent() {
-            agent.consensus.fetch_reports(None).await;
-            continue;
-        }
-        let is_master = |node: &PeerName| state.nodes.get(node).is_some_and(|node| node.master == Some(true));
-        let mut next = agent.own_report.borrow().as_ref().and_then(|report| report.follows.clone());
-        let mut passed = BTreeSet::new();
-        while let Some(node) = next.filter(|node| !is_master(node) && passed.insert(node.clone())) {
-            agent.consensus.fetch_reports(Some(&node)).await;
-            let raw = agent.consensus.reports().into_iter().find(|raw| raw.node == node);
-            next = raw.and_then(|raw| ReceivedReport::parse(&raw, REPORT_AGE_MAX)?.report.follows);
-        }
-    }
-}
-
 impl Agent {
-    /// Returns a new report, and the status of this node's store if it answered.
-    async fn poll(&self, last_store: &StoreReport) -> (NodeReport, Option<StoreStatus>) {
+    /// Returns a new report.
+    async fn poll(&self, last_store: &StoreReport) -> NodeReport {
         let state = self.state();
         let [Count { transaction, count: losses }, Count { count: rollback_only, .. }] =
             self.count_losses(&state);
@@ -163,11 +142,11 @@ impl Agent {
         let sidecar = format::own_version();
         let follows = status.as_ref().and_then(|status| self.followed_node(status));
         let problems = self.problems(status.as_ref());
-        let ended_circle = self.circle.has_ended();
+        let ended_circle = self.role_report.lock().has_ended_ring;
         let lacking = self.environment.lacking();
         // Whoever asks this node for it gets a line in the log if the file is unreadable.
         let rehearsal = rehearsal::read(&self.config().state.dir).ok().flatten();
-        let report = NodeReport {
+        NodeReport {
             sidecar,
             store,
             transaction,
@@ -178,8 +157,7 @@ impl Agent {
             problems,
             lacking,
             rehearsal,
-        };
-        (report, status)
+        }
     }
 
     /// Returns the losses of this node since the transaction began, and those among them that only a rollback causes.
@@ -206,7 +184,7 @@ impl Agent {
 
     /// Returns whether this node's store, which is a master, refuses writes. Logs the reason, which the metrics don't have.
     async fn refuses_writes(&self, driver: &dyn Store) -> bool {
-        let asked = self.clock.timeout(STATUS_TIME_MAX, driver.write_refusal()).await;
+        let asked = self.clock.timeout(TIMERS.probe, driver.write_refusal()).await;
         let Some(reason) = asked.and_then(Result::ok).flatten() else { return false };
         // A sidecar that moves the master's role may block writes by the same settings.
         let is_moving = self.state().running().is_some_and(|running| running.is_moving_master());
@@ -220,7 +198,7 @@ impl Agent {
     async fn poll_store(
         &self,
         driver: &dyn Store,
-        state: &State,
+        state: &Arc<State>,
         last: &StoreReport,
     ) -> (StoreReport, Option<StoreStatus>) {
         let config = self.config();
@@ -229,16 +207,26 @@ impl Agent {
             number: config.node.number,
             ..last.clone()
         };
+        let (at, mut servers, mut master) = (self.clock.uptime(), BTreeMap::new(), None);
         // The master is asked first, so that this node's store does not seem to be behind when it is not.
-        let master = match self.master_of(state, &config) {
-            Some(master) => {
-                self.clock.timeout(STATUS_TIME_MAX, driver.status_of(&master)).await.and_then(Result::ok)
-            }
-            None => None,
-        };
-        match self.clock.timeout(STATUS_TIME_MAX, driver.status()).await {
+        if let Some(peer) = self.master_of(state).and_then(|master| config.peer(&master)) {
+            master =
+                self.clock.timeout(TIMERS.probe, driver.status_of(&peer.store)).await.and_then(Result::ok);
+            servers.insert(peer.id.clone(), master.clone());
+        }
+        let own = self.clock.timeout(TIMERS.probe, driver.status()).await;
+        servers.insert(self.node.clone(), own.clone().and_then(Result::ok));
+        let (state, verdict) = (state.clone(), roles::heard(driver));
+        self.polls.send_replace(Some(Arc::new(Observation {
+            state,
+            servers,
+            verdict,
+            is_complete: false,
+            at,
+        })));
+        match own {
             None => {
-                let error = format!("no answer within {STATUS_TIME_MAX:?}");
+                let error = format!("no answer within {:?}", TIMERS.probe);
                 (StoreReport { error: Some(error), ..report }, None)
             }
             Some(Err(error)) => (StoreReport { error: Some(error.to_string()), ..report }, None),
@@ -264,18 +252,17 @@ impl Agent {
         }
     }
 
-    /// Returns the address of the store that this node's is to follow: the transaction's master, or the registered one
+    /// Returns the node that this one's store is to follow: the transaction's master, or the registered one
     /// while no transaction runs.
-    fn master_of(&self, state: &State, config: &Config) -> Option<StoreAddress> {
+    fn master_of(&self, state: &State) -> Option<PeerName> {
         let registered = || {
             let mut masters = state.nodes.values().filter(|node| node.master == Some(true));
             masters.next().map(|node| node.node.clone())
         };
-        let master = match state.running() {
-            Some(running) => running.topology.master_of(&self.node)?.clone(),
-            None => self.shards.master_of(&self.node).or_else(registered)?,
-        };
-        Some(config.peer(&master)?.store.clone())
+        match state.running() {
+            Some(running) => running.topology.master_of(&self.node).cloned(),
+            None => self.shards.master_of(&self.node).or_else(registered),
+        }
     }
 
     fn record(&self, report: &NodeReport) -> NodeRecord {

@@ -47,8 +47,7 @@ pub struct StepRun<'a> {
     stop_prepared: bool,
     /// Number of polls in a row that the store didn't answer.
     failed_polls: u32,
-    /// Longest pause of writes that was measured.
-    pub write_pause: Option<Duration>,
+
     /// Number of tries that have paused writes without moving the master's role.
     pub vain_pauses: u32,
 }
@@ -61,7 +60,7 @@ impl<'a> StepRun<'a> {
             hook_done: false,
             stop_prepared: false,
             failed_polls: 0,
-            write_pause: None,
+
             vain_pauses: 0,
         }
     }
@@ -87,14 +86,14 @@ impl Agent {
             self.prepare_stop(context, &own, run).await?;
             run.stop_prepared = true;
         }
+        if !run.hook_done && context.transaction.topology.is_master(&self.node) && !self.keeps_role(context) {
+            return Err(StepError::Failed(Cause::StillMaster(self.node.clone())));
+        }
         match context.driver.status().await {
-            Ok(own) if own.is_master && !self.keeps_role(context) => {
-                return Err(StepError::Failed(Cause::StillMaster(self.node.clone())));
-            }
             Ok(own) if own.is_saving && self.is_early(run.action, context) => {
                 return Err(StepError::not_yet("the store has to write its data out before it can stop"));
             }
-            Ok(own) if !run.hook_done => {
+            Ok(_) if !run.hook_done => {
                 // Without its store, the manager would have to find out by itself where clients can write.
                 if let Some(manager) = context.driver.managers().known().iter().find(|m| m.names_own_store) {
                     return Err(StepError::NotYet(Cause::ManagerBehind {
@@ -109,7 +108,13 @@ impl Agent {
                 }
                 self.check_shards(context, run.action.step).await?;
                 self.await_master_moved(context, run).await?;
-                self.await_followers(context, run, &own).await?;
+                // The roles are checked last, because the hook must not run on outdated ones.
+                let observed_at = self.clock.uptime();
+                self.await_followers(context, run).await?;
+                if context.driver.status().await?.is_master && !self.keeps_role(context) {
+                    return Err(StepError::NotYet(Cause::UnagreedMaster));
+                }
+                self.check_lease(observed_at)?;
             }
             // An error is expected where the store is down already.
             Ok(_) | Err(_) => {}
@@ -142,7 +147,7 @@ impl Agent {
         }
         self.run_once(&context.upgrade.hooks.start, context, run).await?;
         let own = self.check_started(context, run).await?;
-        self.follow_master(context, &own).await?;
+        self.check_replica(context, &own).await?;
         let generation = self.target_generation(&context.transaction);
         self.check_release(context, &own, generation)?;
         // A cluster decides itself which node is master, and lets no second one accept writes.
@@ -154,8 +159,7 @@ impl Agent {
         else {
             return Ok(());
         };
-        // The task that polls the store may have demoted it before this step asked for its status.
-        if !(own.is_master || self.was_second_master.load(Relaxed)) {
+        if !self.was_second_master.load(Relaxed) {
             return Ok(());
         }
         let cause = Cause::SecondMaster { master: master.clone() };
@@ -187,15 +191,14 @@ impl Agent {
                 _ => Ok(()),
             };
         }
-        // A manager may have promoted this server. `follow_agreed` rules that out before it demotes one.
-        if !own.is_master || context.driver.managers().known().is_empty() {
-            self.follow_master(context, &own).await?;
-        }
-        let own = context.driver.status().await?;
+        self.check_replica(context, &own).await?;
         if own.loading {
             return Err(StepError::NotYet(Cause::Loading));
         }
-        if own.is_master || !own.link_up {
+        let dial = context.transaction.topology.master_of(&self.node).and_then(|master| self.dial(master));
+        let is_direct =
+            context.transaction.topology.has_shards() || own.follows.is_none() || own.follows == dial;
+        if own.is_master || !own.link_up || !is_direct && context.driver.managers().known().is_empty() {
             return Err(StepError::NotYet(Cause::Unlinked { is_starting: true }));
         }
         self.check_lag(context, &own).await
@@ -301,23 +304,18 @@ impl Agent {
         }
     }
 
-    async fn follow_master(&self, context: &StepContext, own: &StoreStatus) -> Result<(), StepError> {
-        let Some(master) = context.transaction.topology.master_of(&self.node) else {
-            return Err(StepError::not_yet("the sidecars have not agreed on a master yet"));
-        };
-        if context.transaction.topology.has_shards() {
-            return self.follow_in_shard(context, master).await;
+    /// Waits until the store is a replica, unless it is the agreed master. The role logic demotes it.
+    async fn check_replica(&self, context: &StepContext, own: &StoreStatus) -> Result<(), StepError> {
+        match context.transaction.topology.master_of(&self.node) {
+            None => Err(StepError::not_yet("the sidecars have not agreed on a master yet")),
+            Some(master) if context.transaction.topology.has_shards() => {
+                self.follow_in_shard(context, master).await
+            }
+            Some(master) if own.is_master && *master != self.node => {
+                Err(StepError::NotYet(Cause::UnagreedMaster))
+            }
+            Some(_) => Ok(()),
         }
-        let Some(dial) = self.dial(master).filter(|_| *master != self.node) else { return Ok(()) };
-        if own.is_master || own.follows.as_ref() != Some(&dial) {
-            self.follow(&*context.driver, master, &dial).await.map_err(|error| match error.into() {
-                StepError::NotYet(why) if own.loading => {
-                    StepError::NotYet(Cause::Family(Code::GateLoading, why.to_string()))
-                }
-                error => error,
-            })?;
-        }
-        Ok(())
     }
 
     /// Runs the step's hook, unless it has succeeded in an earlier try.

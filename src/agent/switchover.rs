@@ -9,8 +9,9 @@ use segue_core::{PeerName, StreamPosition};
 use segue_store::{
     cause::{Cause, StepError},
     driver::{StoreStatus, Switchover, SwitchoverControl},
+    switchover::{Agreement, parking_address},
 };
-use segue_upgrade::{format, state::Entry, steps::Action, transaction::Transaction};
+use segue_upgrade::{authority::RoleChange, format, roles, state::Entry, steps::Action};
 
 use super::{
     Agent,
@@ -38,36 +39,32 @@ impl Agent {
         }
         self.yield_leadership().await;
         let StepContext { driver, upgrade, transaction } = context;
-        let own = driver.status().await?;
-        if self.yield_role(&**driver, transaction, &own).await? {
-            return Err(StepError::not_yet(
-                "the store was restarted as a master; it now replicates from the new master",
-            ));
-        }
-        // An interrupted move must go on, also if this fails: there may be no master.
-        if own.is_master {
+        let is_committed = transaction.topology.is_master(target);
+        let own = match driver.status().await {
+            // A server that is down misleads no client.
+            Err(_) if is_committed && transaction.hold(target).is_none() => return Ok(()),
+            own => own?,
+        };
+        // The driver would fence a sidecar that is correcting the roles.
+        let is_held = transaction.hold(target).is_some() || transaction.hold(&self.node).is_some();
+        let is_continued =
+            !self.is_fenced(transaction) && own.follows.as_ref().is_none_or(|source| *source == dial);
+        let is_ready = match own.is_master {
+            _ if is_held || own.follows == Some(parking_address()) => false,
+            true => !is_committed && !driver.status_of(&store).await?.is_master,
+            false => is_continued || driver.status_of(&store).await?.is_master,
+        };
+        if !is_ready {
+            return Err(StepError::not_yet("the sidecars are correcting the roles of the servers"));
+        } else if own.is_master {
             self.check_dial(target, &dial).await.map_err(StepError::NotYet)?;
         }
-        // An earlier attempt may have moved the role to another node than this one is to.
-        if let Some(earlier) = self.switchovers.target(transaction, &self.node).filter(|to| to != target)
-            && let Some(store) = self.store_of(&earlier)
-            && driver.status_of(&store).await.is_ok_and(|status| status.is_master)
-        {
-            return Err(StepError::not_yet(format!(
-                "{earlier} is master already, but the sidecars have not agreed on that yet"
-            )));
-        }
         let switchover = Switchover { to: store, dial, pause_time_max: upgrade.pause_time_max };
-        let fence = Fence { agent: self, action, target, own, transaction, pauses: Mutex::default() };
-        let moved = driver.switch_over(&switchover, &fence).await;
-        self.tell_pauses(run, fence.pauses, moved.is_ok()).await;
+        let lease = Mutex::new(Lease { term: transaction.role_epoch().1, observed_at: None });
+        let mover = Mover { agent: self, context, action, target, own, lease, pauses: Mutex::default() };
+        let moved = driver.switch_over(&switchover, &mover).await;
+        self.tell_pauses(run, mover.pauses, moved.is_ok()).await;
         let moved = moved?;
-        if moved.had_moved && run.write_pause.is_none() {
-            run.output.push(
-                "it is not known for how long writes were paused: the sidecar was interrupted meanwhile"
-                    .to_owned(),
-            );
-        }
         run.output.extend(moved.notes);
         Ok(())
     }
@@ -95,7 +92,7 @@ impl Agent {
         for pause in pauses.into_inner() {
             let tried = if has_moved { "" } else { ", by a try that did not complete the move" };
             run.output.push(format!("writes were paused for {} ms{tried}", pause.as_millis()));
-            run.write_pause = run.write_pause.max(Some(pause));
+
             self.tell_pause(pause).await;
         }
     }
@@ -112,30 +109,91 @@ impl Agent {
     }
 }
 
-/// Lets a switchover take the first step that can't be undone only if all sidecars agree that it is still wanted.
-struct Fence<'a> {
+/// This sidecar's authority over one attempt at a switchover.
+struct Mover<'a> {
     agent: &'a Agent,
+    context: &'a StepContext,
     action: &'a Action,
     target: &'a PeerName,
     own: StoreStatus,
-    transaction: &'a Transaction,
+    lease: Mutex<Lease>,
     /// Pauses of writes that the driver has measured.
     pauses: Mutex<Vec<Duration>>,
 }
 
-#[async_trait]
-impl SwitchoverControl for Fence<'_> {
-    /// Claims the action, and records the target, because the role may have moved from now on.
-    async fn still_wanted(&self) -> bool {
-        let Self { agent, action, target, own, transaction, .. } = self;
-        if !agent.claim(action).await {
+#[derive(Clone, Copy)]
+struct Lease {
+    /// The term after this sidecar's latest change.
+    term: u64,
+    /// The host's uptime when the roles were last observed and then confirmed.
+    observed_at: Option<Duration>,
+}
+
+impl Mover<'_> {
+    /// Renews the lease if nobody else claims the role and the sidecars confirm the term, by this change or by a claim.
+    async fn renew(&self, change: Option<RoleChange>) -> bool {
+        let Self { agent, context, action, target, .. } = self;
+        let seen = agent.observe(&*context.driver, None).await;
+        if !agent.view(&seen).is_some_and(|view| roles::is_undisputed(&view, target)) {
             return false;
         }
-        let recorded = agent.switchovers.record(transaction, target, own);
+        let is_confirmed = match change {
+            Some(change) => self.change(change).await,
+            None => {
+                let is_claimed = agent.claim(action).await;
+                is_claimed
+                    && agent.state().running().is_some_and(|now| now.role_epoch().1 == self.lease.lock().term)
+            }
+        };
+        self.lease.lock().observed_at = is_confirmed.then_some(seen.at);
+        is_confirmed && agent.check_lease(seen.at).is_ok()
+    }
+
+    async fn change(&self, change: RoleChange) -> bool {
+        let term = self.lease.lock().term;
+        let is_done = self.agent.change_role(self.context.transaction.id, term, change).await;
+        self.lease.lock().term += u64::from(is_done);
+        is_done
+    }
+}
+
+#[async_trait]
+impl Agreement for Mover<'_> {
+    async fn begin(&self, run: Option<String>) -> bool {
+        self.renew(Some(RoleChange::Begin { action: self.action.id, run })).await
+    }
+
+    async fn commit(&self) -> bool {
+        self.change(RoleChange::Appoint(self.target.clone())).await
+    }
+
+    async fn end(&self, is_released: bool) {
+        let (target, own) = (self.target.clone(), self.agent.node.clone());
+        self.change(if is_released { RoleChange::Release(target) } else { RoleChange::Appoint(own) }).await;
+    }
+}
+
+#[async_trait]
+impl SwitchoverControl for Mover<'_> {
+    /// Permits an unfenced switchover, and records its target, because the role may have moved from now on.
+    async fn still_wanted(&self) -> bool {
+        if !self.renew(None).await {
+            return false;
+        }
+        let recorded = self.agent.switchovers.record(&self.context.transaction, self.target, &self.own);
         if let Err(error) = &recorded {
             tracing::error!(%error, "the master's role stays here, because the switchover can't be recorded");
         }
         recorded.is_ok()
+    }
+
+    async fn may_act(&self) -> bool {
+        let observed_at = self.lease.lock().observed_at;
+        observed_at.is_some_and(|at| self.agent.check_lease(at).is_ok()) || self.renew(None).await
+    }
+
+    fn agreement(&self) -> Option<&dyn Agreement> {
+        self.agent.is_fenced(&self.context.transaction).then_some(self)
     }
 
     fn writes_paused(&self, time: Duration) {

@@ -1,6 +1,6 @@
-//! Remembers to which node the master's role may have moved, until all sidecars agree on the new master.
+//! Remembers the successor of an unfenced switchover, which the agreed state learns only afterwards.
 //!
-//! Without it, a store that is restarted right after a switchover could come back as a second master.
+//! Without it, an old master that restarts meanwhile would keep its role, and the successor's writes would be lost.
 
 use std::{
     io,
@@ -54,12 +54,7 @@ impl SwitchoverRecord {
         Ok(())
     }
 
-    /// Returns the node that may have taken the role from `own`, while `own` is still agreed to be master.
-    pub fn target(&self, running: &Transaction, own: &PeerName) -> Option<PeerName> {
-        self.valid(running, own).map(|record| record.to)
-    }
-
-    /// Returns the same node, but only if this node's store is a master that was restarted since the switchover began. A
+    /// Returns the node that may have taken the role from `own`, if this node's store is a master that was restarted since the switchover began. A
     /// master that was not restarted has rightly taken the role back, and no other node has it then.
     pub fn target_before_restart(
         &self,
@@ -122,13 +117,15 @@ mod tests {
         let (folder, mut running, own) = (tempfile::tempdir().unwrap(), running(), "n1".into());
         let switchovers = SwitchoverRecord::open(folder.path());
         switchovers.record(&running, &"n2".into(), &status(Some("a"), true)).unwrap();
-        assert_eq!(switchovers.target(&running, &own), Some("n2".into()));
+        let target =
+            |running: &_, own: &_| switchovers.target_before_restart(running, own, &status(None, true));
+        assert_eq!(target(&running, &own), Some("n2".into()));
         running.topology.master_moves += 1;
-        assert_eq!(switchovers.target(&running, &own), None);
+        assert_eq!(target(&running, &own), None);
         running.topology.master_moves -= 1;
-        assert_eq!(switchovers.target(&running, &"n2".into()), None);
+        assert_eq!(target(&running, &"n2".into()), None);
         running.id += 1;
-        assert_eq!(switchovers.target(&running, &own), None);
+        assert_eq!(target(&running, &own), None);
     }
 
     #[test]

@@ -1,7 +1,5 @@
 //! Positions in a replication stream.
 
-use std::collections::BTreeMap;
-
 use crate::driver::StoreStatus;
 
 /// How much of a replication stream a server has applied.
@@ -58,18 +56,6 @@ impl<'a> Position<'a> {
             _ => Progress::Incomparable,
         }
     }
-
-    /// Returns the candidate with the newest data in the most common history, or the greatest of several. A server that has lost
-    /// its data starts a history of its own.
-    #[must_use]
-    pub fn newest<T: Ord>(candidates: &[(T, Self)]) -> Option<&T> {
-        let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
-        for (_, position) in candidates {
-            *counts.entry(position.history).or_default() += 1;
-        }
-        let ranked = candidates.iter().map(|(name, at)| (counts.get(at.history), at.offset, name));
-        ranked.max().map(|(.., name)| name)
-    }
 }
 
 impl StoreStatus {
@@ -88,8 +74,5 @@ mod tests {
         let behind = |history, offset| Position::new(history, offset).bytes_behind(&Position::new("a", 10));
         assert_eq!([behind("a", 7), behind("a", 12)], [3, 0].map(|bytes| Progress::Behind { bytes }));
         assert_eq!(behind("b", 7), Progress::Incomparable);
-        let candidates = [("n1", "a", 9), ("n2", "a", 7), ("n3", "b", 99)];
-        let candidates = candidates.map(|(node, history, offset)| (node, Position::new(history, offset)));
-        assert_eq!(Position::newest(&candidates), Some(&"n1"));
     }
 }

@@ -7,6 +7,7 @@ use std::{net::SocketAddr, time::Duration};
 
 use async_trait::async_trait;
 use segue_api::code::Code;
+use segue_base::net;
 use segue_config::StoreAddress;
 
 use crate::{
@@ -138,8 +139,12 @@ pub async fn run(pair: &mut dyn Pair, control: Control<'_>) -> Result<Moved, Ste
         Stage::Following => promote_unfenced(pair, control).await,
         Stage::Moved => tell(pair, control).await,
     };
-    pair.resume().await;
+    // An operator's own pause is left alone.
+    if stage != Stage::Serving || pair.paused_for().is_some() {
+        pair.resume().await;
+    }
     moved?;
+    permit(control).await?;
     Ok(Moved { had_moved: stage != Stage::Serving, ..pair.confirm().await? })
 }
 
@@ -158,8 +163,8 @@ async fn move_role(pair: &mut dyn Pair, control: Control<'_>) -> Result<(), Step
         permit(control).await
     };
     if let Err(error) = paused.await {
-        pair.resume().await;
         pair.paused_for().inspect(|time| control.writes_paused(*time));
+        pair.resume().await;
         end(agreement, true).await;
         return Err(error);
     }
@@ -269,4 +274,15 @@ fn not_wanted() -> StepError {
 
 fn left_to_sidecars() -> StepError {
     StepError::not_yet("the switchover was interrupted, and the sidecars are finishing or undoing it")
+}
+
+/// Returns the address at which others reach this node's store: a loopback address is replaced by the one that this host uses
+/// towards the old master.
+#[must_use]
+pub fn reachable_from(own: &StoreAddress, old: Option<&StoreAddress>) -> StoreAddress {
+    let is_loopback =
+        own.socket_addr().is_some_and(|own| own.ip().is_loopback()) || own.host() == "localhost";
+    let towards = old.and_then(StoreAddress::socket_addr).filter(|_| is_loopback);
+    let source = towards.and_then(|old| net::source_ip(old).ok());
+    source.map_or_else(|| own.clone(), |ip| SocketAddr::new(ip, own.port()).into())
 }

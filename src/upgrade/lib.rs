@@ -8,6 +8,8 @@
 //! | [`steps`] | the steps of a node, and the actions that ask a node to do them |
 //! | [`transaction`] | the transaction's data: phase, progress of each node, pending actions |
 //! | [`plan`] | a pure function: transaction, event and time give the next actions |
+//! | [`roles`] | a pure function: agreed state, observations and time give the next change of a role |
+//! | [`authority`] | the agreed term and the switchover that is under way |
 //! | `rollback` | returns all nodes to the old release |
 //! | `finalize` | lets all links change to the new release |
 //! | `index` | lists of nodes that save the planner a search through all of them |
@@ -30,6 +32,7 @@
     deny(clippy::disallowed_methods, clippy::disallowed_types, clippy::iter_over_hash_type)
 )]
 
+pub mod authority;
 mod finalize;
 pub mod forecast;
 pub mod format;
@@ -38,6 +41,7 @@ mod legacy;
 pub mod order;
 pub mod plan;
 pub mod request;
+pub mod roles;
 mod rollback;
 mod schedule;
 mod shards;

@@ -163,6 +163,7 @@ impl Transaction {
             steps: 0,
             barrier_open: false,
             codes: None,
+            authority: None,
         };
         let mut actions = Vec::new();
         for name in transaction.nodes.keys().cloned().collect::<Vec<_>>() {
@@ -281,15 +282,19 @@ impl Transaction {
     }
 
     /// Takes over an observed topology. A master that differs from the transaction's was made by somebody else. Its
-    /// predecessor has no role to move then, so a pending switchover is dropped.
-    fn on_topology(&mut self, mut topology: Topology) {
+    /// predecessor has no role to move then, so a pending switchover is dropped, unless this was its commit.
+    pub(super) fn on_topology(&mut self, mut topology: Topology) {
         topology.merge_losses(&self.topology);
         let is_moved = topology.masters() != self.topology.masters();
         topology.master_moves = self.topology.master_moves + u64::from(is_moved);
         self.topology = topology;
-        let Self { pending, topology, .. } = self;
+        if is_moved {
+            self.next_term();
+        }
+        let Self { pending, topology, authority, .. } = self;
+        let is_committed = |to: &PeerName| authority.is_some() && topology.is_master(to);
         pending.retain(|Pending { action, .. }| {
-            action.step != Step::MoveMaster || topology.is_master(&action.node)
+            topology.is_master(&action.node) || action.new_master.as_ref().is_none_or(is_committed)
         });
     }
 
@@ -309,6 +314,9 @@ impl Transaction {
     }
 
     fn on_action_done(&mut self, action: &Action, index: &mut Index) {
+        if action.new_master.as_ref().is_some_and(|master| !self.topology.is_master(master)) {
+            self.next_term();
+        }
         let Some(node) = self.nodes.get_mut(&action.node) else { return };
         match (action.step, action.generation, &action.new_master) {
             (Step::Notify, Some(generation), _) => {
@@ -476,6 +484,7 @@ impl Transaction {
             let before = self.phase.clone();
             self.transition(index, now, &mut actions);
             if self.phase == before {
+                self.abort_orphan();
                 return actions;
             }
         }

@@ -119,12 +119,18 @@ impl Transaction {
     }
 
     /// Returns the node that is to take the master's role from this one. A node that is in progress itself can't. One
-    /// that is on the target release already is preferred, because it need not move the role again.
+    /// that is on the target release already is preferred, because it need not move the role again. A retry keeps its
+    /// target.
     fn successor(&self, node: &PeerName, index: &Index) -> Option<&PeerName> {
-        let is_free = |name: &PeerName| {
-            name != node && self.nodes.get(name).is_some_and(|node| node.progress.is_none())
-        };
         let progress = self.nodes.get(node)?.progress?;
+        let kept = self
+            .authority()
+            .and_then(|authority| authority.target.as_ref())
+            .filter(|_| progress.attempts > 0);
+        let is_free = |name: &PeerName| {
+            let is_idle = self.nodes.get(name).is_some_and(|node| node.progress.is_none());
+            name != node && is_idle && kept.is_none_or(|kept| kept == name)
+        };
         let shard = index.shard_of(node, &self.topology);
         self.topology.elect(shard, is_free, |name| self.generation(name) == progress.to)
     }
@@ -151,6 +157,9 @@ impl Transaction {
                 // The time is over already if the node's sidecar was silent, and is asked again.
                 deadline = deadline.min(if end > now { end } else { now.after(restart.time_max) });
             }
+        }
+        if let Some(authority) = self.authority.as_mut().filter(|_| new_master.is_some()) {
+            authority.target.clone_from(&new_master);
         }
         self.steps += 1;
         self.note_code(&node, None);

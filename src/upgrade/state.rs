@@ -14,6 +14,7 @@ use segue_core::{PeerName, Release};
 use serde::{Deserialize, Serialize};
 
 use super::{
+    authority::RoleChange,
     format,
     plan::{Command, Event},
     steps::{ActionId, Outcome, Timestamp},
@@ -176,6 +177,8 @@ pub enum Entry {
     EndTranslation { begun_at_unix_s: u64 },
     /// Like `Ended`, for a reason that has a code; from format level 9 on.
     Obstructed { at: Timestamp, id: ActionId, outcome: Outcome, output: Vec<String>, code: Code },
+    /// Changes the roles unless the term has passed, even after the transaction is over; from format level 9 on.
+    Role { at: Timestamp, transaction: u64, term: u64, change: RoleChange },
 }
 
 /// Response of the state to an entry.
@@ -217,6 +220,7 @@ impl StateMachine for State {
             Entry::Obstructed { at, id, outcome, output, code } => {
                 self.end_action(id, outcome, Some(code), output, at)
             }
+            Entry::Role { at, transaction, term, change } => self.change_role(transaction, term, change, at),
             Entry::Command { at, who, command } => self.command(&who, command, at),
             Entry::Translate { at, who, change } => self.translate(at, who, change),
             Entry::EndTranslation { begun_at_unix_s } => self.end_translation(begun_at_unix_s),
@@ -329,6 +333,10 @@ impl State {
             Ok((mut transaction, _)) => {
                 transaction.ran = ran;
                 transaction.codes = (self.format >= format::CODES).then(Codes::default);
+                // A server stays held after its transaction.
+                let authority = self.transaction.as_ref().and_then(|last| last.authority.clone());
+                let is_fenced = self.format >= format::FENCING && !transaction.topology.has_shards();
+                transaction.authority = is_fenced.then(|| authority.unwrap_or_default());
                 self.next_transaction = id + 1;
                 self.claimed.clear();
                 if let Some(over) = self.transaction.replace(transaction) {
@@ -371,6 +379,22 @@ impl State {
             transaction.handle(event, at);
             EntryResponse::Done
         })
+    }
+
+    fn change_role(&mut self, id: u64, term: u64, change: RoleChange, at: Timestamp) -> EntryResponse {
+        let Some(transaction) = self.transaction.as_mut().filter(|transaction| transaction.id == id) else {
+            return EntryResponse::Stale;
+        };
+        let moves = transaction.topology.master_moves;
+        if !transaction.change_role(term, change) {
+            return EntryResponse::Stale;
+        }
+        if transaction.topology.master_moves != moves {
+            let master = transaction.topology.master().cloned();
+            self.journal(at, master, None, "it is the agreed master now");
+            self.apply_event(Event::Tick, at);
+        }
+        EntryResponse::Done
     }
 
     fn claim(&mut self, id: ActionId, at: Timestamp) -> EntryResponse {

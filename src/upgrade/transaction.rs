@@ -7,6 +7,7 @@ use segue_core::{PeerName, Release};
 use serde::{Deserialize, Serialize};
 
 use super::{
+    authority::Authority,
     steps::{Action, ActionId, Generation, Step, Timestamp},
     strategy::UpgradeStrategy,
     topology::Topology,
@@ -55,6 +56,8 @@ pub struct Transaction {
     /// Codes of the reasons in this transaction, if it began at a format level that has them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) codes: Option<Codes>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) authority: Option<Authority>,
 }
 
 /// The snapshot that the hook `save_snapshot` has made.

@@ -1,82 +1,340 @@
-//! Conditions that the stores must always meet.
+//! The guarantees, checked after every event.
+//!
+//! Segue must never let a second server accept writes, and never lose an acknowledged one. Every loss that the same faults cause
+//! without Segue goes through [`World::forgive`]: a crash without persistence, a manager's failover, and a server that its config
+//! file starts as a stray master.
 
-use segue::upgrade::{
-    steps::{Action, Generation, Step},
-    transaction::Phase,
-};
-use segue_core::PeerName;
+use segue_upgrade::{roles::TIMERS, steps::Generation, transaction::Phase};
 
 use crate::{
-    node::Node,
-    run::{Coverage, Run},
+    server::{Command, Role},
+    setup::PAUSE_TIME_MAX,
+    world::{Ms, World, note},
 };
 
-impl Run {
-    pub fn check(&self) -> Result<(), String> {
-        for shard in self.shards() {
-            let masters = self.nodes.iter().filter(|(_, node)| node.shard == shard && node.is_master);
-            let masters: Vec<_> = masters.collect();
-            let [(name, master)] = masters[..] else {
-                return Err(format!("there are {} masters in shard {shard:?}", masters.len()));
-            };
-            let acknowledged = self.acknowledged.get(&shard).copied().unwrap_or_default();
-            if master.writes < acknowledged {
-                let lost = acknowledged - master.writes;
-                return Err(format!("{lost} acknowledged writes lost: the master {name} does not have them"));
-            }
-            if master.finalized && !self.nodes.values().all(|node| node.installed == Generation::New) {
-                return Err("the master is finalized before all nodes are upgraded".into());
-            }
-        }
-        Ok(())
+/// Time beyond `pause_time_max` within which an uncommitted switchover must be undone.
+const RESTORE_TIME_MAX: Ms = 5000;
+/// Time after which a stray master that everybody accepts counts as the real one.
+const ACCEPTED_AFTER: Ms = 15_000;
+
+/// Things that the seeds should reach.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Seen {
+    Done,
+    RolledBack,
+    Failed,
+    Paused,
+    TakenBack,
+    LateClaim,
+    /// A master was stopped in its role.
+    Restarted,
+    /// A rollback was refused because only the new release reads the master's data.
+    NoReturn,
+    Failover,
+    ShardFailover,
+    StrayMaster,
+    StrayDemoted,
+    /// A command reached a server after its session was closed.
+    Fenced,
+    RestoredByAnother,
+    FinishedByAnother,
+    Elected,
+    ElectedAfterEnd,
+    /// A command that was sent within the lease met a failover that had begun since.
+    RaceWithManager,
+}
+
+impl Seen {
+    pub const REQUIRED: [Self; 17] = [
+        Self::Done,
+        Self::RolledBack,
+        Self::Failed,
+        Self::Paused,
+        Self::TakenBack,
+        Self::LateClaim,
+        Self::Restarted,
+        Self::NoReturn,
+        Self::Failover,
+        Self::ShardFailover,
+        Self::StrayMaster,
+        Self::StrayDemoted,
+        Self::Fenced,
+        Self::RestoredByAnother,
+        Self::FinishedByAnother,
+        Self::Elected,
+        Self::ElectedAfterEnd,
+    ];
+}
+
+/// A write and all those before it on the same server. Two servers' data can diverge.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Data {
+    write: usize,
+    pub offset: u64,
+}
+
+impl Data {
+    pub const EMPTY: Self = Self { write: 0, offset: 0 };
+}
+
+pub struct Ledger {
+    /// The predecessor of each write.
+    before: Vec<Data>,
+    histories: u32,
+    shards: Vec<Shard>,
+    /// The master of a switchover that is not committed, and the time since when the sidecars could have restored it.
+    switching: Option<(usize, Ms)>,
+    /// The node whose sidecar paused writes last.
+    mover: usize,
+    written_at: Ms,
+    pub longest_outage: Ms,
+}
+
+#[derive(Clone, Copy)]
+struct Shard {
+    /// The server that accepts writes, or did so last.
+    master: usize,
+    /// The writes that must survive.
+    kept: Data,
+}
+
+impl Ledger {
+    pub fn new(shards: usize) -> Self {
+        let shards = (0..shards).map(|master| Shard { master, kept: Data::EMPTY }).collect();
+        let before = vec![Data::EMPTY];
+        Self { before, histories: 0, shards, switching: None, mover: 0, written_at: 0, longest_outage: 0 }
     }
 
-    /// Checks that the upgrade never stops more nodes at once than the strategy allows.
-    pub fn check_order(&self, action: &Action) -> Result<(), String> {
-        if action.step != Step::Stop {
-            return Ok(());
-        }
-        let down =
-            |(name, node): &(&PeerName, &Node)| **name != action.node && !node.running && !node.crashed;
-        let shard = self.nodes.get(&action.node).and_then(|node| node.shard);
-        let in_shard =
-            self.nodes.iter().filter(down).find(|(_, node)| shard.is_some() && node.shard == shard);
-        if let Some((other, _)) = in_shard {
-            return Err(format!(
-                "{} is to be stopped although {other} of its shard is down already",
-                action.node
-            ));
-        }
-        let hosts_manager = self.nodes.get(&action.node).is_some_and(|node| node.hosts_manager);
-        let with_manager = self.nodes.iter().filter(down).find(|(_, node)| node.hosts_manager);
-        if let Some((other, _)) = with_manager.filter(|_| hosts_manager) {
-            return Err(format!(
-                "{} is to be stopped with its sentinel while that of {other} is down",
-                action.node
-            ));
-        }
-        let down = self.nodes.iter().filter(down).count();
-        if down >= self.transaction().strategy.batch {
-            return Err(format!("{} is to be stopped although {down} nodes are down already", action.node));
-        }
-        Ok(())
+    pub const fn new_history(&mut self) -> u32 {
+        self.histories += 1;
+        self.histories
     }
 
-    pub fn check_end(mut self) -> Result<Coverage, String> {
-        let all = |generation| {
-            self.nodes.values().all(|node| node.installed == generation && node.notified == generation)
+    pub fn master(&self, shard: usize) -> usize {
+        self.shards[shard].master
+    }
+
+    pub fn is_master(&self, server: usize) -> bool {
+        self.shards.iter().any(|shard| shard.master == server)
+    }
+
+    pub fn set_master(&mut self, shard: usize, master: usize) {
+        self.shards[shard].master = master;
+    }
+
+    fn common(&self, mut one: Data, mut other: Data) -> Data {
+        while one != other {
+            let later = if one.offset > other.offset { &mut one } else { &mut other };
+            *later = self.before[later.write];
+        }
+        one
+    }
+
+    /// Returns the number of acknowledged writes that these data lack.
+    fn missing(&self, shard: usize, data: Data) -> u64 {
+        let kept = self.shards[shard].kept;
+        kept.offset - self.common(kept, data).offset
+    }
+}
+
+impl World {
+    pub fn write(&mut self, at: usize) {
+        let (shard, data) = (self.servers[at].shard, self.servers[at].data);
+        self.ledger.before.push(data);
+        self.servers[at].data = Data { write: self.ledger.before.len() - 1, offset: data.offset + 1 };
+        let ledger = &mut self.ledger;
+        ledger.longest_outage = ledger.longest_outage.max(self.now - ledger.written_at);
+        (ledger.written_at, ledger.switching) = (self.now, None);
+        if self.servers[at].is_stray {
+            return;
+        }
+        match ledger.missing(shard, data) {
+            0 => ledger.shards[shard].kept = self.servers[at].data,
+            lost => self.fail(format!("{} serves without {lost} acknowledged writes", self.names[at])),
+        }
+    }
+
+    /// Accepts the loss of the writes in a server's shard that these data lack.
+    pub fn forgive(&mut self, at: usize, data: Data) {
+        let shard = self.servers[at].shard;
+        self.ledger.shards[shard].kept = self.ledger.common(self.ledger.shards[shard].kept, data);
+    }
+
+    /// Accepts what a crash without persistence loses: the master's writes that a replica lacks, or anything while no master serves.
+    pub fn lose_by_crash(&mut self, at: usize) {
+        let master = self.ledger.master(self.servers[at].shard);
+        if !self.servers[master].is_master() {
+            self.forgive(at, self.servers[at].data);
+        }
+        if master == at || !self.servers[master].is_master() {
+            for other in 0..self.servers.len() {
+                if other != at && self.servers[other].shard == self.servers[at].shard {
+                    self.forgive(at, self.servers[other].data);
+                }
+            }
+        }
+    }
+
+    /// Makes a server the real master by somebody else's decision.
+    pub fn accept(&mut self, at: usize) {
+        note!(self, "{} counts as the master", self.names[at]);
+        let shard = self.servers[at].shard;
+        for (other, server) in self.servers.iter_mut().enumerate().filter(|(_, server)| server.shard == shard)
+        {
+            server.is_stray = other != at && server.role == Role::Master;
+        }
+        self.ledger.set_master(shard, at);
+        self.forgive(at, self.servers[at].data);
+    }
+
+    /// Returns whether Sentinel began a failover so shortly before a command, or after it, that no lease could have prevented it.
+    pub fn has_raced(&mut self, sent_at: Ms) -> bool {
+        let began_at = self.sentinels.as_ref().and_then(|sentinels| sentinels.began_at);
+        let has_raced = began_at.is_some_and(|at| sent_at <= at + TIMERS.lease.as_millis() as Ms);
+        self.seen.extend(has_raced.then_some(Seen::RaceWithManager));
+        has_raced
+    }
+
+    /// Checks a command before it is executed.
+    pub fn check_command(&mut self, at: usize, command: Command, sender: usize, sent_at: Ms) {
+        let server = &self.servers[at];
+        match command {
+            Command::Pause(_) => {
+                (self.ledger.mover, self.ledger.switching) = (sender, Some((at, self.now)));
+                if server.is_stray && !self.has_other_master(at) {
+                    self.accept(at);
+                }
+            }
+            Command::Follow(_) if server.is_stray => drop(self.seen.insert(Seen::StrayDemoted)),
+            Command::Follow(master) if server.is_master() && self.ledger.is_master(at) => {
+                let lost = self.ledger.missing(server.shard, self.servers[master].data);
+                if lost > 0 && self.has_raced(sent_at) {
+                    self.forgive(at, self.servers[master].data);
+                } else if lost > 0 {
+                    self.fail(format!("{} is demoted with {lost} writes that only it has", self.names[at]));
+                }
+            }
+            _ => {}
+        }
+    }
+
+    /// Notes that a command has let a server accept writes.
+    pub fn opened_by_segue(&mut self, at: usize, sender: usize, sent_at: Ms) {
+        let (shard, before) = (self.servers[at].shard, self.ledger.master(self.servers[at].shard));
+        if self.sentinels.as_ref().is_some_and(|sentinels| sentinels.has_promoted(before))
+            && before != at
+            && self.servers[before].is_master()
+            && self.has_raced(sent_at)
+        {
+            self.servers[at].is_stray = true;
+            return;
+        }
+        let is_over = self.transaction().is_some_and(|transaction| transaction.phase.is_over());
+        let by_another = if before == at { Seen::RestoredByAnother } else { Seen::FinishedByAnother };
+        self.seen.extend(
+            match self.servers.iter().any(|server| server.role == Role::Parked)
+                || self.ledger.switching.is_some()
+            {
+                true => (sender != self.ledger.mover).then_some(by_another),
+                false if self.setup.shape.shards > 1 => None,
+                false => Some(if is_over { Seen::ElectedAfterEnd } else { Seen::Elected }),
+            },
+        );
+        self.ledger.set_master(shard, at);
+    }
+
+    fn has_other_master(&self, at: usize) -> bool {
+        let is_real = |other: usize| {
+            self.servers[other].is_master()
+                && !self.servers[other].is_stray
+                && self.servers[other].paused_until != Ms::MAX
         };
-        match &self.transaction().phase.clone() {
-            Phase::Done if all(Generation::New) => self.coverage.done += 1,
-            Phase::RolledBack { .. } if all(Generation::Old) => self.coverage.rolled_back += 1,
-            Phase::Failed { .. } if all(Generation::Old) => self.coverage.failed += 1,
-            phase => {
-                return Err(format!(
-                    "the upgrade ended in phase {phase:?} with these nodes: {:#?}",
-                    self.nodes
-                ));
+        (0..self.servers.len())
+            .any(|other| other != at && self.servers[other].shard == self.servers[at].shard && is_real(other))
+    }
+
+    pub fn check(&mut self) {
+        for at in 0..self.servers.len() {
+            let server = &self.servers[at];
+            if !server.is_master() || server.paused_until == Ms::MAX {
+                continue;
+            }
+            if !server.is_stray && self.has_other_master(at) {
+                self.fail(format!("{} and another server both accept writes", self.names[at]));
+            } else if server.is_stray
+                && self.now > server.role_since + ACCEPTED_AFTER
+                && self.is_agreed(at)
+                && !self.has_other_master(at)
+            {
+                self.accept(at);
             }
         }
-        Ok(self.coverage)
+        if let Some((from, since)) = self.ledger.switching {
+            if !self.could_restore(from) {
+                self.ledger.switching = Some((from, self.now));
+            } else if self.now > since + PAUSE_TIME_MAX + RESTORE_TIME_MAX {
+                self.fail(format!("{} is healthy and still accepts no writes", self.names[from]));
+            }
+        }
+    }
+
+    /// Returns whether the old master of an uncommitted switchover and a majority of the sidecars are healthy.
+    fn could_restore(&self, from: usize) -> bool {
+        let is_able = |node: usize| {
+            self.is_in_mesh(node) && self.servers[node].answers(self.now) && self.connects(node, from)
+        };
+        let server = &self.servers[from];
+        self.setup.is_fenced()
+            && self.is_agreed(from)
+            && server.answers(self.now)
+            && !matches!(server.role, Role::ReplicaOf(_))
+            && self.ledger.is_master(from)
+            && self.mesh.leader.is_some()
+            && self.faults.delayed_until <= self.now
+            && self.sentinels.as_ref().is_none_or(|sentinels| !sentinels.is_busy() && !self.is_isolated(from))
+            && (0..self.servers.len()).any(is_able)
+    }
+
+    /// Checks that the upgrade stops no more servers at once than the strategy allows.
+    pub fn check_stop(&mut self, at: usize) {
+        let strategy = &self.setup.strategy;
+        let is_down = |other: &usize| {
+            *other != at && !self.servers[*other].is_running && !self.servers[*other].is_crashed
+        };
+        let down: Vec<_> = (0..self.servers.len()).filter(is_down).collect();
+        let shares_shard = |other: &usize| {
+            self.setup.shape.shards > 1 && self.servers[*other].shard == self.servers[at].shard
+        };
+        let shares_sentinels = |other: &usize| self.hosts_sentinel(*other) && self.hosts_sentinel(at);
+        if down.len() >= strategy.batch
+            || down.iter().any(|other| shares_shard(other) || shares_sentinels(other))
+        {
+            self.fail(format!("{} is stopped while the servers at {down:?} are down", self.names[at]));
+        } else if self.servers[at].is_master() && strategy.master_restart.is_some() {
+            self.seen.insert(Seen::Restarted);
+        }
+    }
+
+    /// Returns whether every shard has a master that accepts writes, and replicas that receive them.
+    pub fn is_healthy(&self) -> bool {
+        let is_well = |(at, server): (usize, &crate::server::Server)| match server.role {
+            // Without an upgrade, a stray master is the operator's business.
+            Role::Master => server.is_writable(self.now) && (server.is_stray || self.ledger.is_master(at)),
+            Role::ReplicaOf(_) => server.is_linked && server.paused_until <= self.now,
+            Role::Parked => false,
+        };
+        self.servers.iter().enumerate().all(is_well)
+    }
+
+    pub fn check_end(&mut self) {
+        let all_run = |generation| self.servers.iter().all(|server| server.installed == generation);
+        let phase = &self.transaction().unwrap().phase;
+        let seen = match phase {
+            Phase::Done if all_run(Generation::New) => Seen::Done,
+            Phase::RolledBack { .. } if all_run(Generation::Old) => Seen::RolledBack,
+            Phase::Failed { .. } if all_run(Generation::Old) => Seen::Failed,
+            _ => return self.fail(format!("the upgrade ended in {phase:?} with {:?}", self.servers)),
+        };
+        self.seen.insert(seen);
     }
 }

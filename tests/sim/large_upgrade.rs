@@ -7,23 +7,20 @@ use std::{
 };
 
 use rustix::time::{ClockId, clock_gettime};
-use segue::{
-    agent::control::{NodeReport, Observer, ReceivedReport, Round, StoreReport, would_tick},
-    consensus::{ConsensusStatus, StateMachine},
-    stores::driver::Shard,
-    upgrade::{
-        format,
-        plan::Command,
-        state::{Entry, EntryResponse, NodeRecord, State},
-        status,
-        steps::{Action, Generation, Outcome, Step, Timestamp},
-        strategy::UpgradeStrategy,
-    },
-};
+use segue_agent::control::{NodeReport, Observer, ReceivedReport, Round, StoreReport, would_tick};
+use segue_consensus::{ConsensusStatus, StateMachine};
 use segue_core::PeerName;
+use segue_store::driver::Shard;
+use segue_upgrade::{
+    format,
+    plan::Command,
+    state::{Entry, EntryResponse, NodeRecord, State},
+    status,
+    steps::{Action, Generation, Outcome, Step, Timestamp},
+    strategy::UpgradeStrategy,
+    topology::{NodeView, Role, Topology},
+};
 use serde::Serialize;
-
-use crate::{node::Node, start::topology};
 
 const BATCH: usize = 8;
 const STEP_MS: u64 = 250;
@@ -144,6 +141,15 @@ impl Cost {
 }
 
 #[derive(Clone)]
+struct Node {
+    installed: Generation,
+    running: bool,
+    is_master: bool,
+    shard: Option<u32>,
+    finalized: bool,
+}
+
+#[derive(Clone)]
 struct Cluster {
     nodes: BTreeMap<PeerName, Node>,
     state: State,
@@ -157,11 +163,36 @@ impl Cluster {
     fn start(count: u32, has_shards: bool) -> Self {
         let masters = if has_shards { count / 3 } else { 1 };
         let node = |number: u32| {
-            let node = Node::new(number < masters, has_shards.then_some(number % masters + 1));
+            let node = Node {
+                installed: Generation::Old,
+                running: true,
+                is_master: number < masters,
+                shard: has_shards.then_some(number % masters + 1),
+                finalized: false,
+            };
             (format!("store-{:04}", number + 1).into(), node)
         };
         let nodes: BTreeMap<PeerName, _> = (0..count).map(node).collect();
-        let topology = topology(&nodes, START_MS, 0);
+        let view = |(number, (name, node)): (u32, (&PeerName, &Node))| {
+            let role = if node.is_master { Role::Master } else { Role::Secondary };
+            (
+                name.clone(),
+                NodeView {
+                    number,
+                    role,
+                    reachable: true,
+                    in_sync: true,
+                    offset: 0,
+                    shard: node.shard,
+                    hosts_manager: false,
+                },
+            )
+        };
+        let topology = Topology {
+            members: (0..).zip(&nodes).map(view).collect(),
+            seen_at: Timestamp(START_MS),
+            ..Topology::default()
+        };
         let mut cluster = Self {
             nodes,
             state: State::default(),
@@ -222,7 +253,13 @@ impl Cluster {
             self.register(next);
             self.agree(Entry::Paused { at: self.now, pause_ms: 10 });
         } else {
-            assert_eq!(node.carry_out(action, Some(0), None), Outcome::Done, "{action:?}");
+            assert!(action.step != Step::Stop || !node.is_master, "{action:?}");
+            match action.step {
+                Step::Stop | Step::Start => node.running = action.step == Step::Start,
+                Step::Install => node.installed = action.generation.unwrap(),
+                Step::Finalize => node.finalized = true,
+                _ => {}
+            }
         }
         if matches!(action.step, Step::MoveMaster | Step::Stop | Step::Start) {
             self.register(&action.node);

@@ -1,64 +1,191 @@
-//! Messages between the sidecars and the agreed state, which may be delayed, repeated or lost.
+//! The mesh: one agreed state, copies that lag behind it, and proposals that may take effect after their timeout.
 
-use fastrand::Rng;
-use segue::upgrade::{
-    state::{Entry, EntryResponse},
-    steps::ActionId,
-};
+use std::{sync::Arc, time::Duration};
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use segue_consensus::{Consensus, ConsensusStatus, MemberStatus, ProposeError, RawReport};
 use segue_core::PeerName;
+use segue_upgrade::state::{Entry, EntryResponse, State};
+use tokio::sync::{oneshot, watch};
 
-#[derive(Clone, Debug)]
-pub enum Message {
-    Propose {
-        by: Proposer,
-        entry: Box<Entry>,
-    },
-    /// Answer to a claim or to the result of an action.
-    Answered {
-        to: Proposer,
-        about: ActionId,
-        answer: EntryResponse,
-    },
-}
+use crate::{
+    faults::Operation,
+    world::{Handle, Ms, TICK, World},
+};
 
-/// A sidecar since its latest start. It ignores answers to what it proposed before.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Proposer {
-    pub node: PeerName,
-    pub start: u32,
-}
+const PROPOSE_TIME_MAX: Ms = 5000;
 
-#[derive(Debug, Default)]
 pub struct Mesh {
-    pub under_way: Vec<(u64, Message)>,
-    /// Inverse of the probability that a message is lost, and of the one that it is repeated. With 0, no message is.
-    pub faults_in: u32,
+    pub state: Arc<State>,
+    pub leader: Option<usize>,
+    members: Vec<Member>,
+    /// Nodes whose gate timed out. Only the operator lets them continue.
+    pub timed_out_gates: Vec<PeerName>,
 }
 
-const DELAY_MS_MAX: u64 = 400;
+struct Member {
+    name: PeerName,
+    state: watch::Sender<Arc<State>>,
+    status: watch::Sender<Arc<ConsensusStatus>>,
+    /// The leader that `status` has.
+    leader: Option<usize>,
+    report: Option<(Bytes, Ms)>,
+    cut_until: Ms,
+}
 
 impl Mesh {
-    pub fn send(&mut self, rng: &mut Rng, now: u64, message: Message) {
-        let fault = if self.faults_in == 0 { 2 } else { rng.u32(0..self.faults_in.max(3)) };
-        let copies = match fault {
-            0 => 0,
-            1 => 2,
-            _ => 1,
+    pub fn new(names: &[PeerName], format: u32) -> Self {
+        let mut state = State::default();
+        state.format = format;
+        let state = Arc::new(state);
+        let member = |name: &PeerName| Member {
+            name: name.clone(),
+            state: watch::Sender::new(state.clone()),
+            status: watch::Sender::default(),
+            leader: None,
+            report: None,
+            cut_until: 0,
         };
-        for _ in 0..copies {
-            self.under_way.push((now + rng.u64(1..DELAY_MS_MAX), message.clone()));
+        Self { members: names.iter().map(member).collect(), state, leader: None, timed_out_gates: Vec::new() }
+    }
+
+    pub fn cut(&mut self, node: usize, until: Ms) {
+        self.members[node].cut_until = until;
+    }
+
+    /// Brings a member's copy of the state up to date.
+    fn update(&self, node: usize) {
+        let copy = &self.members[node].state;
+        if !Arc::ptr_eq(&copy.borrow(), &self.state) {
+            copy.send_replace(self.state.clone());
+        }
+    }
+}
+
+impl World {
+    fn talks(&self, one: usize, other: usize) -> bool {
+        let is_cut = |node: usize| self.mesh.members[node].cut_until > self.now;
+        one == other || self.connects(one, other) && !is_cut(one) && !is_cut(other)
+    }
+
+    fn has_majority(&self, node: usize) -> bool {
+        let voters = (0..self.names.len()).filter(|other| self.is_awake(*other) && self.talks(node, *other));
+        self.is_awake(node) && voters.count() * 2 > self.names.len()
+    }
+
+    fn reaches_leader(&self, node: usize) -> bool {
+        self.mesh.leader.is_some_and(|leader| self.talks(node, leader) && self.has_majority(leader))
+    }
+
+    pub fn is_in_mesh(&self, node: usize) -> bool {
+        self.is_awake(node) && self.reaches_leader(node)
+    }
+
+    fn elect(&mut self, except: Option<usize>) {
+        let able: Vec<_> =
+            (0..self.names.len()).filter(|node| Some(*node) != except && self.has_majority(*node)).collect();
+        self.mesh.leader = self.rng.choice(able).or(except);
+    }
+
+    pub fn tick_mesh(&mut self) {
+        match self.mesh.leader {
+            Some(leader) if !self.has_majority(leader) => self.mesh.leader = None,
+            None if self.rng.bool() => self.elect(None),
+            _ => {}
+        }
+        self.update_members();
+    }
+
+    /// A frozen sidecar keeps its old state and its belief to lead.
+    fn update_members(&mut self) {
+        for node in 0..self.names.len() {
+            let leader = self.mesh.leader.filter(|_| self.is_in_mesh(node));
+            if leader.is_some() {
+                self.mesh.update(node);
+            }
+            if self.is_awake(node) && self.mesh.members[node].leader != leader {
+                self.mesh.members[node].leader = leader;
+                let member =
+                    |name: &PeerName| MemberStatus { name: name.clone(), votes: true, reachable: true };
+                self.mesh.members[node].status.send_replace(Arc::new(ConsensusStatus {
+                    leads: leader == Some(node),
+                    leader: leader.map(|leader| self.names[leader].clone()),
+                    members: self.names.iter().map(member).collect(),
+                    ..ConsensusStatus::default()
+                }));
+            }
         }
     }
 
-    /// Returns the messages that have arrived by now, in random order.
-    pub fn arrived(&mut self, rng: &mut Rng, now: u64) -> Vec<Message> {
-        if self.under_way.iter().all(|(at, _)| *at > now) {
-            return Vec::new();
+    fn receive(&mut self, node: usize, entry: Entry, answer: oneshot::Sender<EntryResponse>) {
+        if !self.reaches_leader(node) {
+            if !answer.is_closed() || self.rng.u8(..4) > 0 {
+                self.after(TICK, move |world| world.receive(node, entry, answer));
+            }
+            return;
         }
-        let (mut due, left) = std::mem::take(&mut self.under_way).into_iter().partition(|(at, _)| *at <= now);
-        self.under_way = left;
-        let due: &mut Vec<(u64, Message)> = &mut due;
-        rng.shuffle(due);
-        std::mem::take(due).into_iter().map(|(_, message)| message).collect()
+        let response = self.agree(entry);
+        for other in 0..self.names.len() {
+            if other == node || self.is_in_mesh(other) && self.rng.u8(..8) > 0 {
+                self.mesh.update(other);
+            }
+        }
+        drop(answer.send(response));
     }
+}
+
+#[async_trait]
+impl Consensus<State> for Handle {
+    async fn propose(&self, entry: Entry) -> Result<EntryResponse, ProposeError> {
+        let (answer, answered) = oneshot::channel();
+        {
+            let (mut world, node) = (self.lock(), self.node);
+            let is_routine = matches!(entry, Entry::Register(_) | Entry::Observe { .. });
+            let delay = if is_routine { 0 } else { world.operate(Operation::Propose, node, node) };
+            world.after(2 + delay, move |world| world.receive(node, entry, answer));
+        }
+        let response = self.timeout(PROPOSE_TIME_MAX, answered).await.and_then(Result::ok);
+        response.ok_or(ProposeError::TimedOut(Duration::from_millis(PROPOSE_TIME_MAX)))
+    }
+
+    fn state(&self) -> watch::Receiver<Arc<State>> {
+        self.lock().mesh.members[self.node].state.subscribe()
+    }
+
+    fn status(&self) -> watch::Receiver<Arc<ConsensusStatus>> {
+        self.lock().mesh.members[self.node].status.subscribe()
+    }
+
+    async fn transfer_leadership(&self) -> Result<(), ProposeError> {
+        let mut world = self.lock();
+        if world.mesh.leader == Some(self.node) {
+            world.elect(Some(self.node));
+            world.update_members();
+        }
+        Ok(())
+    }
+
+    fn publish_report(&self, report: Bytes) {
+        let mut world = self.lock();
+        if world.mesh.leader.is_none() || world.reaches_leader(self.node) {
+            world.mesh.members[self.node].report = Some((report, world.now));
+        }
+    }
+
+    fn reports(&self) -> Vec<RawReport> {
+        let world = self.lock();
+        let report = |(at, member): (usize, &Member)| {
+            let (body, sent_at) =
+                member.report.clone().filter(|_| at == self.node || world.reaches_leader(self.node))?;
+            Some(RawReport {
+                node: member.name.clone(),
+                body,
+                age: Duration::from_millis(world.now - sent_at),
+            })
+        };
+        world.mesh.members.iter().enumerate().filter_map(report).collect()
+    }
+
+    async fn stop(&self) {}
 }

@@ -391,7 +391,8 @@ fn open(folder: &Path, node: Id) -> Result<Database, LogStorageError> {
     fs::create_dir_all(folder).map_err(unusable)?;
     let mut options = OpenOptions::new();
     let file = options.read(true).write(true).create(true).truncate(false).open(&path).map_err(unusable)?;
-    let database = Database::builder().set_cache_size(CACHE_BYTES_MAX).create_file(file);
+    let create = |file| Database::builder().set_cache_size(CACHE_BYTES_MAX).create_with_backend(file);
+    let database = redb::backends::FileBackend::new(file).and_then(create);
     let mut database = database.map_err(|error| match error {
         DatabaseError::DatabaseAlreadyOpen => LogStorageError::InUse(path.clone()),
         error => error.into(),

@@ -7,7 +7,7 @@ use std::{
 };
 
 use async_trait::async_trait;
-use redis::{FromRedisValue, RedisResult, Value};
+use redis::{RedisResult, Value};
 use segue_api::code::Code;
 use segue_base::log_throttle::LogThrottle;
 use segue_config::{Credentials, StoreAddress};
@@ -21,6 +21,7 @@ use segue_store::{
         Survey, Switchover, SwitchoverControl,
     },
     position::{Position, Progress},
+    switchover::{Fencing, Session, Verdict},
 };
 use tokio::sync::Mutex;
 
@@ -28,14 +29,14 @@ use super::{
     acl,
     cluster::RedisCluster,
     compare,
-    connection::{Connection, StoreError, connect, not_yet, same_address},
+    connection::{Connection, connect, not_yet},
     foreign_orders::ForeignOrders,
     info::Info,
     role_notice,
     sentinels::{OldPriority, SentinelWatch},
     settings::TemporarySettings,
     survey,
-    switchover::{self, PauseBackoff, Tools},
+    switchover::{self, PauseBackoff, RedisSession, Tools},
     write_refusal,
 };
 
@@ -62,13 +63,13 @@ enum Watch<'a> {
 /// Controls a store with the credentials that the config gives for it. Their ACL has to allow `INFO`, `COMMAND`,
 /// `CLIENT`, `REPLICAOF`, `CONFIG`, `MULTI`, `EXEC` and, to compare keys, reading.
 pub struct RedisDriver {
-    directory: Arc<NodeDirectory>,
+    pub(crate) directory: Arc<NodeDirectory>,
     /// Lasts longer than one switchover, because each failed attempt extends the pause of the next one.
-    backoff: PauseBackoff,
-    sentinels: SentinelWatch,
+    pub(crate) backoff: PauseBackoff,
+    pub(crate) sentinels: SentinelWatch,
     cluster: RedisCluster,
-    foreign_orders: ForeignOrders,
-    tools: Tools,
+    pub(crate) foreign_orders: ForeignOrders,
+    pub(crate) tools: Tools,
     /// Held during a switchover, whose settings must not be restored by another task.
     switching: Mutex<()>,
 }
@@ -91,8 +92,10 @@ impl RedisDriver {
     /// Restores settings that an earlier process may have left behind.
     async fn restore_settings(&self) {
         let _switching = self.switching.lock().await;
-        let Ok(options) = self.directory.own_options().await else { return };
-        if let Err(error) = switchover::restore_settings(&options, &self.tools).await {
+        // A server that is not up yet, as on a first start, has nothing to restore and must cause no warning.
+        if self.tools.settings.are_saved()
+            && let Err(error) = async { RedisSession::open(self, None).await?.restore_settings().await }.await
+        {
             tracing::warn!(%error, "settings that an interrupted switchover has changed are not restored yet");
         }
         let dir = self.tools.settings.dir();
@@ -182,34 +185,7 @@ impl Store for RedisDriver {
     }
 
     async fn follow(&self, master: &StoreAddress) -> Result<Option<Demoted>, DriverError> {
-        let options = self.directory.own_options().await?;
-        let mut own = connect(&options).await?;
-        let info = own.info().await.map_err(not_yet(&options))?;
-        if let Some(followed) = info.follows()
-            && !info.is_master()
-            && same_address(&followed, master).await
-        {
-            return Ok(None);
-        }
-        if info.is_set("loading") {
-            return Err(DriverError::NotYet(format!("{}: the store is loading its data", options.address)));
-        }
-        self.foreign_orders.count_own();
-        // The commands are counted after the demotion, so that no write is missed.
-        let mut follow = redis::pipe();
-        follow.add_command(switchover::replicaof(master)).ignore().cmd("INFO").arg("commandstats");
-        let (command_stats,): (String,) = own
-            .ask_all(&follow)
-            .await
-            .map_err(|error| DriverError::Failed(format!("{}: {error}", options.address)))?;
-        if !info.is_master() {
-            return Ok(None);
-        }
-        let writes = count_writes(&mut own, &command_stats.into()).await;
-        let writes = writes.inspect_err(|error| {
-            tracing::warn!(store = %options.address, %error, "the writes of a demoted master can't be counted");
-        });
-        Ok(Some(Demoted { writes: writes.ok() }))
+        self.open(None).await?.follow(master).await
     }
 
     async fn switch_over(
@@ -217,19 +193,15 @@ impl Store for RedisDriver {
         switchover: &Switchover,
         control: &(dyn SwitchoverControl + '_),
     ) -> Result<Moved, StepError> {
-        let own = self.directory.own_options().await?;
-        let secondary = self.directory.connect_options(&switchover.to).await;
         let _switching = self.switching.lock().await;
         let _orders = self.foreign_orders.begin_switchover();
-        let peers = self.directory.names().into_iter().filter_map(|name| self.directory.store_of(&name));
-        let others: Vec<_> = peers.filter(|store| *store != switchover.to).collect();
-        let (stores, backoff, sentinels) = ([&own, &secondary], &self.backoff, &self.sentinels);
-        switchover::switch_over(stores, &others, switchover, control, backoff, sentinels, &self.tools).await
+        switchover::switch_over(self, switchover, control).await
     }
 
     async fn promote(&self) -> Result<(), DriverError> {
-        self.foreign_orders.count_own();
-        switchover::promote(&self.directory.own_options().await?, &self.tools).await
+        let mut own = self.open(None).await?;
+        own.promote().await?;
+        own.release().await
     }
 
     async fn has_followed_since(&self, replication_id: &str) -> bool {
@@ -246,8 +218,8 @@ impl Store for RedisDriver {
         DataPlan::by_link(protocol, writer, reader)
     }
 
-    fn fencing(&self) -> Option<&dyn segue_store::switchover::Fencing> {
-        None
+    fn fencing(&self) -> Option<&dyn Fencing> {
+        Some(self)
     }
 
     fn setup(&self) -> &dyn Setup {
@@ -273,6 +245,17 @@ impl Store for RedisDriver {
         let (own, master) =
             (self.directory.own_options().await?, self.directory.connect_options(master).await);
         compare::compare(&own, &master, keys).await
+    }
+}
+
+#[async_trait]
+impl Fencing for RedisDriver {
+    async fn open(&self, server: Option<&StoreAddress>) -> Result<Box<dyn Session + '_>, DriverError> {
+        Ok(Box::new(RedisSession::open(self, server).await?))
+    }
+
+    async fn verdict(&self, time_max: Duration) -> Option<Verdict> {
+        self.sentinels.verdict(&self.directory.own_options().await.ok()?, time_max).await
     }
 }
 
@@ -373,30 +356,9 @@ async fn read_info(options: &ConnectOptions) -> Result<Info, DriverError> {
     connect(options).await?.info().await.map_err(not_yet(options))
 }
 
-fn status(info: &Info, options: &ConnectOptions) -> Result<StoreStatus, DriverError> {
+pub fn status(info: &Info, options: &ConnectOptions) -> Result<StoreStatus, DriverError> {
     info.status().ok_or_else(|| {
         let why = "INFO names no version, offset or replication ID; check that this is the port of a store";
         DriverError::Failed(format!("{}: {why}", options.address))
     })
-}
-
-/// Returns the number of write commands that the store has executed, given its `INFO commandstats`.
-async fn count_writes(store: &mut Connection, command_stats: &Info) -> Result<u64, StoreError> {
-    let calls = command_stats.calls();
-    let mut ask = redis::cmd("COMMAND");
-    ask.arg("INFO");
-    for (name, _) in &calls {
-        ask.arg(name);
-    }
-    let commands: Vec<Value> = store.ask(&ask).await?;
-    let counted = commands.iter().zip(calls).filter(|(command, _)| is_write(command));
-    Ok(counted.map(|(_, (_, calls))| calls).sum())
-}
-
-/// Returns true if `COMMAND INFO` describes a write command. Its third field holds the flags; the description of an
-/// unknown command is nil.
-fn is_write(command: &Value) -> bool {
-    let Value::Array(fields) = command else { return false };
-    let flags = fields.get(2).and_then(|flags| Vec::<String>::from_redis_value_ref(flags).ok());
-    flags.is_some_and(|flags| flags.iter().any(|flag| flag == "write"))
 }

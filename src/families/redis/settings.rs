@@ -9,8 +9,7 @@ use std::{
 };
 
 use segue_base::atomic_file;
-use segue_config::StoreAddress;
-use segue_store::config_file;
+use segue_store::{config_file, switchover::parking_address};
 
 use super::{
     connection::{Connection, StoreError},
@@ -27,12 +26,6 @@ pub const LAG: &str = "min-replicas-max-lag";
 pub const STALE_DATA: &str = "replica-serve-stale-data";
 /// The settings with the values that they have for a moment. No store has that many replicas.
 const TEMPORARY: [(&str, &str); 3] = [(REPLICAS, "1000"), (LAG, "10"), (STALE_DATA, "yes")];
-
-/// Returns the address that a demoted master follows until it is decided which store becomes master. No store listens
-/// there, and a store that follows it can be recognized after an interruption.
-pub fn unreachable_master() -> StoreAddress {
-    std::net::SocketAddr::from(([127, 0, 0, 1], 1)).into()
-}
 
 #[derive(Debug, thiserror::Error)]
 pub enum SettingsError {
@@ -120,7 +113,7 @@ impl TemporarySettings {
             }
         }
         let info = store.info().await?;
-        if info.follows() == Some(unreachable_master()) {
+        if info.follows() == Some(parking_address()) {
             // The file may name that master too. The settings are restored again when the store has got its role back.
             return Ok(());
         }
@@ -161,7 +154,7 @@ impl ConfigFile {
 
 /// Returns whether a config file has a temporary value, or the master that a store follows only during a switchover.
 fn is_temporary(text: &str, temporary: &[(&str, String)]) -> bool {
-    let unreachable = unreachable_master();
+    let unreachable = parking_address();
     temporary.iter().any(|(name, value)| has_setting(text, name, &[value]))
         || has_setting(text, "replicaof", &[unreachable.host(), &unreachable.port().to_string()])
 }

@@ -7,6 +7,7 @@ mod check;
 mod hello;
 mod inform;
 mod priority;
+mod verdict;
 mod view;
 
 use std::{
@@ -25,7 +26,7 @@ pub use check::count;
 pub use hello::{CHANNEL, Hello};
 pub use inform::{check_way, confirm, tell};
 pub use priority::OldPriority;
-pub use view::check_at_rest;
+pub use view::{address_of, check_at_rest};
 
 /// Age up to which a hello counts. A sentinel sends one every 2 s.
 const HELLO_AGE_MAX: Duration = Duration::from_secs(7);

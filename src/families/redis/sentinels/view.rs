@@ -37,7 +37,7 @@ impl Instance {
         same_address(&own, address).await
     }
 
-    fn address(&self) -> Option<StoreAddress> {
+    pub fn address(&self) -> Option<StoreAddress> {
         StoreAddress::from_parts(self.field("ip"), self.field("port"))
     }
 
@@ -180,6 +180,13 @@ pub async fn check_at_rest(group: &SentinelGroup, own: &ConnectOptions) -> Resul
         }
     }
     Ok(())
+}
+
+/// Returns the address under which a Sentinel knows the server with this run ID.
+pub async fn address_of(group: &SentinelGroup, own: &ConnectOptions, run_id: &str) -> Option<StoreAddress> {
+    let views = views(group, own).await.ok()?;
+    let mut known = views.iter().flat_map(|view| std::iter::once(&view.master).chain(&view.replicas));
+    known.find(|known| known.field("runid") == run_id)?.address()
 }
 
 #[cfg(test)]

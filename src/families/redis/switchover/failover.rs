@@ -23,7 +23,7 @@ const IN_HANDSHAKE: &str = "failover-in-progress";
 ///
 /// The replication IDs have to be equal. If the secondary has one of its own, a sidecar translates its stream and may
 /// have shifted its offsets, and would then refuse the handshake.
-pub fn is_possible(own: &Info, secondary: &Info, dial: &StoreAddress) -> bool {
+fn is_possible(own: &Info, secondary: &Info, dial: &StoreAddress) -> bool {
     let is_dial = |ip: &str, port| ip == dial.host() && port == dial.port();
     own.can_pause_writes_only()
         && secondary.can_pause_writes_only()
@@ -32,14 +32,26 @@ pub fn is_possible(own: &Info, secondary: &Info, dial: &StoreAddress) -> bool {
 }
 
 impl StorePair<'_> {
-    /// Lets the stores exchange their roles. Returns false if they did not; nothing has changed then.
-    pub(super) async fn try_failover(&mut self, until: Instant) -> Result<bool, DriverError> {
+    /// Lets the servers exchange their roles, if they can. Returns false if they did not; nothing has changed then.
+    pub(super) async fn try_failover(&mut self) -> Result<bool, DriverError> {
+        let (own, secondary) = self.read_both().await?;
+        if !is_possible(&own, &secondary, &self.switchover.dial) || !self.control.still_wanted().await {
+            return Ok(false);
+        }
+        tracing::info!("the store's writes can't be paused; its role is moved by FAILOVER instead");
+        let started = Instant::now();
+        let has_moved = self.fail_over(started + self.switchover.pause_time_max).await;
+        self.control.writes_paused(started.elapsed());
+        has_moved
+    }
+
+    async fn fail_over(&mut self, until: Instant) -> Result<bool, DriverError> {
         let time_ms = until.saturating_duration_since(Instant::now()).as_millis().max(1);
         let mut failover = redis::cmd("FAILOVER");
-        failover.arg("TO").arg(self.dial.host()).arg(self.dial.port());
+        failover.arg("TO").arg(self.switchover.dial.host()).arg(self.switchover.dial.port());
         failover.arg("TIMEOUT").arg(u64::try_from(time_ms).unwrap_or(u64::MAX));
-        if let Err(error) = self.own.ask::<()>(&failover).await {
-            tracing::info!(store = %self.own_options.address, %error,
+        if let Err(error) = self.own.connection.ask::<()>(&failover).await {
+            tracing::info!(store = %self.own.options.address, %error,
                 "the store did not accept FAILOVER; its role is moved by REPLICAOF instead");
             return Ok(false);
         }
@@ -54,7 +66,7 @@ impl StorePair<'_> {
                 }
             }
             if Instant::now() >= end {
-                return Err(end_failover(&mut self.own, self.own_options).await);
+                return Err(end_failover(&mut self.own.connection, &self.own.options).await);
             }
             tokio::time::sleep(POLL_PERIOD).await;
         }

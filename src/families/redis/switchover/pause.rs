@@ -13,7 +13,7 @@ use std::{
 };
 
 use segue_config::StoreAddress;
-use segue_store::driver::{ConnectOptions, DriverError};
+use segue_store::{driver::DriverError, switchover::Session};
 use tokio::{
     net::lookup_host,
     time::{Instant, timeout},
@@ -21,11 +21,11 @@ use tokio::{
 
 use super::{
     super::{
-        connection::{Connection, StoreError, not_yet},
+        connection::{StoreError, not_yet},
         info::{Info, ReplicaLine},
         sentinels::is_own_ip,
     },
-    POLL_PERIOD, StorePair, fence,
+    POLL_PERIOD, RedisSession, StorePair,
     write_block::WriteBlock,
 };
 
@@ -49,8 +49,8 @@ const PAUSE_LEFT_MIN: Duration = Duration::from_millis(50);
 pub struct WritePause {
     started: Instant,
     until: Instant,
-    /// The store's `INFO` at the start of the pause.
-    info: Info,
+    /// True once the demotion was sent, after which writes no longer resume by themselves.
+    is_demoted: bool,
     /// False if the store answers no client during the pause.
     writes_only: bool,
     /// Present on a store that refuses writes in place of pausing them.
@@ -60,8 +60,21 @@ pub struct WritePause {
 }
 
 impl WritePause {
-    /// Returns the time until the pause ends by itself. A store older than 6.2 may answer the next command only then.
-    pub fn time_left(&self) -> Duration {
+    /// Notes that the demotion is sent, and returns by how much its answer may be late: a server older than 6.2 may answer only
+    /// when the pause has ended.
+    pub fn begin_demotion(&mut self) -> Duration {
+        self.is_demoted = true;
+        if self.writes_only { Duration::ZERO } else { self.time_left() }
+    }
+
+    /// Returns for how long clients have waited, or will have when a pause that can't be lifted ends.
+    pub fn time(&self) -> Duration {
+        let (elapsed, whole) = (self.started.elapsed(), self.until - self.started);
+        let elapsed = if self.is_demoted { elapsed } else { elapsed.min(whole) };
+        if self.writes_only { elapsed } else { elapsed.max(whole) }
+    }
+
+    fn time_left(&self) -> Duration {
         self.until.saturating_duration_since(Instant::now())
     }
 
@@ -121,13 +134,11 @@ pub struct ReplicaAddresses {
 }
 
 impl ReplicaAddresses {
-    /// `others` are the stores of all nodes but these two.
-    pub async fn of(
-        secondary: &mut Connection,
-        store: &StoreAddress,
-        dial: &StoreAddress,
-        others: &[StoreAddress],
-    ) -> Self {
+    pub async fn of(session: &mut RedisSession<'_>, dial: &StoreAddress) -> Self {
+        let (secondary, store, directory) =
+            (&mut session.connection, &session.options.address, &session.driver.directory);
+        let peers = directory.names().into_iter().filter_map(|name| directory.store_of(&name));
+        let others: Vec<_> = peers.filter(|other| other != store).collect();
         // If the ACL forbids this, the store most likely announces the port that it listens on.
         let announced_port =
             secondary.announced("replica-announce-port").await.and_then(|port| port.parse().ok());
@@ -139,7 +150,7 @@ impl ReplicaAddresses {
             StoreAddress::from_parts(host, &port.to_string()).unwrap_or_else(|| store.with_port(port));
         let mut ips = hosts_and_ips([store, dial]).await;
         ips.extend(announced_ip);
-        let others = hosts_and_ips(others).await;
+        let others = hosts_and_ips(&others).await;
         Self { ips, others, port, announced }
     }
 
@@ -209,149 +220,108 @@ async fn hosts_and_ips<'a>(stores: impl IntoIterator<Item = &'a StoreAddress>) -
 }
 
 impl StorePair<'_> {
-    /// Pauses the writes of this node's store, until `until` at the latest. A store older than 6.2 pauses all clients, for a
-    /// shorter time.
+    /// Pauses the writes of this node's server for `pause_time_max`, and returns its position then. A server older than 6.2 refuses
+    /// them instead, or pauses all clients for a shorter time.
     pub(super) async fn pause_writes(
         &mut self,
-        own_info: &Info,
-        until: Instant,
-    ) -> Result<WritePause, DriverError> {
-        let secondary = self.secondary.info().await.map_err(not_yet(self.secondary_options))?;
-        let same_replication_id = own_info.replication_id() == secondary.replication_id();
-        let writes_only = own_info.can_pause_writes_only();
-        if !writes_only && let Some((started, block)) = self.block_writes(until).await {
-            let info = match self.own.info().await {
-                Ok(info) => info,
-                Err(error) => {
-                    self.end_block(block).await;
-                    self.control.writes_paused(started.elapsed());
-                    return Err(not_yet(self.own_options)(error));
-                }
-            };
-            let block = Some(block);
-            return Ok(WritePause { started, until, info, writes_only: true, block, same_replication_id });
-        }
-        let time_max = until.saturating_duration_since(Instant::now());
+        own: &Info,
+        secondary: &Info,
+    ) -> Result<ReplicationPoint, DriverError> {
+        let same_replication_id = own.replication_id() == secondary.replication_id();
+        let mut time = self.switchover.pause_time_max;
+        let block = if own.can_pause_writes_only() { None } else { self.block_writes().await };
+        let writes_only = own.can_pause_writes_only() || block.is_some();
         let mut pause = redis::pipe();
-        let time = if writes_only {
-            pause.cmd("CLIENT").arg("PAUSE").arg(millis(time_max)).arg("WRITE").ignore();
-            time_max
-        } else {
-            let time =
-                if same_replication_id { self.backoff.next_pause() } else { FULL_PAUSE_TIME_TO_ACKNOWLEDGE };
-            let time = time.min(time_max);
+        if !writes_only {
+            time = time.min(if same_replication_id {
+                self.driver.backoff.next_pause()
+            } else {
+                FULL_PAUSE_TIME_TO_ACKNOWLEDGE
+            });
             pause.atomic().cmd("CLIENT").arg("PAUSE").arg(millis(time)).ignore();
             for kind in ["normal", "pubsub"] {
                 pause.cmd("CLIENT").arg("KILL").arg("TYPE").arg(kind).arg("SKIPME").arg("yes").ignore();
             }
-            time
-        };
-        pause.cmd("INFO");
+        } else if block.is_none() {
+            pause.cmd("CLIENT").arg("PAUSE").arg(millis(time)).arg("WRITE").ignore();
+        }
         let started = Instant::now();
         let until = started + time;
-        let (info,): (String,) = match self.own.ask_all(&pause).await {
-            Ok(answer) => answer,
-            Err(error) => {
-                let is_refused = matches!(&error, StoreError::Redis(error) if error.code().is_some());
-                // Otherwise the store may have paused writes although no answer came.
-                if !is_refused {
-                    let resumed = match fence::connect(self.own_options).await {
-                        Ok(mut own) => resume_writes(&mut own, self.own_options, own_info).await,
-                        Err(error) => Err(error),
-                    };
-                    self.control.writes_paused(if resumed.is_ok() { started.elapsed() } else { time });
-                }
-                return Err(not_yet(self.own_options)(error));
-            }
-        };
-        Ok(WritePause { started, until, info: info.into(), writes_only, block: None, same_replication_id })
+        // Without an answer, the server may have paused its writes all the same.
+        self.pause =
+            Some(WritePause { started, until, is_demoted: false, writes_only, block, same_replication_id });
+        let answer = self.own.connection.ask_all::<(String,)>(pause.cmd("INFO")).await;
+        if matches!(&answer, Err(StoreError::Redis(error)) if error.code().is_some()) {
+            (self.pause, self.is_pause_refused) = (None, true);
+        }
+        Ok(ReplicationPoint::of(&answer.map_err(not_yet(&self.own.options))?.0.into()))
     }
 
-    /// Makes this node's store refuse writes. Returns the time of that, or `None` if it is impossible.
-    async fn block_writes(&mut self, until: Instant) -> Option<(Instant, WriteBlock)> {
-        let time_max = until.saturating_duration_since(Instant::now());
-        match WriteBlock::begin(self.tools, &mut self.own, self.own_options, time_max).await {
-            Ok(block) => Some((Instant::now(), block?)),
-            Err(error) => {
-                tracing::info!(store = %self.own_options.address, %error,
-                    "the store can't be made to refuse writes; all its clients are paused instead");
-                None
-            }
-        }
+    /// Makes this node's server refuse writes. Returns `None` if that is impossible.
+    async fn block_writes(&mut self) -> Option<WriteBlock> {
+        let Self { driver, own, switchover, .. } = self;
+        let block =
+            WriteBlock::begin(&driver.tools, &mut own.connection, &own.options, switchover.pause_time_max);
+        block.await.unwrap_or_else(|error| {
+            tracing::info!(store = %own.options.address, %error,
+                "the store can't be made to refuse writes; all its clients are paused instead");
+            None
+        })
     }
 
-    async fn end_block(&mut self, block: WriteBlock) {
-        if let Err(error) = block.end(self.tools, &mut self.own).await {
-            tracing::warn!(store = %self.own_options.address, %error,
-                "the store's settings could not be restored after the switchover; another process does it");
-        }
-    }
-
-    /// Waits until the secondary has everything that this node's store had when writes were paused. Fails shortly before
-    /// the pause ends.
-    pub(super) async fn wait_until_synced(
-        &mut self,
-        pause: &WritePause,
-        addresses: &ReplicaAddresses,
-    ) -> Result<(), DriverError> {
-        if !pause.same_replication_id && !pause.writes_only {
-            // Only this node's store knows the acknowledgements, and it does not answer during the pause. So this waits for
-            // most of the pause, and the `INFO` with the demotion shows whether the secondary has everything.
-            tokio::time::sleep(pause.time_left().saturating_sub(PAUSE_LEFT_MIN * 2)).await;
-            return Ok(());
-        }
-        loop {
+    /// Waits until the secondary has everything up to `point`, at which writes were paused. Fails shortly before the pause ends.
+    pub(super) async fn wait_until_synced(&mut self, point: &ReplicationPoint) -> Result<(), DriverError> {
+        while let Some(pause) = self.pause.as_ref().filter(|pause| pause.is_long_enough()) {
             let has_everything = if pause.same_replication_id {
-                self.has_everything(&ReplicationPoint::of(&pause.info), addresses).await?
+                self.has_everything(point).await?
+            } else if pause.writes_only {
+                let own = self.own.info().await?;
+                self.has_everything(&ReplicationPoint::of(&own)).await?
             } else {
-                let own = self.own.info().await.map_err(not_yet(self.own_options))?;
-                self.has_everything(&ReplicationPoint::of(&own), addresses).await?
+                // Only this node's server knows the acknowledgements, and it does not answer during the pause. So this waits for
+                // most of the pause, and the `INFO` with the demotion shows whether the secondary has everything.
+                tokio::time::sleep(pause.time_left().saturating_sub(PAUSE_LEFT_MIN * 2)).await;
+                true
             };
             if has_everything {
                 return Ok(());
             }
-            if !pause.is_long_enough() {
-                let why = "the secondary did not catch up while its master's writes were paused; if this repeats, \
-                           raise pause_time_max or wait until clients write less";
-                return Err(DriverError::NotYet(format!("{}: {why}", self.secondary_options.address)));
-            }
             tokio::time::sleep(POLL_PERIOD).await;
         }
+        Err(not_yet(&self.secondary.options)(
+            "the secondary did not catch up while its master's writes were paused; if this repeats, raise pause_time_max or \
+             wait until clients write less",
+        ))
     }
 
-    /// Waits until the secondary's stream flows. If only acknowledgements tell how far it is, returns when the next is about due:
-    /// they come once a second, and writes are paused until then.
-    pub(super) async fn await_acknowledgement(
-        &mut self,
-        addresses: &ReplicaAddresses,
-    ) -> Result<Option<Instant>, DriverError> {
+    /// Waits until the secondary's stream flows. If only acknowledgements tell how far it is, returns some time before the next is
+    /// due: they come once a second, and writes are paused until then.
+    pub(super) async fn await_acknowledgement(&mut self) -> Result<(), DriverError> {
         // Without writes, nothing new is acknowledged.
         let until = Instant::now() + ACKNOWLEDGEMENT_PERIOD + ACKNOWLEDGEMENT_LEAD * 4;
         let mut first = None;
         while Instant::now() < until {
-            let own = self.own.info().await.map_err(not_yet(self.own_options))?;
-            let secondary = self.secondary.info().await.map_err(not_yet(self.secondary_options))?;
-            let acknowledged = addresses.acknowledged(&own.replicas());
+            let (own, secondary) = self.read_both().await?;
+            let acknowledged = self.addresses.acknowledged(&own.replicas());
             let is_comparable = self.control.secondary_position().is_some()
                 || own.replication_id() == secondary.replication_id();
             if is_comparable && !acknowledged.is_some_and(|offset| own.may_withhold_stream(offset)) {
-                return Ok(None);
+                break;
             }
             if *first.get_or_insert(acknowledged) != acknowledged {
-                return Ok(Some(Instant::now() + ACKNOWLEDGEMENT_PERIOD - ACKNOWLEDGEMENT_LEAD));
+                self.acknowledges_at = Some(Instant::now() + ACKNOWLEDGEMENT_PERIOD - ACKNOWLEDGEMENT_LEAD);
+                // The rest of the time is for the sidecars to agree.
+                tokio::time::sleep(ACKNOWLEDGEMENT_PERIOD * 3 / 4).await;
+                break;
             }
             tokio::time::sleep(POLL_PERIOD).await;
         }
-        Ok(None)
+        Ok(())
     }
 
     /// Returns true if the secondary has everything up to the offset of `master`.
-    pub(super) async fn has_everything(
-        &mut self,
-        master: &ReplicationPoint,
-        addresses: &ReplicaAddresses,
-    ) -> Result<bool, DriverError> {
-        let secondary = self.secondary.info().await.map_err(not_yet(self.secondary_options))?;
+    pub(super) async fn has_everything(&mut self, master: &ReplicationPoint) -> Result<bool, DriverError> {
+        let (secondary, addresses) = (self.secondary.info().await?, &self.addresses);
         let Some(offset) = master.offset else { return Ok(false) };
         if secondary.replication_id() == master.replication_id.as_deref() {
             return Ok(secondary.offset() >= Some(offset));
@@ -373,39 +343,16 @@ impl StorePair<'_> {
         Ok(!is_cut_off && addresses.has_acknowledged(&master.replicas, offset))
     }
 
-    /// Resumes the writes of this node's store, and returns how long they were paused. A failure is only logged, because the pause also
-    /// ends by itself.
-    pub(super) async fn resume_writes(&mut self, pause: WritePause) -> Duration {
-        let WritePause { started, until, info, writes_only, block, .. } = pause;
-        let mut ends_by_itself = !writes_only;
-        if let Some(block) = block {
-            self.end_block(block).await;
-        } else if let Err(error) = self.try_resume_writes(&info).await {
-            tracing::warn!(%error, "CLIENT UNPAUSE failed; the store resumes writes when the pause ends by itself");
-            ends_by_itself = true;
-        }
-        if ends_by_itself {
-            started.elapsed().max(until.saturating_duration_since(started))
-        } else {
-            started.elapsed()
+    /// Lifts the pause, also that of an earlier call. A server older than 6.2 may have one that only ends by itself.
+    pub(super) async fn resume_writes(&mut self) -> Result<(), DriverError> {
+        match self.pause.as_mut().and_then(|pause| pause.block.take()) {
+            Some(block) => block
+                .end(&self.driver.tools, &mut self.own.connection)
+                .await
+                .map_err(not_yet(&self.own.options)),
+            None => self.own.release().await,
         }
     }
-
-    pub(super) async fn try_resume_writes(&mut self, own: &Info) -> Result<(), DriverError> {
-        resume_writes(&mut self.own, self.own_options, own).await
-    }
-}
-
-/// Resumes paused writes. Does nothing on a store older than 6.2, whose pause only ends by itself.
-pub async fn resume_writes(
-    own: &mut Connection,
-    options: &ConnectOptions,
-    info: &Info,
-) -> Result<(), DriverError> {
-    if !info.can_pause_writes_only() {
-        return Ok(());
-    }
-    own.ask::<()>(redis::cmd("CLIENT").arg("UNPAUSE")).await.map_err(not_yet(options))
 }
 
 fn millis(time: Duration) -> u64 {

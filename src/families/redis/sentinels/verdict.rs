@@ -1,0 +1,43 @@
+//! Which server the Sentinels take for the master right now.
+
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use segue_store::{driver::ConnectOptions, switchover::Verdict};
+use tokio::time::timeout;
+
+use super::{
+    super::connection::{Connection, StoreError},
+    Hello, SentinelWatch, count,
+    inform::open,
+    view::{Instance, query},
+};
+
+impl SentinelWatch {
+    /// Queries the Sentinels. Their hellos stand in for those that don't answer within `time_max`.
+    pub async fn verdict(&self, own: &ConnectOptions, time_max: Duration) -> Option<Verdict> {
+        let groups = self.groups();
+        let Some((group, heard)) = groups.first().and_then(|group| Some((group, group.newest()?))) else {
+            // Sentinels that were not heard yet may have decided anything.
+            let listening = timeout(time_max, async { count(&mut Connection::open(own).await?).await }).await;
+            return matches!(listening, Ok(Ok(1..))).then(|| Verdict { is_busy: true, ..Verdict::default() });
+        };
+        let ask = async |hello: &Hello| {
+            Ok::<_, StoreError>(Instance(open(hello, group, own).await?.ask(&query("MASTER", group)).await?))
+        };
+        let answers = join_all(group.hellos().map(|hello| timeout(time_max, ask(hello)))).await;
+        let answers: Vec<Instance> = answers.into_iter().flatten().flatten().collect();
+        let epoch = |master: &&Instance| master.field("config-epoch").parse().unwrap_or(0);
+        // A Sentinel that leads a failover lists the old master until the end.
+        let is_failing_over = |master: &Instance| master.has_flag("failover_in_progress");
+        let newest = answers.iter().filter(|master| !is_failing_over(master)).max_by_key(epoch);
+        let newest = newest.filter(|master| epoch(master) >= heard.hello.config_epoch);
+        let is_as_heard = newest.is_none_or(|master| epoch(&master) == heard.hello.config_epoch);
+        Some(Verdict {
+            master: newest.map_or_else(|| Some(heard.hello.master.clone()), Instance::address),
+            run_id: newest.map(|master| master.field("runid").to_owned()),
+            is_own: is_as_heard && heard.names_own_store,
+            is_busy: answers.iter().any(|master| is_failing_over(master) || master.has_flag("o_down")),
+        })
+    }
+}

@@ -1,0 +1,217 @@
+//! Connections for commands that change roles. A new one first closes all earlier ones, whichever sidecar opened them.
+//!
+//! A server executes a command that it has received even if its client no longer waits for the answer, and a frozen sidecar may
+//! send one at any later time. So all these connections have the same client name, and a new one kills the others before it is
+//! used.
+
+use async_trait::async_trait;
+use redis::{Cmd, FromRedisValue, Value};
+use segue_config::StoreAddress;
+use segue_store::{
+    driver::{ConnectOptions, Demoted, DriverError, StoreStatus},
+    switchover::{Session, reachable_from},
+};
+
+use super::{
+    super::{
+        connection::{Connection, StoreError, client_field, connect, not_yet, same_address},
+        driver::{RedisDriver, status},
+        info::Info,
+        sentinels,
+        served::is_denied,
+        settings::{STALE_DATA, set_temporarily},
+    },
+    ReplicaAddresses,
+};
+
+/// Client name of these connections. It must not change, because sidecars of other versions look for it as well.
+const NAME: &str = "segue-switch";
+
+pub struct RedisSession<'a> {
+    pub(super) driver: &'a RedisDriver,
+    pub(super) options: ConnectOptions,
+    pub(super) connection: Connection,
+    is_own: bool,
+}
+
+impl<'a> RedisSession<'a> {
+    /// Opens a session on a server, or on this node's.
+    ///
+    /// Before 6.2, a replica with `replica-serve-stale-data no` may refuse `CLIENT` while it has no master. On this node's server,
+    /// that setting is changed until [`Self::restore_settings`]. Another one can't be fenced then.
+    pub async fn open(driver: &'a RedisDriver, server: Option<&StoreAddress>) -> Result<Self, DriverError> {
+        let options = match server {
+            Some(server) => driver.directory.connect_options(server).await,
+            None => driver.directory.own_options().await?,
+        };
+        let mut connection = connect(&options).await?;
+        let mut fenced = fence(&mut connection).await;
+        if matches!(&fenced, Err(StoreError::Redis(error)) if error.code() == Some("MASTERDOWN")) {
+            fenced = Ok(());
+            if server.is_none() {
+                driver
+                    .tools
+                    .settings
+                    .save(&mut connection, &[STALE_DATA])
+                    .await
+                    .map_err(not_yet(&options))?;
+                connection.ask::<()>(&set_temporarily(STALE_DATA)).await.map_err(not_yet(&options))?;
+                fenced = fence(&mut connection).await;
+            }
+        }
+        fenced.map_err(not_yet(&options))?;
+        Ok(Self { driver, options, connection, is_own: server.is_none() })
+    }
+
+    pub(super) async fn info(&mut self) -> Result<Info, DriverError> {
+        self.connection.info().await.map_err(not_yet(&self.options))
+    }
+
+    /// Restores what this sidecar has changed on its own server.
+    pub async fn restore_settings(&mut self) -> Result<(), DriverError> {
+        if !self.is_own {
+            return Ok(());
+        }
+        self.driver.tools.settings.restore(&mut self.connection).await.map_err(not_yet(&self.options))
+    }
+
+    fn refusal(&self, error: StoreError) -> DriverError {
+        match error {
+            StoreError::Redis(error) if error.code().is_some() => {
+                DriverError::Failed(format!("{}: {error}", self.options.address))
+            }
+            error => not_yet(&self.options)(error),
+        }
+    }
+}
+
+#[async_trait]
+impl Session for RedisSession<'_> {
+    async fn status(&mut self) -> Result<StoreStatus, DriverError> {
+        status(&self.info().await?, &self.options)
+    }
+
+    async fn promote(&mut self) -> Result<(), DriverError> {
+        self.driver.foreign_orders.count_own();
+        let promoted = self.connection.ask::<()>(redis::cmd("REPLICAOF").arg("NO").arg("ONE")).await;
+        promoted.map_err(|error| self.refusal(error))
+    }
+
+    async fn follow(&mut self, master: &StoreAddress) -> Result<Option<Demoted>, DriverError> {
+        let info = self.info().await?;
+        if let Some(followed) = info.follows()
+            && !info.is_master()
+            && same_address(&followed, master).await
+        {
+            return Ok(None);
+        }
+        if info.is_set("loading") {
+            return Err(not_yet(&self.options)("the store is loading its data"));
+        }
+        self.driver.foreign_orders.count_own();
+        // The commands are counted after the demotion, so that no write is missed.
+        let mut follow = redis::pipe();
+        follow.add_command(replicaof(master)).ignore().cmd("INFO").arg("commandstats");
+        let (command_stats,): (String,) =
+            self.connection.ask_all(&follow).await.map_err(|error| self.refusal(error))?;
+        self.restore_settings().await?;
+        if !info.is_master() {
+            return Ok(None);
+        }
+        let writes = count_writes(&mut self.connection, &command_stats.into()).await;
+        let writes = writes.inspect_err(|error| {
+            tracing::warn!(store = %self.options.address, %error, "the writes of a demoted master can't be counted");
+        });
+        Ok(Some(Demoted { writes: writes.ok() }))
+    }
+
+    async fn release(&mut self) -> Result<(), DriverError> {
+        match self.connection.ask::<()>(redis::cmd("CLIENT").arg("UNPAUSE")).await {
+            // A server is never held without this right, or if it is too old to know the command.
+            Err(error) if !is_denied(&error) && self.info().await?.can_pause_writes_only() => {
+                Err(not_yet(&self.options)(error))
+            }
+            _ => self.restore_settings().await,
+        }
+    }
+
+    async fn announce(&mut self) -> Result<(), DriverError> {
+        let (watch, own) = (&self.driver.sentinels, self.driver.directory.own_options().await?);
+        let groups = watch.groups();
+        let Some(group) = groups.first() else { return Ok(()) };
+        let run_id = self.info().await?.get("run_id").unwrap_or_default().to_owned();
+        let known_as = match sentinels::address_of(group, &own, &run_id).await {
+            Some(address) => address,
+            None if self.is_own && watch.managers().iter().all(|manager| manager.names_own_store) => {
+                return Ok(());
+            }
+            None => {
+                // A sidecar may reach its own server through loopback.
+                let address = self.options.address.clone();
+                let announced = ReplicaAddresses::of(self, &address).await.known_as(&[]);
+                reachable_from(&announced, watch.managers().first().map(|manager| &manager.master))
+            }
+        };
+        if let Err(error) = sentinels::tell(&groups, &mut self.connection, &known_as).await {
+            tracing::info!(%error, "the Sentinels can't be informed through the server");
+        }
+        sentinels::confirm(watch, &own, &mut self.connection, &known_as).await.map_err(DriverError::NotYet)
+    }
+}
+
+pub(super) fn replicaof(master: &StoreAddress) -> Cmd {
+    redis::cmd("REPLICAOF").arg(master.host()).arg(master.port()).take()
+}
+
+/// Kills all other connections with the name [`NAME`]. This one gets the name first, so that a later session is sure to find it.
+async fn fence(connection: &mut Connection) -> Result<(), StoreError> {
+    connection.ask::<()>(redis::cmd("CLIENT").arg("SETNAME").arg(NAME)).await?;
+    let own_id: u64 = connection.ask(redis::cmd("CLIENT").arg("ID")).await?;
+    let clients: String = connection.ask(redis::cmd("CLIENT").arg("LIST")).await?;
+    for id in fenced_ids(&clients).filter(|id| *id != own_id) {
+        // Answers 0, not an error, if the client has disconnected in the meantime.
+        let _: u64 = connection.ask(redis::cmd("CLIENT").arg("KILL").arg("ID").arg(id)).await?;
+    }
+    Ok(())
+}
+
+/// Returns the IDs of the clients with the name [`NAME`] in a `CLIENT LIST`.
+fn fenced_ids(clients: &str) -> impl Iterator<Item = u64> {
+    clients
+        .lines()
+        .filter(|line| client_field(line, "name") == Some(NAME))
+        .filter_map(|line| client_field(line, "id")?.parse().ok())
+}
+
+/// Returns the number of write commands that the store has executed, given its `INFO commandstats`.
+async fn count_writes(store: &mut Connection, command_stats: &Info) -> Result<u64, StoreError> {
+    let calls = command_stats.calls();
+    let mut ask = redis::cmd("COMMAND");
+    ask.arg("INFO");
+    for (name, _) in &calls {
+        ask.arg(name);
+    }
+    let commands: Vec<Value> = store.ask(&ask).await?;
+    let counted = commands.iter().zip(calls).filter(|(command, _)| is_write(command));
+    Ok(counted.map(|(_, (_, calls))| calls).sum())
+}
+
+/// Returns true if `COMMAND INFO` describes a write command. Its third field holds the flags; the description of an
+/// unknown command is nil.
+fn is_write(command: &Value) -> bool {
+    let Value::Array(fields) = command else { return false };
+    let flags = fields.get(2).and_then(|flags| Vec::<String>::from_redis_value_ref(flags).ok());
+    flags.is_some_and(|flags| flags.iter().any(|flag| flag == "write"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_clients_with_exactly_that_name_are_found() {
+        let clients = "id=3 addr=127.0.0.1:5 fd=8 name= age=1\nid=4 addr=127.0.0.1:6 name=segue-switch age=2 \
+            laddr=127.0.0.1:7\nid=5 name=segue-switcher age=1\n";
+        assert_eq!(fenced_ids(clients).collect::<Vec<_>>(), [4]);
+    }
+}

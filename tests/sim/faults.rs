@@ -1,0 +1,279 @@
+//! Faults, and the moments at which they strike. Each fault of a run is armed when the one before it has struck.
+
+use std::collections::VecDeque;
+
+use fastrand::Rng;
+
+use crate::{
+    server::{Command, Role},
+    setup::Setup,
+    world::{Ms, World, note},
+};
+
+/// Time after which hooks no longer fail and the operator no longer interferes, so that the upgrade must end.
+pub const TROUBLE_ENDS_AT: Ms = 40_000;
+
+/// Something that a sidecar does. A fault strikes after a read, or while a command or proposal is under way.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Operation {
+    Read,
+    Open,
+    Pause,
+    Park,
+    Hold,
+    Promote,
+    Release,
+    Follow,
+    Announce,
+    Propose,
+    Hook,
+}
+
+impl Operation {
+    pub const fn of(command: Command) -> Self {
+        match command {
+            Command::Status => Self::Read,
+            Command::Pause(_) => Self::Pause,
+            Command::Park => Self::Park,
+            Command::Hold => Self::Hold,
+            Command::Promote | Command::FailOver => Self::Promote,
+            Command::Release => Self::Release,
+            Command::Follow(_) => Self::Follow,
+            Command::Announce => Self::Announce,
+        }
+    }
+}
+
+#[derive(Clone, Copy, Debug)]
+pub enum Trigger {
+    /// Time since the previous fault.
+    After(Ms),
+    At(Operation),
+    /// The operation with this number, counted from the previous fault or else from the first pause of writes.
+    Nth(u32),
+    /// Any sidecar has learned that the upgrade is over.
+    End,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub enum Victim {
+    /// The node that performs the operation.
+    Actor,
+    /// The node whose server it concerns.
+    Target,
+    Master,
+    Leader,
+    Node(usize),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Kind {
+    FreezeSidecar,
+    KillSidecar,
+    FreezeServer,
+    KillServer,
+    /// Freezes both processes, and stops the monotonic clock.
+    Suspend,
+    Reboot,
+    Isolate,
+    DropOutgoing,
+    DropIncoming,
+    /// Separates the victim from one other node.
+    CutPair,
+    CutMesh,
+    /// Holds the command or proposal back in its socket.
+    Delay,
+    ClockJump,
+    /// An operator moves the role by hand.
+    ManualMove,
+    /// No effect, except that it arms the next fault.
+    Nothing,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub struct Fault {
+    pub trigger: Trigger,
+    pub kind: Kind,
+    pub victim: Victim,
+    pub time: Ms,
+}
+
+impl Fault {
+    pub fn random(rng: &mut Rng, nodes: usize) -> Self {
+        use {Kind::*, Operation::*};
+        let operations =
+            [Open, Pause, Park, Hold, Promote, Promote, Release, Release, Follow, Announce, Propose, Hook];
+        let trigger = match rng.u8(..16) {
+            0..6 => Trigger::At(rng.choice(operations).unwrap()),
+            6..11 => Trigger::Nth(rng.u32(..24)),
+            11..13 => Trigger::After(rng.u64(..4000)),
+            13..15 => Trigger::After(rng.u64(..20_000)),
+            _ => Trigger::End,
+        };
+        let kinds = [
+            FreezeSidecar,
+            FreezeSidecar,
+            FreezeSidecar,
+            KillSidecar,
+            FreezeServer,
+            KillServer,
+            KillServer,
+            Suspend,
+            Reboot,
+            Isolate,
+            DropOutgoing,
+            DropIncoming,
+            CutPair,
+            CutMesh,
+            Delay,
+            Delay,
+            ClockJump,
+            ManualMove,
+        ];
+        let victims = [
+            Victim::Actor,
+            Victim::Actor,
+            Victim::Target,
+            Victim::Master,
+            Victim::Leader,
+            Victim::Node(rng.usize(..nodes)),
+        ];
+        let time = rng.choice([500, 4000, 10_000, 20_000]).unwrap();
+        Self {
+            trigger,
+            kind: rng.choice(kinds).unwrap(),
+            victim: rng.choice(victims).unwrap(),
+            time: rng.u64(time / 4..time),
+        }
+    }
+}
+
+pub struct Faults {
+    left: VecDeque<Fault>,
+    armed_at: Ms,
+    /// Number of operations since the next fault was armed, once they count.
+    operations: Option<u32>,
+    pub healed_at: Ms,
+    pub delayed_until: Ms,
+}
+
+impl Faults {
+    pub fn new(faults: &[Fault]) -> Self {
+        Self {
+            left: faults.iter().copied().collect(),
+            armed_at: 0,
+            operations: None,
+            healed_at: 0,
+            delayed_until: 0,
+        }
+    }
+
+    pub fn fails_hook(&self, rng: &mut Rng, setup: &Setup, now: Ms) -> bool {
+        setup.is_troubled && now < TROUBLE_ENDS_AT && rng.u8(..12) == 0
+    }
+
+    pub fn has_struck_all(&self) -> bool {
+        self.left.is_empty()
+    }
+}
+
+impl World {
+    /// Notes an operation, and returns the time by which a fault delays it.
+    pub fn operate(&mut self, operation: Operation, actor: usize, target: usize) -> Ms {
+        let faults = &mut self.faults;
+        faults.operations =
+            faults.operations.map(|count| count + 1).or((operation == Operation::Pause).then_some(0));
+        let is_due = match faults.left.front().map(|fault| fault.trigger) {
+            Some(Trigger::At(awaited)) => awaited == operation,
+            Some(Trigger::Nth(number)) => faults.operations >= Some(number),
+            _ => false,
+        };
+        if is_due && self.transaction().is_some() { self.strike(actor, target) } else { 0 }
+    }
+
+    pub fn tick_faults(&mut self) {
+        let Some(is_over) = self.transaction().map(|transaction| transaction.phase.is_over()) else {
+            return self.faults.armed_at = self.now;
+        };
+        let is_due = match self.faults.left.front().map(|fault| fault.trigger) {
+            Some(Trigger::After(time)) => self.now >= self.faults.armed_at + time,
+            Some(Trigger::End) => is_over,
+            _ => false,
+        };
+        if is_due {
+            let node = self.rng.usize(..self.names.len());
+            self.strike(node, self.ledger.master(0));
+        }
+    }
+
+    fn strike(&mut self, actor: usize, target: usize) -> Ms {
+        let Fault { kind, victim, time, .. } = self.faults.left.pop_front().unwrap();
+        let node = match victim {
+            Victim::Actor => actor,
+            Victim::Target => target,
+            Victim::Master => self.ledger.master(0),
+            Victim::Leader => self.mesh.leader.unwrap_or(actor),
+            Victim::Node(node) => node,
+        };
+        note!(self, "FAULT {kind:?} of {} for {time} ms", self.names[node]);
+        let (until, nodes) = (self.now + time, self.names.len());
+        let faults = &mut self.faults;
+        (faults.armed_at, faults.operations, faults.healed_at) =
+            (self.now, Some(0), faults.healed_at.max(until));
+        let is_awake = self.is_awake(node);
+        let sidecar = &mut self.sidecars[node];
+        if matches!(kind, Kind::FreezeSidecar | Kind::Suspend) && is_awake {
+            sidecar.frozen_until = until;
+            if kind == Kind::Suspend {
+                self.after(time, move |world| world.sidecars[node].suspended += time);
+            }
+        } else if matches!(kind, Kind::KillSidecar | Kind::Reboot) {
+            (sidecar.kills, sidecar.down_until) = (sidecar.kills + 1, until + self.rng.u64(..1000));
+        }
+        let partner = (node + self.rng.usize(1..nodes)) % nodes;
+        let mut block =
+            |from: usize, to: usize| self.blocked_until[from][to] = self.blocked_until[from][to].max(until);
+        for other in (0..nodes).filter(|other| *other != node && (kind != Kind::CutPair || *other == partner))
+        {
+            if matches!(kind, Kind::Isolate | Kind::CutPair | Kind::DropOutgoing) {
+                block(node, other);
+            }
+            if matches!(kind, Kind::Isolate | Kind::CutPair | Kind::DropIncoming) {
+                block(other, node);
+            }
+        }
+        match kind {
+            Kind::FreezeServer | Kind::Suspend if node < self.servers.len() => {
+                self.servers[node].frozen_until = until
+            }
+            Kind::KillServer | Kind::Reboot => self.crash(node, time),
+            Kind::CutMesh => self.mesh.cut(node, until),
+            Kind::ClockJump => self.sidecars[node].clock_ahead_ms = self.rng.i64(-3_600_000..3_600_000),
+            Kind::ManualMove => self.move_by_hand(partner),
+            Kind::Delay => {
+                self.faults.delayed_until = until;
+                return time;
+            }
+            _ => {}
+        }
+        // Lets the runner notice that the sidecar is back.
+        self.after(time, |_| {});
+        0
+    }
+
+    /// Moves the role as a careful operator does: only in a healthy cluster that nobody else manages, and in the config files too.
+    fn move_by_hand(&mut self, to: usize) {
+        let is_idle = self.transaction().is_some_and(|transaction| {
+            !transaction.is_changing(&self.names[to]) && !transaction.is_moving_master()
+        });
+        let is_allowed = self.sentinels.is_none() && self.setup.strategy.master_restart.is_none();
+        if to < self.servers.len() && is_idle && is_allowed && self.is_healthy() {
+            let from = self.ledger.master(self.servers[to].shard);
+            self.swap_with_master(to);
+            if self.servers[to].role == Role::Master && from != to {
+                (self.servers[from].configured, self.servers[to].configured) =
+                    (Role::ReplicaOf(to), Role::Master);
+            }
+        }
+    }
+}

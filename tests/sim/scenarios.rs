@@ -1,0 +1,98 @@
+//! Failures that have happened with real servers, each under several interleavings.
+
+use crate::{
+    checks::Seen,
+    faults::{Fault, Kind::*, Operation::*, Trigger::*, Victim::*},
+    run::{Outcome, Runner},
+    setup::Setup,
+};
+
+const INTERLEAVINGS: u64 = 20;
+
+macro_rules! faults {
+    ($($trigger:expr => $kind:ident $victim:expr, $seconds:literal;)*) => {
+        Setup::with(vec![$(Fault { trigger: $trigger, kind: $kind, victim: $victim, time: $seconds * 1000 }),*])
+    };
+}
+
+/// Checks the guarantees, and that every run reaches `expected`.
+fn run(setup: &Setup, expected: Seen) -> Vec<Outcome> {
+    let mut runner = Runner::new();
+    let run = |seed| {
+        let outcome =
+            runner.run(Setup { seed, ..setup.clone() }).unwrap_or_else(|why| panic!("{seed}: {why}"));
+        assert!(outcome.has_struck_all && outcome.seen.contains(&expected), "{seed}: {outcome:?}");
+        outcome
+    };
+    (0..INTERLEAVINGS).map(run).collect()
+}
+
+/// Checks that writes resume within `seconds`, and that the status reports about that outage.
+fn assert_outage(outcomes: Vec<Outcome>, seconds: u64) {
+    for outcome in outcomes {
+        let is_honest = outcome.reported_pause.abs_diff(outcome.longest_outage) <= 2000;
+        assert!(outcome.longest_outage <= seconds * 1000 && is_honest, "{outcome:?}");
+    }
+}
+
+#[test]
+fn a_sidecar_that_freezes_after_the_demotion_costs_seconds() {
+    assert_outage(run(&faults! { At(Park) => FreezeSidecar Actor, 25; }, Seen::RestoredByAnother), 5);
+}
+
+#[test]
+fn a_sidecar_that_thaws_after_a_failover_promotes_nothing() {
+    let setup = faults! { At(Park) => Suspend Actor, 15; };
+    run(&Setup { down_after: Some(3000), ..setup.clone() }, Seen::Failover);
+    let setup = faults! { At(Park) => FreezeSidecar Actor, 15; };
+    run(&Setup { down_after: Some(3000), format: setup.format - 1, ..setup }, Seen::Failover);
+}
+
+#[test]
+fn a_successor_that_is_cut_off_at_its_promotion_costs_seconds() {
+    assert_outage(run(&faults! { At(Promote) => Isolate Target, 25; }, Seen::Done), 5);
+}
+
+#[test]
+fn another_sidecar_finishes_a_committed_switchover() {
+    let setup = faults! { At(Promote) => Nothing Actor, 0; At(Propose) => KillSidecar Actor, 25; };
+    assert_outage(run(&setup, Seen::FinishedByAnother), 5);
+}
+
+#[test]
+fn an_old_master_that_restarts_as_a_master_is_demoted() {
+    let setup = faults! { At(Follow) => Nothing Actor, 0; At(Announce) => Reboot Actor, 3; };
+    run(&setup, Seen::StrayDemoted);
+    run(&Setup { format: setup.format - 1, ..setup }, Seen::StrayDemoted);
+}
+
+#[test]
+fn a_stray_master_is_not_adopted_while_the_real_one_is_cut_off() {
+    let setup = faults! { At(Announce) => Reboot Actor, 3; After(1000) => Isolate Master, 25; };
+    run(&setup, Seen::StrayDemoted);
+}
+
+#[test]
+fn a_new_master_that_restarts_as_a_replica_is_replaced_by_the_newest() {
+    for is_durable in [true, false] {
+        let setup = faults! { At(Announce) => Nothing Actor, 0; After(8000) => Reboot Master, 2; };
+        let strategy = segue_upgrade::strategy::UpgradeStrategy {
+            soak: std::time::Duration::from_secs(30),
+            ..setup.strategy.clone()
+        };
+        run(&Setup { is_durable, strategy, ..setup }, Seen::Elected);
+    }
+}
+
+#[test]
+fn a_ring_of_replicas_gets_a_master_after_the_upgrade() {
+    for down_after in [None, Some(30_000)] {
+        run(&Setup { down_after, ..faults! { End => Reboot Master, 2; } }, Seen::ElectedAfterEnd);
+    }
+}
+
+#[test]
+fn the_upgrade_goes_on_with_the_master_that_somebody_else_has_chosen() {
+    run(&faults! { At(Hook) => ManualMove Actor, 0; }, Seen::Done);
+    run(&Setup { down_after: Some(3000), ..faults! { At(Hook) => Reboot Master, 10; } }, Seen::Failover);
+}

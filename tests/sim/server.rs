@@ -1,0 +1,261 @@
+//! A server: its role, its data, its config file, and the commands that it executes.
+
+use segue_config::StoreAddress;
+use segue_store::{driver::StoreStatus, switchover::parking_address};
+use segue_upgrade::steps::Generation;
+
+use crate::{
+    checks::{Data, Seen},
+    world::{Ms, World, note},
+};
+
+const FIRST_PORT: u16 = 7000;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Role {
+    Master,
+    ReplicaOf(usize),
+    Parked,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Command {
+    Status,
+    Pause(Ms),
+    Park,
+    Hold,
+    Promote,
+    Release,
+    Follow(usize),
+    Announce,
+    /// Lets a replica of a shard swap roles with its master.
+    FailOver,
+}
+
+#[derive(Clone, Debug)]
+pub struct Server {
+    pub shard: usize,
+    pub installed: Generation,
+    /// The release that wrote the data files, if there are any.
+    pub files: Option<Generation>,
+    pub is_running: bool,
+    /// True after a crash, until the service manager restarts the server.
+    pub is_crashed: bool,
+    pub frozen_until: Ms,
+    pub paused_until: Ms,
+    pub run: u32,
+    /// Number of the only session whose commands are executed, and of its next command.
+    pub session: (u64, u32),
+    pub role: Role,
+    /// The role in the config file, which a restart restores.
+    pub configured: Role,
+    pub is_linked: bool,
+    pub history: u32,
+    pub data: Data,
+    /// The data in the last snapshot.
+    pub saved: Data,
+    /// True for a master that a config file or a manager's failover has left beside the real one. Its writes don't count.
+    pub is_stray: bool,
+    pub role_since: Ms,
+}
+
+impl Server {
+    pub fn new(at: usize, shards: usize) -> Self {
+        let role = if at < shards { Role::Master } else { Role::ReplicaOf(at % shards) };
+        Self {
+            shard: at % shards,
+            installed: Generation::Old,
+            files: Some(Generation::Old),
+            is_running: true,
+            is_crashed: false,
+            frozen_until: 0,
+            paused_until: 0,
+            run: 0,
+            session: (0, 0),
+            role,
+            configured: role,
+            is_linked: true,
+            history: 0,
+            data: Data::EMPTY,
+            saved: Data::EMPTY,
+            is_stray: false,
+            role_since: 0,
+        }
+    }
+
+    pub fn is_master(&self) -> bool {
+        self.is_running && self.role == Role::Master
+    }
+
+    pub const fn answers(&self, now: Ms) -> bool {
+        self.is_running && self.frozen_until <= now
+    }
+
+    pub fn is_writable(&self, now: Ms) -> bool {
+        self.is_master() && self.answers(now) && self.paused_until <= now
+    }
+
+    pub fn close_sessions(&mut self) {
+        self.session = (self.session.0 + 1, 0);
+    }
+}
+
+pub fn address(server: usize) -> StoreAddress {
+    std::net::SocketAddr::from(([127, 0, 0, 1], FIRST_PORT + server as u16)).into()
+}
+
+pub fn at_port(port: u16) -> usize {
+    usize::from(port - FIRST_PORT)
+}
+
+impl World {
+    pub fn status(&self, at: usize) -> StoreStatus {
+        let server = &self.servers[at];
+        let label = |number: u32| char::from_u32(u32::from('0') + number).unwrap().to_string();
+        StoreStatus {
+            store: "redis".to_owned(),
+            version: if server.installed == Generation::Old { "6.0.16" } else { "8.0.6" }.to_owned(),
+            is_master: server.role == Role::Master,
+            link_up: server.is_linked && server.role != Role::Master,
+            follows: match server.role {
+                Role::Master => None,
+                Role::ReplicaOf(master) => Some(address(master)),
+                Role::Parked => Some(parking_address()),
+            },
+            offset: server.data.offset,
+            replication_id: label(server.history),
+            loading: false,
+            is_saving: false,
+            run_id: Some(label(server.run * 16 + at as u32)),
+            is_reserve: false,
+            followers: Some(
+                self.servers.iter().filter(|s| s.is_linked && s.role == Role::ReplicaOf(at)).count(),
+            ),
+        }
+    }
+
+    pub fn set_role(&mut self, at: usize, role: Role) {
+        if self.servers[at].role == role {
+            return;
+        }
+        if role == Role::Master {
+            self.servers[at].history = self.ledger.new_history();
+        }
+        let server = &mut self.servers[at];
+        (server.role, server.role_since, server.is_linked, server.is_stray) = (role, self.now, false, false);
+    }
+
+    /// Executes a command that a sidecar sent at `sent_at`.
+    pub fn execute(&mut self, at: usize, command: Command, sender: usize, sent_at: Ms) {
+        if command == Command::Status {
+            return;
+        }
+        note!(self, "{} executes {command:?} from {}", self.names[at], self.names[sender]);
+        let was_open = self.servers[at].is_master() && self.servers[at].paused_until != Ms::MAX;
+        self.check_command(at, command, sender, sent_at);
+        match command {
+            Command::Status => {}
+            Command::Pause(time) => {
+                self.servers[at].paused_until = self.servers[at].paused_until.max(self.now + time);
+            }
+            Command::Hold => self.servers[at].paused_until = Ms::MAX,
+            Command::Release => self.servers[at].paused_until = 0,
+            Command::Park => self.set_role(at, Role::Parked),
+            Command::Promote => self.set_role(at, Role::Master),
+            Command::Follow(master) => self.set_role(at, Role::ReplicaOf(master)),
+            Command::Announce => self.announce(at, sent_at),
+            Command::FailOver => self.swap_with_master(at),
+        }
+        if !was_open && self.servers[at].is_master() && self.servers[at].paused_until != Ms::MAX {
+            self.opened_by_segue(at, sender, sent_at);
+        }
+    }
+
+    /// Lets a replica that is linked with its master take the role over without a loss.
+    pub fn swap_with_master(&mut self, at: usize) {
+        let Role::ReplicaOf(master) = self.servers[at].role else { return };
+        if self.servers[at].is_linked && self.servers[master].is_writable(self.now) {
+            self.servers[at].data = self.servers[master].data;
+            self.set_role(master, Role::ReplicaOf(at));
+            self.set_role(at, Role::Master);
+            self.ledger.set_master(self.servers[at].shard, at);
+        }
+    }
+
+    /// Lets replicas catch up, and then clients write, so that replicas usually lag behind.
+    pub fn serve(&mut self) {
+        for at in 0..self.servers.len() {
+            let Role::ReplicaOf(master) = self.servers[at].role else { continue };
+            let (replica, source) = (&self.servers[at], &self.servers[master]);
+            let has_stream = source.answers(self.now)
+                && (source.is_master() || source.is_linked && source.role != Role::ReplicaOf(at));
+            let is_linked = has_stream && replica.answers(self.now) && self.connects(at, master);
+            let applies = replica.paused_until <= self.now && (!replica.is_linked || self.rng.u8(..4) > 0);
+            if is_linked && applies {
+                let (data, history, is_stray) = (source.data, source.history, source.is_stray);
+                if is_stray {
+                    self.forgive(at, data);
+                }
+                (self.servers[at].data, self.servers[at].history) = (data, history);
+            }
+            self.servers[at].is_linked = is_linked && (applies || self.servers[at].is_linked);
+        }
+        for at in 0..self.servers.len() {
+            if self.servers[at].is_writable(self.now) {
+                self.write(at);
+            }
+            if self.servers[at].is_running && self.rng.u8(..16) == 0 {
+                self.servers[at].saved = self.servers[at].data;
+            }
+        }
+    }
+
+    pub fn stop(&mut self, at: usize) {
+        let server = &mut self.servers[at];
+        (server.is_running, server.is_crashed, server.is_linked) = (false, false, false);
+        (server.paused_until, server.frozen_until, server.saved) = (0, 0, server.data);
+        server.close_sessions();
+    }
+
+    pub fn crash(&mut self, at: usize, down_for: Ms) {
+        if !self.servers.get(at).is_some_and(|server| server.is_running) {
+            return;
+        }
+        if !self.setup.is_durable {
+            self.servers[at].data = self.servers[at].saved;
+            if self.rng.bool() {
+                (self.servers[at].data, self.servers[at].history) = (Data::EMPTY, self.ledger.new_history());
+            }
+            self.lose_by_crash(at);
+        }
+        self.stop(at);
+        self.servers[at].is_crashed = true;
+        self.after(down_for, move |world| {
+            if world.servers[at].is_crashed {
+                world.start(at);
+            }
+        });
+    }
+
+    /// Starts a server in the role that its config file has. A node of a cluster learns its role from the others.
+    pub fn start(&mut self, at: usize) {
+        let was_serving =
+            self.servers[at].role == Role::Master && self.ledger.is_master(at) && !self.servers[at].is_stray;
+        let role = match self.ledger.master(self.servers[at].shard) {
+            _ if self.setup.shape.shards == 1 => self.servers[at].configured,
+            master if master == at => Role::Master,
+            master => Role::ReplicaOf(master),
+        };
+        note!(self, "{} starts as {role:?}", self.names[at]);
+        self.set_role(at, role);
+        let server = &mut self.servers[at];
+        (server.is_running, server.is_crashed, server.run) = (true, false, server.run + 1);
+        (server.files, server.role_since) = (Some(server.installed), self.now);
+        server.is_stray = role == Role::Master && !was_serving;
+        if server.is_stray {
+            self.seen.insert(Seen::StrayMaster);
+        } else if role == Role::Master && !self.setup.is_durable {
+            self.forgive(at, self.servers[at].data);
+        }
+    }
+}

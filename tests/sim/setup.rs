@@ -1,0 +1,141 @@
+//! The cluster, the strategy and the faults of one run.
+
+use std::{fmt::Write, path::Path, time::Duration};
+
+use fastrand::Rng;
+use segue_config::Config;
+use segue_core::Protocol;
+use segue_redis::Redis;
+use segue_upgrade::{
+    format,
+    strategy::{Finalize, MasterRestart, OnFailure, Order, UpgradeStrategy},
+};
+
+use crate::{faults::Fault, host::HOOKS, server::address, world::Ms};
+
+/// The default of `pause_time_max`.
+pub const PAUSE_TIME_MAX: Ms = 5000;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Shape {
+    pub servers: usize,
+    pub shards: usize,
+}
+
+#[derive(Clone, Debug)]
+pub struct Setup {
+    pub seed: u64,
+    pub shape: Shape,
+    pub format: u32,
+    /// Sentinel's `down-after-milliseconds`, if it watches the servers.
+    pub down_after: Option<Ms>,
+    /// True if a crash loses no write.
+    pub is_durable: bool,
+    /// False for servers that can't pause their writes.
+    pub can_hold: bool,
+    pub rolls_back: bool,
+    /// True if hooks fail, steps have little time, and the operator interferes. Only then may the upgrade need a `resume`.
+    pub is_troubled: bool,
+    pub strategy: UpgradeStrategy,
+    pub faults: Vec<Fault>,
+}
+
+impl Setup {
+    /// Returns a master with two replicas, upgraded by the default strategy.
+    pub fn with(faults: Vec<Fault>) -> Self {
+        Self {
+            seed: 0,
+            shape: Shape { servers: 3, shards: 1 },
+            format: format::NEWEST,
+            down_after: None,
+            is_durable: true,
+            can_hold: true,
+            rolls_back: false,
+            is_troubled: false,
+            strategy: UpgradeStrategy::default(),
+            faults,
+        }
+    }
+
+    pub fn random(seed: u64) -> Self {
+        let mut rng = Rng::with_seed(!seed);
+        let (servers, shards) = match rng.u8(..50) {
+            0..12 => (2, 1),
+            12..44 => (3, 1),
+            44..47 => (rng.usize(4..=5), 1),
+            _ => (rng.choice([4, 4, 4, 6]).unwrap(), 2),
+        };
+        let (shape, is_troubled) = (Shape { servers, shards }, rng.u8(..8) == 0);
+        let mut strategy = if is_troubled { troubled(&mut rng, shape) } else { UpgradeStrategy::default() };
+        (strategy.order, strategy.batch) =
+            (rng.choice([Order::SecondariesFirst, Order::MasterFirst]).unwrap(), rng.usize(1..=3));
+        let is_watched = shards == 1 && strategy.master_restart.is_none() && rng.u8(..3) == 0;
+        Self {
+            seed,
+            shape,
+            // The level before is that of a mesh with older sidecars.
+            format: format::NEWEST - u32::from(rng.u8(..8) == 0),
+            down_after: is_watched.then(|| rng.choice([3000, 5000, 30_000]).unwrap()),
+            is_durable: rng.u8(..3) > 0,
+            can_hold: rng.u8(..4) > 0,
+            rolls_back: rng.u8(..8) == 0,
+            is_troubled,
+            strategy,
+            faults: (0..rng.usize(1..=4)).map(|_| Fault::random(&mut rng, shape.nodes())).collect(),
+        }
+    }
+
+    pub const fn is_fenced(&self) -> bool {
+        self.format == format::NEWEST && self.shape.shards == 1
+    }
+}
+
+fn troubled(rng: &mut Rng, shape: Shape) -> UpgradeStrategy {
+    let mut seconds = |range| Duration::from_secs(rng.u64(range));
+    let (canary_soak, soak, wait) = (seconds(0..5), seconds(0..5), seconds(0..5));
+    let (step_time_max, gate_time_max, time_max) = (seconds(8..30), seconds(8..30), seconds(8..30));
+    let restarts = shape.shards == 1 && rng.u8(..4) == 0;
+    UpgradeStrategy {
+        canary: rng.usize(0..=shape.servers),
+        canary_soak,
+        hold_before_master: rng.bool(),
+        soak,
+        finalize: if rng.bool() { Finalize::Manual } else { Finalize::After(wait) },
+        on_failure: if rng.bool() { OnFailure::Pause } else { OnFailure::Rollback },
+        attempts_max: rng.u32(1..4),
+        step_time_max,
+        gate_time_max,
+        master_restart: restarts.then(|| MasterRestart { time_max, is_one_way: rng.bool() }),
+        ..UpgradeStrategy::default()
+    }
+}
+
+impl Shape {
+    /// Returns the number of sidecars. Two servers get a witness.
+    pub fn nodes(self) -> usize {
+        self.servers.max(3)
+    }
+
+    pub fn config(self, own: usize, state_dir: &Path) -> Config {
+        let node = |at: usize| {
+            let kind = if at < self.servers {
+                format!("store = \"{}\"", address(at))
+            } else {
+                "witness = true".into()
+            };
+            format!("id = \"n{}\"\n{kind}\n", at + 1)
+        };
+        let mesh = |at: usize| format!("\"127.0.0.1:{}\"\n", 9000 + at);
+        let mut text =
+            format!("[state]\ndir = {state_dir:?}\n[mesh]\nlisten = {}[node]\n{}", mesh(own), node(own));
+        if own < self.servers {
+            text += "protocol = \"redis\"\n[[link]]\nlisten = \"127.0.0.1:8000\"\nto = \"store\"\n";
+            write!(text, "[upgrade]\ndisk_free_bytes_min = 1\n{HOOKS}").unwrap();
+        }
+        for peer in (0..self.nodes()).filter(|peer| *peer != own) {
+            write!(text, "[[peer]]\n{}mesh = {}", node(peer), mesh(peer)).unwrap();
+        }
+        let redis: &dyn Protocol = &Redis;
+        Config::parse(Path::new("segue.toml"), &text, &[redis.into()]).unwrap()
+    }
+}

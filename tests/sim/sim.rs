@@ -1,0 +1,70 @@
+//! Runs the production agent on every node of a simulated cluster. Only its surroundings are models: clocks, the network, the
+//! mesh, the servers and their managers. A seed determines the setup, the faults and every interleaving.
+//!
+//! `SEGUE_SEED=42 cargo test --workspace --test sim every_seed -- --nocapture` replays one seed and prints what happens.
+
+#![allow(clippy::unwrap_used, reason = "a test that can't go on fails")]
+
+mod agreed;
+mod checks;
+mod faults;
+mod host;
+mod large_upgrade;
+mod managers;
+mod mesh;
+mod run;
+mod scenarios;
+mod server;
+mod setup;
+mod store;
+mod world;
+
+use std::{collections::BTreeMap, num::NonZero, thread};
+
+use checks::Seen;
+use run::Runner;
+use segue_lab::tier;
+use setup::Setup;
+
+const SEEDS: u64 = 10_000;
+const SEEDS_ALL: u64 = 200_000;
+/// Number of failures after which a thread gives up.
+const FAILURES_MAX: usize = 10;
+
+#[test]
+fn every_seed_ends_well() {
+    if let Some(seed) = tier::seed().unwrap() {
+        let log = tracing_subscriber::fmt().without_time().with_target(false).with_ansi(false);
+        log.with_test_writer().init();
+        let setup = Setup::random(seed);
+        println!("{setup:?}");
+        return println!("{:?}", Runner::new().run(setup).unwrap().seen);
+    }
+    let seeds = if tier::is_all() { SEEDS_ALL } else { SEEDS };
+    let threads = thread::available_parallelism().map_or(1, NonZero::get);
+    let run_share = |first: usize| {
+        let (mut runner, mut seen, mut failures) = (Runner::new(), Vec::new(), Vec::new());
+        for seed in (0..seeds).skip(first).step_by(threads) {
+            match runner.run(Setup::random(seed)) {
+                Ok(outcome) => seen.extend(outcome.seen),
+                Err(why) => failures.push((seed, why)),
+            }
+            if failures.len() == FAILURES_MAX {
+                break;
+            }
+        }
+        (seen, failures)
+    };
+    let (mut counts, mut failures) = (BTreeMap::<_, u64>::new(), BTreeMap::new());
+    thread::scope(|scope| {
+        let shares: Vec<_> = (0..threads).map(|first| scope.spawn(move || run_share(first))).collect();
+        for (seen, failed) in shares.into_iter().map(|share| share.join().unwrap()) {
+            seen.into_iter().for_each(|seen| *counts.entry(seen).or_default() += 1);
+            failures.extend(failed);
+        }
+    });
+    println!("{seeds} seeds: {counts:?}");
+    assert!(failures.is_empty(), "replay these seeds with SEGUE_SEED: {failures:#?}");
+    let missed: Vec<_> = Seen::REQUIRED.iter().filter(|seen| !counts.contains_key(seen)).collect();
+    assert!(missed.is_empty(), "no seed reaches {missed:?}");
+}

@@ -1,0 +1,395 @@
+//! The driver of the simulated servers. Its commands travel through sockets, where they can be delayed and outlive their sender.
+
+use std::time::Duration;
+
+use async_trait::async_trait;
+use segue_config::StoreAddress;
+use segue_core::{Protocol, Release};
+use segue_store::{
+    cause::StepError,
+    control::{DataPlan, Managers, Setup, Store, Unknown},
+    driver::{
+        ClusterDriver, ClusterLimits, ClusterNode, Demoted, DriverError, Moved, Shard, StoreStatus,
+        Switchover, SwitchoverControl,
+    },
+    position::{Position, Progress},
+    switchover::{self, Fencing, Pair, Session, Stage, Verdict, parking_address},
+};
+use tokio::sync::oneshot;
+
+use crate::{
+    checks::Seen,
+    faults::Operation,
+    server::{Command, address, at_port},
+    world::{Handle, Ms, World},
+};
+
+const ANSWER_TIME_MAX: Ms = 2000;
+/// Time after which TCP repeats a segment.
+const RETRANSMIT_TIME: Ms = 200;
+
+fn not_yet<T>(why: &str) -> Result<T, DriverError> {
+    Err(DriverError::NotYet(why.to_owned()))
+}
+
+struct Segment {
+    sender: usize,
+    server: usize,
+    place: (u64, u32),
+    command: Command,
+    sent_at: Ms,
+    answer: oneshot::Sender<Option<[StoreStatus; 2]>>,
+}
+
+impl World {
+    fn deliver(&mut self, segment: Segment) {
+        let Segment { sender, server, place, command, sent_at, .. } = segment;
+        let is_closed = self.servers[server].session.0 != place.0;
+        let is_due = self.servers[server].answers(self.now) && self.servers[server].session == place;
+        if !self.delivers(sender, server) || !(is_closed || is_due) {
+            return self.after(RETRANSMIT_TIME, |world| world.deliver(segment));
+        }
+        let answer = (!is_closed).then(|| {
+            self.serve();
+            self.servers[server].session.1 += 1;
+            let before = self.status(server);
+            self.execute(server, command, sender, sent_at);
+            let after = self.status(server);
+            self.serve();
+            [before, after]
+        });
+        self.seen.extend((is_closed && command != Command::Status).then_some(Seen::Fenced));
+        self.reply(server, sender, move || drop(segment.answer.send(answer)));
+    }
+
+    fn reply(&mut self, from: usize, to: usize, send: impl FnOnce() + Send + 'static) {
+        if self.delivers(from, to) {
+            send();
+        } else {
+            self.after(RETRANSMIT_TIME, move |world| world.reply(from, to, send));
+        }
+    }
+}
+
+impl Handle {
+    /// Connects to a server and reads from it. The sidecar may freeze before it uses the answer.
+    async fn query<T: Send>(
+        &self,
+        server: usize,
+        operation: Operation,
+        read: impl Fn(&mut World) -> T + Send + Sync,
+    ) -> Result<T, DriverError> {
+        for _ in 0..ANSWER_TIME_MAX / RETRANSMIT_TIME {
+            let answer = {
+                let mut world = self.lock();
+                let is_reached = world.connects(self.node, server);
+                if is_reached && !world.servers[server].is_running {
+                    return not_yet("connection refused");
+                }
+                (is_reached && world.servers[server].answers(world.now)).then(|| {
+                    let answer = read(&mut world);
+                    world.operate(operation, self.node, server);
+                    (answer, world.is_awake(self.node))
+                })
+            };
+            match answer {
+                Some((answer, true)) => return Ok(answer),
+                Some((answer, false)) => {
+                    self.wait(1).await;
+                    return Ok(answer);
+                }
+                None => self.wait(RETRANSMIT_TIME).await,
+            }
+        }
+        not_yet("no answer")
+    }
+
+    async fn connect(&self, server: usize) -> Result<Socket<'_>, DriverError> {
+        let open = |world: &mut World| {
+            world.servers[server].close_sessions();
+            world.servers[server].session
+        };
+        Ok(Socket { handle: self, server, next: self.query(server, Operation::Open, open).await? })
+    }
+}
+
+struct Socket<'a> {
+    handle: &'a Handle,
+    server: usize,
+    next: (u64, u32),
+}
+
+impl Socket<'_> {
+    /// Returns the server's status before and after the command.
+    async fn send(&mut self, command: Command) -> Result<[StoreStatus; 2], DriverError> {
+        let (answer, answered) = oneshot::channel();
+        let (sender, server, place) = (self.handle.node, self.server, self.next);
+        self.next.1 += 1;
+        {
+            let mut world = self.handle.lock();
+            let delay = 1 + world.operate(Operation::of(command), sender, server);
+            let segment = Segment { sender, server, place, command, sent_at: world.now, answer };
+            world.after(delay, |world| world.deliver(segment));
+        }
+        match self.handle.timeout(ANSWER_TIME_MAX, answered).await {
+            Some(Ok(Some(answer))) => Ok(answer),
+            Some(_) => not_yet("connection closed"),
+            None => not_yet("no answer"),
+        }
+    }
+}
+
+#[async_trait]
+impl Session for Socket<'_> {
+    async fn status(&mut self) -> Result<StoreStatus, DriverError> {
+        self.send(Command::Status).await.map(|[status, _]| status)
+    }
+
+    async fn promote(&mut self) -> Result<(), DriverError> {
+        self.send(Command::Promote).await.map(drop)
+    }
+
+    async fn follow(&mut self, master: &StoreAddress) -> Result<Option<Demoted>, DriverError> {
+        let [before, _] = self.send(Command::Follow(at_port(master.port()))).await?;
+        Ok(before.is_master.then_some(Demoted { writes: None }))
+    }
+
+    async fn release(&mut self) -> Result<(), DriverError> {
+        self.send(Command::Release).await.map(drop)
+    }
+
+    async fn announce(&mut self) -> Result<(), DriverError> {
+        self.send(Command::Announce).await.map(drop)
+    }
+}
+
+struct Sockets<'a> {
+    old: Socket<'a>,
+    new: Socket<'a>,
+    pause_time_max: Ms,
+    paused_at: Option<Ms>,
+    is_demoted: bool,
+}
+
+impl Sockets<'_> {
+    async fn has_everything(&mut self, master: &StoreStatus) -> Result<bool, DriverError> {
+        let successor = self.new.status().await?;
+        Ok(successor.position().bytes_behind(&master.position()) == Progress::Behind { bytes: 0 })
+    }
+
+    fn now(&self) -> Ms {
+        self.old.handle.lock().now
+    }
+}
+
+#[async_trait]
+impl Pair for Sockets<'_> {
+    fn old_master(&mut self) -> &mut dyn Session {
+        &mut self.old
+    }
+
+    fn successor(&mut self) -> &mut dyn Session {
+        &mut self.new
+    }
+
+    async fn stage(&mut self) -> Result<Stage, StepError> {
+        let (old, new) = (self.old.status().await?, self.new.status().await?);
+        match (old.is_master, new.is_master) {
+            (true, false) => Ok(Stage::Serving),
+            _ if old.follows != Some(address(self.new.server)) => Err(StepError::failed("unexpected roles")),
+            (_, true) => Ok(Stage::Moved),
+            _ if self.has_everything(&old).await? => Ok(Stage::Following),
+            _ => Ok(Stage::Parked),
+        }
+    }
+
+    async fn prepare(&mut self) -> Result<Option<String>, StepError> {
+        let successor = self.new.status().await?;
+        if successor.link_up { Ok(successor.run_id) } else { Err(StepError::not_yet("no link")) }
+    }
+
+    async fn pause(&mut self) -> Result<(), StepError> {
+        let until = *self.paused_at.insert(self.now()) + self.pause_time_max;
+        let [_, paused] = self.old.send(Command::Pause(self.pause_time_max)).await?;
+        while !self.has_everything(&paused).await? {
+            if self.now() >= until {
+                return Err(StepError::not_yet("the successor lags"));
+            }
+            self.old.handle.wait(100).await;
+        }
+        Ok(())
+    }
+
+    async fn demote(&mut self) -> Result<(), StepError> {
+        self.is_demoted = true;
+        let [_, parked] = self.old.send(Command::Park).await?;
+        if self.has_everything(&parked).await? { Ok(()) } else { Err(StepError::not_yet("a late write")) }
+    }
+
+    async fn hold(&mut self) -> Result<bool, StepError> {
+        let can_hold = self.old.handle.lock().setup.can_hold;
+        self.new.send(if can_hold { Command::Hold } else { Command::Status }).await?;
+        Ok(can_hold)
+    }
+
+    async fn follow(&mut self) -> Result<(), StepError> {
+        Ok(self.old.send(Command::Follow(self.new.server)).await.map(drop)?)
+    }
+
+    async fn tell(&mut self) {
+        drop(self.new.announce().await);
+    }
+
+    fn paused_for(&self) -> Option<Duration> {
+        let limit = if self.is_demoted { Ms::MAX } else { self.pause_time_max };
+        Some(Duration::from_millis((self.now() - self.paused_at?).min(limit)))
+    }
+
+    async fn resume(&mut self) {
+        if self.paused_at.is_some() {
+            drop(self.old.release().await);
+        }
+    }
+
+    async fn confirm(&mut self) -> Result<Moved, StepError> {
+        let world = self.old.handle.lock();
+        let is_named = world.sentinels.as_ref().is_none_or(|sentinels| sentinels.master == self.new.server);
+        let is_served = is_named && world.servers[self.new.server].is_writable(world.now);
+        if is_served { Ok(Moved::default()) } else { Err(StepError::not_yet("clients can't write")) }
+    }
+}
+
+#[async_trait]
+impl Fencing for Handle {
+    async fn open(&self, server: Option<&StoreAddress>) -> Result<Box<dyn Session + '_>, DriverError> {
+        Ok(Box::new(self.connect(server.map_or(self.node, |server| at_port(server.port()))).await?))
+    }
+
+    async fn verdict(&self, time_max: Duration) -> Option<Verdict> {
+        self.query_sentinels(time_max).await
+    }
+}
+
+#[async_trait]
+impl Store for Handle {
+    async fn status(&self) -> Result<StoreStatus, DriverError> {
+        self.query(self.node, Operation::Read, |world| world.status(self.node)).await
+    }
+
+    async fn status_of(&self, store: &StoreAddress) -> Result<StoreStatus, DriverError> {
+        let server = at_port(store.port());
+        self.query(server, Operation::Read, |world| world.status(server)).await
+    }
+
+    async fn follow(&self, master: &StoreAddress) -> Result<Option<Demoted>, DriverError> {
+        self.connect(self.node).await?.follow(master).await
+    }
+
+    async fn promote(&self) -> Result<(), DriverError> {
+        self.connect(self.node).await?.promote().await
+    }
+
+    async fn switch_over(
+        &self,
+        switchover: &Switchover,
+        control: &(dyn SwitchoverControl + '_),
+    ) -> Result<Moved, StepError> {
+        let mut old = self.connect(self.node).await?;
+        if old.status().await?.follows == Some(parking_address()) {
+            return Err(switchover::restore(&mut old, control, "interrupted").await);
+        }
+        let new = self.connect(at_port(switchover.to.port())).await?;
+        let pause_time_max = switchover.pause_time_max.as_millis() as Ms;
+        switchover::run(
+            &mut Sockets { old, new, pause_time_max, paused_at: None, is_demoted: false },
+            control,
+        )
+        .await
+    }
+
+    fn progress(&self, replica: &Position<'_>, master: &Position<'_>) -> Progress {
+        replica.bytes_behind(master)
+    }
+
+    fn data_plan(&self, protocol: &dyn Protocol, writer: &Release, reader: &Release) -> DataPlan {
+        DataPlan::by_link(protocol, writer, reader)
+    }
+
+    fn fencing(&self) -> Option<&dyn Fencing> {
+        Some(self)
+    }
+
+    fn managers(&self) -> &dyn Managers {
+        self
+    }
+
+    fn cluster(&self) -> Option<&dyn ClusterDriver> {
+        (self.lock().setup.shape.shards > 1).then_some(self)
+    }
+
+    fn setup(&self) -> &dyn Setup {
+        &Unknown
+    }
+
+    async fn wait_until_down(&self) {
+        std::future::pending().await
+    }
+
+    async fn write_refusal(&self) -> Result<Option<String>, DriverError> {
+        Ok(None)
+    }
+
+    async fn preflight(&self) -> Result<Vec<String>, StepError> {
+        Ok(Vec::new())
+    }
+
+    async fn compare(&self, _: &StoreAddress, _: usize) -> Result<Vec<String>, DriverError> {
+        Ok(Vec::new())
+    }
+
+    async fn has_followed_since(&self, _: &str) -> bool {
+        true
+    }
+}
+
+#[async_trait]
+impl ClusterDriver for Handle {
+    async fn shards(&self, _: &[ClusterNode]) -> Result<Vec<Shard>, DriverError> {
+        let world = self.lock();
+        let shard = |shard| {
+            let master = world.ledger.master(shard);
+            let replicas =
+                (0..world.servers.len()).filter(|at| *at != master && world.servers[*at].shard == shard);
+            Shard {
+                master: world.names[master].clone(),
+                replicas: replicas.map(|at| world.names[at].clone()).collect(),
+            }
+        };
+        Ok((0..world.setup.shape.shards).map(shard).collect())
+    }
+
+    async fn check(&self, nodes: &[ClusterNode], _: ClusterLimits) -> Result<(), DriverError> {
+        for (_, store) in nodes {
+            let status = self.status_of(store).await?;
+            if !status.is_master && !status.link_up {
+                return not_yet("a replica has no link");
+            }
+        }
+        Ok(())
+    }
+
+    async fn replicate(&self, _: &StoreAddress) -> Result<(), DriverError> {
+        if Store::status(self).await?.is_master { not_yet("it is master") } else { Ok(()) }
+    }
+
+    async fn fail_over(
+        &self,
+        to: &StoreAddress,
+        control: &(dyn SwitchoverControl + '_),
+    ) -> Result<(), DriverError> {
+        let mut replica = self.connect(at_port(to.port())).await?;
+        let has_moved = replica.status().await?.is_master
+            || control.still_wanted().await && replica.send(Command::FailOver).await?[1].is_master;
+        if has_moved { Ok(()) } else { not_yet("the role has not moved") }
+    }
+}
