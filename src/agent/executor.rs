@@ -42,7 +42,7 @@ pub async fn run(agent: Arc<Agent>) {
 impl Agent {
     fn pending(&self, state: &State) -> Option<Action> {
         let mut pending = state.running()?.unfinished();
-        pending.find(|action| action.node == self.node && action.deadline > self.now()).cloned()
+        pending.find(|action| action.node == self.node).cloned()
     }
 
     /// Returns whether an action is still to be done, as far as is known here.
@@ -53,7 +53,11 @@ impl Agent {
 
     /// Tries an action until it is done, has failed, or is no longer pending.
     async fn execute(&self, action: Action) {
-        if action.id.attempt > 1 {
+        if self.time_left(&action).is_none() {
+            // A leader that has restarted is behind by the time for which it was down, and would go on setting deadlines in the past.
+            let _logged = self.propose(Entry::Tick { at: self.now() }).await;
+            return self.clock.sleep(PERIOD).await;
+        } else if action.id.attempt > 1 {
             self.clock.sleep(RETRY_PAUSE.min(self.time_left(&action).unwrap_or_default() / 4)).await;
         }
         if !self.claim(&action).await {

@@ -34,7 +34,7 @@ impl Agent {
         };
         let status = self.clock.timeout(TIMERS.probe, driver.status_of(&store)).await.and_then(Result::ok);
         // Without a master, this server may have the only copy of the latest writes, and is about to be promoted.
-        let status = status.filter(|status| status.is_master && transaction.hold(master).is_none());
+        let status = status.filter(|status| status.is_master && !transaction.is_held(master));
         let status = status.ok_or_else(|| StepError::NotYet(Cause::NodeSilent(master.clone())))?;
         let Some(followers) = status.followers.filter(|_| staying > 0) else { return Ok(()) };
         // The master's count doesn't distinguish this server from the others, so it is expected too.

@@ -159,6 +159,7 @@ impl Agent {
             let master = by_run.map(|(node, _)| node).or(verdict.is_own.then_some(&self.node)).cloned();
             Manager {
                 master: master.or_else(|| node_at(&config, verdict.master.as_ref()?)),
+                epoch: verdict.epoch,
                 is_busy: verdict.is_busy,
             }
         };
@@ -249,8 +250,8 @@ impl Agent {
             Some(session) => session.follow(&dial).await?,
             None => driver.follow(&dial).await?,
         };
-        match (session, view.transaction.hold(&self.node), demoted) {
-            (Some(mut session), Some(_), _) => {
+        match (session, view.transaction.is_held(&self.node), demoted) {
+            (Some(mut session), true, _) => {
                 session.release().await?;
                 self.release(view.transaction, 0, &self.node).await;
             }
@@ -295,7 +296,7 @@ impl Agent {
         self.role_report.lock().has_ended_ring = transaction.phase.is_over() && *master == self.node;
         self.check_lease(seen.at)?;
         let announced = session.announce().await;
-        if transaction.hold(master).is_some() {
+        if transaction.is_held(master) {
             self.release(transaction, 1, master).await;
         }
         self.poll_now.notify_one();
@@ -380,5 +381,6 @@ impl Agent {
 /// Returns what the managers have announced by themselves, which costs no query.
 pub fn heard(driver: &dyn Store) -> Option<Verdict> {
     let newest = driver.managers().known().into_iter().max_by_key(|manager| manager.epoch)?;
-    Some(Verdict { master: Some(newest.master), is_own: newest.names_own_store, ..Verdict::default() })
+    let (master, is_own) = (Some(newest.master), newest.names_own_store);
+    Some(Verdict { master, is_own, epoch: newest.epoch, ..Verdict::default() })
 }

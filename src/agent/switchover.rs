@@ -42,11 +42,11 @@ impl Agent {
         let is_committed = transaction.topology.is_master(target);
         let own = match driver.status().await {
             // A server that is down misleads no client.
-            Err(_) if is_committed && transaction.hold(target).is_none() => return Ok(()),
+            Err(_) if is_committed && !transaction.is_held(target) => return Ok(()),
             own => own?,
         };
         // The driver would fence a sidecar that is correcting the roles.
-        let is_held = transaction.hold(target).is_some() || transaction.hold(&self.node).is_some();
+        let is_held = transaction.is_held(target) || transaction.is_held(&self.node);
         let is_continued =
             !self.is_fenced(transaction) && own.follows.as_ref().is_none_or(|source| *source == dial);
         let is_ready = match own.is_master {
@@ -130,15 +130,19 @@ struct Lease {
 }
 
 impl Mover<'_> {
-    /// Renews the lease if nobody else claims the role and the sidecars confirm the term, by this change or by a claim.
-    async fn renew(&self, change: Option<RoleChange>) -> bool {
+    /// Renews the lease if nobody else claims the role and the sidecars confirm the term, by a claim or by the
+    /// beginning of the switchover to this process.
+    async fn renew(&self, successor_run: Option<Option<String>>) -> bool {
         let Self { agent, context, action, target, .. } = self;
         let seen = agent.observe(&*context.driver, None).await;
         if !agent.view(&seen).is_some_and(|view| roles::is_undisputed(&view, target)) {
             return false;
         }
-        let is_confirmed = match change {
-            Some(change) => self.change(change).await,
+        let is_confirmed = match successor_run {
+            Some(run) => {
+                let manager_epoch = seen.verdict.as_ref().map(|verdict| verdict.epoch);
+                self.change(RoleChange::Begin { action: action.id, run, manager_epoch }).await
+            }
             None => {
                 let is_claimed = agent.claim(action).await;
                 is_claimed
@@ -160,7 +164,7 @@ impl Mover<'_> {
 #[async_trait]
 impl Agreement for Mover<'_> {
     async fn begin(&self, run: Option<String>) -> bool {
-        self.renew(Some(RoleChange::Begin { action: self.action.id, run })).await
+        self.renew(Some(run)).await
     }
 
     async fn commit(&self) -> bool {

@@ -39,6 +39,8 @@ pub struct Verdict {
     /// [`StoreStatus::run_id`] of that server, if they report it.
     pub run_id: Option<String>,
     pub is_own: bool,
+    /// Changes whenever they take another server for the master.
+    pub epoch: u64,
     /// True if they are, or may be, replacing it.
     pub is_busy: bool,
 }
@@ -188,8 +190,10 @@ async fn move_role(pair: &mut dyn Pair, control: Control<'_>) -> Result<(), Step
     if is_held { pair.successor().release().await } else { pair.successor().promote().await }
         .map_err(|error| StepError::not_yet(error.to_string()))?;
     report_pause(pair, control).await?;
-    pair.follow().await?;
+    // Even if the old master has died, clients must learn of the new one.
+    let followed = pair.follow().await;
     tell(pair, control).await?;
+    followed?;
     pair.resume().await;
     agreement.end(true).await;
     Ok(())

@@ -18,24 +18,20 @@ pub struct Authority {
     /// The switchover that has begun, until it is committed or aborted.
     pub switchover: Option<ActionId>,
     /// Successors that may have been promoted without accepting writes, until they are released.
-    pub held: BTreeMap<PeerName, Hold>,
+    ///
+    /// Each has the run ID of its process, because only that one is known to have every write at the commit.
+    pub held: BTreeMap<PeerName, Option<String>>,
+    /// The manager's epoch when the latest switchover began. While that lasts, the manager has decided nothing since.
+    pub manager_epoch: Option<u64>,
     /// The successor of the latest attempt at a switchover, which a retry keeps.
     pub(super) target: Option<PeerName>,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Hold {
-    /// The old master.
-    pub from: PeerName,
-    /// The successor's process. Only that one is known to have every write at the commit.
-    pub run: Option<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum RoleChange {
     /// Begins the switchover of an action.
-    Begin { action: ActionId, run: Option<String> },
+    Begin { action: ActionId, run: Option<String>, manager_epoch: Option<u64> },
     /// Makes a node the agreed master. That commits a switchover to this node, and aborts any other.
     Appoint(PeerName),
     /// Records that a node is not held. That aborts a switchover.
@@ -48,10 +44,10 @@ impl Transaction {
         self.authority.as_ref()
     }
 
-    /// Returns the record of a successor that may be held.
+    /// Returns whether a node's server may be held.
     #[must_use]
-    pub fn hold(&self, node: &PeerName) -> Option<&Hold> {
-        self.authority()?.held.get(node)
+    pub fn is_held(&self, node: &PeerName) -> bool {
+        self.authority().is_some_and(|authority| authority.held.contains_key(node))
     }
 
     /// Returns the pending action that moves the role, if there are no shards.
@@ -76,13 +72,14 @@ impl Transaction {
             return false;
         };
         match change {
-            RoleChange::Begin { action: id, run } => {
+            RoleChange::Begin { action: id, run, manager_epoch } => {
                 let action = action.filter(|action| action.id == id && self.topology.is_master(&action.node));
                 let Some(Action { node: from, new_master: Some(to), .. }) = action else { return false };
                 if authority.held.contains_key(&to) || authority.held.contains_key(&from) {
                     return false;
                 }
-                authority.held.insert(to, Hold { from, run });
+                authority.held.insert(to, run);
+                authority.manager_epoch = manager_epoch;
                 (authority.term, authority.switchover) = (term + 1, Some(id));
             }
             RoleChange::Appoint(master)

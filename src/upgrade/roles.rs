@@ -80,6 +80,8 @@ pub struct Server {
 pub struct Manager {
     /// The node that it takes for the master, if it can be identified.
     pub master: Option<PeerName>,
+    /// Changes whenever it takes another server for the master.
+    pub epoch: u64,
     /// True if it is, or may be, replacing that one.
     pub is_busy: bool,
 }
@@ -212,7 +214,7 @@ fn diagnose(view: &View<'_>, memory: &Memory) -> Finding {
         return (Situation::Unclear, None);
     }
     let finding = match named {
-        Some(named) if view.is_master(named) => {
+        Some(named) if view.is_master(named) && view.decided().is_some() => {
             let wait = if view.is_master(agreed) { TIMERS.grace } else { Duration::ZERO };
             view.adopt(Situation::ManagerDecided, named, wait)
         }
@@ -234,8 +236,8 @@ fn diagnose(view: &View<'_>, memory: &Memory) -> Finding {
 fn with_master(view: &View<'_>, memory: &Memory, agreed: &PeerName) -> Finding {
     let follow = |node: &PeerName, wait| Some((Action::Follow(node.clone()), wait));
     let (named, is_busy) = (view.named().filter(|named| *named != agreed), view.is_busy());
-    let old_master = view.transaction.hold(agreed).map(|hold| &hold.from);
-    if named.is_some_and(|named| view.server(named).is_none() && Some(named) != old_master) {
+    let is_behind = named.is_some() && view.decided().is_none();
+    if !is_behind && named.is_some_and(|named| view.server(named).is_none()) {
         return (Situation::ManagerBusy, None);
     }
     if let Some(successor) = view.successor_before_restart.as_ref().filter(|node| view.is_master(node)) {
@@ -247,14 +249,15 @@ fn with_master(view: &View<'_>, memory: &Memory, agreed: &PeerName) -> Finding {
             (Origin::Started, _) => follow(agreed, Duration::ZERO),
             // An unfenced switchover or the manager may have promoted it.
             _ if is_successor && !view.is_fenced || is_busy => None,
-            (_, Some(_)) => follow(agreed, TIMERS.grace),
-            (_, None) => follow(agreed, Duration::ZERO),
+            (_, Some(_)) if !is_behind => follow(agreed, TIMERS.grace),
+            _ => follow(agreed, Duration::ZERO),
         };
         return (Situation::TwoMasters, action);
     }
     let promote = |wait| Some((Action::Promote(agreed.clone()), wait));
     if view.serving().any(|node| node != agreed) {
-        return (Situation::TwoMasters, None);
+        // The manager would demote the wrong one.
+        return (Situation::TwoMasters, promote(TIMERS.takeover).filter(|_| is_behind && !is_busy));
     } else if view.is_held(agreed) {
         return (Situation::Unfinished, promote(TIMERS.takeover).filter(|_| view.may_promote(agreed)));
     }
@@ -302,7 +305,8 @@ fn without_master(view: &View<'_>, memory: &Memory, agreed: &PeerName) -> Findin
         }
         (.., None) => (Situation::MasterSilent, None),
         (None, _, Some(master)) => {
-            let is_committed = transaction.hold(agreed).is_some_and(|hold| hold.run == master.run);
+            let is_committed =
+                transaction.authority().is_some_and(|it| it.held.get(agreed) == Some(&master.run));
             let may_restore = view.is_fenced || view.node == agreed;
             let promote = Some((Action::Promote(agreed.clone()), TIMERS.takeover));
             if master.is_parked && view.named().is_none_or(|named| named == agreed) {
@@ -361,7 +365,7 @@ fn elect(
         return (situation(Some(missing.clone())), None);
     }
     let candidates: Vec<_> = view.servers.keys().filter_map(|node| Some((node, loaded(node)?))).collect();
-    let action = newest(&candidates, view.named().unwrap_or(agreed)).and_then(|newest| {
+    let action = newest(&candidates, view.decided().unwrap_or(agreed)).and_then(|newest| {
         // Older sidecars expect a server to be promoted by its own sidecar, or by that of the manager's master.
         if view.is_fenced || view.node == view.named().unwrap_or(newest) {
             view.may_promote(newest).then(|| Action::Promote(newest.clone()))
@@ -405,7 +409,7 @@ impl View<'_> {
     }
 
     fn is_held(&self, node: &PeerName) -> bool {
-        self.transaction.hold(node).is_some()
+        self.transaction.is_held(node)
     }
 
     fn is_serving(&self, node: &PeerName) -> bool {
@@ -428,17 +432,25 @@ impl View<'_> {
         self.manager.as_ref()?.master.as_ref()
     }
 
+    /// Returns the manager's master, unless a switchover has begun since the manager chose it.
+    fn decided(&self) -> Option<&PeerName> {
+        let before = self.transaction.authority().and_then(|authority| authority.manager_epoch);
+        self.manager.as_ref().filter(|manager| Some(manager.epoch) != before)?.master.as_ref()
+    }
+
     fn is_busy(&self) -> bool {
         self.manager.as_ref().is_some_and(|manager| manager.is_busy)
     }
 
     /// Returns whether the manager has neither chosen nor is choosing another master than this node.
     fn may_promote(&self, node: &PeerName) -> bool {
-        let old_master = self.transaction.hold(node).map(|hold| &hold.from);
         match self.named() {
             _ if self.manager.is_none() => true,
             Some(named) if named == node => self.is_master(node) || !self.is_busy(),
-            Some(named) => !self.is_busy() && (self.server(named).is_some() || Some(named) == old_master),
+            Some(named) => {
+                !self.is_busy()
+                    && (self.server(named).is_some() || self.decided().is_none() && self.is_held(node))
+            }
             None => false,
         }
     }

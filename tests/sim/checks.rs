@@ -205,7 +205,7 @@ impl World {
                     self.accept(at);
                 }
             }
-            Command::Follow(_) if server.is_stray => drop(self.seen.insert(Seen::StrayDemoted)),
+            Command::Follow(_) if server.is_stray => self.seen.extend([Seen::StrayDemoted]),
             Command::Follow(master) if server.is_master() && self.ledger.is_master(at) => {
                 let lost = self.ledger.missing(server.shard, self.servers[master].data);
                 if lost > 0 && self.has_raced(sent_at) {

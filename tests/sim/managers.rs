@@ -207,7 +207,7 @@ impl Handle {
         let world = self.lock();
         let sentinels = world.sentinels.as_ref()?;
         let (master, is_own) = (Some(address(sentinels.master)), sentinels.master == self.node);
-        Some(Verdict { master, run_id: None, is_own, is_busy: sentinels.is_busy() })
+        Some(Verdict { master, run_id: None, is_own, epoch: sentinels.epoch, is_busy: sentinels.is_busy() })
     }
 }
 

@@ -225,7 +225,7 @@ fn operate(leader: &Agent, world: &Mutex<World>) -> bool {
     note!(world, "the operator gives {command:?}");
     match world.agree(Entry::Command { at, who, command: command.clone() }) {
         EntryResponse::Rejected(_) if command == rollback && is_one_way => {
-            drop(world.seen.insert(Seen::NoReturn))
+            world.seen.extend([Seen::NoReturn])
         }
         EntryResponse::Rejected(why) if command == rollback && phase != Phase::Finalizing => world.fail(why),
         _ => {}

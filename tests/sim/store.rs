@@ -198,8 +198,8 @@ impl Pair for Sockets<'_> {
             (true, false) => Ok(Stage::Serving),
             _ if old.follows != Some(address(self.new.server)) => Err(StepError::failed("unexpected roles")),
             (_, true) => Ok(Stage::Moved),
-            _ if self.has_everything(&old).await? => Ok(Stage::Following),
-            _ => Ok(Stage::Parked),
+            _ if new.offset < old.offset => Ok(Stage::Parked),
+            _ => Ok(Stage::Following),
         }
     }
 

@@ -36,6 +36,7 @@ impl SentinelWatch {
         Some(Verdict {
             master: newest.map_or_else(|| Some(heard.hello.master.clone()), Instance::address),
             run_id: newest.map(|master| master.field("runid").to_owned()),
+            epoch: newest.map_or(heard.hello.config_epoch, |master| epoch(&master)),
             is_own: is_as_heard && heard.names_own_store,
             is_busy: answers.iter().any(|master| is_failing_over(master) || master.has_flag("o_down")),
         })

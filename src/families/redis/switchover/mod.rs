@@ -128,9 +128,8 @@ impl Pair for StorePair<'_> {
                     Ok(Stage::Moved)
                 } else if is_linked && !self.addresses.has_acknowledged(&own.replicas(), 0) {
                     Err(self.failed(&format!("{} follows another master", self.switchover.to)))
-                } else if own.replication_id() == secondary.replication_id()
-                    && secondary.offset() < own.offset()
-                {
+                } else if secondary.offset() < own.offset() {
+                    // Even if the two count differently: the successor may have restarted without its data.
                     Ok(Stage::Parked)
                 } else {
                     Ok(Stage::Following)
