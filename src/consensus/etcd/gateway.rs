@@ -204,8 +204,11 @@ impl Gateway {
         self.token.lock().clone()
     }
 
-    fn set_token(&self, token: Option<String>) {
-        *self.token.lock() = token;
+    /// Discards the token if etcd has rejected it, so that the next request logs in again. Returns whether it has.
+    fn discard_rejected_token(&self, error: &GatewayError) -> bool {
+        let is_rejected = error.is_old_token() && self.settings.login.is_some();
+        self.token.lock().take_if(|_| is_rejected);
+        is_rejected
     }
 }
 
@@ -243,9 +246,14 @@ impl Channel {
         path: &str,
         request: &impl Serialize,
     ) -> Result<A, GatewayError> {
-        let line: StreamItem<A> = self.call(path, request).await?;
-        let at = self.gateway.active_endpoint()?;
-        line.into_result(&at.endpoint)
+        let endpoint = self.gateway.active_endpoint()?.endpoint;
+        // A stream can report an error after the status 200.
+        match self.call::<StreamItem<A>>(path, request).await?.into_result(&endpoint) {
+            Err(error) if self.gateway.discard_rejected_token(&error) => {
+                self.call::<StreamItem<A>>(path, request).await?.into_result(&endpoint)
+            }
+            answer => answer,
+        }
     }
 
     /// Sends a request, and returns its streamed answer, which uses the connection from now on.
@@ -282,9 +290,8 @@ impl Channel {
                 Err(error) => error,
             };
             match error {
-                error if error.is_old_token() && !has_new_token && self.gateway.token().is_some() => {
-                    self.gateway.set_token(None);
-                    has_new_token = true;
+                error if !has_new_token && self.gateway.discard_rejected_token(&error) => {
+                    has_new_token = true
                 }
                 GatewayError::Unreached(reason) => {
                     self.gateway.switch_endpoint(&at);
@@ -314,7 +321,7 @@ impl Channel {
         let token = match (&self.gateway.settings.login, self.gateway.token()) {
             (Some(login), None) => {
                 let token = authenticate(&mut connection.sender, at, login).await?;
-                self.gateway.set_token(Some(token.clone()));
+                *self.gateway.token.lock() = Some(token.clone());
                 Some(token)
             }
             (_, token) => token,
@@ -461,7 +468,7 @@ async fn exchange(
     }
     let status = response.status();
     let body = read_body(endpoint, response).await?;
-    let status = serde_json::from_slice(&body).unwrap_or_else(|_| RpcStatus {
+    let status = RpcStatus::parse(&body).unwrap_or_else(|| RpcStatus {
         code: 0,
         message: format!(
             "{status}, which is not an answer of etcd's JSON gateway; run etcd with --enable-grpc-gateway"
@@ -491,4 +498,65 @@ async fn read_body(endpoint: &Endpoint, response: Response<Incoming>) -> Result<
 fn decode<A: DeserializeOwned>(endpoint: &Endpoint, body: &[u8]) -> Result<A, GatewayError> {
     serde_json::from_slice(body)
         .map_err(|error| GatewayError::Broken(format!("{endpoint}: cannot read the answer: {error}")))
+}
+
+#[cfg(test)]
+mod tests {
+    use segue_config::Secret;
+    use tokio::{
+        io::{AsyncBufReadExt, AsyncWriteExt, BufReader},
+        net::TcpListener,
+    };
+
+    use super::{super::messages::LeaseResponse, *};
+
+    /// Returns a gateway to a server that answers each request with the next of these statuses and bodies.
+    async fn scripted(answers: Vec<(u16, &'static str)>) -> Arc<Gateway> {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let password = Secret::new("password".to_owned());
+        let settings = Etcd {
+            endpoints: vec![format!("http://{}", listener.local_addr().unwrap()).parse().unwrap()],
+            prefix: String::new(),
+            cluster: String::new(),
+            members: Vec::new(),
+            login: Some(Credentials { username: None, password_file: "password".into(), password }),
+            tls: None,
+            lease: Duration::ZERO,
+            propose_timeout: Duration::ZERO,
+        };
+        tokio::spawn(async move {
+            let mut answers = answers.into_iter();
+            while let Ok((stream, _)) = listener.accept().await {
+                let mut stream = BufReader::new(stream);
+                // Each request of these tests has one closing brace, at its end.
+                while stream.read_until(b'}', &mut Vec::new()).await.is_ok_and(|length| length > 0) {
+                    let (status, body) = answers.next().unwrap();
+                    let answer =
+                        format!("HTTP/1.1 {status} \r\ncontent-length: {}\r\n\r\n{body}", body.len());
+                    stream.write_all(answer.as_bytes()).await.unwrap();
+                }
+            }
+        });
+        Gateway::new(settings, Metrics::new().unwrap()).unwrap()
+    }
+
+    #[tokio::test]
+    async fn every_form_of_a_rejected_token_causes_one_new_login() {
+        let (old, new) = ((200, r#"{"token":"old"}"#), (200, r#"{"token":"new"}"#));
+        for rejection in [
+            (401, r#"{"code":16,"message":"invalid auth token"}"#),
+            (401, r#"{"error":"invalid auth token","code":16,"message":"invalid auth token"}"#),
+            (401, r#"{"error":{"code":16,"message":"invalid auth token"}}"#),
+            (401, r#"{"error":{"grpc_code":16,"http_code":401,"message":"invalid auth token"}}"#),
+            (200, r#"{"error":{"code":16,"message":"invalid auth token"}}"#),
+        ] {
+            let renewed = (200, r#"{"result":{"TTL":"5"}}"#);
+            let gateway = scripted(vec![old, rejection, new, renewed, rejection, new, rejection]).await;
+            let (mut channel, request) = (gateway.channel(), serde_json::json!({}));
+            let answer: LeaseResponse = channel.call_line("/", &request).await.unwrap();
+            assert_eq!((answer.ttl.0, gateway.token().as_deref()), (5, Some("new")), "{rejection:?}");
+            let error = channel.call_line::<LeaseResponse>("/", &request).await.unwrap_err();
+            assert!(error.to_string().ends_with("invalid auth token"), "{rejection:?}: {error}");
+        }
+    }
 }

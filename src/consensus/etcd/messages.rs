@@ -201,6 +201,14 @@ pub(super) struct AuthenticateResponse {
     pub token: String,
 }
 
+impl RpcStatus {
+    /// Parses the body of a failed request, which has the form of a line if the answer would have been streamed.
+    pub fn parse(body: &[u8]) -> Option<Self> {
+        let line = serde_json::from_slice::<StreamItem<de::IgnoredAny>>(body).ok();
+        line.and_then(|line| line.error).or_else(|| serde_json::from_slice(body).ok())
+    }
+}
+
 impl RangeRequest {
     pub fn one(key: &Base64Bytes) -> Self {
         Self { key: key.clone(), range_end: None }
@@ -319,7 +327,7 @@ pub fn fuzz_answer(answer: &[u8]) {
     drop(serde_json::from_slice::<RangeResponse>(answer));
     drop(serde_json::from_slice::<StreamItem<LeaseResponse>>(answer));
     drop(serde_json::from_slice::<StreamItem<WatchResponse>>(answer));
-    drop(serde_json::from_slice::<RpcStatus>(answer));
+    drop(RpcStatus::parse(answer));
 }
 
 #[cfg(test)]

@@ -32,6 +32,8 @@ pub struct Server {
     members: Vec<Member>,
     tls: Option<Certificate>,
     login: Option<&'static str>,
+    /// Further arguments for the members that start from now on.
+    pub arguments: Vec<String>,
     /// Lease of the sidecars' keys. It is longer than any sidecar stalls on a slow machine.
     pub lease: Duration,
     /// Number of sidecars in the configs.
@@ -59,8 +61,16 @@ impl Server {
                 child: None,
             })
             .collect();
-        let mut server =
-            Self { programs, folder, members, tls, login: None, lease: Duration::from_secs(15), sidecars: 3 };
+        let mut server = Self {
+            programs,
+            folder,
+            members,
+            tls,
+            login: None,
+            arguments: Vec::new(),
+            lease: Duration::from_secs(15),
+            sidecars: 3,
+        };
         for at in 0..count {
             server.spawn(at)?;
         }
@@ -97,6 +107,7 @@ impl Server {
         }
         // Data that a killed process has written survives without a sync, and a slow disk would delay every write.
         command.arg("--unsafe-no-fsync");
+        command.args(&self.arguments);
         if let Some(Certificate { certificate, key, ca }) = &self.tls {
             command.arg("--cert-file").arg(certificate).arg("--key-file").arg(key);
             command.arg("--client-cert-auth").arg("--trusted-ca-file").arg(ca);

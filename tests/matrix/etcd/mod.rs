@@ -337,6 +337,29 @@ async fn a_failed_login_is_reported_without_the_password() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn leases_watches_and_proposals_outlive_the_token() -> Result<()> {
+    let (mut server, key) = (Server::start(1, None)?, tempfile::NamedTempFile::new()?);
+    std::fs::write(&key, "the key")?;
+    let tokens = format!("--auth-token=jwt,priv-key={},sign-method=HS256,ttl=3s", key.path().display());
+    (server.arguments, server.lease) = (vec![tokens, "--bcrypt-cost=4".to_owned()], Duration::from_secs(9));
+    server.kill(0)?;
+    server.start_again(0)?;
+    server.require_login()?;
+    let joined = ["n1", "n2"].map(|node| -> Joined {
+        let mut options = server.options(node);
+        options.etcd.login = Some(login("the password"));
+        etcd::start(options, &Handle::current()).unwrap()
+    });
+    let mut status = joined[leader(&joined).await].status();
+    // Idle sidecars only renew their leases, so no other request replaces the token.
+    let deposed = timeout(server.lease + SHORT_LEASE, status.wait_for(|status| !status.leads)).await.is_ok();
+    assert!(!deposed, "the leader has lost its lease");
+    joined[0].propose("with a new token".to_owned()).await?;
+    until(&joined[1], "the note", |notes| notes == ["with a new token"]).await;
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn etcd_is_reached_over_tls_with_a_client_certificate() -> Result<()> {
     let authority = TestCa::new("the lab")?;
     let server = Server::start(1, Some(authority.issue("etcd")?))?;
