@@ -97,14 +97,12 @@ pub(super) struct Lease {
 
 impl KeyCache {
     pub fn new(own: PeerName, settings: &Etcd, metrics: Metrics) -> Self {
-        let cached =
-            CachedKeys { unwatched: [Watched::State, Watched::Leader].into(), ..CachedKeys::default() };
         let cache = Self {
             own,
             members: settings.members.clone(),
             member_set: settings.members.iter().cloned().collect(),
             keys: Keys::new(settings),
-            cached: Mutex::new(cached),
+            cached: Mutex::default(),
             elected: watch::Sender::default(),
             status: watch::Sender::default(),
             admission: watch::Sender::default(),
@@ -113,8 +111,20 @@ impl KeyCache {
             metrics,
             log_throttle: LogThrottle::default(),
         };
-        cache.publish(&cache.cached.lock());
+        cache.forget();
         cache
+    }
+
+    /// Forgets all keys until they are read again.
+    pub fn forget(&self) {
+        let mut cached = self.cached.lock();
+        *cached = CachedKeys {
+            unwatched: [Watched::State, Watched::Leader].into(),
+            lease: cached.lease,
+            own_report: cached.own_report.take(),
+            ..CachedKeys::default()
+        };
+        self.publish(&cached);
     }
 
     pub const fn keys(&self) -> &Keys {

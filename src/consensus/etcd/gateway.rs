@@ -24,8 +24,9 @@ use tokio::{
 };
 use tokio_rustls::rustls::ClientConfig;
 
+use super::history::{History, Restored};
 use super::messages::{
-    AuthenticateRequest, AuthenticateResponse, RangeRequest, RangeResponse, RpcStatus, StreamItem,
+    AuthenticateRequest, AuthenticateResponse, RangeResponse, RpcStatus, StreamItem, TxnRequest, TxnResponse,
 };
 use crate::{ProposeError, raft::Metrics};
 
@@ -64,6 +65,9 @@ pub(super) enum GatewayError {
     Silent(Endpoint, Duration),
     #[error("{endpoint} refused the request: {message}")]
     Refused { endpoint: Endpoint, code: i64, message: String },
+    /// The request may have had an effect on the restored data.
+    #[error(transparent)]
+    Restored(#[from] Restored),
 }
 
 /// Data that all connections to an etcd share.
@@ -74,6 +78,7 @@ pub(super) struct Gateway {
     /// Number of changes from one endpoint to the next.
     endpoint_changes: watch::Sender<usize>,
     token: Mutex<Option<String>>,
+    pub history: History,
     metrics: Metrics,
 }
 
@@ -121,6 +126,7 @@ impl Gateway {
             tls: Mutex::new(tls),
             endpoint_changes,
             token: Mutex::default(),
+            history: History::default(),
             metrics,
         }))
     }
@@ -236,8 +242,20 @@ impl Channel {
     }
 
     /// Reads keys, in the order of their names.
-    pub async fn range(&mut self, range: &RangeRequest) -> Result<RangeResponse, GatewayError> {
-        self.call("/v3/kv/range", range).await
+    pub async fn range(&mut self, range: &impl Serialize) -> Result<RangeResponse, GatewayError> {
+        let floor = self.gateway.history.newest();
+        let answer: RangeResponse = self.call("/v3/kv/range", range).await?;
+        self.gateway.history.check(floor, answer.header.revision.0)?;
+        Ok(answer)
+    }
+
+    pub async fn transact(&mut self, transaction: &TxnRequest) -> Result<TxnResponse, GatewayError> {
+        // A member answers a transaction without operations from its own copy, which may lag.
+        let is_local = transaction.success.is_empty() && transaction.failure.is_empty();
+        let floor = if is_local { 0 } else { self.gateway.history.newest() };
+        let answer: TxnResponse = self.call("/v3/kv/txn", transaction).await?;
+        self.gateway.history.check(floor, answer.header.revision.0)?;
+        Ok(answer)
     }
 
     /// Sends a request with a streamed answer, and returns its only line.

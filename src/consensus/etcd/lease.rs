@@ -9,7 +9,6 @@ use tokio::{
     sync::watch,
     time::{Instant, MissedTickBehavior, interval, sleep, sleep_until, timeout},
 };
-use tokio_util::sync::CancellationToken;
 
 use super::{
     RETRY_INTERVAL,
@@ -26,7 +25,7 @@ use super::{
 const REPORT_INTERVAL: Duration = Duration::from_millis(500);
 /// Time after which an unchanged report is written again, so that the leader knows that it is current.
 const REPORT_REPEAT_INTERVAL: Duration = Duration::from_secs(2);
-/// Time limit for revoking the lease at the end. If it is exceeded, the lease expires by itself.
+/// Time limit for revoking the lease. If it is exceeded, the lease expires by itself.
 const REVOKE_TIME_MAX: Duration = Duration::from_secs(1);
 /// Number of renewals in the time of a lease, so that it survives the failure of one or two.
 const RENEWALS_PER_LEASE: u32 = 3;
@@ -60,20 +59,18 @@ struct WrittenReport {
 
 impl LeaseKeeper {
     pub fn new(
-        own: PeerName,
         folder: PathBuf,
         cache: Arc<KeyCache>,
         gateway: Arc<Gateway>,
-        lease_time: Duration,
         own_report: watch::Receiver<Bytes>,
     ) -> Self {
-        let channel = gateway.channel();
+        let (channel, lease_time) = (gateway.channel(), gateway.settings().lease);
         let last_lease = atomic_file::read_json_or_log(
             &folder.join(LEASE_FILE),
             "the last lease in etcd is unknown: after a crash, this sidecar takes part once that lease has ended",
         );
         Self {
-            own,
+            own: cache.own().clone(),
             folder,
             own_leases: [last_lease, None],
             cache,
@@ -88,16 +85,7 @@ impl LeaseKeeper {
         }
     }
 
-    pub async fn run(mut self, stop: CancellationToken) {
-        stop.run_until_cancelled(self.keep_connected()).await;
-        // The previous connection may have been interrupted in the middle of a request.
-        self.channel = self.gateway.channel();
-        if timeout(REVOKE_TIME_MAX, self.revoke()).await.is_err() {
-            tracing::debug!("revoking the lease took too long; it will expire");
-        }
-    }
-
-    async fn keep_connected(&mut self) -> Infallible {
+    pub async fn run(mut self) {
         loop {
             let Err(error) = self.maintain().await;
             if let Some(unsaid) = self.log_throttle.allow(&error.to_string(), std::time::Instant::now()) {
@@ -107,16 +95,6 @@ impl LeaseKeeper {
                 self.cache.exclude(error.into());
             }
             sleep(RETRY_INTERVAL).await;
-        }
-    }
-
-    /// Revokes the lease, so that the others do not wait until it expires.
-    async fn revoke(&mut self) {
-        let Some(lease) = self.cache.lease() else { return };
-        self.cache.set_lease(None);
-        let request = LeaseIdRequest { id: Int64Text(lease.id) };
-        if let Err(error) = self.channel.call::<LeaseRevokeResponse>("/v3/lease/revoke", &request).await {
-            tracing::debug!("cannot revoke the lease; it will expire: {error}");
         }
     }
 
@@ -232,7 +210,7 @@ impl LeaseKeeper {
         self.cache.exclude(why);
         if had_key {
             // The leadership may be on this lease.
-            self.revoke().await;
+            revoke(&self.cache, &self.gateway).await;
         }
     }
 
@@ -259,13 +237,25 @@ impl LeaseKeeper {
         success: Vec<RequestOp>,
         failure: Vec<RequestOp>,
     ) -> Result<Option<TxnResponse>, GatewayError> {
-        match self.channel.call("/v3/kv/txn", &TxnRequest { compare, success, failure }).await {
+        match self.channel.transact(&TxnRequest { compare, success, failure }).await {
             Err(error) if error.is(code::NOT_FOUND) => {
                 self.cache.set_lease(None);
                 Ok(None)
             }
             result => result.map(Some),
         }
+    }
+}
+
+/// Revokes this sidecar's lease, so that the others do not wait until it expires.
+pub(super) async fn revoke(cache: &KeyCache, gateway: &Arc<Gateway>) {
+    let Some(lease) = cache.lease() else { return };
+    cache.set_lease(None);
+    let (mut channel, request) = (gateway.channel(), LeaseIdRequest { id: Int64Text(lease.id) });
+    match timeout(REVOKE_TIME_MAX, channel.call::<LeaseRevokeResponse>("/v3/lease/revoke", &request)).await {
+        Ok(Ok(_)) => {}
+        Ok(Err(error)) => tracing::debug!("cannot revoke the lease; it will expire: {error}"),
+        Err(_) => tracing::debug!("revoking the lease took too long; it will expire"),
     }
 }
 

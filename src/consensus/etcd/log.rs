@@ -11,9 +11,7 @@ use tokio::time::{Instant, sleep_until};
 use super::{
     gateway::Channel,
     keys::Key,
-    messages::{
-        Base64Bytes, Compare, KeyValue, RangeRequest, RequestOp, TxnRequest, TxnResponse, WatchRequest,
-    },
+    messages::{Base64Bytes, Compare, KeyValue, RangeRequest, RequestOp, TxnRequest, WatchRequest},
     replica::{SnapshotHead, VersionedState, read},
     watcher::{WatchError, Watcher},
 };
@@ -44,7 +42,7 @@ impl Writer {
         success.push(RequestOp::put(self.key.clone(), value));
         let compare = vec![self.same_log.clone(), Compare::mod_revision(&self.key, self.mod_revision)];
         let transaction = TxnRequest { compare, success, failure: Vec::new() };
-        let done: TxnResponse = self.channel.call("/v3/kv/txn", &transaction).await?;
+        let done = self.channel.transact(&transaction).await?;
         if !done.succeeded {
             return Err(WatchError::Overtaken);
         }

@@ -149,6 +149,7 @@ struct WatchCreateRequest {
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
 pub(super) struct WatchResponse {
+    pub header: ResponseHeader,
     pub canceled: bool,
     #[serde(alias = "cancelReason")]
     pub cancel_reason: String,

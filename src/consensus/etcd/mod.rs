@@ -15,6 +15,7 @@
 //! |---|---|
 //! | here | [`start`], and the implementation of [`Consensus`] |
 //! | `gateway` | connections to etcd: endpoints, TLS, login, requests and watches |
+//! | `history` | detects a restore from a backup, after which all tasks start again |
 //! | `messages` | requests and answers |
 //! | `keys` | keys of a cluster |
 //! | `cache` | the local copy of the leader's key and of the reports |
@@ -27,6 +28,7 @@
 
 mod cache;
 mod gateway;
+mod history;
 mod keys;
 mod lease;
 mod log;
@@ -36,7 +38,7 @@ mod proposer;
 mod replica;
 mod watcher;
 
-use std::{mem, path::PathBuf, sync::Arc, time::Duration};
+use std::{path::PathBuf, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -47,7 +49,7 @@ use segue_core::PeerName;
 use tokio::{
     runtime::Handle,
     sync::{mpsc, oneshot, watch},
-    task::JoinHandle,
+    task::{JoinHandle, JoinSet},
     time::timeout,
 };
 use tokio_util::sync::CancellationToken;
@@ -104,53 +106,64 @@ pub fn start<M: StateMachine>(
 ) -> Result<Arc<dyn Consensus<M>>, EtcdError> {
     let EtcdOptions { node, etcd, folder, metrics } = options;
     let gateway = Gateway::new(etcd, metrics.clone())?;
-    let etcd = gateway.settings();
-    let (propose_timeout, lease_time) = (etcd.propose_timeout, etcd.lease);
-    let cache = Arc::new(KeyCache::new(node.clone(), etcd, metrics.clone()));
+    let cache = Arc::new(KeyCache::new(node.clone(), gateway.settings(), metrics.clone()));
+    let replica = Arc::new(Replica::new(node, cache.keys().clone()));
     let stop = CancellationToken::new();
     let (requests, queue) = mpsc::channel(QUEUED_REQUESTS_MAX);
     let (own_report, report_changes) = watch::channel(Bytes::new());
-
-    let replica = Arc::new(Replica::new(node.clone(), cache.keys().clone()));
     let watcher = Arc::new(Watcher {
         cache: cache.clone(),
         replica: replica.clone(),
         gateway: gateway.clone(),
         log_throttle: LogThrottle::default(),
     });
-    let lease_keeper =
-        LeaseKeeper::new(node, folder, cache.clone(), gateway.clone(), lease_time, report_changes);
-    let proposer = Proposer::new(cache.clone(), replica.clone(), gateway.channel());
-    let expiring = cache.clone();
-    let tasks = vec![
-        spawn(runtime, &stop, async move { expiring.expire_leadership().await }),
-        spawn(runtime, &stop, watcher.clone().run()),
-        spawn(runtime, &stop, LogKeeper(watcher).run()),
-        spawn(runtime, &stop, proposer.run(queue)),
-        runtime.spawn(lease_keeper.run(stop.clone())),
-    ];
+    let task = runtime.spawn(supervise(watcher, folder, report_changes, queue, stop.clone()));
     Ok(Arc::new(Member {
+        propose_timeout: gateway.settings().propose_timeout,
         cache,
         replica,
         gateway,
         requests,
         own_report,
-        propose_timeout,
         stop,
-        tasks: Mutex::new(tasks),
+        task: Mutex::new(Some(task)),
         metrics,
     }))
 }
 
-fn spawn<T: Send + 'static>(
-    runtime: &Handle,
-    stop: &CancellationToken,
-    task: impl Future<Output = T> + Send + 'static,
-) -> JoinHandle<()> {
-    let stop = stop.clone();
-    runtime.spawn(async move {
-        stop.run_until_cancelled(task).await;
-    })
+/// Runs the tasks until `stop`. All of them remember revisions, so they start from scratch when etcd was restored.
+async fn supervise<M: StateMachine>(
+    watcher: Arc<Watcher<M>>,
+    folder: PathBuf,
+    reports: watch::Receiver<Bytes>,
+    queue: mpsc::Receiver<Request<M>>,
+    stop: CancellationToken,
+) {
+    let Watcher { cache, replica, gateway, .. } = &*watcher;
+    let queue = Arc::new(tokio::sync::Mutex::new(queue));
+    loop {
+        let restored = gateway.history.restored.notified();
+        let (expiring, mut tasks) = (cache.clone(), JoinSet::new());
+        tasks.spawn(async move { expiring.expire_leadership().await });
+        tasks.spawn(watcher.clone().run());
+        tasks.spawn(LogKeeper(watcher.clone()).run());
+        let proposer = Proposer::new(cache.clone(), replica.clone(), gateway.channel());
+        tasks.spawn(proposer.run(queue.clone().lock_owned().await));
+        tasks.spawn(LeaseKeeper::new(folder.clone(), cache.clone(), gateway.clone(), reports.clone()).run());
+        let restored = stop.run_until_cancelled(restored).await;
+        tasks.shutdown().await;
+        if restored.is_none() {
+            return lease::revoke(cache, gateway).await;
+        }
+        let last_revision = gateway.history.forget();
+        tracing::error!(
+            last_revision,
+            "the revision of etcd has dropped, so it was restored from a backup; this sidecar continues with the restored state, \
+             which lacks all later changes: check `segue upgrade status`"
+        );
+        cache.forget();
+        replica.forget();
+    }
 }
 
 /// Returns a random time up to a limit.
@@ -167,7 +180,7 @@ struct Member<M: StateMachine> {
     own_report: watch::Sender<Bytes>,
     propose_timeout: Duration,
     stop: CancellationToken,
-    tasks: Mutex<Vec<JoinHandle<()>>>,
+    task: Mutex<Option<JoinHandle<()>>>,
     metrics: Metrics,
 }
 
@@ -182,7 +195,11 @@ impl<M: StateMachine> Member<M> {
         let sent = self.requests.send(request(deadline, sender));
         deadline.limit(async { sent.await.map_err(|_| ProposeError::Stopped) }).await?;
         // The proposer applies the deadline.
-        answer.await.unwrap_or(Err(ProposeError::Stopped))
+        match answer.await {
+            Ok(result) => result,
+            Err(_) if self.stop.is_cancelled() => Err(ProposeError::Stopped),
+            Err(_) => Err(ProposeError::NoMajority("etcd was restored from a backup".to_owned())),
+        }
     }
 }
 
@@ -238,8 +255,8 @@ impl<M: StateMachine> Consensus<M> for Member<M> {
 
     async fn stop(&self) {
         self.stop.cancel();
-        let tasks = mem::take(&mut *self.tasks.lock());
-        for task in tasks {
+        let task = self.task.lock().take();
+        if let Some(task) = task {
             // A task that has panicked has ended too.
             drop(task.await);
         }

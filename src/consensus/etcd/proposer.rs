@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 use bytes::Bytes;
 use serde_json::json;
 use tokio::{
-    sync::{mpsc, oneshot},
+    sync::{OwnedMutexGuard, mpsc, oneshot},
     time::{Instant, sleep_until, timeout_at},
 };
 
@@ -71,7 +71,7 @@ impl<M: StateMachine> Proposer<M> {
     }
 
     /// Handles requests until all senders are gone. Answers are discarded if the caller no longer waits.
-    pub async fn run(mut self, mut requests: mpsc::Receiver<Request<M>>) {
+    pub async fn run(mut self, mut requests: OwnedMutexGuard<mpsc::Receiver<Request<M>>>) {
         while let Some(request) = requests.recv().await {
             match request {
                 Request::Propose(entry, deadline, answer) => {
@@ -203,7 +203,7 @@ impl<M: StateMachine> Proposer<M> {
                 success: vec![RequestOp::RequestPut(put), RequestOp::RequestRange(RangeRequest::one(&key))],
                 failure: vec![RequestOp::RequestRange(RangeRequest::one(&key))],
             };
-            match self.channel.call::<TxnResponse>("/v3/kv/txn", &transaction).await {
+            match self.channel.transact(&transaction).await {
                 Ok(done) => {
                     self.cache.refresh_leader(done.header.revision.0, done.found());
                     return Ok(());
@@ -217,7 +217,7 @@ impl<M: StateMachine> Proposer<M> {
     }
 
     async fn transact(&mut self, transaction: &TxnRequest) -> Result<TxnResponse, ProposeError> {
-        self.channel.call("/v3/kv/txn", transaction).await.map_err(|error| match error {
+        self.channel.transact(transaction).await.map_err(|error| match error {
             GatewayError::Refused { endpoint, message, .. } if message.contains("too large") => {
                 ProposeError::Failed(format!(
                     "{endpoint} refused the agreed state: {message}; run it with --max-request-bytes=1572864 or more"

@@ -84,6 +84,12 @@ impl<M: StateMachine> Replica<M> {
         self.known.lock().clone()
     }
 
+    /// Forgets the state until it is loaded again. Until then, readers keep the last one, and no compare-and-swap succeeds.
+    pub fn forget(&self) {
+        *self.known.lock() = VersionedState { mod_revision: -1, ..VersionedState::default() };
+        self.response.send_replace(None);
+    }
+
     /// Waits until the state meets a condition, and returns it.
     pub async fn wait_for(&self, holds: impl Fn(&VersionedState<M>) -> bool) -> VersionedState<M> {
         let mut states = self.state();
@@ -167,13 +173,14 @@ impl<M: StateMachine> Replica<M> {
         let head_kv = with_key(Key::Snapshot).next().ok_or_else(|| self.missing_snapshot())?;
         let head: SnapshotHead = read(head_kv, &head_kv.value.0)?;
         // Readers must not see the snapshot without the batches after it.
-        let mut loaded = known.clone();
-        if loaded.mod_revision != mark.mod_revision.0 || loaded.position < head.position {
-            let parts: Vec<&[u8]> = with_key(Key::Part(head.id)).map(|kv| &*kv.value.0).collect();
-            loaded.state = Arc::new(read(head_kv, &parts.concat())?);
-            (loaded.stored, loaded.mod_revision) = (mark.value.0.clone(), mark.mod_revision.0);
-            loaded.position = head.position.max(mark.mod_revision.0);
-        }
+        let parts: Vec<&[u8]> = with_key(Key::Part(head.id)).map(|kv| &*kv.value.0).collect();
+        let mut loaded = VersionedState {
+            state: Arc::new(read(head_kv, &parts.concat())?),
+            stored: mark.value.0.clone(),
+            mod_revision: mark.mod_revision.0,
+            position: head.position.max(mark.mod_revision.0),
+            ..*known
+        };
         for kv in all {
             if let Some(Key::Batch(position)) = self.keys.key(&kv.key) {
                 self.apply_batch(&mut loaded, position, kv)?;

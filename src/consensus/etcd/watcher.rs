@@ -10,7 +10,7 @@ use super::{
     cache::{KeyCache, Watched},
     gateway::{Channel, Gateway, GatewayError, ResponseStream},
     jitter,
-    messages::{CountRequest, Event, EventKind, RangeRequest, RangeResponse, WatchRequest, WatchResponse},
+    messages::{CountRequest, Event, EventKind, RangeRequest, WatchRequest, WatchResponse},
     replica::{Replica, Unreadable, VersionedState},
 };
 use crate::StateMachine;
@@ -51,6 +51,7 @@ pub(super) enum WatchError {
 /// The changes of a range of keys.
 pub(super) struct Watch {
     lines: ResponseStream,
+    gateway: Arc<Gateway>,
     endpoint_changes: watch::Receiver<usize>,
 }
 
@@ -61,6 +62,7 @@ impl Watch {
             line = self.lines.next() => line?,
             _ = self.endpoint_changes.changed() => return Err(WatchError::EndpointChanged),
         };
+        self.gateway.history.observe(response.header.revision.0);
         if response.compact_revision.0 > 0 {
             return Err(WatchError::Compacted(response.compact_revision.0));
         }
@@ -79,9 +81,11 @@ impl<M: StateMachine> Watcher<M> {
         tokio::join!(self.keep_state(), self.keep_leader(), self.keep_nodes());
     }
 
+    /// Starts a watch. Callers read a range first, which replaces an expired token and detects a restore; a watch does neither.
     pub async fn watch(&self, channel: Channel, request: &WatchRequest) -> Result<Watch, WatchError> {
         let endpoint_changes = self.gateway.endpoint_changes();
-        Ok(Watch { lines: channel.stream("/v3/watch", request).await?, endpoint_changes })
+        let lines = channel.stream("/v3/watch", request).await?;
+        Ok(Watch { lines, gateway: self.gateway.clone(), endpoint_changes })
     }
 
     /// Logs a failure with its consequence, and waits until the next attempt is due.
@@ -114,7 +118,10 @@ impl<M: StateMachine> Watcher<M> {
     /// Follows the agreed state until it has to be read again. With `resumes`, a log is continued where it was left.
     async fn follow_state(&self, resumes: bool) -> Result<(), WatchError> {
         let (mut channel, keys) = (self.gateway.channel(), self.cache.keys());
-        if !(resumes && self.replica.base().has_log()) {
+        // A restored log lacks the last applied batch, even if its revision has caught up.
+        let last_batch = RangeRequest::one(&keys.batch(self.replica.base().position));
+        let last_batch = CountRequest { range: last_batch, count_only: true };
+        if !(resumes && self.replica.base().has_log() && channel.range(&last_batch).await?.count.0 > 0) {
             let all = channel.range(&keys.agreed()).await?;
             self.replica.load(all.header.revision.0, &all.kvs)?;
         }
@@ -201,7 +208,7 @@ impl<M: StateMachine> Watcher<M> {
         let mut channel = self.gateway.channel();
         let request = CountRequest { range: self.cache.keys().nodes(), count_only: true };
         loop {
-            match channel.call::<RangeResponse>("/v3/kv/range", &request).await {
+            match channel.range(&request).await {
                 Ok(answer) => self.cache.set_connected(usize::try_from(answer.count.0).unwrap_or_default()),
                 Err(error) => tracing::debug!("cannot count the sidecars in etcd: {error}"),
             }

@@ -89,6 +89,34 @@ impl Server {
         Ok(())
     }
 
+    /// Saves a backup of the data.
+    pub fn back_up(&self) -> Result<()> {
+        self.ctl(&["snapshot", "save", &self.folder.path().join("backup").to_string_lossy()]).map(drop)
+    }
+
+    /// Replaces the only member by one with the data of the backup. It serves `writes` writes on another port before the sidecars
+    /// can reach it.
+    pub fn restore(&mut self, writes: usize) -> Result<()> {
+        let Member { name, client_port, peer_port, .. } = &self.members[0];
+        let (client_port, peer) = (*client_port, format!("http://127.0.0.1:{peer_port}"));
+        let [backup, data] = ["backup", name].map(|name| self.folder.path().join(name).display().to_string());
+        let options =
+            format!("--name={name} --initial-cluster={name}={peer} --initial-advertise-peer-urls={peer}");
+        self.kill(0)?;
+        fs::remove_dir_all(&data)?;
+        let restore = ["snapshot", "restore", &backup, "--data-dir", &data];
+        self.ctl(&restore.into_iter().chain(options.split(' ')).collect::<Vec<_>>())?;
+        [self.members[0].client_port] = port::free_ports()?;
+        self.start_again(0)?;
+        for _ in 0..writes {
+            self.ctl(&["put", "/other", "value"])?;
+        }
+        self.ctl(&["defrag"])?;
+        self.kill(0)?;
+        self.members[0].client_port = client_port;
+        self.start_again(0)
+    }
+
     pub fn pid(&self, at: usize) -> u32 {
         self.members[at].child.as_ref().unwrap().pid()
     }

@@ -256,6 +256,53 @@ async fn changes_reach_every_sidecar_across_compactions() -> Result<()> {
     Ok(())
 }
 
+/// Checks that all sidecars adopt a restored state, whose revision has grown by `writes` before they see it.
+async fn assert_restored(has_log: bool, writes: usize) -> Result<()> {
+    let mut server = Server::start(1, None)?;
+    server.lease = PATIENCE;
+    if has_log {
+        server.begin_log("[]")?;
+    }
+    let joined = server.join_all();
+    note(&joined[0], "saved").await;
+    let first = leader(&joined).await;
+    server.back_up()?;
+    for one in joined.iter().cycle().take(6) {
+        note(one, "lost").await;
+    }
+    joined[first].transfer_leadership().await?;
+    joined[1].publish_report("lost".into());
+    let has_report = |body: &str| joined[0].reports().iter().any(|report| report.body == body).then_some(());
+    contract::poll("the report arrives", || has_report("lost")).await;
+
+    server.restore(writes)?;
+    for one in &joined {
+        until(one, "the restored state", |notes| notes == ["saved"]).await;
+    }
+    joined[1].publish_report("new".into());
+    contract::poll("the next report arrives", || has_report("new")).await;
+    for (at, one) in joined.iter().enumerate() {
+        let restored = Some(format!("n{}", first + 1).into());
+        stands(one, "the restored leader is known", |status| status.leader == restored).await;
+        assert_eq!(note(one, "new").await, at + 1);
+    }
+    for one in &joined {
+        until(one, "the new notes", |notes| notes == ["saved", "new", "new", "new"]).await;
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn sidecars_adopt_a_restored_state() -> Result<()> {
+    assert_restored(false, 0).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn sidecars_adopt_a_restored_log_even_if_its_revision_has_caught_up() -> Result<()> {
+    assert_restored(true, 0).await?;
+    assert_restored(true, 30).await
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn etcd_with_three_members_survives_the_loss_of_one_and_not_of_two() -> Result<()> {
     let mut server = Server::start(3, None)?;
