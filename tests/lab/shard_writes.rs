@@ -22,7 +22,7 @@ const CONFIRM_MS_MAX: u32 = 500;
 /// Number of writes that are read back with one command.
 const CHECKS_PER_PAGE: usize = 500;
 /// Hash tags whose slots are in the first, second and third part of three equal ones.
-const TAGS: [&str; 3] = ["b", "c", "a"];
+pub const TAGS: [&str; 3] = ["b", "c", "a"];
 
 #[derive(Debug)]
 pub struct Writers {

@@ -52,7 +52,7 @@ impl Site {
         let bus = if plan.bus_links { port::free()? } else { port + BUS_OFFSET };
         let folder = tempfile::Builder::new().prefix("segue-upgrade-").tempdir()?;
         let site = Self::prepare(plan, host, [port, link, bus], folder)?;
-        if plan.cluster && !plan.on_hosts {
+        if plan.cluster && plan.routing == Routing::Inbound {
             site.add_options(&format!("--cluster-announce-port {link} --cluster-announce-bus-port {bus}"))?;
         }
         site.run("start", plan.from, None)?;

@@ -14,6 +14,7 @@ mod masters;
 mod restarts;
 mod sentinels;
 mod shards;
+mod switchover;
 
 use std::{process::Command, sync::Arc, time::Duration};
 
