@@ -8,7 +8,6 @@
 //! Until the hook has succeeded, clients may be led to the old master. So the upgrade stops no store of the cluster meanwhile.
 
 use std::{
-    net::SocketAddr,
     path::{Path, PathBuf},
     sync::Arc,
     time::{Duration, Instant},
@@ -16,15 +15,15 @@ use std::{
 
 use async_trait::async_trait;
 use segue_api::upgrade::NodeProblem;
-use segue_base::{atomic_file, net};
+use segue_base::atomic_file;
 use segue_config::{
     StoreAddress,
     hook::{Hook, Placeholder},
 };
-use segue_hosts::hooks;
 use segue_store::{
     cause::{Cause, StepError},
     driver::{RoleListener, StoreStatus},
+    switchover::reachable_from,
 };
 use segue_upgrade::transaction::Phase;
 use serde::{Deserialize, Serialize};
@@ -137,7 +136,7 @@ impl NewMasterRecord {
 pub async fn run(agent: Arc<Agent>) {
     let Some(driver) = agent.driver.clone() else { return };
     loop {
-        tokio::time::sleep(PERIOD).await;
+        agent.clock.sleep(PERIOD).await;
         if agent.is_interested()
             && let Ok(own) = driver.status().await
         {
@@ -185,14 +184,14 @@ impl Agent {
             {
                 Promotion { replication_id: Some(own.replication_id.clone()), follows: follows.clone() }
             }
-            (_, true) if self.new_master.has_just_failed(&own.replication_id, Instant::now()) => return,
+            (_, true) if self.new_master.has_just_failed(&own.replication_id, self.clock.now()) => return,
             (before, true) => {
                 let follows = before.as_ref().and_then(|before| before.follows.clone());
                 // Without a record, the sidecar is new here, and clients find the master already.
                 if before.is_some() {
                     self.new_master.note_begin(&own.replication_id);
                     let ended = self.run_master_moved(&hook, follows.as_deref(), known_as).await;
-                    self.new_master.note_end(&own.replication_id, &ended, Instant::now());
+                    self.new_master.note_end(&own.replication_id, &ended, self.clock.now());
                     // Writes are held until this returns, so the pause before the next try is not waited for here.
                     if ended.is_err() {
                         return;
@@ -235,7 +234,7 @@ impl Agent {
         };
 
         let time_max = config.upgrade.as_ref().map_or(RETRY_PERIOD, |upgrade| upgrade.hooks.time_max);
-        let (output, ended) = hooks::run("master-moved", hook, value, &config.state.dir, time_max).await;
+        let (output, ended) = self.environment.run_hook("master-moved", hook, &value, time_max).await;
         let output = config.hide_secrets(&output.join("\n"));
         let ended = ended.map_err(|cause| config.hide_secrets(&cause.to_string()));
         match &ended {
@@ -302,16 +301,6 @@ impl Agent {
         };
         Some(Cause::ClientsMisled { master: master.clone(), why })
     }
-}
-
-/// Returns the address at which others reach this node's store: a loopback address is replaced by the one that this host uses
-/// towards the old master.
-fn reachable_from(own: &StoreAddress, old: Option<&StoreAddress>) -> StoreAddress {
-    let is_loopback =
-        own.socket_addr().is_some_and(|own| own.ip().is_loopback()) || own.host() == "localhost";
-    let towards = old.and_then(StoreAddress::socket_addr).filter(|_| is_loopback);
-    let source = towards.and_then(|old| net::source_ip(old).ok());
-    source.map_or_else(|| own.clone(), |ip| SocketAddr::new(ip, own.port()).into())
 }
 
 #[cfg(test)]
