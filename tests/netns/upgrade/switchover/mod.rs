@@ -215,7 +215,8 @@ fn assert_cases(setup: Setup, cases: &[Case]) -> Result<()> {
                 Ok(summary) => println!("{name}: ok in {:.0?}, {summary}", started.elapsed()),
                 Err(error) => {
                     let logs = run.sentinels.as_ref().map_or_else(|| lab.logs(), Sentinels::logs);
-                    println!("{name}: FAILED, {error:#}\n{logs}");
+                    let transaction = &lab.status().unwrap_or_default()["transaction"];
+                    println!("{name}: FAILED, {error:#}\n{transaction}\n{logs}");
                     failed.push(name);
                     break;
                 }
