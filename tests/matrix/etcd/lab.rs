@@ -32,6 +32,8 @@ pub struct Server {
     members: Vec<Member>,
     tls: Option<Certificate>,
     login: Option<&'static str>,
+    /// Further arguments for the members that start from now on.
+    pub arguments: Vec<String>,
     /// Lease of the sidecars' keys. It is longer than any sidecar stalls on a slow machine.
     pub lease: Duration,
     /// Number of sidecars in the configs.
@@ -59,8 +61,16 @@ impl Server {
                 child: None,
             })
             .collect();
-        let mut server =
-            Self { programs, folder, members, tls, login: None, lease: Duration::from_secs(15), sidecars: 3 };
+        let mut server = Self {
+            programs,
+            folder,
+            members,
+            tls,
+            login: None,
+            arguments: Vec::new(),
+            lease: Duration::from_secs(15),
+            sidecars: 3,
+        };
         for at in 0..count {
             server.spawn(at)?;
         }
@@ -77,6 +87,34 @@ impl Server {
     pub fn kill(&mut self, at: usize) -> Result<()> {
         self.members[at].child.take().with_context(|| format!("member {at} of etcd does not run"))?.kill()?;
         Ok(())
+    }
+
+    /// Saves a backup of the data.
+    pub fn back_up(&self) -> Result<()> {
+        self.ctl(&["snapshot", "save", &self.folder.path().join("backup").to_string_lossy()]).map(drop)
+    }
+
+    /// Replaces the only member by one with the data of the backup. It serves `writes` writes on another port before the sidecars
+    /// can reach it.
+    pub fn restore(&mut self, writes: usize) -> Result<()> {
+        let Member { name, client_port, peer_port, .. } = &self.members[0];
+        let (client_port, peer) = (*client_port, format!("http://127.0.0.1:{peer_port}"));
+        let [backup, data] = ["backup", name].map(|name| self.folder.path().join(name).display().to_string());
+        let options =
+            format!("--name={name} --initial-cluster={name}={peer} --initial-advertise-peer-urls={peer}");
+        self.kill(0)?;
+        fs::remove_dir_all(&data)?;
+        let restore = ["snapshot", "restore", &backup, "--data-dir", &data];
+        self.ctl(&restore.into_iter().chain(options.split(' ')).collect::<Vec<_>>())?;
+        [self.members[0].client_port] = port::free_ports()?;
+        self.start_again(0)?;
+        for _ in 0..writes {
+            self.ctl(&["put", "/other", "value"])?;
+        }
+        self.ctl(&["defrag"])?;
+        self.kill(0)?;
+        self.members[0].client_port = client_port;
+        self.start_again(0)
     }
 
     pub fn pid(&self, at: usize) -> u32 {
@@ -97,6 +135,7 @@ impl Server {
         }
         // Data that a killed process has written survives without a sync, and a slow disk would delay every write.
         command.arg("--unsafe-no-fsync");
+        command.args(&self.arguments);
         if let Some(Certificate { certificate, key, ca }) = &self.tls {
             command.arg("--cert-file").arg(certificate).arg("--key-file").arg(key);
             command.arg("--client-cert-auth").arg("--trusted-ca-file").arg(ca);
