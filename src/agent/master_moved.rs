@@ -139,6 +139,7 @@ pub async fn run(agent: Arc<Agent>) {
         agent.clock.sleep(PERIOD).await;
         if agent.is_interested()
             && let Ok(own) = driver.status().await
+            && !(own.is_master && agent.is_uncommitted_successor())
         {
             agent.tell_of_promotion(&own, None).await;
         }
@@ -164,6 +165,13 @@ impl RoleListener for Agent {
 }
 
 impl Agent {
+    /// Returns whether this node's server may have been promoted by a switchover that can still be undone.
+    fn is_uncommitted_successor(&self) -> bool {
+        self.state().transaction.as_ref().is_some_and(|transaction| {
+            transaction.is_held(&self.node) && !transaction.topology.is_master(&self.node)
+        })
+    }
+
     fn master_moved_hook(&self) -> Option<Hook> {
         self.config().upgrade.as_ref()?.hooks.master_moved.clone()
     }

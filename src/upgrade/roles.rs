@@ -472,7 +472,7 @@ impl View<'_> {
     fn leads_to_ring(&self) -> bool {
         let source =
             |node: &&PeerName| self.server(node).filter(|server| !server.is_master)?.follows.as_ref();
-        std::iter::successors(Some(self.node), source).nth(self.servers.len()).is_some()
+        std::iter::successors(Some(self.node), source).nth(self.servers.len() + 1).is_some()
     }
 }
 

@@ -20,8 +20,10 @@ use tokio::{
 };
 
 const REQUEST_BYTES_MAX: usize = 64 << 10;
-/// Part of the command that promotes a secondary.
+/// Parts of the commands that promote a successor, hold it for a year, and release it.
 const PROMOTION: &[u8] = b"REPLICAOF\r\n$2\r\nNO\r\n";
+const HOLD: &[u8] = b"31536000000\r\n";
+const RELEASE: &[u8] = b"UNPAUSE\r\n";
 
 /// Fate of the request at which the driver is cut off.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -41,6 +43,7 @@ pub struct Gate {
     cut_at: AtomicUsize,
     /// True if the next promotion is to get no answer.
     cuts_promotion: AtomicBool,
+    is_held: AtomicBool,
     fate: Mutex<Option<Fate>>,
     pub cut: Notify,
 }
@@ -53,7 +56,7 @@ impl Gate {
         self.cut_at.store(cut_at, SeqCst);
     }
 
-    /// Makes the next promotion reach the store without an answer, so that the caller does not know of it.
+    /// Drops the answer to the next command that lets a successor accept writes, so that the caller does not know of it.
     pub fn cut_promotion(&self, is_wanted: bool) {
         self.cuts_promotion.store(is_wanted, SeqCst);
     }
@@ -63,7 +66,10 @@ impl Gate {
     }
 
     fn fate(&self, request: &[u8]) -> Option<Fate> {
-        let promotes = request.windows(PROMOTION.len()).any(|part| part == PROMOTION);
+        let has = |command: &[u8]| request.windows(command.len()).any(|part| part == command);
+        let is_held = self.is_held.fetch_or(has(HOLD), SeqCst);
+        let promotes =
+            if is_held { has(RELEASE) && self.is_held.swap(false, SeqCst) } else { has(PROMOTION) };
         if promotes && self.cuts_promotion.swap(false, SeqCst) {
             return Some(Fate::Unanswered);
         }
