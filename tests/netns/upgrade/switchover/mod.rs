@@ -28,15 +28,16 @@ const TO: &str = "redis-8.0";
 const FAULT_TIME: Duration = Duration::from_secs(12);
 /// Longest pause while the majority can restore the old master: `pause_time_max` plus 5 s on an idle machine, and more under load.
 const RESUME_TIME_MAX: [Duration; 2] = [Duration::from_secs(10), Duration::from_secs(25)];
-/// Time by which the longest pause in the status may exceed the one that clients saw: on an idle machine, and under load.
-const OVERSTATED_TIME_MAX: [Duration; 2] = [Duration::from_secs(2), Duration::from_secs(4)];
+/// Time by which the longest pause in the status may exceed the one that clients saw.
+const OVERSTATED_TIME_MAX: Duration = Duration::from_secs(2);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Setup {
     Plain,
     Sentinel,
     Cluster,
-    /// A Redis Cluster on explicit links. Its sidecars force the failover in a rollback, where the stream is translated.
+    /// A Redis Cluster on explicit links. Its sidecars force the failover in a rollback to 6.0, which counts the translated
+    /// stream differently.
     Links,
 }
 
@@ -79,7 +80,7 @@ impl Setup {
             Self::Plain => Plan::on_hosts(FROM, TO),
             Self::Sentinel => Plan { routing: Routing::Tproxy, ..Plan::on_hosts(FROM, TO) },
             Self::Cluster => shards,
-            Self::Links => Plan { routing: Routing::Inbound, ..shards },
+            Self::Links => Plan { routing: Routing::Inbound, from: "redis-6.0", ..shards },
         }
     }
 
@@ -117,7 +118,7 @@ impl<'a> Run<'a> {
         self.is_upgraded = !self.is_upgraded;
         let (shown, seen) = (self.shown_pause()?, self.longest_pause);
         ensure!(
-            shown <= seen + limit(OVERSTATED_TIME_MAX),
+            shown <= seen + OVERSTATED_TIME_MAX,
             "the status shows a pause of {shown:?}, clients saw {seen:?}"
         );
         let manager = if has_failed_over { ", the manager declared a failure" } else { "" };
@@ -175,7 +176,8 @@ impl<'a> Run<'a> {
         lab.network()?.rejoin(&victim.host)?;
 
         lab.await_phase(phase)?;
-        lab.assert_all_run(if self.is_upgraded { "7.0." } else { "8.0." })?;
+        let release = if self.is_upgraded { lab.plan.from } else { TO };
+        lab.assert_all_run(release.trim_start_matches("redis-"))?;
         await_writes(clients, SYNC_TIME_MAX)?;
         Ok((victim, down, must_resume))
     }
