@@ -144,11 +144,11 @@ impl Plan {
             config.lines("[[link]]").set("listen", site.host.address(port)).set("to", to)
         };
         let mode = match self.routing {
+            Routing::Inbound if self.bus_links => {
+                return link(link(config, site.link, "store"), site.bus, "store").lines("bus = true");
+            }
             Routing::Inbound if self.on_hosts => {
                 return link(link(config, site.link, "store"), CLIENT_PORT, "master");
-            }
-            Routing::Inbound if self.bus_links => {
-                return config.link(site.link, "store").link(site.bus, "store").lines("bus = true");
             }
             Routing::Inbound => return config.link(site.link, "store"),
             Routing::Redirect => "redirect",

@@ -80,7 +80,7 @@ impl Setup {
             Self::Plain => Plan::on_hosts(FROM, TO),
             Self::Sentinel => Plan { routing: Routing::Tproxy, ..Plan::on_hosts(FROM, TO) },
             Self::Cluster => shards,
-            Self::Links => Plan { routing: Routing::Inbound, from: "redis-6.0", ..shards },
+            Self::Links => Plan { routing: Routing::Inbound, from: "redis-6.0", bus_links: true, ..shards },
         }
     }
 
