@@ -19,7 +19,6 @@ use segue_upgrade::{
 
 use super::{
     Agent, PERIOD, managers,
-    outages::Outages,
     report::{IDLE_PERIOD, NodeReport, REPORT_AGE_MAX, ReceivedReport, StoreReport},
     shards,
 };
@@ -31,8 +30,6 @@ const OFFSETS_PERIOD: Duration = Duration::from_secs(5);
 /// Longest time between two entries, from which a sidecar that was restarted learns how long the upgrade has waited.
 const TIME_PERIOD: Duration = Duration::from_secs(60);
 
-/// Time in which sidecars usually elect a new leader. The old one may have died with the master.
-const ELECTION_TIME: Duration = Duration::from_secs(2);
 /// Time limit for a transfer of the leadership. It is short because no upgrade step depends on the transfer.
 const TRANSFER_TIME_MAX: Duration = Duration::from_secs(5);
 
@@ -64,11 +61,7 @@ pub async fn run(agent: Arc<Agent>) {
         if let Some(entry) = observer.observe(&round, &state, agent.clock.now()) {
             let _ = agent.propose(entry).await;
         }
-        let agreed_ms = agent.now().0.saturating_sub(running.topology.seen_at.0);
-        let age = Duration::from_millis(agreed_ms).min(agent.clock.since(since) + ELECTION_TIME);
-        if let Some(outage) = observer.ended_outage(&reports, running, age, agent.clock.now()) {
-            agent.tell_pause(outage).await;
-        }
+
         let now = agent.now();
         if would_tick(&agent.state(), now) {
             let _ = agent.propose(Entry::Tick { at: now }).await;
@@ -131,7 +124,6 @@ pub struct Round<'a> {
 /// The leader's memory from one round to the next.
 #[derive(Default)]
 pub struct Observer {
-    outages: Outages,
     proposed_at: Option<Instant>,
 }
 
@@ -157,23 +149,6 @@ impl Observer {
             self.proposed_at = Some(now);
             observation(state, topology)
         })
-    }
-
-    /// Returns the longest time without a master that has ended since the last round. `age` is the time since the agreed
-    /// masters were last known to serve.
-    pub fn ended_outage(
-        &mut self,
-        reports: &[ReceivedReport],
-        running: &Transaction,
-        age: Duration,
-        now: Instant,
-    ) -> Option<Duration> {
-        // The sidecar that moves the role measures that pause itself. It hands over the lead before, and a new leader has no report
-        // of it yet.
-        if running.is_moving_master() {
-            return None;
-        }
-        self.outages.ended(reports, &running.topology, age, now)
     }
 }
 

@@ -15,7 +15,6 @@
 //! | `leader` | turns the reports into a topology and proposes it |
 //! | `roles` | corrects the roles of the servers, as `segue_upgrade::roles` decides |
 //! | `followers` | keeps a server running until the other replicas receive the master's stream |
-//! | `outages` | measures how long clients could not write because a master was down |
 //! | `master_moved` | runs the operator's hook when this node's store has become master, and waits for that of another node |
 //! | `apply`, `translation` | apply the agreed release and translation to the relay |
 //! | `shards` | the shards of a cluster, and the steps that are different there |
@@ -44,7 +43,7 @@ mod managers;
 mod master_moved;
 pub mod metrics;
 mod old_store;
-mod outages;
+
 pub mod preflight;
 mod problems;
 pub mod rehearsal;

@@ -19,7 +19,8 @@ use segue_store::{
 };
 use segue_upgrade::{
     authority::RoleChange,
-    roles::{self, Action, Decision, Manager, Memory, Server, Situation, TIMERS, View},
+    outage::Outage,
+    roles::{self, Action, Manager, Memory, Server, Situation, TIMERS, View},
     state::{Entry, EntryResponse, State},
     transaction::Transaction,
 };
@@ -47,13 +48,13 @@ pub struct RoleReport {
 }
 
 pub async fn run(agent: Arc<Agent>) {
-    let (mut polls, mut memory) = (agent.polls.subscribe(), Memory::default());
+    let (mut polls, mut memory, mut outage) = (agent.polls.subscribe(), Memory::default(), Outage::default());
     while polls.changed().await.is_ok() {
         let polled = polls.borrow_and_update().clone();
         let (Some(polled), Some(driver), true) = (polled, &agent.driver, agent.is_current()) else {
             continue;
         };
-        if let Err(error) = agent.decide_roles(&**driver, polled, &mut memory).await
+        if let Err(error) = agent.decide_roles(&**driver, polled, &mut memory, &mut outage).await
             && let Some(unsaid) = agent.log_allowed("roles")
         {
             tracing::warn!(%error, unsaid, "the roles of the servers can't be corrected yet");
@@ -71,6 +72,7 @@ impl Agent {
         driver: &dyn Store,
         mut seen: Arc<Observation>,
         memory: &mut Memory,
+        outage: &mut Outage,
     ) -> Result<(), DriverError> {
         let (view, decision) = loop {
             let Some(view) = self.view(&seen) else { return Ok(()) };
@@ -80,9 +82,11 @@ impl Agent {
             }
             seen = Arc::new(self.observe(driver, None).await);
         };
-        self.report_roles(&view, &decision, memory);
-        if let Some(outage) = memory.ended_outage(&view) {
-            self.tell_pause(outage).await;
+        let has_leader = self.consensus.status().borrow().leader.is_some();
+        let ended = has_leader.then(|| outage.observe(&view, self.clock.uptime())).flatten();
+        self.report_roles(&view, &decision.situation, memory, outage.length());
+        if let Some(pause) = ended {
+            self.tell_pause(pause).await;
         }
         let Some(action) = decision.action.filter(|action| *action != Action::Survey) else { return Ok(()) };
         // A session would close those of whoever has acted since the poll.
@@ -350,15 +354,15 @@ impl Agent {
         );
     }
 
-    fn report_roles(&self, view: &View<'_>, decision: &Decision, memory: &Memory) {
+    fn report_roles(&self, view: &View<'_>, situation: &Situation, memory: &Memory, outage: Duration) {
         let agreed = view.transaction.topology.master().map_or("the master", |master| &**master);
-        let (peer, detail) = match &decision.situation {
+        let (peer, detail) = match situation {
             Situation::NoMaster(Some(node)) | Situation::Ring(Some(node)) => (
                 Some(node),
                 format!("no store is master, and that of {node}, which may have newer data, does not answer"),
             ),
             Situation::Steady => (None, String::new()),
-            _ if decision.outage < TIMERS.poll => (None, String::new()),
+            _ if outage < TIMERS.poll => (None, String::new()),
             Situation::Abandoned => {
                 (None, format!("no server accepts writes: the switchover from {agreed} was abandoned"))
             }
@@ -373,7 +377,7 @@ impl Agent {
         let (reason, peer) = (NodeProblem::NO_MASTER.to_owned(), peer.map(ToString::to_string));
         let mut report = self.role_report.lock();
         report.problem = (!detail.is_empty()).then_some(NodeProblem { reason, peer, detail });
-        report.is_urgent = matches!(decision.situation, Situation::Ring(_));
+        report.is_urgent = matches!(situation, Situation::Ring(_));
         report.has_ended_ring &= view.transaction.phase.is_over() && memory.is_in_aftercare(view.at);
     }
 }

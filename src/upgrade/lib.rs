@@ -10,6 +10,7 @@
 //! | [`plan`] | a pure function: transaction, event and time give the next actions |
 //! | [`roles`] | a pure function: agreed state, observations and time give the next change of a role |
 //! | [`authority`] | the agreed term and the switchover that is under way |
+//! | [`outage`] | the time for which no master accepted writes |
 //! | `rollback` | returns all nodes to the old release |
 //! | `finalize` | lets all links change to the new release |
 //! | `index` | lists of nodes that save the planner a search through all of them |
@@ -39,6 +40,7 @@ pub mod format;
 mod index;
 mod legacy;
 pub mod order;
+pub mod outage;
 pub mod plan;
 pub mod request;
 pub mod roles;

@@ -129,8 +129,6 @@ pub enum Action {
 pub struct Decision {
     pub situation: Situation,
     pub action: Option<Action>,
-    /// Time for which no server has been seen to accept writes.
-    pub outage: Duration,
 }
 
 /// A situation, and the action that is due once it has lasted for a time.
@@ -159,17 +157,15 @@ pub struct Memory {
     seen_at: Option<Timestamp>,
     /// Time at which a transaction last made progress, or a ring was seen.
     active_at: Option<Duration>,
-    /// First and last time in a row at which no server accepted writes.
-    outage: Option<(Duration, Duration)>,
 }
 
 /// Decides what this sidecar does about the roles. `now` is the host's uptime.
 pub fn decide(view: &View<'_>, memory: &mut Memory, now: Duration) -> Decision {
     memory.observe(view, now);
     let finding = diagnose(view, memory);
-    let outage = memory.outage.map_or(Duration::ZERO, |(first, last)| last.saturating_sub(first));
+
     if finding.0 == Situation::Unclear {
-        return Decision { situation: finding.0, action: Some(Action::Survey), outage };
+        return Decision { situation: finding.0, action: Some(Action::Survey) };
     }
     let term = view.transaction.role_epoch().1;
     let lasting = memory.finding.take().filter(|(last, last_term, _)| (last, *last_term) == (&finding, term));
@@ -177,7 +173,7 @@ pub fn decide(view: &View<'_>, memory: &mut Memory, now: Duration) -> Decision {
     memory.finding = Some((finding.clone(), term, since));
     let (situation, action) = finding;
     let action = action.filter(|(_, wait)| now.saturating_sub(since) >= *wait).map(|(action, _)| action);
-    Decision { situation, action, outage }
+    Decision { situation, action }
 }
 
 /// Returns whether a newer view still calls for an action that was decided.
@@ -262,7 +258,8 @@ fn with_master(view: &View<'_>, memory: &Memory, agreed: &PeerName) -> Finding {
         return (Situation::Unfinished, promote(TIMERS.takeover).filter(|_| view.may_promote(agreed)));
     }
     let is_misdirected = match view.is_held(view.node) {
-        true => !view.has_begun() && !is_busy,
+        // A held server passes on no hellos, so its sidecar may be unable to find the manager.
+        true => !(view.has_begun() || is_busy && view.named().is_some()),
         false => view.node != agreed && !view.is_routed && (!is_successor || view.is_fenced),
     };
     match named {
@@ -392,7 +389,7 @@ fn newest<'a>(candidates: &[(&'a PeerName, &Server)], last_master: &PeerName) ->
 }
 
 impl View<'_> {
-    fn server(&self, node: &PeerName) -> Option<&Server> {
+    pub(super) fn server(&self, node: &PeerName) -> Option<&Server> {
         self.servers.get(node)?.as_ref()
     }
 
@@ -408,7 +405,7 @@ impl View<'_> {
         self.servers.keys().filter(|node| self.is_master(node))
     }
 
-    fn is_held(&self, node: &PeerName) -> bool {
+    pub(super) fn is_held(&self, node: &PeerName) -> bool {
         self.transaction.is_held(node)
     }
 
@@ -416,7 +413,7 @@ impl View<'_> {
         self.is_master(node) && !self.is_held(node)
     }
 
-    fn serving(&self) -> impl Iterator<Item = &PeerName> {
+    pub(super) fn serving(&self) -> impl Iterator<Item = &PeerName> {
         self.masters().filter(|node| !self.is_held(node))
     }
 
@@ -483,17 +480,11 @@ impl Memory {
         self.active_at.is_some_and(|at| now.saturating_sub(at) <= TIMERS.aftercare)
     }
 
-    /// Returns the length of an outage that has ended, once.
-    pub fn ended_outage(&mut self, view: &View<'_>) -> Option<Duration> {
-        let (first, last) = self.outage.take_if(|_| view.serving().next().is_some())?;
-        (last > first).then(|| last - first)
-    }
-
     fn observe(&mut self, view: &View<'_>, now: Duration) {
         let Transaction { topology, phase, .. } = view.transaction;
         // Anything may have happened while this sidecar was frozen.
         if now.saturating_sub(std::mem::replace(&mut self.decided_at, now)) > TIMERS.grace {
-            (self.finding, self.outage, self.own_run) = (None, None, None);
+            (self.finding, self.own_run) = (None, None);
         }
         if let Some(own) = view.own() {
             self.origin = match self.own_run.replace(own.run.clone()) {
@@ -511,16 +502,6 @@ impl Memory {
             !phase.is_over() && self.seen_at.replace(topology.seen_at) != Some(topology.seen_at);
         if has_progressed || view.leads_to_ring() {
             self.active_at = Some(now);
-        }
-        // A silent master may serve behind a partition, so only what is certain counts.
-        if let Some(agreed) =
-            topology.master().filter(|_| view.is_complete && view.serving().next().is_none())
-        {
-            if view.server(agreed).is_some() {
-                self.outage.get_or_insert((view.at, now)).1 = now;
-            } else if view.is_held(agreed) {
-                self.outage.get_or_insert((now, now));
-            }
         }
     }
 }

@@ -3,6 +3,7 @@
 use super::{
     super::{
         authority::{Authority, RoleChange},
+        outage::Outage,
         plan::Event,
         steps::Outcome,
         strategy::{Order, UpgradeStrategy},
@@ -26,6 +27,8 @@ struct Sidecar {
     transaction: Transaction,
     manager: Option<Manager>,
     memory: Memory,
+    outage: Outage,
+    outages: Vec<Duration>,
     now: Duration,
 }
 
@@ -35,7 +38,8 @@ impl Sidecar {
         let strategy = UpgradeStrategy { order: Order::MasterFirst, ..UpgradeStrategy::default() };
         let begun = Transaction::begin(1, releases, strategy, Topology::of_nodes(nodes), Timestamp(0));
         let transaction = Transaction { authority: Some(Authority::default()), ..begun.unwrap().0 };
-        Self { node: n(node), transaction, manager: None, memory: Memory::default(), now: Duration::ZERO }
+        let (memory, outage, outages, now) = Default::default();
+        Self { node: n(node), transaction, manager: None, memory, outage, outages, now }
     }
 
     fn managed(self, master: usize, epoch: u64) -> Self {
@@ -49,7 +53,7 @@ impl Sidecar {
             self.transaction.handle(Event::Ended(id, Outcome::Done), Timestamp(0));
         }
         let action = self.transaction.move_action().unwrap().id;
-        self.changed(RoleChange::Begin { action, run: None, manager_epoch: Some(0) })
+        self.changed(RoleChange::Begin { action, run: Some(1.to_string()), manager_epoch: Some(0) })
     }
 
     fn changed(mut self, change: RoleChange) -> Self {
@@ -60,7 +64,7 @@ impl Sidecar {
     /// Decides a second after the last time. Each word of `servers` is `M` for a master, `P` for a parked one, `L` for a replica
     /// that is loading, `-` for silence, or the number of the node that a replica follows; then optionally a history and an offset.
     fn poll(&mut self, servers: &str) -> Decision {
-        let server = |word: &str| {
+        let server = |(at, word): (usize, &str)| {
             let (role, data) = word.split_at(1);
             let (history, offset) = if data.is_empty() { ("h", "0") } else { data.split_at(1) };
             (role != "-").then(|| Server {
@@ -71,10 +75,10 @@ impl Sidecar {
                 follows: role.parse().ok().map(n),
                 history: history.to_owned(),
                 offset: offset.parse().unwrap(),
-                run: None,
+                run: Some(at.to_string()),
             })
         };
-        let servers: BTreeMap<_, _> = (1..).map(n).zip(servers.split(' ').map(server)).collect();
+        let servers: BTreeMap<_, _> = (1..).map(n).zip(servers.split(' ').enumerate().map(server)).collect();
         let source = servers[&self.node].as_ref().and_then(|own| own.follows.as_ref());
         self.now += SECOND;
         let view = View {
@@ -89,6 +93,7 @@ impl Sidecar {
             pause_time_max: 5 * SECOND,
             at: self.now,
         };
+        self.outages.extend(self.outage.observe(&view, self.now));
         decide(&view, &mut self.memory, self.now)
     }
 
@@ -227,6 +232,19 @@ fn time_that_a_sidecar_spent_frozen_is_no_evidence() {
     let mut sidecar = Sidecar::of(2, 3);
     sidecar.poll("2 1 1");
     sidecar.now += 60 * SECOND;
-    assert_eq!(sidecar.poll("2 1 1").outage, Duration::ZERO);
-    assert_eq!(sidecar.outcome("2 1 1").1, Some((Promote(n(1)), 4)));
+    assert_eq!(sidecar.outcome("2 1 1").1, Some((Promote(n(1)), 5)));
+}
+
+#[test]
+fn an_outage_is_the_time_without_a_serving_master() {
+    let outages = |mut sidecar: Sidecar, polls: &[&str]| {
+        polls.iter().for_each(|servers| drop(sidecar.poll(servers)));
+        sidecar.outages
+    };
+    let plain = |polls| outages(Sidecar::of(3, 3), polls);
+    assert_eq!(plain(&["M 1 1", "2 1 1", "2 1 1", "2 1 1", "M 1 1"]), [2 * SECOND]);
+    assert_eq!(plain(&["M 1 1", "- 1 1", "- 1 1", "- M 1"]), [SECOND]);
+    assert_eq!(plain(&["M 1 1", "- 1 1", "- 1 1", "M 1 1"]), [], "it may have served all along");
+    let committed = |polls| outages(Sidecar::of(3, 3).switching().changed(RoleChange::Appoint(n(2))), polls);
+    assert_eq!(committed(&["P Mh5 1", "P Mh5 1", "P Mh6 1", "P Mh7 1"]), [SECOND]);
 }

@@ -229,6 +229,7 @@ impl World {
             }
         } else if matches!(kind, Kind::KillSidecar | Kind::Reboot) {
             (sidecar.kills, sidecar.down_until) = (sidecar.kills + 1, until + self.rng.u64(..1000));
+            self.sentinels.iter_mut().for_each(|sentinels| sentinels.forget(node));
         }
         let partner = (node + self.rng.usize(1..nodes)) % nodes;
         let mut block =

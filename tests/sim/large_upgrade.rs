@@ -289,7 +289,7 @@ impl Cluster {
             Round { reports: &reports, shards: &shards, is_settled: true, lag_bytes_max: 0, at: self.now };
         let began = processor_time();
         let entry = observer.observe(&round, &self.state, now);
-        assert_eq!(observer.ended_outage(&reports, self.state.running().unwrap(), Duration::ZERO, now), None);
+
         assert!(!would_tick(&self.state, self.now));
         self.cost.in_rounds += processor_time() - began;
         if let Some(entry) = entry {

@@ -55,6 +55,11 @@ impl Sentinels {
         }
     }
 
+    /// Lets a sidecar that restarts forget where the Sentinels are.
+    pub fn forget(&mut self, node: usize) {
+        self.hellos[node] = None;
+    }
+
     pub const fn is_busy(&self) -> bool {
         self.promotes_at.is_some()
     }
@@ -159,7 +164,7 @@ impl World {
                 self.reconfigure(at, Role::ReplicaOf(master));
             }
             let is_due = (now + at as Ms * TICK).is_multiple_of(HELLO_PERIOD);
-            if is_due && self.servers[at].answers(now) && !self.is_isolated(at) {
+            if is_due && self.responds(at) {
                 sentinels.hellos[at] = Some((master, sentinels.epoch, now));
             }
         }
@@ -197,7 +202,11 @@ impl Handle {
     pub async fn query_sentinels(&self, time_max: Duration) -> Option<Verdict> {
         let is_isolated = {
             let world = self.lock();
-            world.sentinels.as_ref()?;
+            if world.sentinels.as_ref()?.hellos[self.node].is_none() {
+                return world.servers[self.node]
+                    .answers(world.now)
+                    .then(|| Verdict { is_busy: true, ..Verdict::default() });
+            }
             world.is_isolated(self.node)
         };
         if is_isolated {

@@ -47,7 +47,10 @@ fn every_seed_ends_well() {
         for seed in (0..seeds).skip(first).step_by(threads) {
             match runner.run(Setup::random(seed)) {
                 Ok(outcome) => seen.extend(outcome.seen),
-                Err(why) => failures.push((seed, why)),
+                Err(why) => {
+                    println!("seed {seed} fails {why}");
+                    failures.push(seed);
+                }
             }
             if failures.len() == FAILURES_MAX {
                 break;
@@ -55,7 +58,7 @@ fn every_seed_ends_well() {
         }
         (seen, failures)
     };
-    let (mut counts, mut failures) = (BTreeMap::<_, u64>::new(), BTreeMap::new());
+    let (mut counts, mut failures) = (BTreeMap::<_, u64>::new(), Vec::new());
     thread::scope(|scope| {
         let shares: Vec<_> = (0..threads).map(|first| scope.spawn(move || run_share(first))).collect();
         for (seen, failed) in shares.into_iter().map(|share| share.join().unwrap()) {
@@ -64,7 +67,7 @@ fn every_seed_ends_well() {
         }
     });
     println!("{seeds} seeds: {counts:?}");
-    assert!(failures.is_empty(), "replay these seeds with SEGUE_SEED: {failures:#?}");
+    assert!(failures.is_empty(), "replay these seeds with SEGUE_SEED: {failures:?}");
     let missed: Vec<_> = Seen::REQUIRED.iter().filter(|seen| !counts.contains_key(seen)).collect();
     assert!(missed.is_empty(), "no seed reaches {missed:?}");
 }

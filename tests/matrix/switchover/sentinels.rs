@@ -423,7 +423,7 @@ fn a_late_hello_does_not_undo_a_newer_failover() -> Result<()> {
 
 /// The replica announces its link only after the preflight, so the Sentinels keep its own port as a second address.
 #[test]
-fn the_role_stays_while_sentinels_know_a_server_under_two_addresses() -> Result<()> {
+fn a_second_address_is_refused_by_the_preflight_and_reset_by_a_switchover() -> Result<()> {
     let site = Site::start(["redis-8.0", "redis-8.0"], false)?;
     let sentinels = start_sentinels(&site, "redis-8.0", &vec![String::new(); 2])?;
     let driver = &site.drivers[0];
@@ -440,34 +440,23 @@ fn the_role_stays_while_sentinels_know_a_server_under_two_addresses() -> Result<
         }
         anyhow::Ok(())
     };
-    let assert_role_stays = async || {
-        let moved = driver.switch_over(&site.to(1), &Wanted(true)).await;
-        let is_refused = |why: &str| why.contains(&old) && why.contains("SENTINEL RESET set");
-        ensure!(matches!(&moved, Err(DriverError::NotYet(why)) if is_refused(why)), "{moved:?}");
-        ensure!(driver.status().await?.is_master, "the role has moved");
-        Ok(())
-    };
+
     site.listen_during(0, driver.check_supported())??;
     command!("CONFIG", "SET", "replica-announce-port", site.dials[1]).exec(&mut site.stores[1].client()?)?;
     // The setting takes effect when the replica reconnects, which an upgrade would cause.
     await_replicas(1)?;
-    let refused = site.listen_during(1, site.drivers[1].check_supported())?.unwrap_err().to_string();
-    ensure!(refused.contains(&old) && refused.contains("CLIENT KILL TYPE master"), "{refused}");
     command!("CLIENT", "KILL", "TYPE", "master").exec(&mut site.stores[1].client()?)?;
     site.await_follows(1)?;
-    // The Sentinels need up to 10 s to discover the new address.
-    site.listen_during(0, assert_role_stays())??;
+
     await_replicas(2)?;
     let refused = site.listen_during(0, driver.check_supported())?.unwrap_err().to_string();
     ensure!([&*old, &new, "SENTINEL RESET set"].iter().all(|part| refused.contains(part)), "{refused}");
-    site.listen_during(0, assert_role_stays())??;
-
-    for sentinel in &sentinels {
-        command!("SENTINEL", "RESET", sentinel::GROUP).exec(&mut sentinel.client()?)?;
-    }
-    await_replicas(1)?;
-    site.listen_during(0, driver.check_supported())??;
-    site.switch_while_listening(1)
+    let moved = site.listen_during(0, driver.switch_over(&site.to(1), &Wanted(true)))?;
+    ensure!(matches!(&moved, Err(DriverError::NotYet(why)) if why.contains("was reset")), "{moved:?}");
+    let resets = || sentinels.iter().filter(|sentinel| sentinel.log_text().contains("+reset-master")).count();
+    ensure!(resets() == 1, "{} Sentinels were reset at once", resets());
+    site.switch_while_listening(1)?;
+    await_replicas(1)
 }
 
 #[test]

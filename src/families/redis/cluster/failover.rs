@@ -32,6 +32,8 @@ struct Pair<'a> {
     own: Connection,
     replica: Connection,
     control: &'a (dyn SwitchoverControl + 'a),
+    /// Time at which the role was last known not to have moved. The sidecar may have been frozen since.
+    unmoved_at: Instant,
 }
 
 /// Moves the role, unless an earlier call has done that, and checks that clients find the new master.
@@ -43,7 +45,7 @@ pub async fn fail_over(
     control: &(dyn SwitchoverControl + '_),
 ) -> Result<(), DriverError> {
     let (own, replica) = (connect(own_options).await?, connect(replica_options).await?);
-    let mut pair = Pair { own_options, replica_options, own, replica, control };
+    let mut pair = Pair { own_options, replica_options, own, replica, control, unmoved_at: Instant::now() };
     if !pair.has_moved().await? {
         pair.move_role().await?;
     }
@@ -111,7 +113,7 @@ impl Pair<'_> {
         self.ask_replica(&["FAILOVER"]).await?;
         let has_moved = self.await_move().await;
         // The old master holds writes from the replica's request on, until one of them is master.
-        self.control.writes_paused(started.elapsed());
+        self.control.writes_paused(self.unmoved_at.duration_since(started) + LOOK_PERIOD);
         has_moved
     }
 
@@ -129,7 +131,7 @@ impl Pair<'_> {
         };
         if let Err(error) = received {
             self.resume_writes().await;
-            self.control.writes_paused(started.elapsed());
+            self.control.writes_paused(started.elapsed().min(time_max));
             return Err(error);
         }
         let has_moved = match self.ask_replica(&["FAILOVER", "FORCE"]).await {
@@ -139,7 +141,7 @@ impl Pair<'_> {
         // A replica that does not answer may still take over, so the writes are not resumed before their pause ends.
         let pause_time = if has_moved.is_ok() {
             self.resume_writes().await;
-            started.elapsed()
+            (self.unmoved_at.duration_since(started) + LOOK_PERIOD).min(time_max)
         } else {
             time_max
         };
@@ -172,10 +174,13 @@ impl Pair<'_> {
     /// Waits until the replica has taken over. Returns false once it has given up.
     async fn await_move(&mut self) -> Result<bool, DriverError> {
         let until = Instant::now() + FAILOVER_TIME_MAX;
-        while Instant::now() < until {
+        while let now = Instant::now()
+            && now < until
+        {
             if self.has_moved().await? {
                 return Ok(true);
             }
+            self.unmoved_at = now;
             tokio::time::sleep(LOOK_PERIOD).await;
         }
         Ok(false)

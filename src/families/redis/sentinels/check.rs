@@ -88,14 +88,11 @@ impl SentinelWatch {
             tokio::time::sleep(POLL_PERIOD).await;
         }
         let mut missing = Vec::new();
-        let announced = own.announced("replica-announce-port").await;
+
         for group in self.groups() {
             for view in views(&group, options).await.unwrap_or_default() {
-                let refuse = |why| StepError::Failed(Cause::Family(Code::ManagerAddress, why));
-                view.check_run_ids().map_err(refuse)?;
-                if let Some((run_id, port)) = info.get("run_id").zip(announced.as_deref()) {
-                    view.check_announced(run_id, port).map_err(refuse)?;
-                }
+                view.check_run_ids()
+                    .map_err(|why| StepError::Failed(Cause::Family(Code::ManagerAddress, why)))?;
             }
             missing.extend(check_way(&group, options, own, options).await?);
         }

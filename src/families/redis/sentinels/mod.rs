@@ -167,11 +167,15 @@ impl SentinelWatch {
 
     /// Returns the groups that were heard lately.
     pub fn groups(&self) -> Vec<SentinelGroup> {
+        self.groups_within(HELLO_AGE_MAX)
+    }
+
+    fn groups_within(&self, age_max: Duration) -> Vec<SentinelGroup> {
         let login = self.login.lock().clone();
         let heard = self.heard.lock();
         let mut groups: Vec<SentinelGroup> = Vec::new();
         // The map is ordered by group.
-        for ((name, _), heard) in heard.iter().filter(|(_, heard)| heard.at.elapsed() <= HELLO_AGE_MAX) {
+        for ((name, _), heard) in heard.iter().filter(|(_, heard)| heard.at.elapsed() <= age_max) {
             if groups.last().is_none_or(|group| group.name != *name) {
                 groups.push(SentinelGroup { name: name.clone(), heard: Vec::new(), login: login.clone() });
             }

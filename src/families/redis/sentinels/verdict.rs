@@ -8,7 +8,7 @@ use tokio::time::timeout;
 
 use super::{
     super::connection::{Connection, StoreError},
-    Hello, SentinelWatch, count,
+    Hello, SILENCE_MAX, SentinelWatch, count,
     inform::open,
     view::{Instance, query},
 };
@@ -16,17 +16,26 @@ use super::{
 impl SentinelWatch {
     /// Queries the Sentinels. Their hellos stand in for those that don't answer within `time_max`.
     pub async fn verdict(&self, own: &ConnectOptions, time_max: Duration) -> Option<Verdict> {
-        let groups = self.groups();
-        let Some((group, heard)) = groups.first().and_then(|group| Some((group, group.newest()?))) else {
-            // Sentinels that were not heard yet may have decided anything.
+        // A paused server passes on no hellos, but the Sentinels are still where they were.
+        let recent = self.groups();
+        let is_heard = !recent.is_empty();
+        let groups = if is_heard { recent } else { self.groups_within(SILENCE_MAX) };
+        let unknown = async || {
+            // Sentinels that can't be queried may have decided anything.
             let listening = timeout(time_max, async { count(&mut Connection::open(own).await?).await }).await;
-            return matches!(listening, Ok(Ok(1..))).then(|| Verdict { is_busy: true, ..Verdict::default() });
+            matches!(listening, Ok(Ok(1..))).then(|| Verdict { is_busy: true, ..Verdict::default() })
+        };
+        let Some((group, heard)) = groups.first().and_then(|group| Some((group, group.newest()?))) else {
+            return unknown().await;
         };
         let ask = async |hello: &Hello| {
             Ok::<_, StoreError>(Instance(open(hello, group, own).await?.ask(&query("MASTER", group)).await?))
         };
         let answers = join_all(group.hellos().map(|hello| timeout(time_max, ask(hello)))).await;
         let answers: Vec<Instance> = answers.into_iter().flatten().flatten().collect();
+        if answers.is_empty() && !is_heard {
+            return unknown().await;
+        }
         let epoch = |master: &&Instance| master.field("config-epoch").parse().unwrap_or(0);
         // A Sentinel that leads a failover lists the old master until the end.
         let is_failing_over = |master: &Instance| master.has_flag("failover_in_progress");

@@ -77,17 +77,6 @@ impl View {
         Err(self.alias(&format!("one server under two addresses, {one} and {other}")))
     }
 
-    /// Fails if the Sentinel knows a replica under another port than it announces, because the upgrade restarts the server, and
-    /// the Sentinel then learns the second address.
-    pub fn check_announced(&self, run_id: &str, port: &str) -> Result<(), String> {
-        let is_outdated = |known: &&Instance| {
-            known.is_alive() && known.field("runid") == run_id && known.field("port") != port
-        };
-        let Some(known) = self.replicas.iter().find(is_outdated) else { return Ok(()) };
-        let problem = self.alias(&format!("a replica that announces port {port} as {}", known.label()));
-        Err(format!("{problem}, after CLIENT KILL TYPE master on that replica"))
-    }
-
     /// Fails if the Sentinel knows a replica under an address that the master does not list. Run IDs reveal that only after up
     /// to 10 s, which is too late if the replica has just been restarted with another address.
     async fn check_listed(&self, listed: &[StoreAddress]) -> Result<(), String> {
@@ -161,8 +150,9 @@ pub(super) fn any_of<T>(results: Vec<Result<T, String>>) -> Result<Vec<T>, Strin
 /// Checks that the Sentinels will accept a switchover away from this node's server. Sentinels that don't answer are skipped.
 ///
 /// # Errors
-/// A Sentinel knows a server under two addresses, or is leading a failover. Until that finishes, it reports the server that it
-/// has promoted, even if a hello gives the role back to the previous master.
+/// A Sentinel is leading a failover. Until that finishes, it reports the server that it has promoted, even if a hello gives the
+/// role back to the previous master. Or it knows a server under two addresses, because the upgrade has restarted one whose
+/// announced address was not in effect yet. Each call then resets one Sentinel, once the previous one has recovered.
 pub async fn check_at_rest(group: &SentinelGroup, own: &ConnectOptions) -> Result<(), String> {
     let Ok(views) = views(group, own).await else { return Ok(()) };
     let info = async { Connection::open(own).await?.info().await }.await;
@@ -170,14 +160,31 @@ pub async fn check_at_rest(group: &SentinelGroup, own: &ConnectOptions) -> Resul
     let listed = info.replicas();
     let listed: Vec<_> =
         listed.iter().filter_map(|line| StoreAddress::from_parts(&line.ip, &line.port.to_string())).collect();
-    for view in &views {
-        if view.master.has_flag("failover_in_progress") {
-            return Err(format!("the sentinel at {} has not finished its failover", view.hello.sentinel));
+    let watches_own =
+        |view: &View| info.is_master() && info.get("run_id") == Some(view.master.field("runid"));
+    for view @ View { hello: Hello { sentinel, .. }, master, replicas, .. } in &views {
+        let is_alone = master.field("num-other-sentinels") == "0" && group.can_be_told();
+        let has_no_master = master.field("runid").is_empty() && !master.has_flag("s_down");
+        if master.has_flag("failover_in_progress") {
+            return Err(format!("the sentinel at {sentinel} has not finished its failover"));
+        } else if has_no_master
+            || watches_own(view) && (is_alone || replicas.is_empty() && !listed.is_empty())
+        {
+            return Err(format!("the sentinel at {sentinel} is still discovering the cluster"));
         }
-        view.check_run_ids()?;
-        if info.is_master() && info.get("run_id") == Some(view.master.field("runid")) {
-            view.check_listed(&listed).await?;
+    }
+    for mut view in views {
+        let is_own = watches_own(&view);
+        let checked = if is_own { view.check_listed(&listed).await } else { Ok(()) };
+        let Err(alias) = view.check_run_ids().and(checked) else { continue };
+        if is_own && view.sentinel.ask::<u64>(&query("RESET", group)).await.is_ok() {
+            tracing::warn!(alias, "this sidecar has reset a Sentinel");
+            return Err(format!(
+                "the sentinel at {} knew a stale address, and was reset",
+                view.hello.sentinel
+            ));
         }
+        return Err(alias);
     }
     Ok(())
 }

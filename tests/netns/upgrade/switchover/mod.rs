@@ -91,7 +91,7 @@ impl Setup {
 
 impl<'a> Run<'a> {
     /// Runs and checks a case, and returns its summary.
-    fn check(&mut self, case @ Case(step, _, fault): Case) -> Result<String> {
+    fn check(&mut self, case @ Case(step, ..): Case) -> Result<String> {
         let lab = self.lab;
         if self.setup == Setup::Links && !self.is_upgraded {
             lab.await_registered()?;
@@ -105,10 +105,11 @@ impl<'a> Run<'a> {
             clients.write_during(&self.setup.name(case), || self.move_role(case, &clients))?;
         let has_failed_over = self.failures()? > failures;
 
-        // A master that its manager replaces accepts writes until it learns of that, as it does without Segue.
+        // A master that its manager replaces accepts writes until it learns of that, as it does without an upgrade. A frozen
+        // sidecar hides an intercepted server as a partition does.
         let is_isolated =
             |write: &Write| lab.nodes[write.server].id == victim.id && write.acknowledged > down;
-        clients.assert_one_master(|write| !(has_failed_over && fault == Fault::Cut && is_isolated(write)))?;
+        clients.assert_one_master(|write| !(has_failed_over && is_isolated(write)))?;
         clients.assert_nothing_lost(|write| write.is_confirmed || !has_failed_over)?;
         let pause = clients.longest_pause(|_| true);
         ensure!(!must_resume || pause <= limit(RESUME_TIME_MAX), "writes paused for {pause:?} at {step:?}");

@@ -1,0 +1,59 @@
+//! Measures from one sidecar's polls for how long no master accepted writes.
+
+use std::time::Duration;
+
+use super::roles::{TIMERS, View};
+
+#[derive(Clone, Debug, Default)]
+pub struct Outage {
+    /// Start of the first poll, and end of the last one, that found no serving master.
+    span: Option<(Duration, Duration)>,
+    /// True if the master was seen not to serve. One that is only silent may serve behind a partition.
+    is_certain: bool,
+    /// False if the last of those polls could have missed a new master.
+    is_complete: bool,
+    /// Run ID of the master that served last, and offset of a held one at the previous poll.
+    served_by: Option<String>,
+    offset: Option<u64>,
+}
+
+impl Outage {
+    /// Returns for how long no master has served so far.
+    #[must_use]
+    pub fn length(&self) -> Duration {
+        self.span
+            .filter(|_| self.is_certain)
+            .map_or(Duration::ZERO, |(first, last)| last.saturating_sub(first))
+    }
+
+    /// Adds a poll by a sidecar that is in contact with the mesh. Returns the length of an outage that has just ended.
+    pub fn observe(&mut self, view: &View<'_>, now: Duration) -> Option<Duration> {
+        let topology = &view.transaction.topology;
+        let agreed = topology.master_of(view.node)?;
+        // Anything may have happened while this sidecar was frozen or cut off.
+        if now.saturating_sub(self.span.map_or(view.at, |(_, last)| last)) > TIMERS.grace {
+            self.span = None;
+            return None;
+        }
+        // A release is recorded only afterwards, but a held server's offset stands still.
+        let offset =
+            view.server(agreed).filter(|server| server.is_master && view.is_held(agreed)).map(|it| it.offset);
+        let has_written =
+            std::mem::replace(&mut self.offset, offset).zip(offset).is_some_and(|(old, new)| old < new);
+        let Some(master) = view.serving().next().or(has_written.then_some(agreed)) else {
+            let is_seen = view.server(agreed).is_some() && view.is_complete;
+            // If no other server answers, a switchover may have succeeded behind a partition.
+            let is_alone = view.servers.values().flatten().nth(1).is_none() && topology.answers(agreed);
+            if is_seen || !(is_alone && view.transaction.is_moving_master()) {
+                self.is_certain = is_seen || self.is_certain && self.span.is_some();
+                (self.span.get_or_insert((view.at, now)).1, self.is_complete) = (now, view.is_complete);
+            }
+            return None;
+        };
+        let run = view.server(master)?.run.clone();
+        let is_replaced = std::mem::replace(&mut self.served_by, run) != self.served_by;
+        let (first, last) = self.span.take()?;
+        ((self.is_certain || is_replaced) && (self.is_complete || master == view.node))
+            .then(|| last.saturating_sub(first))
+    }
+}
