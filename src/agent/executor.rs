@@ -11,11 +11,12 @@ use segue_upgrade::{
     format,
     state::{Entry, State},
     steps::{Action, Outcome, Step},
+    topology::Topology,
     transaction::Transaction,
 };
 
 use super::{
-    Agent, PERIOD,
+    Agent, PERIOD, leader,
     steps::{REPORT_TIME, StepContext, StepRun},
 };
 
@@ -55,7 +56,11 @@ impl Agent {
     async fn execute(&self, action: Action) {
         if self.time_left(&action).is_none() {
             // A leader that has restarted is behind by the time for which it was down, and would go on setting deadlines in the past.
-            let _logged = self.propose(Entry::Tick { at: self.now() }).await;
+            let state = self.state();
+            if let Some(running) = state.running() {
+                let topology = Topology { seen_at: self.now(), ..running.topology.clone() };
+                let _logged = self.propose(leader::observation(&state, topology)).await;
+            }
             return self.clock.sleep(PERIOD).await;
         } else if action.id.attempt > 1 {
             self.clock.sleep(RETRY_PAUSE.min(self.time_left(&action).unwrap_or_default() / 4)).await;

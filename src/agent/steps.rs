@@ -144,6 +144,10 @@ impl Agent {
     ) -> Result<(), StepError> {
         if !run.hook_done {
             self.was_second_master.store(false, Relaxed);
+            // The server may have been started, and then elected, while this sidecar was down.
+            run.hook_done = context.transaction.topology.is_master(&self.node)
+                && !self.keeps_role(context)
+                && context.driver.status().await.is_ok();
         }
         self.run_once(&context.upgrade.hooks.start, context, run).await?;
         let own = self.check_started(context, run).await?;

@@ -52,6 +52,7 @@ impl Agent {
         let is_ready = match own.is_master {
             _ if is_held || own.follows == Some(parking_address()) => false,
             true => !is_committed && !driver.status_of(&store).await?.is_master,
+            false if self.followed_node(&own).is_some_and(|source| source != *target) => false,
             false => is_continued || driver.status_of(&store).await?.is_master,
         };
         if !is_ready {

@@ -283,13 +283,18 @@ fn without_master(view: &View<'_>, memory: &Memory, agreed: &PeerName) -> Findin
     let is_unfit = match memory.origin {
         _ if view.is_held(view.node) => master.is_none() && !view.has_begun(),
         _ if !view.is_master(view.node) => false,
-        Origin::Started if master.is_none() => true,
+        Origin::Started if master.is_none() => view.is_fenced || view.successor() != Some(view.node),
         origin => origin != Origin::Promoted && transaction.keeps_down(view.node),
     };
     if is_unfit && view.node != agreed && view.own().is_some() {
         return (Situation::Misdirected, Some((Action::Follow(agreed.clone()), Duration::ZERO)));
     }
-    let mut serving = view.serving();
+    // Of several masters, the one that the agreed server replicates from has replaced it.
+    let is_source = |node: &&PeerName| {
+        view.server(node).zip(master).is_some_and(|(it, of)| of.is_linked && it.history == of.history)
+    };
+    let source = view.serving().find(is_source);
+    let mut serving = view.serving().filter(|node| source.is_none_or(|source| source == *node));
     match (serving.next(), serving.next(), master) {
         (Some(_), Some(_), _) => (Situation::TwoMasters, None),
         (Some(only), None, Some(_)) => view.adopt(Situation::Replaced, only, TIMERS.adoption),
@@ -455,7 +460,12 @@ impl View<'_> {
     /// Adopts a master. If an unfenced switchover has promoted it, the old master's sidecar gets the time to finish that step.
     fn adopt(&self, situation: Situation, master: &PeerName, wait: Duration) -> Finding {
         let step = self.transaction.move_action().filter(|_| self.successor() == Some(master));
-        match step.filter(|step| !self.is_held(master) && !self.is_master(&step.node)) {
+        let is_astray = |node: &PeerName| {
+            self.server(node).and_then(|it| it.follows.as_ref()).is_some_and(|source| source != master)
+        };
+        match step
+            .filter(|step| !self.is_held(master) && !self.is_master(&step.node) && !is_astray(&step.node))
+        {
             Some(step)
                 if self.transaction.topology.answers(&step.node) && self.server(&step.node).is_some() =>
             {

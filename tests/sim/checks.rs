@@ -2,7 +2,7 @@
 //!
 //! Segue must never let a second server accept writes, and never lose an acknowledged one. Every loss that the same faults cause
 //! without Segue goes through [`World::forgive`]: a crash without persistence, a manager's failover, and a server that its config
-//! file starts as a stray master.
+//! file starts in the wrong role.
 
 use segue_upgrade::{roles::TIMERS, steps::Generation, transaction::Phase};
 
@@ -163,7 +163,11 @@ impl World {
     /// Accepts what a crash without persistence loses: the master's writes that a replica lacks, or anything while no master serves.
     pub fn lose_by_crash(&mut self, at: usize) {
         let master = self.ledger.master(self.servers[at].shard);
-        if !self.servers[master].is_master() {
+        // A server that is being upgraded is no copy, because its files are set aside.
+        let is_copy = |other: usize| {
+            other != at && self.transaction().is_none_or(|it| !it.is_changing(&self.names[other]))
+        };
+        if !self.servers[master].is_master() || master == at && !(0..self.servers.len()).any(is_copy) {
             self.forgive(at, self.servers[at].data);
         }
         if master == at || !self.servers[master].is_master() {
@@ -228,6 +232,11 @@ impl World {
         {
             self.servers[at].is_stray = true;
             return;
+        }
+        // If one of only two servers has accepted writes as a stray master, either choice loses some.
+        let data = self.servers[at].data;
+        if self.servers.len() == 2 && self.ledger.common(self.ledger.shards[shard].kept, data) != data {
+            self.forgive(at, data);
         }
         let is_over = self.transaction().is_some_and(|transaction| transaction.phase.is_over());
         let by_another = if before == at { Seen::RestoredByAnother } else { Seen::FinishedByAnother };

@@ -268,7 +268,12 @@ impl World {
             !transaction.is_changing(&self.names[to]) && !transaction.is_moving_master()
         });
         let is_allowed = self.sentinels.is_none() && self.setup.strategy.master_restart.is_none();
-        if to < self.servers.len() && is_idle && is_allowed && self.is_healthy() {
+        if to < self.servers.len()
+            && is_idle
+            && is_allowed
+            && self.is_healthy()
+            && !self.servers.iter().any(|server| server.is_stray)
+        {
             let from = self.ledger.master(self.servers[to].shard);
             self.swap_with_master(to);
             if self.servers[to].role == Role::Master && from != to {

@@ -33,7 +33,7 @@ pub struct Sentinels {
     epoch: u64,
     is_own_choice: bool,
     answered_at: Ms,
-    /// Time at which the latest failover began, and that at which a running one promotes a replica.
+    /// Time at which they last began to replace a master, and that at which a running one promotes a replica.
     pub began_at: Option<Ms>,
     promotes_at: Option<Ms>,
     /// The last hello that each sidecar received: master, epoch and time.
@@ -159,6 +159,7 @@ impl World {
                 && now > server.role_since.max(self.servers[master].role_since) + CORRECTED_AFTER
             {
                 if self.ledger.is_master(at) {
+                    sentinels.began_at = Some(now);
                     self.accept(master);
                 }
                 self.reconfigure(at, Role::ReplicaOf(master));

@@ -192,8 +192,12 @@ impl World {
             let is_linked = has_stream && replica.answers(self.now) && self.connects(at, master);
             let applies = replica.paused_until <= self.now && (!replica.is_linked || self.rng.u8(..4) > 0);
             if is_linked && applies {
-                let (data, history, is_stray) = (source.data, source.history, source.is_stray);
-                if is_stray {
+                let (data, history) = (source.data, source.history);
+                // A master's config file can restart it as a replica of a successor that is still held.
+                let is_misled = self.ledger.is_master(at)
+                    && replica.configured == replica.role
+                    && source.paused_until == Ms::MAX;
+                if source.is_stray || is_misled {
                     self.forgive(at, data);
                 }
                 (self.servers[at].data, self.servers[at].history) = (data, history);
