@@ -6,7 +6,7 @@ use super::roles::{TIMERS, View};
 
 #[derive(Clone, Debug, Default)]
 pub struct Outage {
-    /// Start of the first poll, and end of the last one, that found no serving master.
+    /// Times of the first and the last poll that found no serving master.
     span: Option<(Duration, Duration)>,
     /// True if the master was seen not to serve. One that is only silent may serve behind a partition.
     is_certain: bool,
@@ -31,29 +31,33 @@ impl Outage {
         let topology = &view.transaction.topology;
         let agreed = topology.master_of(view.node)?;
         // Anything may have happened while this sidecar was frozen or cut off.
-        if now.saturating_sub(self.span.map_or(view.at, |(_, last)| last)) > TIMERS.grace {
+        if now.saturating_sub(view.at) > TIMERS.grace
+            || self.span.is_some_and(|(_, last)| view.at > last + TIMERS.adoption)
+        {
             self.span = None;
             return None;
         }
         // A release is recorded only afterwards, but a held server's offset stands still.
-        let offset =
-            view.server(agreed).filter(|server| server.is_master && view.is_held(agreed)).map(|it| it.offset);
+        let held = view.masters().find(|node| view.is_held(node));
+        let offset = held.and_then(|node| view.server(node)).map(|server| server.offset);
         let has_written =
             std::mem::replace(&mut self.offset, offset).zip(offset).is_some_and(|(old, new)| old < new);
-        let Some(master) = view.serving().next().or(has_written.then_some(agreed)) else {
+        let Some(master) = view.serving().next().or(held.filter(|_| has_written)) else {
             let is_seen = view.server(agreed).is_some() && view.is_complete;
             // If no other server answers, a switchover may have succeeded behind a partition.
             let is_alone = view.servers.values().flatten().nth(1).is_none() && topology.answers(agreed);
             if is_seen || !(is_alone && view.transaction.is_moving_master()) {
                 self.is_certain = is_seen || self.is_certain && self.span.is_some();
-                (self.span.get_or_insert((view.at, now)).1, self.is_complete) = (now, view.is_complete);
+                (self.span.get_or_insert((view.at, view.at)).1, self.is_complete) =
+                    (view.at, view.is_complete);
             }
             return None;
         };
         let run = view.server(master)?.run.clone();
         let is_replaced = std::mem::replace(&mut self.served_by, run) != self.served_by;
         let (first, last) = self.span.take()?;
-        ((self.is_certain || is_replaced) && (self.is_complete || master == view.node))
-            .then(|| last.saturating_sub(first))
+        let is_known = (self.is_certain || is_replaced) && (self.is_complete || master == view.node);
+        // On average, half a period is missed at either end.
+        (is_known && last > first).then(|| last - first + TIMERS.poll)
     }
 }

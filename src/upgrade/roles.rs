@@ -406,7 +406,7 @@ impl View<'_> {
         self.server(node).is_some_and(|server| server.is_master)
     }
 
-    fn masters(&self) -> impl Iterator<Item = &PeerName> {
+    pub(super) fn masters(&self) -> impl Iterator<Item = &PeerName> {
         self.servers.keys().filter(|node| self.is_master(node))
     }
 

@@ -110,7 +110,22 @@ impl Member {
         let time_max_ms =
             u64::try_from(time_left.saturating_sub(ANSWER_TRANSIT_TIME).as_millis()).unwrap_or(u64::MAX);
         let proposal = Proposal { entry: entry.to_owned(), time_max_ms };
-        match self.client.call(leader, PROPOSE, &proposal, time_left).await {
+        // A leader that is frozen or cut off would use up the whole time, while writes may be waiting for the next entry.
+        let replaced = async {
+            while self.is_reachable(leader)
+                || self.raft_metrics().current_leader.is_none_or(|now| now == leader)
+            {
+                tokio::time::sleep(RETRY_INTERVAL).await;
+            }
+        };
+        let answer = tokio::select! {
+            biased;
+            answer = self.client.call(leader, PROPOSE, &proposal, time_left) => answer,
+            () = replaced => {
+                return Err(ProposeError::Failed(format!("{leader} no longer leads; the entry may have been agreed on")));
+            }
+        };
+        match answer {
             Ok(answer) => Ok(answer),
             Err(error) if error.is_unsent() => Ok(Proposed::NotLeader { leader: None }),
             Err(_) if Instant::now() >= deadline => Err(ProposeError::TimedOut(self.timing.propose)),

@@ -139,13 +139,12 @@ impl Pair<'_> {
             Err(error) => Err(error),
         };
         // A replica that does not answer may still take over, so the writes are not resumed before their pause ends.
-        let pause_time = if has_moved.is_ok() {
+        if has_moved.is_ok() {
             self.resume_writes().await;
-            (self.unmoved_at.duration_since(started) + LOOK_PERIOD).min(time_max)
-        } else {
-            time_max
-        };
-        self.control.writes_paused(pause_time);
+        } else if !self.own.info().await.is_ok_and(|own| !own.is_master()) {
+            self.unmoved_at = started + time_max;
+        }
+        self.control.writes_paused((self.unmoved_at.duration_since(started) + LOOK_PERIOD).min(time_max));
         has_moved
     }
 
