@@ -8,6 +8,7 @@ fn main() {
     println!(
         "left out: tests/matrix and tests/lab/tests need real stores; `cargo verify` fetches them and runs these tests"
     );
+    println!("left out without --workspace: tests/sim; `cargo verify` runs it");
     println!("left out: the target kaitai needs Node.js, npm and pip; `cargo verify` runs it");
     println!("left out: tests/netns needs root and real stores; `cargo verify` runs these tests as root");
 }

@@ -130,7 +130,7 @@ impl Agent {
             Some((node.clone(), status.and_then(Result::ok)))
         };
         let verdict = OptionFuture::from(driver.fencing().map(|fencing| fencing.verdict(TIMERS.probe)));
-        let (servers, verdict) = join(join_all(nodes.into_iter().map(|node| query(node))), verdict).await;
+        let (servers, verdict) = join(join_all(nodes.into_iter().map(&query)), verdict).await;
         let (servers, verdict) =
             (servers.into_iter().flatten().collect(), verdict.unwrap_or_else(|| heard(driver)));
         Observation { state, servers, verdict, is_complete: only.is_none(), at }

@@ -244,7 +244,7 @@ fn an_outage_is_the_time_without_a_serving_master() {
     let plain = |polls| outages(Sidecar::of(3, 3), polls);
     assert_eq!(plain(&["M 1 1", "2 1 1", "2 1 1", "2 1 1", "M 1 1"]), [3 * SECOND]);
     assert_eq!(plain(&["M 1 1", "- 1 1", "- 1 1", "- M 1"]), [2 * SECOND]);
-    assert_eq!(plain(&["M 1 1", "- 1 1", "- 1 1", "M 1 1"]), [], "it may have served all along");
+    assert!(plain(&["M 1 1", "- 1 1", "- 1 1", "M 1 1"]).is_empty(), "it may have served all along");
     let committed = |polls| outages(Sidecar::of(3, 3).switching().changed(RoleChange::Appoint(n(2))), polls);
     assert_eq!(committed(&["P Mh5 1", "P Mh5 1", "P Mh6 1", "P Mh7 1"]), [2 * SECOND]);
 }

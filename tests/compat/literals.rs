@@ -180,6 +180,21 @@ fn entries_of_level_6() {
 }
 
 #[test]
+fn roles_of_level_9() {
+    let entry =
+        |change| format!(r#"{{"role":{{"at":1700000000000,"transaction":2,"term":4,"change":{change}}}}}"#);
+    pinned::<Entry>(&[
+        &entry(
+            r#"{"begin":{"action":{"transaction":2,"step":7,"attempt":1},"run":"5f1c","manager_epoch":3}}"#,
+        ),
+        &entry(r#"{"appoint":"n2"}"#),
+        &entry(r#"{"release":"n2"}"#),
+    ]);
+    let more = r#","authority":{"term":4,"switchover":null,"held":{"n2":"5f1c"},"manager_epoch":3,"target":"n2"},"rules""#;
+    pinned::<Transaction>(&[&transaction().replacen(r#","rules""#, more, 1)]);
+}
+
+#[test]
 fn transaction_and_its_parts() {
     pinned::<Transaction>(&[&transaction()]);
     pinned::<Pending>(&[&format!(r#"{{"action":{ACTION},"asked_at":1700000000000,"waits_for":null}}"#)]);
