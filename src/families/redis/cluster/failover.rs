@@ -141,7 +141,10 @@ impl Pair<'_> {
         // A replica that does not answer may still take over, so the writes are not resumed before their pause ends.
         if has_moved.is_ok() {
             self.resume_writes().await;
-        } else if !self.own.info().await.is_ok_and(|own| !own.is_master()) {
+        } else if !read_view(self.replica_options)
+            .await
+            .is_ok_and(|view| view.myself().is_some_and(|it| it.follows.is_none()))
+        {
             self.unmoved_at = started + time_max;
         }
         self.control.writes_paused((self.unmoved_at.duration_since(started) + LOOK_PERIOD).min(time_max));
