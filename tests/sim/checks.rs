@@ -290,7 +290,10 @@ impl World {
     /// Returns whether the old master of an uncommitted switchover and a majority of the sidecars are healthy.
     fn could_restore(&self, from: usize) -> bool {
         let is_able = |node: usize| {
-            self.is_in_mesh(node) && self.servers[node].answers(self.now) && self.connects(node, from)
+            self.is_in_mesh(node)
+                && self.servers[node].answers(self.now)
+                && self.connects(node, from)
+                && self.sentinels.as_ref().is_none_or(|sentinels| sentinels.is_known_to(node))
         };
         let server = &self.servers[from];
         self.setup.is_fenced()

@@ -60,6 +60,10 @@ impl Sentinels {
         self.hellos[node] = None;
     }
 
+    pub fn is_known_to(&self, node: usize) -> bool {
+        self.hellos[node].is_some()
+    }
+
     pub const fn is_busy(&self) -> bool {
         self.promotes_at.is_some()
     }
@@ -203,7 +207,7 @@ impl Handle {
     pub async fn query_sentinels(&self, time_max: Duration) -> Option<Verdict> {
         let is_isolated = {
             let world = self.lock();
-            if world.sentinels.as_ref()?.hellos[self.node].is_none() {
+            if !world.sentinels.as_ref()?.is_known_to(self.node) {
                 return world.servers[self.node]
                     .answers(world.now)
                     .then(|| Verdict { is_busy: true, ..Verdict::default() });
