@@ -37,7 +37,6 @@ impl Agent {
         if context.transaction.topology.has_shards() {
             return self.move_in_shard(context, run, &store).await;
         }
-        self.yield_leadership().await;
         let StepContext { driver, upgrade, transaction } = context;
         let is_committed = transaction.topology.is_master(target);
         let own = match driver.status().await {
@@ -59,6 +58,8 @@ impl Agent {
             return Err(StepError::not_yet("the sidecars are correcting the roles of the servers"));
         } else if own.is_master {
             self.check_dial(target, &dial).await.map_err(StepError::NotYet)?;
+            // Not earlier, because an election would delay the sidecars that are restoring a master.
+            self.yield_leadership().await;
         }
         let switchover = Switchover { to: store, dial, pause_time_max: upgrade.pause_time_max };
         let lease = Mutex::new(Lease { term: transaction.role_epoch().1, observed_at: None });
