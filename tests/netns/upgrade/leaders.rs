@@ -254,10 +254,10 @@ fn a_dns_server_names_the_new_master() -> Result<()> {
     assert_clients_are_led(&lab, Finder::Name(name, STORE_PORT))
 }
 
-/// Clients wait for the hook, but not for longer than a second, and the old master's store waits until it has ended. After a
-/// restart of the sidecar, it runs again.
+/// The new master accepts writes while the hook hangs, but the old one isn't stopped until it has finished. After a restart of the
+/// sidecar, it runs again.
 #[test]
-fn a_hook_that_hangs_delays_writes_by_a_second_and_runs_again_after_a_restart() -> Result<()> {
+fn a_hook_that_hangs_delays_the_upgrade_and_runs_again_after_a_restart() -> Result<()> {
     let lab = Cluster::start(Plan::on_hosts("redis-6.2", "redis-8.0"))?;
     let hold = |site: &Arc<Site>| site.folder().join("hold-master_moved");
     for site in lab.sites() {
@@ -268,11 +268,7 @@ fn a_hook_that_hangs_delays_writes_by_a_second_and_runs_again_after_a_restart() 
         status["transaction"]["pending"].to_string().contains("the hook master_moved has not ended yet")
     })?;
     let pause_ms = status["transaction"]["longest_pause_ms"].as_u64();
-    ensure!(
-        pause_ms.is_some_and(|ms| (1000..5000).contains(&ms)),
-        "writes were paused for {pause_ms:?} ms\n{}",
-        lab.logs()
-    );
+    ensure!(pause_ms.is_some_and(|ms| ms < 5000), "writes were paused for {pause_ms:?} ms\n{}", lab.logs());
     let master = lab.master()?;
     let node = lab.nodes.iter().find(|node| node.site.as_ref().is_some_and(|site| Arc::ptr_eq(site, master)));
     let node = node.context("the master has no node")?;
