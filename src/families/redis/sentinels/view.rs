@@ -160,24 +160,18 @@ pub async fn check_at_rest(group: &SentinelGroup, own: &ConnectOptions) -> Resul
     let listed = info.replicas();
     let listed: Vec<_> =
         listed.iter().filter_map(|line| StoreAddress::from_parts(&line.ip, &line.port.to_string())).collect();
-    let watches_own =
-        |view: &View| info.is_master() && info.get("run_id") == Some(view.master.field("runid"));
-    for view @ View { hello: Hello { sentinel, .. }, master, replicas, .. } in &views {
-        let is_alone = master.field("num-other-sentinels") == "0" && group.can_be_told();
-        let has_no_master = master.field("runid").is_empty() && !master.has_flag("s_down");
-        if master.has_flag("failover_in_progress") {
-            return Err(format!("the sentinel at {sentinel} has not finished its failover"));
-        } else if has_no_master
-            || watches_own(view) && (is_alone || replicas.is_empty() && !listed.is_empty())
-        {
-            return Err(format!("the sentinel at {sentinel} is still discovering the cluster"));
-        }
+    let is_discovering = |view: &View| {
+        view.replicas.is_empty() || view.master.field("num-other-sentinels") == "0" && group.can_be_told()
+    };
+    let may_reset = !views.iter().any(is_discovering);
+    if let Some(view) = views.iter().find(|view| view.master.has_flag("failover_in_progress")) {
+        return Err(format!("the sentinel at {} has not finished its failover", view.hello.sentinel));
     }
     for mut view in views {
-        let is_own = watches_own(&view);
+        let is_own = info.is_master() && info.get("run_id") == Some(view.master.field("runid"));
         let checked = if is_own { view.check_listed(&listed).await } else { Ok(()) };
         let Err(alias) = view.check_run_ids().and(checked) else { continue };
-        if is_own && view.sentinel.ask::<u64>(&query("RESET", group)).await.is_ok() {
+        if is_own && may_reset && view.sentinel.ask::<u64>(&query("RESET", group)).await.is_ok() {
             tracing::warn!(alias, "this sidecar has reset a Sentinel");
             return Err(format!(
                 "the sentinel at {} knew a stale address, and was reset",
