@@ -3,6 +3,7 @@
 //! Each case prints a line with its name, such as `sentinel/promote/successor/cut`. `SEGUE_ONLY` selects cases by a part of it.
 
 mod clients;
+mod faults_at;
 mod trap;
 
 use std::{
@@ -242,31 +243,4 @@ fn assert_step(setup: Setup, step: Step) -> Result<()> {
 fn a_promotion_survives_a_frozen_sidecar_and_a_lost_successor() -> Result<()> {
     let faults = [(Victim::Master, Fault::Freeze), (Victim::Successor, Fault::Cut)];
     assert_cases(Setup::Plain, &faults.map(|(victim, fault)| Case(Step::Promote, victim, fault)))
-}
-
-macro_rules! matrix {
-    ($($name:ident: $setup:ident, $step:ident;)*) => {$(
-        #[test]
-        fn $name() -> Result<()> {
-            assert_step(Setup::$setup, Step::$step)
-        }
-    )*};
-}
-
-matrix! {
-    faults_at_pause: Plain, Pause;
-    faults_at_demote: Plain, Demote;
-    faults_at_hold: Plain, Hold;
-    faults_at_promote: Plain, Promote;
-    faults_at_release: Plain, Release;
-    faults_at_follow: Plain, Follow;
-    faults_at_pause_with_sentinel: Sentinel, Pause;
-    faults_at_demote_with_sentinel: Sentinel, Demote;
-    faults_at_hold_with_sentinel: Sentinel, Hold;
-    faults_at_promote_with_sentinel: Sentinel, Promote;
-    faults_at_release_with_sentinel: Sentinel, Release;
-    faults_at_follow_with_sentinel: Sentinel, Follow;
-    faults_at_cluster_failover: Cluster, Failover;
-    faults_at_cluster_pause: Links, Pause;
-    faults_at_cluster_failover_force: Links, Force;
 }
