@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use segue_core::PeerName;
 use segue_store::cause::{Cause, StepError};
-use segue_upgrade::{roles::TIMERS, transaction::Transaction};
+use segue_upgrade::roles::TIMERS;
 
 use super::{
     Agent,
@@ -26,9 +26,8 @@ impl Agent {
         run: &mut StepRun<'_>,
     ) -> Result<(), StepError> {
         let StepContext { driver, transaction, .. } = context;
-        let staying = staying_replicas(transaction, &self.node);
-        let master = transaction.topology.master_of(&self.node);
-        let master = master.filter(|_| transaction.strategy.master_restart.is_none());
+        let topology = &transaction.topology;
+        let master = topology.master_of(&self.node).filter(|_| transaction.strategy.master_restart.is_none());
         let Some((master, store)) = master.and_then(|master| Some((master, self.store_of(master)?))) else {
             return Ok(());
         };
@@ -36,6 +35,10 @@ impl Agent {
         // Without a master, this server may have the only copy of the latest writes, and is about to be promoted.
         let status = status.filter(|status| status.is_master && !transaction.is_held(master));
         let status = status.ok_or_else(|| StepError::NotYet(Cause::NodeSilent(master.clone())))?;
+        // The other replicas of the shard that stay up during this batch, whether or not they are in sync.
+        let stays = |name: &PeerName| !topology.is_master(name) && !transaction.is_changing(name);
+        let shard = topology.members.iter().filter(|(_, it)| it.shard == topology.shard_of(&self.node));
+        let staying = shard.filter(|(name, member)| member.reachable && stays(name)).count();
         let Some(followers) = status.followers.filter(|_| staying > 0) else { return Ok(()) };
         // The master's count doesn't distinguish this server from the others, so it is expected too.
         let expected = staying + 1;
@@ -49,12 +52,4 @@ impl Agent {
         run.output.push(format!("stopping the server although {why}"));
         Ok(())
     }
-}
-
-/// Counts the reachable replicas in this node's shard that stay up during the current batch, whether or not they are in sync.
-fn staying_replicas(transaction: &Transaction, node: &PeerName) -> usize {
-    let topology = &transaction.topology;
-    let stays = |name: &PeerName| !topology.is_master(name) && !transaction.is_changing(name);
-    let shard = topology.members.iter().filter(|(_, member)| member.shard == topology.shard_of(node));
-    shard.filter(|(name, member)| member.reachable && stays(name)).count()
 }

@@ -6,6 +6,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use segue_consensus::ProposeError;
 use segue_core::PeerName;
 use segue_store::driver::Shard;
 use segue_upgrade::{
@@ -14,7 +15,6 @@ use segue_upgrade::{
     state::{Entry, State},
     steps::Timestamp,
     topology::{NodeView, Role, Topology},
-    transaction::Transaction,
 };
 
 use super::{
@@ -34,37 +34,36 @@ const TIME_PERIOD: Duration = Duration::from_secs(60);
 const TRANSFER_TIME_MAX: Duration = Duration::from_secs(5);
 
 pub async fn run(agent: Arc<Agent>) {
-    let (mut observer, mut running_since) = (Observer::default(), None);
+    let (mut observer, mut running_since, mut moved) = (Observer::default(), None, None);
     loop {
         agent.clock.sleep(PERIOD).await;
         let state = agent.state();
         let Some(running) = state.running().filter(|_| agent.leads()) else {
-            (observer, running_since) = Default::default();
+            (observer, running_since, moved) = Default::default();
             continue;
         };
         // Only a sidecar with a driver decides on the roles, and older sidecars do so only while they lead.
         if agent.driver.is_none() && running.authority().is_none() && !running.topology.has_shards() {
             agent.yield_leadership().await;
         }
-        let since = *running_since.get_or_insert_with(|| agent.clock.now());
+        let (now, moves) = (agent.clock.now(), running.topology.master_moves);
+        moved.take_if(|(known, _)| *known != moves);
         // The other nodes report every second only once they know of the transaction.
-        let is_known = agent.clock.since(since) > REPORT_AGE_MAX;
+        let is_known = now - *running_since.get_or_insert(now) > REPORT_AGE_MAX;
         let reports = if is_known { agent.reports(|_| REPORT_AGE_MAX) } else { agent.idle_reports() };
         let round = Round {
             reports: &reports,
             shards: &agent.shards.get(),
-            is_settled: agent.shards.is_settled(running, agent.clock.now()),
+            is_settled: now - moved.get_or_insert((moves, now)).1 > REPORT_AGE_MAX,
             lag_bytes_max: agent.lag_bytes_max(),
             at: agent.now(),
         };
         // An entry that is not agreed on is proposed again in the next round.
-        if let Some(entry) = observer.observe(&round, &state, agent.clock.now()) {
+        if let Some(entry) = observer.observe(&round, &state, now) {
             let _ = agent.propose(entry).await;
         }
-
-        let now = agent.now();
-        if would_tick(&agent.state(), now) {
-            let _ = agent.propose(Entry::Tick { at: now }).await;
+        if would_tick(&agent.state(), agent.now()) {
+            let _ = agent.propose(Entry::Tick { at: agent.now() }).await;
         }
     }
 }
@@ -79,13 +78,10 @@ impl Agent {
         if !self.leads() {
             return;
         }
-        match self.clock.timeout(TRANSFER_TIME_MAX, self.consensus.transfer_leadership()).await {
-            Some(Ok(())) => tracing::info!("leadership of the mesh transferred to another node"),
-            Some(Err(error)) => tracing::warn!(%error, "the leadership of the mesh stays with this node"),
-            None => tracing::warn!(
-                time_max = ?TRANSFER_TIME_MAX,
-                "the leadership of the mesh stays with this node: the transfer takes too long"
-            ),
+        let transferred = self.clock.timeout(TRANSFER_TIME_MAX, self.consensus.transfer_leadership()).await;
+        match transferred.unwrap_or(Err(ProposeError::TimedOut(TRANSFER_TIME_MAX))) {
+            Ok(()) => tracing::info!("leadership of the mesh transferred to another node"),
+            Err(error) => tracing::warn!(%error, "the leadership of the mesh stays with this node"),
         }
     }
 
@@ -114,7 +110,7 @@ pub struct Round<'a> {
     pub reports: &'a [ReceivedReport],
     /// Shards as the leader's store names them.
     pub shards: &'a [Shard],
-    /// True if fresh reports are newer than the last move of a master.
+    /// True if fresh reports are newer than the last move of a master. Older ones would undo it.
     pub is_settled: bool,
     pub lag_bytes_max: u64,
     /// Time of the upgrade.
@@ -179,37 +175,28 @@ pub fn topology(reports: &[ReceivedReport], state: &State, lag_bytes_max: u64, n
         .iter()
         .filter_map(|received| Some((&received.node, (received.report.store.as_ref()?, received.is_fresh))))
         .collect();
-    let names: Vec<&PeerName> = match running {
+    let registered = state.nodes.values().filter(|node| node.store.is_some()).map(|node| &node.node);
+    let names: BTreeSet<&PeerName> = match running {
         Some(running) => running.topology.members.keys().collect(),
-        None => {
-            let registered = state.nodes.values().filter(|node| node.store.is_some());
-            let mut names: Vec<_> = registered.map(|node| &node.node).chain(stores.keys().copied()).collect();
-            names.sort();
-            names.dedup();
-            names
-        }
+        None => registered.chain(stores.keys().copied()).collect(),
     };
     let agreed_master = running.and_then(|running| running.topology.master());
     let master = agreed_master.and_then(|master| stores.get(master)).filter(|(_, is_fresh)| *is_fresh);
     let view = |(position, name): (usize, &PeerName)| {
         let before = running.and_then(|running| running.topology.members.get(name));
         let store = stores.get(name);
-        let registered = state.nodes.get(name);
-        let is_master = match (agreed_master, store) {
-            (Some(agreed), _) => name == agreed,
-            (None, Some((store, true))) if store.error.is_none() => store.is_master,
-            (None, _) => registered.is_some_and(|node| node.master == Some(true)),
-        };
         let fresh = store.filter(|(store, is_fresh)| *is_fresh && store.error.is_none());
-        let position = u32::try_from(position).unwrap_or(u32::MAX);
+        let is_master = match (agreed_master, fresh) {
+            (Some(agreed), _) => name == agreed,
+            (None, Some((store, _))) => store.is_master,
+            (None, None) => state.nodes.get(name).is_some_and(|node| node.master == Some(true)),
+        };
+        let number = store.and_then(|(store, _)| store.number).or(before.map(|before| before.number));
         let is_comparable = |store: &StoreReport| {
             master.is_none_or(|(master, _)| master.position().shares_history(&store.position()))
         };
         let view = NodeView {
-            number: store
-                .and_then(|(store, _)| store.number)
-                .or(before.map(|m| m.number))
-                .unwrap_or(position),
+            number: number.unwrap_or(u32::try_from(position).unwrap_or(u32::MAX)),
             role: if is_master { Role::Master } else { Role::Secondary },
             reachable: fresh.is_some(),
             in_sync: match fresh {
@@ -229,16 +216,19 @@ pub fn topology(reports: &[ReceivedReport], state: &State, lag_bytes_max: u64, n
         };
         (name.clone(), view)
     };
-    let mut topology = Topology {
-        members: names.into_iter().enumerate().map(view).collect(),
-        seen_at: now,
-        ..Topology::default()
-    };
+    let members = names.into_iter().enumerate().map(view).collect();
+    let mut topology = Topology { members, seen_at: now, ..Topology::default() };
     if let Some(running) = running {
-        topology.losses = losses(reports, running, |report| report.losses);
+        // The last report of a node that is down still counts.
+        let losses = |count: fn(&NodeReport) -> u64| {
+            let counts =
+                reports.iter().filter(|it| it.report.transaction == running.id && count(&it.report) > 0);
+            counts.map(|it| (it.node.clone(), count(&it.report))).collect()
+        };
+        topology.losses = losses(|report| report.losses);
         // Sidecars of earlier levels don't know this field, and must come to the same state.
         if state.format >= format::ROLLBACK_ONLY {
-            topology.rollback_only = losses(reports, running, |report| report.rollback_only);
+            topology.rollback_only = losses(|report| report.rollback_only);
         }
         topology.merge_losses(&running.topology);
         topology.master_moves = running.topology.master_moves;
@@ -246,26 +236,12 @@ pub fn topology(reports: &[ReceivedReport], state: &State, lag_bytes_max: u64, n
     topology
 }
 
-/// Returns a count of the losses of each node in this transaction. The last report of a node that is down still counts.
-fn losses(
-    reports: &[ReceivedReport],
-    running: &Transaction,
-    count: impl Fn(&NodeReport) -> u64,
-) -> BTreeMap<PeerName, u64> {
-    let of_transaction = reports.iter().filter(|received| received.report.transaction == running.id);
-    let counts = of_transaction.map(|received| (received.node.clone(), count(&received.report)));
-    counts.filter(|(_, count)| *count > 0).collect()
-}
-
 /// Returns whether two topologies differ in anything that the plan depends on. Offsets change all the time.
 pub fn differ(a: &Topology, b: &Topology) -> bool {
-    let without_offsets = |topology: &Topology| {
-        let members = topology.members.iter();
-        members
-            .map(|(name, member)| (name.clone(), NodeView { offset: 0, ..member.clone() }))
-            .collect::<Vec<_>>()
-    };
-    (&a.losses, &a.rollback_only) != (&b.losses, &b.rollback_only) || without_offsets(a) != without_offsets(b)
+    let level =
+        |(name, member): (&PeerName, &NodeView)| (name.clone(), NodeView { offset: 0, ..member.clone() });
+    let are_alike = a.members.iter().map(level).eq(b.members.iter().map(level));
+    !are_alike || (&a.losses, &a.rollback_only) != (&b.losses, &b.rollback_only)
 }
 
 #[cfg(test)]

@@ -73,6 +73,7 @@ use segue_consensus::{Consensus, ProposeError};
 use segue_core::{PeerName, Release};
 use segue_store::{control::Store, driver::StoreStatus};
 use segue_upgrade::{
+    roles::{TIMERS, View},
     state::{Entry, EntryResponse, State},
     steps::{Action, Timestamp},
 };
@@ -91,12 +92,12 @@ use master_moved::NewMasterRecord;
 pub use metrics::Metrics;
 use problems::RecentChanges;
 use report::NodeReport;
-use roles::{Observation, RoleReport};
+use roles::RoleReport;
 use shards::KnownShards;
 use switchover_record::SwitchoverRecord;
 
 /// Time between two polls of this node's store, and between two checks of the agreed state.
-const PERIOD: Duration = segue_upgrade::roles::TIMERS.poll;
+const PERIOD: Duration = TIMERS.poll;
 
 /// Everything that an [`Agent`] needs from the rest of the sidecar.
 #[doc(hidden)]
@@ -127,7 +128,7 @@ pub struct Agent {
     /// Newest report of this node.
     own_report: watch::Sender<Option<Arc<NodeReport>>>,
     /// The newest poll of this node's store and its master.
-    polls: watch::Sender<Option<Arc<Observation>>>,
+    polls: watch::Sender<Option<View>>,
     role_report: SyncMutex<RoleReport>,
     /// Wakes the task that polls this node's store.
     poll_now: Notify,

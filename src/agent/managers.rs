@@ -9,13 +9,10 @@ use super::report::ReceivedReport;
 /// Marks the nodes on whose hosts a part of a manager was heard. Those that were marked `before` stay so, because a part that is
 /// being upgraded is silent.
 pub fn place(topology: &mut Topology, reports: &[ReceivedReport], before: Option<&Topology>) {
-    let hosts = reports
-        .iter()
-        .filter(|received| received.report.store.as_ref().is_some_and(|store| store.hosts_manager));
+    let hosts = reports.iter().filter(|it| it.report.store.as_ref().is_some_and(|store| store.hosts_manager));
     let hosts: BTreeSet<_> = hosts.map(|received| &received.node).collect();
     for (name, member) in &mut topology.members {
-        member.hosts_manager =
-            hosts.contains(name) || before.is_some_and(|before| before.hosts_manager(name));
+        member.hosts_manager = hosts.contains(name) || before.is_some_and(|it| it.hosts_manager(name));
     }
 }
 

@@ -1,14 +1,11 @@
 //! Runs the operator's hook `master_moved` when this node's store has become master, so that a load balancer, a virtual address
 //! or a name leads clients to it.
 //!
-//! During a switchover, the old master's sidecar holds writes until the hook has ended, for at most
-//! [`PROMOTED_TIME_MAX`](segue_store::driver::PROMOTED_TIME_MAX). The hook also runs if somebody else has promoted the
-//! store, and again after a restart of the sidecar if it is not known to have ended.
-//!
-//! Until the hook has succeeded, clients may be led to the old master. So the upgrade stops no store of the cluster meanwhile.
+//! The hook also runs if somebody else has promoted the store, and again after a restart of the sidecar if it is not known to have
+//! ended. Until it has succeeded, clients may be led to the old master, so the upgrade stops no store of the cluster meanwhile.
 
 use std::{
-    path::{Path, PathBuf},
+    path::Path,
     sync::Arc,
     time::{Duration, Instant},
 };
@@ -16,10 +13,7 @@ use std::{
 use async_trait::async_trait;
 use segue_api::upgrade::NodeProblem;
 use segue_base::atomic_file;
-use segue_config::{
-    StoreAddress,
-    hook::{Hook, Placeholder},
-};
+use segue_config::{StoreAddress, hook::Placeholder};
 use segue_store::{
     cause::{Cause, StepError},
     driver::{RoleListener, StoreStatus},
@@ -45,17 +39,18 @@ const NOT_ENDED: &str = "the hook master_moved has not ended yet";
 
 /// The newest promotion of this node's store for which the hook has ended, in memory and in the state folder.
 pub struct NewMasterRecord {
-    dir: PathBuf,
+    dir: Arc<Path>,
     /// Held while the hook runs, so that it runs once for each promotion.
     newest: Arc<Mutex<Option<Promotion>>>,
     /// The promotion for which the hook has begun, and has not succeeded.
-    open: parking_lot::Mutex<Option<OpenPromotion>>,
+    pending: parking_lot::Mutex<Option<Pending>>,
 }
 
-struct OpenPromotion {
+#[derive(Clone)]
+struct Pending {
     replication_id: String,
-    /// Time and reason of the hook's last failure.
-    failure: Option<(Instant, String)>,
+    why: String,
+    due_at: Instant,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -72,53 +67,33 @@ impl NewMasterRecord {
         let advice = "it is not known whether the hook master_moved has run for the last promotion: check that clients are led \
                       to the master";
         let newest = atomic_file::read_json_or_log(&dir.join(FILE), advice);
-        Self { dir: dir.to_owned(), newest: Arc::new(Mutex::new(newest)), open: None.into() }
+        Self { dir: dir.into(), newest: Arc::new(Mutex::new(newest)), pending: None.into() }
     }
 
-    /// Notes that the hook begins for this promotion. If it is repeated, the reason of its last failure stays known.
-    fn note_begin(&self, replication_id: &str) {
-        let mut open = self.open.lock();
-        if open.as_ref().is_none_or(|open| open.replication_id != replication_id) {
-            *open = Some(OpenPromotion { replication_id: replication_id.to_owned(), failure: None });
-        }
+    /// Returns whether the hook is due for this promotion. While it is repeated, the reason of its last failure stays known.
+    fn begin(&self, id: &str, now: Instant) -> bool {
+        let mut pending = self.pending.lock();
+        pending.take_if(|pending| pending.replication_id != id);
+        let first = || Pending { replication_id: id.to_owned(), why: NOT_ENDED.to_owned(), due_at: now };
+        pending.get_or_insert_with(first).due_at <= now
     }
 
-    fn note_end(&self, replication_id: &str, ended: &Result<(), String>, now: Instant) {
-        *self.open.lock() = ended.as_ref().err().map(|why| OpenPromotion {
-            replication_id: replication_id.to_owned(),
-            failure: Some((now, why.clone())),
-        });
-    }
-
-    /// Returns whether the hook has failed for this promotion a moment ago.
-    fn has_just_failed(&self, replication_id: &str, now: Instant) -> bool {
-        let open = self.open.lock();
-        let failure = open.as_ref().filter(|open| open.replication_id == replication_id);
-        failure
-            .and_then(|open| open.failure.as_ref())
-            .is_some_and(|(at, _)| now.saturating_duration_since(*at) < RETRY_PERIOD)
+    fn end(&self, failure: Option<String>, now: Instant) {
+        let mut pending = self.pending.lock();
+        let why = failure.map(|why| format!("the hook master_moved failed: {why}"));
+        *pending = pending.take().zip(why).map(|(it, why)| Pending { why, due_at: now + RETRY_PERIOD, ..it });
     }
 
     /// Returns why the hook has not succeeded since this node's store became master, if it has not.
-    fn obstacle(&self, own: &StoreStatus) -> Option<String> {
-        if !own.is_master {
-            return None;
-        }
-        if let Some(open) = self.open.lock().as_ref().filter(|open| open.replication_id == own.replication_id)
-        {
-            return Some(match &open.failure {
-                Some((_, why)) => format!("the hook master_moved failed: {why}"),
-                None => NOT_ENDED.to_owned(),
-            });
-        }
+    pub fn obstacle(&self, own: &StoreStatus) -> Option<String> {
+        let pending = self.pending.lock().clone().filter(|it| it.replication_id == own.replication_id);
         // Whoever holds the lock is about to note what is known of this promotion.
-        let newest = self.newest.try_lock().ok()?;
-        let was_secondary = newest.as_ref().is_some_and(|newest| newest.replication_id.is_none());
-        was_secondary.then(|| NOT_ENDED.to_owned())
+        let newest = self.newest.try_lock().ok().and_then(|newest| newest.clone());
+        let unbegun = newest.filter(|it| it.replication_id.is_none()).map(|_| NOT_ENDED.to_owned());
+        pending.map(|pending| pending.why).or(unbegun).filter(|_| own.is_master)
     }
 
-    /// Updates the record, and writes its file in the background: writes may be paused until the caller returns. The lock is held
-    /// until the file is written, which keeps the updates in order.
+    /// Updates the record, and writes its file in the background. The lock is held until then, which keeps the updates in order.
     fn save(&self, mut newest: OwnedMutexGuard<Option<Promotion>>, new: Promotion) {
         if newest.replace(new) == *newest {
             return;
@@ -134,133 +109,75 @@ impl NewMasterRecord {
 
 /// Runs the hook for promotions that no other sidecar has reported, and for those before a restart of this one.
 pub async fn run(agent: Arc<Agent>) {
-    let Some(driver) = agent.driver.clone() else { return };
     loop {
         agent.clock.sleep(PERIOD).await;
-        if agent.is_interested()
-            && let Ok(own) = driver.status().await
-            && !(own.is_master && agent.is_uncommitted_successor())
-        {
-            agent.tell_of_promotion(&own, None).await;
-        }
+        agent.promoted(None).await;
     }
 }
 
 #[async_trait]
 impl RoleListener for Agent {
     fn is_interested(&self) -> bool {
-        self.master_moved_hook().is_some()
+        self.config().upgrade.as_ref().is_some_and(|upgrade| upgrade.hooks.master_moved.is_some())
     }
 
+    /// Runs the hook if this node's store has become master since it last ended.
     async fn promoted(&self, known_as: Option<StoreAddress>) {
-        let Some(driver) = &self.driver else { return };
-        match driver.status().await {
-            Ok(own) if own.is_master => self.tell_of_promotion(&own, known_as).await,
-            Ok(_) => {}
-            Err(error) => {
-                tracing::warn!(%error, "the hook master_moved runs later: this node's store does not answer")
-            }
+        let Some(driver) = self.driver.as_ref().filter(|_| self.is_interested()) else { return };
+        let Ok(own) = driver.status().await else { return };
+        let (record, newest) = (&self.new_master, self.new_master.newest.clone().lock_owned().await);
+        if !own.is_master {
+            let follows = own.follows.map(|source| source.to_string());
+            return record.save(newest, Promotion { replication_id: None, follows });
+        }
+        let (state, replication_id) = (self.state(), own.replication_id);
+        let held_in = state.transaction.as_ref().filter(|it| it.is_held(&self.node) && known_as.is_none());
+        let is_new = match newest.as_ref().map(|newest| &newest.replication_id) {
+            // The switchover can still be undone. Its notice comes only after the commit.
+            _ if held_in.is_some_and(|it| !it.topology.is_master(&self.node)) => return,
+            // Without a record, the sidecar is new here, and clients find the master already.
+            None => false,
+            Some(None) => true,
+            // A master also changes its ID by itself, such as for its first replica.
+            Some(Some(last)) => *last != replication_id && driver.has_followed_since(last).await,
+        };
+        let follows = newest.as_ref().and_then(|newest| newest.follows.clone());
+        let is_due = is_new && record.begin(&replication_id, self.clock.now());
+        if !is_new || is_due && self.run_master_moved(follows.as_deref(), known_as).await {
+            record.save(newest, Promotion { replication_id: Some(replication_id), follows });
         }
     }
 }
 
 impl Agent {
-    /// Returns whether this node's server may have been promoted by a switchover that can still be undone.
-    fn is_uncommitted_successor(&self) -> bool {
-        self.state().transaction.as_ref().is_some_and(|transaction| {
-            transaction.is_held(&self.node) && !transaction.topology.is_master(&self.node)
-        })
-    }
-
-    fn master_moved_hook(&self) -> Option<Hook> {
-        self.config().upgrade.as_ref()?.hooks.master_moved.clone()
-    }
-
-    /// Runs the hook if this node's store has become master since it last ended.
-    pub(super) async fn tell_of_promotion(&self, own: &StoreStatus, known_as: Option<StoreAddress>) {
-        let (Some(hook), Some(driver)) = (self.master_moved_hook(), &self.driver) else { return };
-        let newest = self.new_master.newest.clone().lock_owned().await;
-        let new = match (&*newest, own.is_master) {
-            (_, false) => {
-                let follows = own.follows.as_ref().map(ToString::to_string);
-                Promotion { replication_id: None, follows }
-            }
-            (Some(newest), true) if newest.replication_id.as_ref() == Some(&own.replication_id) => return,
-            // A master also changes its ID by itself, such as for its first replica.
-            (Some(Promotion { replication_id: Some(last), follows }), true)
-                if !driver.has_followed_since(last).await =>
-            {
-                Promotion { replication_id: Some(own.replication_id.clone()), follows: follows.clone() }
-            }
-            (_, true) if self.new_master.has_just_failed(&own.replication_id, self.clock.now()) => return,
-            (before, true) => {
-                let follows = before.as_ref().and_then(|before| before.follows.clone());
-                // Without a record, the sidecar is new here, and clients find the master already.
-                if before.is_some() {
-                    self.new_master.note_begin(&own.replication_id);
-                    let ended = self.run_master_moved(&hook, follows.as_deref(), known_as).await;
-                    self.new_master.note_end(&own.replication_id, &ended, self.clock.now());
-                    // Writes are held until this returns, so the pause before the next try is not waited for here.
-                    if ended.is_err() {
-                        return;
-                    }
-                }
-                Promotion { replication_id: Some(own.replication_id.clone()), follows }
-            }
-        };
-        self.new_master.save(newest, new);
-    }
-
-    async fn run_master_moved(
-        &self,
-        hook: &Hook,
-        followed: Option<&str>,
-        known_as: Option<StoreAddress>,
-    ) -> Result<(), String> {
+    /// Returns whether the hook has succeeded.
+    async fn run_master_moved(&self, followed: Option<&str>, known_as: Option<StoreAddress>) -> bool {
         let config = self.config();
+        let Some(hooks) = config.upgrade.as_ref().map(|upgrade| &upgrade.hooks) else { return false };
+        let Some(hook) = &hooks.master_moved else { return false };
         let followed = followed.and_then(|followed| followed.parse::<StoreAddress>().ok());
         // The old master is named by its own address, not by that of a link to it.
-        let old = followed.map(|followed| {
-            let peer = config.peer_at(&followed).map(|peer| peer.store.clone());
-            peer.unwrap_or(followed)
-        });
+        let old = followed.map(|it| config.peer_at(&it).map_or(it, |peer| peer.store.clone()));
         let new = known_as.or_else(|| Some(reachable_from(config.node.store.as_ref()?, old.as_ref())));
-        let value = |placeholder| {
-            let whole = |address: &Option<StoreAddress>| address.as_ref().map(ToString::to_string);
-            let host = |address: &Option<StoreAddress>| address.as_ref().map(|a| a.host().to_owned());
-            let port = |address: &Option<StoreAddress>| address.as_ref().map(|a| a.port().to_string());
-            let value = match placeholder {
-                Placeholder::OldMaster => whole(&old),
-                Placeholder::OldMasterHost => host(&old),
-                Placeholder::OldMasterPort => port(&old),
-                Placeholder::NewMaster => whole(&new),
-                Placeholder::NewMasterHost => host(&new),
-                Placeholder::NewMasterPort => port(&new),
-                _ => config.own_value(placeholder),
-            };
-            value.unwrap_or_default()
+        let value = |placeholder| match placeholder {
+            Placeholder::OldMaster => old.as_ref().map(ToString::to_string),
+            Placeholder::OldMasterHost => old.as_ref().map(|old| old.host().to_owned()),
+            Placeholder::OldMasterPort => old.as_ref().map(|old| old.port().to_string()),
+            Placeholder::NewMaster => new.as_ref().map(ToString::to_string),
+            Placeholder::NewMasterHost => new.as_ref().map(|new| new.host().to_owned()),
+            Placeholder::NewMasterPort => new.as_ref().map(|new| new.port().to_string()),
+            _ => config.own_value(placeholder),
         };
-
-        let time_max = config.upgrade.as_ref().map_or(RETRY_PERIOD, |upgrade| upgrade.hooks.time_max);
-        let (output, ended) = self.environment.run_hook("master-moved", hook, &value, time_max).await;
+        let value = |placeholder| value(placeholder).unwrap_or_default();
+        let (output, ended) = self.environment.run_hook("master-moved", hook, &value, hooks.time_max).await;
         let output = config.hide_secrets(&output.join("\n"));
-        let ended = ended.map_err(|cause| config.hide_secrets(&cause.to_string()));
-        match &ended {
-            Ok(()) => {
-                tracing::info!(output, "this node's store is master, and the hook master_moved has ended");
-            }
-            Err(why) => tracing::error!(
-                why,
-                output,
-                "the hook master_moved failed: clients may still be led to the old master; it runs again"
-            ),
+        let failure = ended.as_ref().err().map(|cause| config.hide_secrets(&cause.to_string()));
+        match &failure {
+            None => tracing::info!(output, "this node's store is master, and the hook master_moved has run"),
+            Some(why) => tracing::error!(why, output, "the hook master_moved failed, and will be retried"),
         }
-        ended
-    }
-
-    /// Returns why clients may still be led to the old master, although this node's store is master now.
-    pub(super) fn own_hook_obstacle(&self, own: &StoreStatus) -> Option<String> {
-        if self.is_interested() { self.new_master.obstacle(own) } else { None }
+        self.new_master.end(failure, self.clock.now());
+        ended.is_ok()
     }
 
     /// Waits until the hook has succeeded on the node of the master, because clients may be led to this node's store until then.
@@ -290,20 +207,14 @@ impl Agent {
         }
         let received = self.idle_reports().into_iter().find(|received| received.node == *master);
         let report = received.map(|received| received.report).unwrap_or_default();
-        let mut problems = report.problems.iter();
-        let why = match problems.find(|problem| problem.reason == NodeProblem::CLIENTS_MISLED) {
+        let why = match report.problems.iter().find(|it| it.reason == NodeProblem::CLIENTS_MISLED) {
             Some(problem) => problem.detail.clone(),
             // Only a report from after the move tells that there is no problem. Each promotion begins another replication ID.
             None if transaction.topology.master_moves > 0 && upgrade.hooks.master_moved.is_some() => {
                 let now = driver.status_of(&self.store_of(master)?).await.ok();
-                let reported = report.store.as_ref().filter(|store| store.is_master);
-                if reported
-                    .zip(now)
-                    .is_some_and(|(reported, now)| reported.position().shares_history(&now.position()))
-                {
-                    return None;
-                }
-                "its sidecar has not told yet whether the hook master_moved has ended".to_owned()
+                let reported = report.store.as_ref().filter(|store| store.is_master).zip(now);
+                let is_old = reported.is_none_or(|(it, now)| !it.position().shares_history(&now.position()));
+                is_old.then(|| "its sidecar has not reported yet on the hook master_moved".to_owned())?
             }
             None => return None,
         };
@@ -319,12 +230,10 @@ mod tests {
     fn a_failed_hook_is_repeated_after_a_while_and_at_once_for_another_promotion() {
         let folder = tempfile::tempdir().unwrap();
         let (record, now) = (NewMasterRecord::open(folder.path()), Instant::now());
-        assert!(!record.has_just_failed("a", now));
-        record.note_begin("a");
-        assert!(!record.has_just_failed("a", now));
-        record.note_end("a", &Err("no route".to_owned()), now);
-        assert!(record.has_just_failed("a", now) && !record.has_just_failed("b", now));
-        assert!(!record.has_just_failed("a", now + RETRY_PERIOD));
+        assert!(record.begin("a", now) && record.begin("a", now));
+        record.end(Some("no route".to_owned()), now);
+        assert!(!record.begin("a", now) && record.begin("a", now + RETRY_PERIOD));
+        assert!(record.begin("b", now));
     }
 
     #[test]
@@ -344,12 +253,12 @@ mod tests {
         save(None);
         assert_eq!(obstacle("a", false), None);
         assert_eq!(obstacle("a", true).as_deref(), Some(NOT_ENDED));
-        record.note_begin("a");
+        record.begin("a", Instant::now());
         assert_eq!(obstacle("a", true).as_deref(), Some(NOT_ENDED));
-        record.note_end("a", &Err("no route".to_owned()), Instant::now());
-        record.note_begin("a");
+        record.end(Some("no route".to_owned()), Instant::now());
+        record.begin("a", Instant::now());
         assert_eq!(obstacle("a", true).as_deref(), Some("the hook master_moved failed: no route"));
-        record.note_end("a", &Ok(()), Instant::now());
+        record.end(None, Instant::now());
         save(Some("a"));
         assert_eq!(obstacle("a", true), None);
     }

@@ -11,7 +11,7 @@ use segue_api::upgrade::{NodeProblem, PROBLEMS_MAX, UpgradeNode};
 use segue_config::{Config, LinkTarget, StoreAddress};
 use segue_consensus::ConsensusStatus;
 use segue_core::PeerName;
-use segue_store::driver::StoreStatus;
+use segue_store::driver::{RoleListener, StoreStatus};
 use segue_upgrade::state::State;
 
 use super::{Agent, PERIOD, report::ReceivedReport};
@@ -87,7 +87,8 @@ impl Agent {
 
     /// Returns the problems that only this sidecar can see. `own` is the status of this node's store, if it answers.
     pub(super) fn problems(&self, own: Option<&StoreStatus>) -> Vec<NodeProblem> {
-        let misled = own.and_then(|own| self.own_hook_obstacle(own)).map(|why| NodeProblem {
+        let obstacle = own.filter(|_| self.is_interested()).and_then(|own| self.new_master.obstacle(own));
+        let misled = obstacle.map(|why| NodeProblem {
             reason: NodeProblem::CLIENTS_MISLED.to_owned(),
             peer: None,
             detail: why.chars().take(DETAIL_CHARS_MAX).collect(),

@@ -23,12 +23,7 @@ use segue_upgrade::{
 };
 use serde::{Deserialize, Serialize};
 
-use super::{
-    Agent, PERIOD,
-    loss_counter::Count,
-    rehearsal,
-    roles::{self, Observation},
-};
+use super::{Agent, PERIOD, loss_counter::Count, rehearsal, roles};
 
 /// Shortest time between two entries that only tell whether the node is in sync, because a node near the limit would
 /// otherwise cause an entry every second.
@@ -216,14 +211,7 @@ impl Agent {
         }
         let own = self.clock.timeout(TIMERS.probe, driver.status()).await;
         servers.insert(self.node.clone(), own.clone().and_then(Result::ok));
-        let (state, verdict) = (state.clone(), roles::heard(driver));
-        self.polls.send_replace(Some(Arc::new(Observation {
-            state,
-            servers,
-            verdict,
-            is_complete: false,
-            at,
-        })));
+        self.polls.send_replace(self.view(state, at, (servers, roles::heard(driver)), false));
         match own {
             None => {
                 let error = format!("no answer within {:?}", TIMERS.probe);

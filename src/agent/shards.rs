@@ -5,72 +5,50 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
-    time::{Duration, Instant},
 };
 
 use arc_swap::ArcSwap;
-use async_trait::async_trait;
-use parking_lot::Mutex;
-use segue_config::StoreAddress;
-use segue_core::{PeerName, StreamPosition};
+use segue_core::PeerName;
 use segue_store::{
     cause::{Cause, StepError},
     control::Store,
-    driver::{ClusterDriver, ClusterLimits, ClusterNode, Shard, SwitchoverControl},
+    driver::{ClusterDriver, ClusterLimits, ClusterNode, Shard},
 };
 use segue_upgrade::{
-    steps::{Action, Step},
+    steps::Step,
     topology::{SMALL_NODES_MAX, Topology},
-    transaction::Transaction,
 };
 
 use super::{
     Agent,
-    report::{REPORT_AGE_MAX, ReceivedReport, StoreReport},
-    steps::{StepContext, StepRun},
+    report::{ReceivedReport, StoreReport},
+    steps::StepContext,
 };
 
-/// Number of times that a step may ask the cluster in vain to move a role. Elections of two shards can collide once or twice.
-const VAIN_PAUSES_MAX: u32 = 3;
-
-/// What this node knows of the cluster's shards.
+/// The shards as this node's store last listed them, in the order of their key ranges. Empty without a cluster.
 #[derive(Default)]
-pub struct KnownShards {
-    /// The shards as this node's store last named them, in the order of their key ranges. Empty without a cluster.
-    shards: ArcSwap<Vec<Shard>>,
-    /// The latest number of moves of the transaction's masters, and the time at which it was first seen here.
-    moves: Mutex<Option<(u64, Instant)>>,
-}
+pub struct KnownShards(ArcSwap<Vec<Shard>>);
 
 impl KnownShards {
     /// Asks this node's store for the shards. They stay as they are if it doesn't answer.
     pub async fn update(&self, driver: &dyn Store, nodes: &[ClusterNode]) {
         let Some(cluster) = driver.cluster() else { return };
         if let Ok(shards) = cluster.shards(nodes).await {
-            self.shards.store(Arc::new(shards));
+            self.0.store(Arc::new(shards));
         }
     }
 
     pub fn get(&self) -> Arc<Vec<Shard>> {
-        self.shards.load_full()
-    }
-
-    /// Returns whether fresh reports are newer than the last move of a master. Older ones would undo it.
-    pub fn is_settled(&self, running: &Transaction, now: Instant) -> bool {
-        let mut moves = self.moves.lock();
-        let seen = (running.topology.master_moves, now);
-        let latest = moves.filter(|(known, _)| *known == seen.0).unwrap_or(seen);
-        *moves = Some(latest);
-        now.duration_since(latest.1) > REPORT_AGE_MAX
+        self.0.load_full()
     }
 
     /// Returns the number of the node's shard, from 1 on in the order of the key ranges.
     pub fn number_of(&self, node: &PeerName) -> Option<u32> {
-        position(&self.shards.load(), node).and_then(|at| u32::try_from(at + 1).ok())
+        position(&self.0.load(), node).and_then(|at| u32::try_from(at + 1).ok())
     }
 
     pub fn master_of(&self, node: &PeerName) -> Option<PeerName> {
-        let shards = self.shards.load();
+        let shards = self.0.load();
         position(&shards, node).and_then(|at| shards.get(at)).map(|shard| shard.master.clone())
     }
 }
@@ -92,12 +70,10 @@ pub fn place(topology: &mut Topology, shards: &[Shard], before: Option<&Topology
     }
     for (name, member) in &mut topology.members {
         let at = positions.get(name).copied();
+        let master = at.and_then(|at| shards.get(at)).map(|shard| &shard.master);
         member.shard = match before {
             None => at.and_then(|at| u32::try_from(at + 1).ok()),
-            Some(before) => {
-                let master = at.and_then(|at| shards.get(at)).map(|shard| &shard.master);
-                master.and_then(|master| before.shard_of(master)).or_else(|| before.shard_of(name))
-            }
+            Some(before) => master.and_then(|it| before.shard_of(it)).or_else(|| before.shard_of(name)),
         };
     }
 }
@@ -120,25 +96,17 @@ pub fn adopt_roles(topology: &mut Topology, reports: &[ReceivedReport], before: 
         let is_master = |name: &&PeerName| fresh.get(name).is_some_and(|store| store.is_master);
         let claims: Vec<_> = nodes.iter().filter(is_master).collect();
         let agreed = masters.get(&shard).copied().flatten();
-        let master = match *claims {
-            [one] if is_settled || agreed.is_none() => Some(one),
-            _ => agreed,
-        };
-        let Some(master) = master else { continue };
-        let is_up = fresh.contains_key(master);
+        let sole = claims.first().copied().filter(|_| claims.len() == 1 && (is_settled || agreed.is_none()));
+        let Some(master) = sole.or(agreed) else { continue };
         // The agreed master may have joined another shard.
         if topology.shard_of(master) == shard {
             topology.set_master_among(&nodes, master);
         } else {
             topology.set_master(master);
         }
-        for name in &nodes {
-            let is_unlinked = name != master && fresh.get(name).is_some_and(|store| !store.link_up);
-            if is_up
-                && is_unlinked
-                && let Some(member) = topology.members.get_mut(name)
-            {
-                member.in_sync = false;
+        for name in nodes.iter().filter(|name| *name != master && fresh.contains_key(master)) {
+            if let Some((member, store)) = topology.members.get_mut(name).zip(fresh.get(name)) {
+                member.in_sync &= store.link_up;
             }
         }
     }
@@ -149,13 +117,9 @@ pub fn adopt_roles(topology: &mut Topology, reports: &[ReceivedReport], before: 
 /// # Errors
 /// Identifies a node that doesn't, with the remedy.
 pub fn check_placed(topology: &Topology, remedy: &str) -> Result<(), String> {
-    let mut outside = topology.members.iter().filter(|(_, member)| member.shard.is_none());
-    match outside.next().filter(|_| topology.has_shards()) {
-        Some((node, _)) => {
-            Err(format!("{node} belongs to no shard of the cluster: start its store, and {remedy}"))
-        }
-        None => Ok(()),
-    }
+    let outside = topology.members.iter().find(|(_, member)| member.shard.is_none());
+    let Some((node, _)) = outside.filter(|_| topology.has_shards()) else { return Ok(()) };
+    Err(format!("{node} belongs to no shard of the cluster: start its store, and {remedy}"))
 }
 
 impl Agent {
@@ -176,11 +140,8 @@ impl Agent {
         let mut nodes = self.stores();
         nodes.retain(|(name, _)| transaction.topology.members.contains_key(name));
         let known: BTreeSet<_> = nodes.iter().map(|(name, _)| name).collect();
-        if let Some(unknown) = transaction.topology.members.keys().find(|name| !known.contains(name)) {
-            return Err(StepError::Failed(Cause::MissingPeer {
-                node: self.node.clone(),
-                peer: unknown.clone(),
-            }));
+        if let Some(peer) = transaction.topology.members.keys().find(|name| !known.contains(name)).cloned() {
+            return Err(StepError::Failed(Cause::MissingPeer { node: self.node.clone(), peer }));
         }
         let all = nodes.len();
         if matches!(step, Step::Stop | Step::GateAfter) {
@@ -192,39 +153,10 @@ impl Agent {
         cluster(&**driver)?.check_health(&nodes, limits).await
     }
 
-    /// Moves the master's role from this node's store to a replica of its shard.
-    pub(super) async fn move_in_shard(
-        &self,
-        context: &StepContext,
-        run: &mut StepRun<'_>,
-        to: &StoreAddress,
-    ) -> Result<(), StepError> {
-        let action = run.action;
-        // A role that has moved already may leave the cluster unsettled for a moment.
-        if context.driver.status().await?.is_master {
-            self.check_shards(context, action.step).await?;
-        }
-        let claimed = Claimed { agent: self, action, pauses: Mutex::default() };
-        let moved = cluster(&*context.driver)?.fail_over(to, &claimed).await;
-        let has_paused = !claimed.pauses.lock().is_empty();
-        self.tell_pauses(run, claimed.pauses, moved.is_ok()).await;
-        run.vain_pauses += u32::from(has_paused && moved.is_err());
-        match moved {
-            Err(error) if run.vain_pauses >= VAIN_PAUSES_MAX => Err(StepError::failed(format!(
-                "{error}; no more than {VAIN_PAUSES_MAX} tries are made, because each may pause the writes of the shard for 5 s"
-            ))),
-            moved => Ok(moved?),
-        }
-    }
-
     /// Waits until this node's store is a replica in its shard.
-    pub(super) async fn follow_in_shard(
-        &self,
-        context: &StepContext,
-        master: &PeerName,
-    ) -> Result<(), StepError> {
+    pub(super) async fn join_shard(&self, driver: &dyn Store, master: &PeerName) -> Result<(), StepError> {
         let Some(store) = self.store_of(master).filter(|_| *master != self.node) else { return Ok(()) };
-        Ok(cluster(&*context.driver)?.replicate(&store).await?)
+        Ok(cluster(driver)?.replicate(&store).await?)
     }
 }
 
@@ -240,38 +172,8 @@ fn to_ask(mut nodes: Vec<ClusterNode>, own: &PeerName, topology: &Topology) -> V
     nodes
 }
 
-fn cluster(driver: &dyn Store) -> Result<&dyn ClusterDriver, StepError> {
-    driver
-        .cluster()
-        .ok_or_else(|| StepError::failed("the driver of this node controls no cluster with shards"))
-}
-
-/// Lets a role move only if all sidecars agree that this is still to be done.
-struct Claimed<'a> {
-    agent: &'a Agent,
-    action: &'a Action,
-    /// Pauses of writes that the driver has measured.
-    pauses: Mutex<Vec<Duration>>,
-}
-
-#[async_trait]
-impl SwitchoverControl for Claimed<'_> {
-    async fn still_wanted(&self) -> bool {
-        self.agent.claim(self.action).await
-    }
-
-    fn writes_paused(&self, time: Duration) {
-        self.pauses.lock().push(time);
-    }
-
-    fn secondary_position(&self) -> Option<StreamPosition> {
-        self.agent.environment.position_of(self.action.new_master.as_ref()?)
-    }
-
-    fn corrects_bus(&self) -> bool {
-        let replica = self.action.new_master.as_ref();
-        replica.is_some_and(|replica| self.agent.environment.carries_bus_to(replica))
-    }
+pub fn cluster(driver: &dyn Store) -> Result<&dyn ClusterDriver, StepError> {
+    driver.cluster().ok_or_else(|| StepError::failed("this node's driver controls no cluster with shards"))
 }
 
 #[cfg(test)]

@@ -313,7 +313,7 @@ impl Agent {
         match context.transaction.topology.master_of(&self.node) {
             None => Err(StepError::not_yet("the sidecars have not agreed on a master yet")),
             Some(master) if context.transaction.topology.has_shards() => {
-                self.follow_in_shard(context, master).await
+                self.join_shard(&*context.driver, master).await
             }
             Some(master) if own.is_master && *master != self.node => {
                 Err(StepError::NotYet(Cause::UnagreedMaster))

@@ -8,15 +8,20 @@ use segue_config::StoreAddress;
 use segue_core::{PeerName, StreamPosition};
 use segue_store::{
     cause::{Cause, StepError},
-    driver::{StoreStatus, Switchover, SwitchoverControl},
+    driver::{Moved, StoreStatus, Switchover, SwitchoverControl},
     switchover::{Agreement, parking_address},
 };
-use segue_upgrade::{authority::RoleChange, format, roles, state::Entry, steps::Action};
+use segue_upgrade::{
+    authority::RoleChange, format, roles, state::Entry, steps::Action, transaction::Transaction,
+};
 
 use super::{
-    Agent,
+    Agent, shards,
     steps::{StepContext, StepRun},
 };
+
+/// Number of times that a step may ask a cluster in vain to move a role. Elections of two shards can collide once or twice.
+const VAIN_PAUSES_MAX: u32 = 3;
 
 impl Agent {
     pub(super) async fn move_master(
@@ -24,88 +29,46 @@ impl Agent {
         context: &StepContext,
         run: &mut StepRun<'_>,
     ) -> Result<(), StepError> {
-        let action = run.action;
+        let (StepContext { driver, upgrade, transaction }, action) = (context, run.action);
         let Some(target) = &action.new_master else {
             return Err(StepError::failed(format!("action {} names no new master", action.id)));
         };
-        let (Some(store), Some(dial)) = (self.store_of(target), self.dial(target)) else {
-            return Err(StepError::Failed(Cause::MissingPeer {
-                node: self.node.clone(),
-                peer: target.clone(),
-            }));
-        };
-        if context.transaction.topology.has_shards() {
-            return self.move_in_shard(context, run, &store).await;
-        }
-        let StepContext { driver, upgrade, transaction } = context;
-        let is_committed = transaction.topology.is_master(target);
+        let missing = Cause::MissingPeer { node: self.node.clone(), peer: target.clone() };
+        let (to, dial) = self.store_of(target).zip(self.dial(target)).ok_or(StepError::Failed(missing))?;
         let own = match driver.status().await {
             // A server that is down misleads no client.
-            Err(_) if is_committed && !transaction.is_held(target) => return Ok(()),
+            Err(_) if transaction.topology.is_master(target) && !transaction.is_held(target) => return Ok(()),
             own => own?,
         };
-        // The driver would fence a sidecar that is correcting the roles.
-        let is_held = transaction.is_held(target) || transaction.is_held(&self.node);
-        let is_continued =
-            !self.is_fenced(transaction) && own.follows.as_ref().is_none_or(|source| *source == dial);
-        let is_ready = match own.is_master {
-            _ if is_held || own.follows == Some(parking_address()) => false,
-            true => !is_committed && !driver.status_of(&store).await?.is_master,
-            false if self.followed_node(&own).is_some_and(|source| source != *target) => false,
-            false => is_continued || driver.status_of(&store).await?.is_master,
-        };
-        if !is_ready {
-            return Err(StepError::not_yet("the sidecars are correcting the roles of the servers"));
-        } else if own.is_master {
-            self.check_dial(target, &dial).await.map_err(StepError::NotYet)?;
-            // Not earlier, because an election would delay the sidecars that are restoring a master.
-            self.yield_leadership().await;
+        let mover = Mover { agent: self, context, action, target, own, attempt: Mutex::default() };
+        let moved = mover.run(&Switchover { to, dial, pause_time_max: upgrade.pause_time_max }).await;
+        let pauses = mover.attempt.into_inner().pauses;
+        run.vain_pauses += u32::from(transaction.topology.has_shards() && !pauses.is_empty());
+        for pause in pauses {
+            let tried = if moved.is_ok() { "" } else { ", by a try that did not complete the move" };
+            run.output.push(format!("writes were paused for {} ms{tried}", pause.as_millis()));
+            self.tell_pause(pause).await;
         }
-        let switchover = Switchover { to: store, dial, pause_time_max: upgrade.pause_time_max };
-        let lease = Mutex::new(Lease { term: transaction.role_epoch().1, observed_at: None });
-        let mover = Mover { agent: self, context, action, target, own, lease, pauses: Mutex::default() };
-        let moved = driver.switch_over(&switchover, &mover).await;
-        self.tell_pauses(run, mover.pauses, moved.is_ok()).await;
-        let moved = moved?;
-        run.output.extend(moved.notes);
-        Ok(())
+        match moved {
+            Err(error) if run.vain_pauses >= VAIN_PAUSES_MAX => Err(StepError::failed(format!(
+                "{error}; no more than {VAIN_PAUSES_MAX} tries are made, because each may pause the writes of the shard for 5 s"
+            ))),
+            moved => moved.map(|moved| run.output.extend(moved.notes)),
+        }
     }
 
     /// Checks that this node's store could follow another node at this address.
-    ///
-    /// # Errors
-    /// The reason, with the remedy.
-    pub(super) async fn check_dial(&self, node: &PeerName, dial: &StoreAddress) -> Result<(), Cause> {
-        self.environment.try_dial(dial).await.map_err(|error| Cause::DialSilent {
-            node: self.node.clone(),
-            peer: node.clone(),
-            dial: dial.clone(),
-            error: error.to_string(),
-        })
-    }
-
-    /// Reports for how long a move of the master's role, or the attempt at one, has paused writes.
-    pub(super) async fn tell_pauses(
-        &self,
-        run: &mut StepRun<'_>,
-        pauses: Mutex<Vec<Duration>>,
-        has_moved: bool,
-    ) {
-        for pause in pauses.into_inner() {
-            let tried = if has_moved { "" } else { ", by a try that did not complete the move" };
-            run.output.push(format!("writes were paused for {} ms{tried}", pause.as_millis()));
-
-            self.tell_pause(pause).await;
-        }
+    pub(super) async fn check_dial(&self, peer: &PeerName, dial: &StoreAddress) -> Result<(), Cause> {
+        let Err(error) = self.environment.try_dial(dial).await else { return Ok(()) };
+        let (node, peer, dial) = (self.node.clone(), peer.clone(), dial.clone());
+        Err(Cause::DialSilent { node, peer, dial, error: error.to_string() })
     }
 
     /// Tells all sidecars for how long writes were paused, if that is the longest time and all of them know such an entry.
     pub(super) async fn tell_pause(&self, pause: Duration) {
-        let state = self.state();
+        let (state, pause_ms) = (self.state(), u64::try_from(pause.as_millis()).unwrap_or(u64::MAX));
         let longest_ms = state.running().and_then(|running| running.longest_pause_ms);
-        let is_longest = longest_ms.is_none_or(|longest_ms| pause > Duration::from_millis(longest_ms));
-        if is_longest && state.format >= format::PAUSES {
-            let pause_ms = u64::try_from(pause.as_millis()).unwrap_or(u64::MAX);
+        if Some(pause_ms) > longest_ms && state.format >= format::PAUSES {
             let _logged = self.propose(Entry::Paused { at: self.now(), pause_ms }).await;
         }
     }
@@ -118,47 +81,69 @@ struct Mover<'a> {
     action: &'a Action,
     target: &'a PeerName,
     own: StoreStatus,
-    lease: Mutex<Lease>,
-    /// Pauses of writes that the driver has measured.
-    pauses: Mutex<Vec<Duration>>,
+    attempt: Mutex<Attempt>,
 }
 
-#[derive(Clone, Copy)]
-struct Lease {
-    /// The term after this sidecar's latest change.
-    term: u64,
-    /// The host's uptime when the roles were last observed and then confirmed.
+#[derive(Default)]
+struct Attempt {
+    /// Number of terms that this attempt has begun.
+    terms: u64,
+    /// The start of the lease: the host's uptime when the roles were last observed and then confirmed.
     observed_at: Option<Duration>,
+    /// Pauses of writes that the driver has measured.
+    pauses: Vec<Duration>,
 }
 
 impl Mover<'_> {
+    async fn run(&self, switchover: &Switchover) -> Result<Moved, StepError> {
+        let (&Self { agent, target, ref own, .. }, Switchover { to, dial, .. }) = (self, switchover);
+        let StepContext { driver, transaction, .. } = self.context;
+        if transaction.topology.has_shards() {
+            // A role that has moved already may leave the cluster unsettled for a moment.
+            if own.is_master {
+                agent.check_shards(self.context, self.action.step).await?;
+            }
+            return Ok(shards::cluster(&**driver)?.fail_over(to, self).await.map(|()| Moved::default())?);
+        }
+        // The driver would fence a sidecar that is correcting the roles.
+        let is_held = transaction.is_held(target) || transaction.is_held(&agent.node);
+        let is_continued = !agent.is_fenced(transaction) && own.follows.as_ref().is_none_or(|it| it == dial);
+        let is_ready = match own.is_master {
+            _ if is_held || own.follows == Some(parking_address()) => false,
+            true => !transaction.topology.is_master(target) && !driver.status_of(to).await?.is_master,
+            false if agent.followed_node(own).is_some_and(|source| source != *target) => false,
+            false => is_continued || driver.status_of(to).await?.is_master,
+        };
+        if !is_ready {
+            return Err(StepError::not_yet("the sidecars are correcting the roles of the servers"));
+        } else if own.is_master {
+            agent.check_dial(target, dial).await.map_err(StepError::NotYet)?;
+            // Not earlier, because an election would delay the sidecars that are restoring a master.
+            agent.yield_leadership().await;
+        }
+        driver.switch_over(switchover, self).await
+    }
+
     /// Renews the lease if nobody else claims the role and the sidecars confirm the term, by a claim or by the
     /// beginning of the switchover to this process.
     async fn renew(&self, successor_run: Option<Option<String>>) -> bool {
         let Self { agent, context, action, target, .. } = self;
-        let seen = agent.observe(&*context.driver, None).await;
-        if !agent.view(&seen).is_some_and(|view| roles::is_undisputed(&view, target)) {
-            return false;
-        }
+        let view = agent.observe(&*context.driver, None).await.ok();
+        let Some(view) = view.filter(|view| roles::is_undisputed(view, target)) else { return false };
+        let manager_epoch = view.manager.map(|manager| manager.epoch);
+        let term = context.transaction.term() + self.attempt.lock().terms;
         let is_confirmed = match successor_run {
-            Some(run) => {
-                let manager_epoch = seen.verdict.as_ref().map(|verdict| verdict.epoch);
-                self.change(RoleChange::Begin { action: action.id, run, manager_epoch }).await
-            }
-            None => {
-                let is_claimed = agent.claim(action).await;
-                is_claimed
-                    && agent.state().running().is_some_and(|now| now.role_epoch().1 == self.lease.lock().term)
-            }
+            Some(run) => self.change(RoleChange::Begin { action: action.id, run, manager_epoch }).await,
+            None => agent.claim(action).await && agent.state().running().map(Transaction::term) == Some(term),
         };
-        self.lease.lock().observed_at = is_confirmed.then_some(seen.at);
-        is_confirmed && agent.check_lease(seen.at).is_ok()
+        self.attempt.lock().observed_at = is_confirmed.then_some(view.at);
+        is_confirmed && agent.check_lease(view.at).is_ok()
     }
 
     async fn change(&self, change: RoleChange) -> bool {
-        let term = self.lease.lock().term;
-        let is_done = self.agent.change_role(self.context.transaction.id, term, change).await;
-        self.lease.lock().term += u64::from(is_done);
+        let terms = self.attempt.lock().terms;
+        let is_done = self.agent.change_role(&self.context.transaction, terms, change).await.is_ok();
+        self.attempt.lock().terms += u64::from(is_done);
         is_done
     }
 }
@@ -181,20 +166,19 @@ impl Agreement for Mover<'_> {
 
 #[async_trait]
 impl SwitchoverControl for Mover<'_> {
-    /// Permits an unfenced switchover, and records its target, because the role may have moved from now on.
+    /// Permits a move without a commit point. Unless a cluster arbitrates, records its target, which may be master from now on.
     async fn still_wanted(&self) -> bool {
-        if !self.renew(None).await {
-            return false;
+        let Self { agent, context: StepContext { transaction, .. }, target, own, .. } = self;
+        if transaction.topology.has_shards() {
+            return agent.claim(self.action).await;
         }
-        let recorded = self.agent.switchovers.record(&self.context.transaction, self.target, &self.own);
-        if let Err(error) = &recorded {
-            tracing::error!(%error, "the master's role stays here, because the switchover can't be recorded");
-        }
-        recorded.is_ok()
+        let log =
+            |error: &_| tracing::error!(%error, "the switchover can't be recorded, so the role stays here");
+        self.renew(None).await && agent.switchovers.record(transaction, target, own).inspect_err(log).is_ok()
     }
 
     async fn may_act(&self) -> bool {
-        let observed_at = self.lease.lock().observed_at;
+        let observed_at = self.attempt.lock().observed_at;
         observed_at.is_some_and(|at| self.agent.check_lease(at).is_ok()) || self.renew(None).await
     }
 
@@ -203,7 +187,7 @@ impl SwitchoverControl for Mover<'_> {
     }
 
     fn writes_paused(&self, time: Duration) {
-        self.pauses.lock().push(time);
+        self.attempt.lock().pauses.push(time);
     }
 
     fn secondary_position(&self) -> Option<StreamPosition> {
@@ -212,5 +196,9 @@ impl SwitchoverControl for Mover<'_> {
 
     fn carries_secondary(&self) -> Option<bool> {
         self.agent.environment.carries(self.target)
+    }
+
+    fn corrects_bus(&self) -> bool {
+        self.agent.environment.carries_bus_to(self.target)
     }
 }

@@ -2,10 +2,7 @@
 //!
 //! Without it, an old master that restarts meanwhile would keep its role, and the successor's writes would be lost.
 
-use std::{
-    io,
-    path::{Path, PathBuf},
-};
+use std::{io, path::Path};
 
 use parking_lot::Mutex;
 use segue_base::atomic_file;
@@ -18,7 +15,7 @@ const FILE: &str = "upgrade-given.json";
 
 /// The newest switchover from this node's store, in memory and in the state folder.
 pub struct SwitchoverRecord {
-    dir: PathBuf,
+    dir: Box<Path>,
     newest: Mutex<Option<Record>>,
 }
 
@@ -39,7 +36,7 @@ impl SwitchoverRecord {
         let advice = "it is not known whether this node gave the master's role away before the sidecar was restarted: if two \
                       stores are masters now, let this node's follow the other";
         let newest = atomic_file::read_json_or_log(&dir.join(FILE), advice);
-        Self { dir: dir.to_owned(), newest: Mutex::new(newest) }
+        Self { dir: dir.into(), newest: Mutex::new(newest) }
     }
 
     /// Records that the role is about to move to `to`. The record is on disk when this returns.
@@ -56,24 +53,11 @@ impl SwitchoverRecord {
 
     /// Returns the node that may have taken the role from `own`, if this node's store is a master that was restarted since the switchover began. A
     /// master that was not restarted has rightly taken the role back, and no other node has it then.
-    pub fn target_before_restart(
-        &self,
-        running: &Transaction,
-        own: &PeerName,
-        status: &StoreStatus,
-    ) -> Option<PeerName> {
-        let record = self.valid(running, own)?;
-        let is_restarted = status.run_id.is_none() || status.run_id != record.run_id;
-        (status.is_master && is_restarted).then_some(record.to)
-    }
-
-    /// Returns the record, unless the transaction has moved the master since.
-    fn valid(&self, running: &Transaction, own: &PeerName) -> Option<Record> {
-        let newest = self.newest.lock();
-        let is_valid = |record: &Record| {
-            (record.transaction, record.moves) == (running.id, running.topology.master_moves)
-        };
-        newest.clone().filter(|record| is_valid(record) && running.topology.is_master(own))
+    pub fn successor(&self, running: &Transaction, own: &PeerName, now: &StoreStatus) -> Option<PeerName> {
+        let Record { transaction, moves, to, run_id } = self.newest.lock().clone()?;
+        let is_valid = (transaction, moves) == (running.id, running.topology.master_moves);
+        let is_restarted = now.run_id.is_none() || now.run_id != run_id;
+        (is_valid && running.topology.is_master(own) && now.is_master && is_restarted).then_some(to)
     }
 }
 
@@ -100,7 +84,7 @@ mod tests {
         let (folder, running, own) = (tempfile::tempdir().unwrap(), running(), "n1".into());
         let switchovers = SwitchoverRecord::open(folder.path());
         let target = |record: &SwitchoverRecord, own_status: &StoreStatus| {
-            record.target_before_restart(&running, &own, own_status)
+            record.successor(&running, &own, own_status)
         };
         assert_eq!(target(&switchovers, &status(Some("b"), true)), None);
         switchovers.record(&running, &"n2".into(), &status(Some("a"), true)).unwrap();
@@ -117,8 +101,7 @@ mod tests {
         let (folder, mut running, own) = (tempfile::tempdir().unwrap(), running(), "n1".into());
         let switchovers = SwitchoverRecord::open(folder.path());
         switchovers.record(&running, &"n2".into(), &status(Some("a"), true)).unwrap();
-        let target =
-            |running: &_, own: &_| switchovers.target_before_restart(running, own, &status(None, true));
+        let target = |running: &_, own: &_| switchovers.successor(running, own, &status(None, true));
         assert_eq!(target(&running, &own), Some("n2".into()));
         running.topology.master_moves += 1;
         assert_eq!(target(&running, &own), None);

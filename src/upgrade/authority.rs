@@ -56,13 +56,16 @@ impl Transaction {
         self.unfinished().find(|action| action.new_master.is_some())
     }
 
+    /// Returns the number of decisions about the roles so far.
+    #[must_use]
+    pub fn term(&self) -> u64 {
+        self.authority().map_or(self.topology.master_moves, |authority| authority.term)
+    }
+
     /// Returns a value that changes whenever a decision about the roles may be outdated.
     #[must_use]
     pub fn role_epoch(&self) -> (u64, u64, Option<ActionId>) {
-        match self.authority() {
-            Some(authority) => (self.id, authority.term, None),
-            None => (self.id, self.topology.master_moves, self.move_action().map(|action| action.id)),
-        }
+        (self.id, self.term(), self.move_action().filter(|_| self.authority.is_none()).map(|it| it.id))
     }
 
     /// Applies a change that was decided in `term`. Returns false if it is outdated.
@@ -82,14 +85,13 @@ impl Transaction {
                 authority.manager_epoch = manager_epoch;
                 (authority.term, authority.switchover) = (term + 1, Some(id));
             }
-            RoleChange::Appoint(master)
-                if self.topology.members.contains_key(&master) && !self.topology.is_master(&master) =>
-            {
+            RoleChange::Appoint(node) if self.topology.is_master(&node) => self.next_term(),
+            RoleChange::Appoint(node) if !self.topology.members.contains_key(&node) => self.next_term(),
+            RoleChange::Appoint(master) => {
                 let mut topology = self.topology.clone();
                 topology.set_master(&master);
                 self.on_topology(topology);
             }
-            RoleChange::Appoint(_) => self.next_term(),
             RoleChange::Release(node) => {
                 authority.held.remove(&node);
                 self.next_term();

@@ -21,15 +21,14 @@ impl Outage {
     /// Returns for how long no master has served so far.
     #[must_use]
     pub fn length(&self) -> Duration {
-        self.span
-            .filter(|_| self.is_certain)
-            .map_or(Duration::ZERO, |(first, last)| last.saturating_sub(first))
+        let span = self.span.filter(|_| self.is_certain);
+        span.map_or(Duration::ZERO, |(first, last)| last.saturating_sub(first))
     }
 
     /// Adds a poll by a sidecar that is in contact with the mesh. Returns the length of an outage that has just ended.
-    pub fn observe(&mut self, view: &View<'_>, now: Duration) -> Option<Duration> {
+    pub fn observe(&mut self, view: &View, now: Duration) -> Option<Duration> {
         let topology = &view.transaction.topology;
-        let agreed = topology.master_of(view.node)?;
+        let agreed = topology.master_of(&view.node)?;
         // Anything may have happened while this sidecar was frozen or cut off.
         if now.saturating_sub(view.at) > TIMERS.grace
             || self.span.is_some_and(|(_, last)| view.at > last + TIMERS.adoption)
@@ -56,7 +55,7 @@ impl Outage {
         let run = view.server(master)?.run.clone();
         let is_replaced = std::mem::replace(&mut self.served_by, run) != self.served_by;
         let (first, last) = self.span.take()?;
-        let is_known = (self.is_certain || is_replaced) && (self.is_complete || master == view.node);
+        let is_known = (self.is_certain || is_replaced) && (self.is_complete || *master == view.node);
         // On average, half a period is missed at either end.
         (is_known && last > first).then(|| last - first + TIMERS.poll)
     }

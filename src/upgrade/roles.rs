@@ -39,10 +39,10 @@ pub const TIMERS: Timers = Timers {
 
 /// What one sidecar knows.
 #[derive(Clone, Debug)]
-pub struct View<'a> {
-    pub node: &'a PeerName,
+pub struct View {
+    pub node: PeerName,
     /// The newest transaction, which may be over.
-    pub transaction: &'a Transaction,
+    pub transaction: Transaction,
     /// The servers that were queried. A silent one is `None`.
     pub servers: BTreeMap<PeerName, Option<Server>>,
     /// False if only this node's server and its master were queried.
@@ -89,7 +89,7 @@ pub struct Manager {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Situation {
     Steady,
-    /// The view is too small to tell.
+    /// All servers and the manager must be queried to tell.
     Unclear,
     Switching,
     /// A switchover has stalled before its commit.
@@ -115,20 +115,12 @@ pub enum Situation {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Action {
-    /// Query all servers and the manager, and decide again.
-    Survey,
     /// Make this node's server an ordinary replica of that node's.
     Follow(PeerName),
     /// Record that node as the agreed master, which also aborts a switchover.
     Appoint(PeerName),
     /// Appoint that node, make its server a master that accepts writes, and inform the manager.
     Promote(PeerName),
-}
-
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Decision {
-    pub situation: Situation,
-    pub action: Option<Action>,
 }
 
 /// A situation, and the action that is due once it has lasted for a time.
@@ -160,47 +152,42 @@ pub struct Memory {
 }
 
 /// Decides what this sidecar does about the roles. `now` is the host's uptime.
-pub fn decide(view: &View<'_>, memory: &mut Memory, now: Duration) -> Decision {
+pub fn decide(view: &View, memory: &mut Memory, now: Duration) -> (Situation, Option<Action>) {
     memory.observe(view, now);
-    let finding = diagnose(view, memory);
-
+    let (finding, term) = (diagnose(view, memory), view.transaction.term());
     if finding.0 == Situation::Unclear {
-        return Decision { situation: finding.0, action: Some(Action::Survey) };
+        return (Situation::Unclear, None);
     }
-    let term = view.transaction.role_epoch().1;
     let lasting = memory.finding.take().filter(|(last, last_term, _)| (last, *last_term) == (&finding, term));
     let since = lasting.map_or(view.at, |(.., since)| since);
     memory.finding = Some((finding.clone(), term, since));
-    let (situation, action) = finding;
-    let action = action.filter(|(_, wait)| now.saturating_sub(since) >= *wait).map(|(action, _)| action);
-    Decision { situation, action }
+    (finding.0, finding.1.filter(|(_, wait)| now.saturating_sub(since) >= *wait).map(|(action, _)| action))
 }
 
 /// Returns whether a newer view still calls for an action that was decided.
 #[must_use]
-pub fn still_holds(view: &View<'_>, memory: &Memory, action: &Action) -> bool {
+pub fn still_holds(view: &View, memory: &Memory, action: &Action) -> bool {
     diagnose(view, memory).1.is_some_and(|(due, _)| due == *action)
 }
 
 /// Returns whether this node may go on with its switchover to `successor`: nobody else has a claim to the role.
 #[must_use]
-pub fn is_undisputed(view: &View<'_>, successor: &PeerName) -> bool {
+pub fn is_undisputed(view: &View, successor: &PeerName) -> bool {
     let is_agreed = |node: &PeerName| view.transaction.topology.is_master(node);
     let has_moved = is_agreed(successor) || view.own().is_some_and(|own| !own.is_master && !own.is_parked);
-    let is_expected = |named: &PeerName| named == view.node || named == successor && has_moved;
+    let is_expected = |named: &PeerName| *named == view.node || named == successor && has_moved;
     let is_calm = |manager: &Manager| !manager.is_busy && manager.master.as_ref().is_none_or(is_expected);
     view.manager.as_ref().is_none_or(is_calm)
         && view.masters().all(|node| is_agreed(node) || node == successor)
 }
 
-fn diagnose(view: &View<'_>, memory: &Memory) -> Finding {
-    let Transaction { topology, phase, .. } = view.transaction;
+fn diagnose(view: &View, memory: &Memory) -> Finding {
+    let Transaction { topology, phase, .. } = &view.transaction;
     let Some(agreed) = topology.master().filter(|_| !topology.has_shards()) else {
         return (Situation::Steady, None);
     };
-    let is_left_over =
-        |node: &PeerName| view.is_held(node) || view.server(node).is_some_and(|server| server.is_parked);
-    if phase.is_over() && !is_left_over(view.node) && !is_left_over(agreed) {
+    let is_left_over = |node| view.is_held(node) || view.server(node).is_some_and(|server| server.is_parked);
+    if phase.is_over() && !is_left_over(&view.node) && !is_left_over(agreed) {
         return after_upgrade(view, memory, agreed);
     }
     let named = view.named().filter(|named| *named != agreed);
@@ -229,24 +216,23 @@ fn diagnose(view: &View<'_>, memory: &Memory) -> Finding {
 }
 
 /// Diagnoses a cluster whose agreed master is a master, although it may still be held.
-fn with_master(view: &View<'_>, memory: &Memory, agreed: &PeerName) -> Finding {
-    let follow = |node: &PeerName, wait| Some((Action::Follow(node.clone()), wait));
+fn with_master(view: &View, memory: &Memory, agreed: &PeerName) -> Finding {
     let (named, is_busy) = (view.named().filter(|named| *named != agreed), view.is_busy());
     let is_behind = named.is_some() && view.decided().is_none();
     if !is_behind && named.is_some_and(|named| view.server(named).is_none()) {
         return (Situation::ManagerBusy, None);
     }
     if let Some(successor) = view.successor_before_restart.as_ref().filter(|node| view.is_master(node)) {
-        return (Situation::TwoMasters, follow(successor, Duration::ZERO));
+        return (Situation::TwoMasters, follow(successor));
     }
-    let is_successor = view.successor() == Some(view.node);
-    if view.node != agreed && view.is_serving(view.node) {
+    let is_successor = view.successor() == Some(&view.node);
+    if view.node != *agreed && view.is_serving(&view.node) {
         let action = match (memory.origin, &view.manager) {
-            (Origin::Started, _) => follow(agreed, Duration::ZERO),
+            (Origin::Started, _) => follow(agreed),
             // An unfenced switchover or the manager may have promoted it.
             _ if is_successor && !view.is_fenced || is_busy => None,
-            (_, Some(_)) if !is_behind => follow(agreed, TIMERS.grace),
-            _ => follow(agreed, Duration::ZERO),
+            (_, Some(_)) if !is_behind => Some((Action::Follow(agreed.clone()), TIMERS.grace)),
+            _ => follow(agreed),
         };
         return (Situation::TwoMasters, action);
     }
@@ -257,16 +243,14 @@ fn with_master(view: &View<'_>, memory: &Memory, agreed: &PeerName) -> Finding {
     } else if view.is_held(agreed) {
         return (Situation::Unfinished, promote(TIMERS.takeover).filter(|_| view.may_promote(agreed)));
     }
-    let is_misdirected = match view.is_held(view.node) {
+    let is_misdirected = match view.is_held(&view.node) {
         // A held server passes on no hellos, so its sidecar may be unable to find the manager.
         true => !(view.has_begun() || is_busy && view.named().is_some()),
-        false => view.node != agreed && !view.is_routed && (!is_successor || view.is_fenced),
+        false => view.node != *agreed && !view.is_routed && (!is_successor || view.is_fenced),
     };
     match named {
-        _ if is_misdirected && view.own().is_some() => {
-            (Situation::Misdirected, follow(agreed, Duration::ZERO))
-        }
-        Some(_) if !is_busy && (view.is_fenced || view.node == agreed) => {
+        _ if is_misdirected && view.own().is_some() => (Situation::Misdirected, follow(agreed)),
+        Some(_) if !is_busy && (view.is_fenced || view.node == *agreed) => {
             (Situation::ManagerBehind, promote(TIMERS.grace))
         }
         _ => (Situation::Steady, None),
@@ -274,20 +258,20 @@ fn with_master(view: &View<'_>, memory: &Memory, agreed: &PeerName) -> Finding {
 }
 
 /// Diagnoses a cluster whose agreed master is a replica or silent.
-fn without_master(view: &View<'_>, memory: &Memory, agreed: &PeerName) -> Finding {
-    let (transaction, master) = (view.transaction, view.server(agreed));
+fn without_master(view: &View, memory: &Memory, agreed: &PeerName) -> Finding {
+    let (transaction, master) = (&view.transaction, view.server(agreed));
     if view.is_busy() {
         return (Situation::ManagerBusy, None);
     }
     // Neither a server that starts with old data nor a held one can stand in for the master. As a replica, a manager may choose it.
     let is_unfit = match memory.origin {
-        _ if view.is_held(view.node) => master.is_none() && !view.has_begun(),
-        _ if !view.is_master(view.node) => false,
-        Origin::Started if master.is_none() => view.is_fenced || view.successor() != Some(view.node),
-        origin => origin != Origin::Promoted && transaction.keeps_down(view.node),
+        _ if view.is_held(&view.node) => master.is_none() && !view.has_begun(),
+        _ if !view.is_master(&view.node) => false,
+        Origin::Started if master.is_none() => view.is_fenced || view.successor() != Some(&view.node),
+        origin => origin != Origin::Promoted && transaction.keeps_down(&view.node),
     };
-    if is_unfit && view.node != agreed && view.own().is_some() {
-        return (Situation::Misdirected, Some((Action::Follow(agreed.clone()), Duration::ZERO)));
+    if is_unfit && view.node != *agreed && view.own().is_some() {
+        return (Situation::Misdirected, follow(agreed));
     }
     // Of several masters, the one that the agreed server replicates from has replaced it.
     let is_source = |node: &&PeerName| {
@@ -301,7 +285,7 @@ fn without_master(view: &View<'_>, memory: &Memory, agreed: &PeerName) -> Findin
         // The agreed master may serve behind a partition. Only the other server's own sidecar knows that it was promoted.
         (Some(only), None, None)
             if !transaction.topology.answers(agreed)
-                && (!view.is_fenced || only == view.node && memory.origin == Origin::Promoted) =>
+                && (!view.is_fenced || *only == view.node && memory.origin == Origin::Promoted) =>
         {
             view.adopt(Situation::Replaced, only, TIMERS.adoption)
         }
@@ -309,7 +293,7 @@ fn without_master(view: &View<'_>, memory: &Memory, agreed: &PeerName) -> Findin
         (None, _, Some(master)) => {
             let is_committed =
                 transaction.authority().is_some_and(|it| it.held.get(agreed) == Some(&master.run));
-            let may_restore = view.is_fenced || view.node == agreed;
+            let may_restore = view.is_fenced || view.node == *agreed;
             let promote = Some((Action::Promote(agreed.clone()), TIMERS.takeover));
             if master.is_parked && view.named().is_none_or(|named| named == agreed) {
                 (Situation::Abandoned, promote.filter(|_| may_restore && view.may_promote(agreed)))
@@ -318,19 +302,15 @@ fn without_master(view: &View<'_>, memory: &Memory, agreed: &PeerName) -> Findin
             } else {
                 // An unfenced switchover passes through this state.
                 let is_moving = !view.is_fenced && view.successor().is_some();
-                elect(
-                    view,
-                    agreed,
-                    Situation::NoMaster,
-                    if is_moving { TIMERS.adoption } else { TIMERS.grace },
-                )
+                let wait = if is_moving { TIMERS.adoption } else { TIMERS.grace };
+                elect(view, agreed, Situation::NoMaster, wait)
             }
         }
     }
 }
 
 /// Diagnoses a cluster without a running upgrade. Its roles are the operator's, except for what an upgrade leaves behind.
-fn after_upgrade(view: &View<'_>, memory: &Memory, last_master: &PeerName) -> Finding {
+fn after_upgrade(view: &View, memory: &Memory, last_master: &PeerName) -> Finding {
     let is_recent = memory.is_in_aftercare(view.at);
     let own = view.own().filter(|own| !own.is_master && (is_recent || !own.is_linked));
     if own.and_then(|own| own.follows.as_ref()).is_none_or(|source| view.is_master(source)) {
@@ -342,41 +322,39 @@ fn after_upgrade(view: &View<'_>, memory: &Memory, last_master: &PeerName) -> Fi
     match (masters.next(), masters.next()) {
         _ if view.is_busy() => (Situation::ManagerBusy, None),
         (Some(only), None) if is_recent && view.named().is_none_or(|named| named == only) => {
-            (Situation::Misdirected, Some((Action::Follow(only.clone()), Duration::ZERO)))
+            (Situation::Misdirected, follow(only))
         }
         (None, _) if view.leads_to_ring() => elect(view, last_master, Situation::Ring, TIMERS.grace),
         _ => (Situation::Steady, None),
     }
 }
 
+fn follow(master: &PeerName) -> Option<(Action, Duration)> {
+    Some((Action::Follow(master.clone()), Duration::ZERO))
+}
+
 /// Chooses a master from servers that are all replicas or held.
-fn elect(
-    view: &View<'_>,
-    agreed: &PeerName,
-    situation: fn(Option<PeerName>) -> Situation,
-    wait: Duration,
-) -> Finding {
-    let transaction = view.transaction;
+fn elect(view: &View, agreed: &PeerName, kind: fn(Option<PeerName>) -> Situation, wait: Duration) -> Finding {
+    let transaction = &view.transaction;
     let loaded = |node: &PeerName| view.server(node).filter(|server| !server.is_loading);
     // The upgrade stops a server while the master and the other replicas go on, so one of those has at least its data.
     let is_spare = |node: &PeerName| node != agreed && transaction.keeps_down(node);
-    let has_replica =
-        view.servers.keys().any(|node| node != agreed && !is_spare(node) && loaded(node).is_some());
+    let has_replica = view.servers.keys().any(|it| it != agreed && !is_spare(it) && loaded(it).is_some());
     let is_needed = |node: &&PeerName| loaded(node).is_none() && !(has_replica && is_spare(node));
     if let Some(missing) = view.servers.keys().find(is_needed) {
-        return (situation(Some(missing.clone())), None);
+        return (kind(Some(missing.clone())), None);
     }
     let candidates: Vec<_> = view.servers.keys().filter_map(|node| Some((node, loaded(node)?))).collect();
     let action = newest(&candidates, view.decided().unwrap_or(agreed)).and_then(|newest| {
         // Older sidecars expect a server to be promoted by its own sidecar, or by that of the manager's master.
-        if view.is_fenced || view.node == view.named().unwrap_or(newest) {
+        if view.is_fenced || view.node == *view.named().unwrap_or(newest) {
             view.may_promote(newest).then(|| Action::Promote(newest.clone()))
         } else {
             let is_news = view.manager.is_none() && newest != agreed && !transaction.phase.is_over();
             is_news.then(|| Action::Appoint(newest.clone()))
         }
     });
-    (situation(None), action.map(|action| (action, wait)))
+    (kind(None), action.map(|action| (action, wait)))
 }
 
 /// Returns the node with the newest data: in the most common history, or in the last master's if that has come as far. A server
@@ -393,13 +371,21 @@ fn newest<'a>(candidates: &[(&'a PeerName, &Server)], last_master: &PeerName) ->
     trusted.max_by_key(|(node, server)| (server.offset, *node == last_master)).map(|(node, _)| *node)
 }
 
-impl View<'_> {
-    pub(super) fn server(&self, node: &PeerName) -> Option<&Server> {
+impl View {
+    /// Returns whether this node's server is, or is meant to be, a master.
+    #[must_use]
+    pub fn is_involved(&self) -> bool {
+        self.transaction.topology.is_master(&self.node)
+            || self.own().is_some_and(|it| it.is_master || it.is_parked)
+    }
+
+    #[must_use]
+    pub fn server(&self, node: &PeerName) -> Option<&Server> {
         self.servers.get(node)?.as_ref()
     }
 
     fn own(&self) -> Option<&Server> {
-        self.server(self.node)
+        self.server(&self.node)
     }
 
     fn is_master(&self, node: &PeerName) -> bool {
@@ -460,26 +446,20 @@ impl View<'_> {
     /// Adopts a master. If an unfenced switchover has promoted it, the old master's sidecar gets the time to finish that step.
     fn adopt(&self, situation: Situation, master: &PeerName, wait: Duration) -> Finding {
         let step = self.transaction.move_action().filter(|_| self.successor() == Some(master));
-        let is_astray = |node: &PeerName| {
-            self.server(node).and_then(|it| it.follows.as_ref()).is_some_and(|source| source != master)
+        let is_following = |it: &Server| !it.is_master && it.follows.as_ref().is_none_or(|of| of == master);
+        let is_finishing = |from: &PeerName| {
+            self.transaction.topology.answers(from) && self.server(from).is_some_and(is_following)
         };
-        match step
-            .filter(|step| !self.is_held(master) && !self.is_master(&step.node) && !is_astray(&step.node))
-        {
-            Some(step)
-                if self.transaction.topology.answers(&step.node) && self.server(&step.node).is_some() =>
-            {
-                (Situation::Switching, None)
-            }
-            _ => (situation, Some((Action::Appoint(master.clone()), wait))),
+        if step.is_some_and(|step| !self.is_held(master) && is_finishing(&step.node)) {
+            return (Situation::Switching, None);
         }
+        (situation, Some((Action::Appoint(master.clone()), wait)))
     }
 
     /// Returns whether this node's server replicates from a ring: a path with more steps than servers passes one twice.
     fn leads_to_ring(&self) -> bool {
-        let source =
-            |node: &&PeerName| self.server(node).filter(|server| !server.is_master)?.follows.as_ref();
-        std::iter::successors(Some(self.node), source).nth(self.servers.len() + 1).is_some()
+        let source = |node: &&PeerName| self.server(node).filter(|it| !it.is_master)?.follows.as_ref();
+        std::iter::successors(Some(&self.node), source).nth(self.servers.len() + 1).is_some()
     }
 }
 
@@ -490,8 +470,8 @@ impl Memory {
         self.active_at.is_some_and(|at| now.saturating_sub(at) <= TIMERS.aftercare)
     }
 
-    fn observe(&mut self, view: &View<'_>, now: Duration) {
-        let Transaction { topology, phase, .. } = view.transaction;
+    fn observe(&mut self, view: &View, now: Duration) {
+        let Transaction { topology, phase, .. } = &view.transaction;
         // Anything may have happened while this sidecar was frozen.
         if now.saturating_sub(std::mem::replace(&mut self.decided_at, now)) > TIMERS.grace {
             (self.finding, self.own_run) = (None, None);
@@ -499,7 +479,7 @@ impl Memory {
         if let Some(own) = view.own() {
             self.origin = match self.own_run.replace(own.run.clone()) {
                 _ if !own.is_master => Origin::Promoted,
-                _ if topology.is_master(view.node) => Origin::Unknown,
+                _ if topology.is_master(&view.node) => Origin::Unknown,
                 Some(run) if run == own.run => self.origin,
                 Some(_) => Origin::Started,
                 None => Origin::Unknown,

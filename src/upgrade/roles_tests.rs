@@ -57,13 +57,13 @@ impl Sidecar {
     }
 
     fn changed(mut self, change: RoleChange) -> Self {
-        assert!(self.transaction.change_role(self.transaction.role_epoch().1, change));
+        assert!(self.transaction.change_role(self.transaction.term(), change));
         self
     }
 
     /// Decides a second after the last time. Each word of `servers` is `M` for a master, `P` for a parked one, `L` for a replica
     /// that is loading, `-` for silence, or the number of the node that a replica follows; then optionally a history and an offset.
-    fn poll(&mut self, servers: &str) -> Decision {
+    fn poll(&mut self, servers: &str) -> (Situation, Option<Action>) {
         let server = |(at, word): (usize, &str)| {
             let (role, data) = word.split_at(1);
             let (history, offset) = if data.is_empty() { ("h", "0") } else { data.split_at(1) };
@@ -82,8 +82,8 @@ impl Sidecar {
         let source = servers[&self.node].as_ref().and_then(|own| own.follows.as_ref());
         self.now += SECOND;
         let view = View {
-            node: &self.node,
-            transaction: &self.transaction,
+            node: self.node.clone(),
+            transaction: self.transaction.clone(),
             is_routed: source == self.transaction.topology.master(),
             servers,
             is_complete: true,
@@ -99,8 +99,8 @@ impl Sidecar {
 
     /// Returns the situation, and the first action within a minute with the seconds before it.
     fn outcome(&mut self, servers: &str) -> (Situation, Option<(Action, u32)>) {
-        let action = (0..60).find_map(|seconds| Some((self.poll(servers).action?, seconds)));
-        (self.poll(servers).situation, action)
+        let action = (0..60).find_map(|seconds| Some((self.poll(servers).1?, seconds)));
+        (self.poll(servers).0, action)
     }
 
     /// Ends the upgrade, which this sidecar saw running so many minutes ago.
@@ -141,7 +141,7 @@ fn a_switchover_is_undone_before_its_commit_and_finished_after_it() {
 #[test]
 fn a_commit_that_arrives_after_the_abort_changes_nothing() {
     let mut transaction = Sidecar::of(1, 3).switching().transaction;
-    let term = transaction.role_epoch().1;
+    let term = transaction.term();
     assert!(transaction.change_role(term, RoleChange::Appoint(n(1))));
     assert!(!transaction.change_role(term, RoleChange::Appoint(n(2))));
     assert!(transaction.topology.is_master(&n(1)) && transaction.is_held(&n(2)));
