@@ -7,6 +7,7 @@
 use segue_upgrade::{roles::TIMERS, steps::Generation, transaction::Phase};
 
 use crate::{
+    managers::Sentinels,
     server::{Command, Role},
     setup::PAUSE_TIME_MAX,
     world::{Ms, World, note},
@@ -207,6 +208,11 @@ impl World {
                 (self.ledger.mover, self.ledger.switching) = (sender, Some((at, self.now)));
                 if server.is_stray && !self.has_other_master(at) {
                     self.accept(at);
+                }
+            }
+            Command::Promote if !server.is_master() => {
+                if self.sentinels.as_ref().is_some_and(Sentinels::is_busy) && !self.has_raced(sent_at) {
+                    self.fail(format!("{} is promoted during a Sentinel's failover", self.names[at]));
                 }
             }
             Command::Follow(_) if server.is_stray => self.seen.extend([Seen::StrayDemoted]),

@@ -141,7 +141,8 @@ impl World {
         match sentinels.promotes_at {
             None if is_down && self.best_replica(master).is_some() => {
                 note!(self, "Sentinel begins a failover");
-                (sentinels.began_at, sentinels.promotes_at) = (Some(now), Some(now + self.rng.u64(..1500)));
+                let promotes_at = now + self.rng.u64(..self.setup.failover_time_max);
+                (sentinels.began_at, sentinels.promotes_at) = (Some(now), Some(promotes_at));
             }
             Some(at) if at <= now => match self.fail_over(master) {
                 Some(promoted) => {

@@ -29,6 +29,8 @@ pub struct Setup {
     pub format: u32,
     /// Sentinel's `down-after-milliseconds`, if it watches the servers.
     pub down_after: Option<Ms>,
+    /// Longest time from the start of a Sentinel's failover to its promotion.
+    pub failover_time_max: Ms,
     /// True if a crash loses no write.
     pub is_durable: bool,
     /// False for servers that can't pause their writes.
@@ -48,6 +50,7 @@ impl Setup {
             shape: Shape { servers: 3, shards: 1 },
             format: format::NEWEST,
             down_after: None,
+            failover_time_max: 1500,
             is_durable: true,
             can_hold: true,
             rolls_back: false,
@@ -76,6 +79,7 @@ impl Setup {
             // The level before is that of a mesh with older sidecars.
             format: format::NEWEST - u32::from(rng.u8(..8) == 0),
             down_after: is_watched.then(|| rng.choice([3000, 5000, 30_000]).unwrap()),
+            failover_time_max: if seed.is_multiple_of(4) { 8000 } else { 1500 },
             is_durable: rng.u8(..3) > 0,
             can_hold: rng.u8(..4) > 0,
             rolls_back: rng.u8(..8) == 0,
