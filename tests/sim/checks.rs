@@ -8,7 +8,7 @@ use segue_upgrade::{roles::TIMERS, steps::Generation, transaction::Phase};
 
 use crate::{
     managers::Sentinels,
-    server::{Command, Role},
+    server::{Command, Role, Server},
     setup::PAUSE_TIME_MAX,
     world::{Ms, World, note},
 };
@@ -17,6 +17,8 @@ use crate::{
 const RESTORE_TIME_MAX: Ms = 5000;
 /// Time after which a stray master that everybody accepts counts as the real one.
 const ACCEPTED_AFTER: Ms = 15_000;
+/// Longest time from the opening of a session to the promotion that it prepares.
+const FENCED_FOR: Ms = 5000;
 
 /// Things that the seeds should reach.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -43,6 +45,10 @@ pub enum Seen {
     ElectedAfterEnd,
     /// A command that was sent within the lease met a failover that had begun since.
     RaceWithManager,
+    /// A master has failed between the last check and the stop of a replica.
+    StoppedWithoutMaster,
+    /// A server was promoted while another one could still have received an earlier promotion.
+    PromotedUnfenced,
 }
 
 impl Seen {
@@ -123,7 +129,7 @@ impl Ledger {
         self.shards[shard].master = master;
     }
 
-    fn common(&self, mut one: Data, mut other: Data) -> Data {
+    pub fn common(&self, mut one: Data, mut other: Data) -> Data {
         while one != other {
             let later = if one.offset > other.offset { &mut one } else { &mut other };
             *later = self.before[later.write];
@@ -244,6 +250,14 @@ impl World {
         if self.servers.len() == 2 && self.ledger.common(self.ledger.shards[shard].kept, data) != data {
             self.forgive(at, data);
         }
+        let is_unfenced = |server: &Server| server.is_running && server.fenced_at + FENCED_FOR < sent_at;
+        self.seen.extend(
+            self.servers
+                .iter()
+                .any(is_unfenced)
+                .then_some(Seen::PromotedUnfenced)
+                .filter(|_| self.ledger.switching.is_none()),
+        );
         let is_over = self.transaction().is_some_and(|transaction| transaction.phase.is_over());
         let by_another = if before == at { Seen::RestoredByAnother } else { Seen::FinishedByAnother };
         self.seen.extend(
@@ -330,12 +344,14 @@ impl World {
             self.fail(format!("{} is stopped while the servers at {down:?} are down", self.names[at]));
         } else if self.servers[at].is_master() && strategy.master_restart.is_some() {
             self.seen.insert(Seen::Restarted);
+        } else if !self.servers.iter().any(Server::is_master) {
+            self.seen.insert(Seen::StoppedWithoutMaster);
         }
     }
 
     /// Returns whether every shard has a master that accepts writes, and replicas that receive them.
     pub fn is_healthy(&self) -> bool {
-        let is_well = |(at, server): (usize, &crate::server::Server)| match server.role {
+        let is_well = |(at, server): (usize, &Server)| match server.role {
             // Without an upgrade, a stray master is the operator's business.
             Role::Master => server.is_writable(self.now) && (server.is_stray || self.ledger.is_master(at)),
             Role::ReplicaOf(_) => server.is_linked && server.paused_until <= self.now,

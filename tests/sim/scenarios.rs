@@ -35,6 +35,12 @@ fn assert_outage(outcomes: Vec<Outcome>, seconds: u64) {
     }
 }
 
+fn assert_never(outcomes: &[Outcome], seen: Seen) {
+    for (seed, outcome) in outcomes.iter().enumerate() {
+        assert!(!outcome.seen.contains(&seen), "{seed}: {outcome:?}");
+    }
+}
+
 #[test]
 fn a_sidecar_that_freezes_after_the_demotion_costs_seconds() {
     assert_outage(run(&faults! { At(Park) => FreezeSidecar Actor, 25; }, Seen::RestoredByAnother), 5);
@@ -95,4 +101,44 @@ fn a_ring_of_replicas_gets_a_master_after_the_upgrade() {
 fn the_upgrade_goes_on_with_the_master_that_somebody_else_has_chosen() {
     run(&faults! { At(Hook) => ManualMove Actor, 0; }, Seen::Done);
     run(&Setup { down_after: Some(3000), ..faults! { At(Hook) => Reboot Master, 10; } }, Seen::Failover);
+}
+
+#[test]
+fn a_sidecar_that_has_missed_the_switchover_does_not_demote_the_new_master() {
+    let setup = faults! {
+        At(Open) => CutMesh Node(1), 20;
+        At(Announce) => Nothing Actor, 0;
+        After(500) => KillSidecar Node(0), 10;
+        After(0) => KillServer Node(0), 1;
+    };
+    run(&setup, Seen::StrayDemoted);
+}
+
+#[test]
+fn the_writes_of_a_stray_master_do_not_win_an_election() {
+    let setup = faults! {
+        At(Announce) => Nothing Actor, 0;
+        At(Propose) => FreezeSidecar Actor, 4;
+        After(1000) => KillServer Node(0), 0;
+        After(0) => KillServer Master, 8;
+    };
+    run(&setup, Seen::Elected);
+}
+
+#[test]
+fn the_old_master_keeps_running_while_the_new_one_is_down() {
+    // The proposals record the release, the pause and the end of the step.
+    let setup = faults! {
+        At(Announce) => Nothing Actor, 0;
+        At(Propose) => Nothing Actor, 0;
+        At(Propose) => Nothing Actor, 0;
+        At(Propose) => KillServer Master, 8;
+    };
+    assert_never(&run(&setup, Seen::Elected), Seen::StoppedWithoutMaster);
+}
+
+#[test]
+fn an_election_waits_until_every_server_is_fenced() {
+    let setup = faults! { End => Reboot Master, 2; At(Open) => FreezeServer Node(2), 2; };
+    assert_never(&run(&setup, Seen::ElectedAfterEnd), Seen::PromotedUnfenced);
 }

@@ -46,6 +46,7 @@ pub struct Server {
     pub run: u32,
     /// Number of the only session whose commands are executed, and of its next command.
     pub session: (u64, u32),
+    pub fenced_at: Ms,
     pub role: Role,
     /// The role in the config file, which a restart restores.
     pub configured: Role,
@@ -72,6 +73,7 @@ impl Server {
             paused_until: 0,
             run: 0,
             session: (0, 0),
+            fenced_at: 0,
             role,
             configured: role,
             is_linked: true,
@@ -197,8 +199,14 @@ impl World {
                 let is_misled = self.ledger.is_master(at)
                     && replica.configured == replica.role
                     && source.paused_until == Ms::MAX;
+                // A full sync replaces the snapshot.
+                let is_replaced =
+                    !replica.is_linked && self.ledger.common(replica.data, data) != replica.data;
                 if source.is_stray || is_misled {
                     self.forgive(at, data);
+                }
+                if is_replaced {
+                    self.servers[at].saved = data;
                 }
                 (self.servers[at].data, self.servers[at].history) = (data, history);
             }

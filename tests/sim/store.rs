@@ -107,6 +107,7 @@ impl Handle {
     async fn connect(&self, server: usize) -> Result<Socket<'_>, DriverError> {
         let open = |world: &mut World| {
             world.servers[server].close_sessions();
+            world.servers[server].fenced_at = world.now;
             world.servers[server].session
         };
         Ok(Socket { handle: self, server, next: self.query(server, Operation::Open, open).await? })
