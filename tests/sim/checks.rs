@@ -208,17 +208,17 @@ impl World {
 
     /// Checks a command before it is executed.
     pub fn check_command(&mut self, at: usize, command: Command, sender: usize, sent_at: Ms) {
+        let is_promotion = command == Command::Promote && !self.servers[at].is_master();
+        if is_promotion && self.sentinels.as_ref().is_some_and(Sentinels::is_busy) && !self.has_raced(sent_at)
+        {
+            self.fail(format!("{} is promoted during a Sentinel's failover", self.names[at]));
+        }
         let server = &self.servers[at];
         match command {
             Command::Pause(_) => {
                 (self.ledger.mover, self.ledger.switching) = (sender, Some((at, self.now)));
                 if server.is_stray && !self.has_other_master(at) {
                     self.accept(at);
-                }
-            }
-            Command::Promote if !server.is_master() => {
-                if self.sentinels.as_ref().is_some_and(Sentinels::is_busy) && !self.has_raced(sent_at) {
-                    self.fail(format!("{} is promoted during a Sentinel's failover", self.names[at]));
                 }
             }
             Command::Follow(_) if server.is_stray => self.seen.extend([Seen::StrayDemoted]),
