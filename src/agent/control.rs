@@ -193,7 +193,11 @@ impl Agent {
         if level <= state.format {
             return state.format;
         }
-        let raise = Entry::RaiseFormat { at: Agent::now(self), format: level, members };
+        let at = Agent::now(self);
+        let raise = match level {
+            ..format::REQUIRED => Entry::RaiseFormat { at, format: level, members },
+            _ => Entry::RequireFormat { at, format: level, members },
+        };
         match self.consensus.propose(raise).await {
             Ok(EntryResponse::Done) => {
                 tracing::info!(level, "the format level was raised");

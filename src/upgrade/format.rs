@@ -78,6 +78,9 @@ pub const CODES: u32 = 9;
 /// First level at which a switchover has a commit point in the agreed state.
 pub const FENCING: u32 = 9;
 
+/// First level that is raised by [`Entry::RequireFormat`].
+pub const REQUIRED: u32 = 9;
+
 const SUFFIX: &str = "+format.";
 
 /// Returns the version that this sidecar registers: that of the package, with the highest level it knows.

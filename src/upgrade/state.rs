@@ -179,6 +179,14 @@ pub enum Entry {
     Obstructed { at: Timestamp, id: ActionId, outcome: Outcome, output: Vec<String>, code: Code },
     /// Changes the roles unless the term has passed, even after the transaction is over; from format level 9 on.
     Role { at: Timestamp, transaction: u64, term: u64, change: RoleChange },
+    /// Like `RaiseFormat`, for levels from 9 on. A sidecar that doesn't know the level can't read this entry, so after a downgrade
+    /// it stops here instead of applying the rest of the log by its own rules.
+    RequireFormat {
+        at: Timestamp,
+        #[serde(deserialize_with = "super::stored::known_level")]
+        format: u32,
+        members: BTreeSet<PeerName>,
+    },
 }
 
 /// Response of the state to an entry.
@@ -239,7 +247,9 @@ impl StateMachine for State {
                     EntryResponse::Done
                 })
             }
-            Entry::RaiseFormat { at, format, members } => self.raise_format(at, format, &members),
+            Entry::RaiseFormat { at, format, members } | Entry::RequireFormat { at, format, members } => {
+                self.raise_format(at, format, &members)
+            }
             Entry::Observe { at, changes } => match self.running() {
                 Some(running) => {
                     let topology = running.topology.with(changes, at);

@@ -313,6 +313,18 @@ fn register(state: &mut State, name: &str, sidecar: &str) {
 }
 
 #[test]
+fn a_log_is_unreadable_from_the_entry_that_requires_an_unknown_level() {
+    let read = |level| {
+        let entry = Entry::RequireFormat { at: AT, format: level, members: BTreeSet::new() };
+        serde_json::from_str::<Entry>(&serde_json::to_string(&entry).unwrap())
+    };
+    let mut state = State::default();
+    assert_eq!(state.apply(read(format::NEWEST).unwrap()), EntryResponse::Done);
+    assert_eq!(state.format, format::NEWEST);
+    assert!(read(format::NEWEST + 1).unwrap_err().to_string().contains("knows levels up to"));
+}
+
+#[test]
 fn the_format_level_rises_once_every_member_knows_it_and_never_falls() {
     let members: BTreeSet<PeerName> = ["n1", "n2"].map(PeerName::from).into();
     let raise = |level| Entry::RaiseFormat { at: AT, format: level, members: members.clone() };

@@ -54,6 +54,16 @@ impl<'de> Deserialize<'de> for State {
     }
 }
 
+/// Reads a format level, and fails unless this sidecar knows it.
+pub(super) fn known_level<'de, D: Deserializer<'de>>(deserializer: D) -> Result<u32, D::Error> {
+    match u32::deserialize(deserializer)? {
+        format @ FIRST..=NEWEST => Ok(format),
+        format => Err(D::Error::custom(format_args!(
+            "the agreed state has format level {format}, and this Segue knows levels up to {NEWEST}"
+        ))),
+    }
+}
+
 struct StateVisitor;
 
 impl<'de> Visitor<'de> for StateVisitor {
@@ -68,12 +78,7 @@ impl<'de> Visitor<'de> for StateVisitor {
         if first.as_deref() != Some(LEVEL_FIELD) {
             return State::deserialize(MapAccessDeserializer::new(Resumed { first, map }));
         }
-        let format: u32 = map.next_value()?;
-        if !(FIRST..=NEWEST).contains(&format) {
-            return Err(A::Error::custom(format_args!(
-                "the agreed state has format level {format}, and this Segue knows levels up to {NEWEST}"
-            )));
-        }
+        let format = known_level(map.next_value::<u32>()?.into_deserializer())?;
         match map.next_entry::<String, Content<State>>()? {
             Some((field, Content(mut state))) if field == STATE_FIELD => {
                 state.format = format;

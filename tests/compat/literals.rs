@@ -189,6 +189,7 @@ fn roles_of_level_9() {
         ),
         &entry(r#"{"appoint":"n2"}"#),
         &entry(r#"{"release":"n2"}"#),
+        r#"{"require-format":{"at":1700000000000,"format":9,"members":["n1","n2"]}}"#,
     ]);
     let more = r#","authority":{"term":4,"switchover":null,"held":{"n2":"5f1c"},"manager_epoch":3,"target":"n2"},"rules""#;
     pinned::<Transaction>(&[&transaction().replacen(r#","rules""#, more, 1)]);
