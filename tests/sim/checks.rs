@@ -222,6 +222,8 @@ impl World {
                 }
             }
             Command::Follow(_) if server.is_stray => self.seen.extend([Seen::StrayDemoted]),
+            // A replica of a server that is down keeps its data. If it loses them later, the next write shows that.
+            Command::Follow(master) if !self.servers[master].is_running => {}
             Command::Follow(master) if server.is_master() && self.ledger.is_master(at) => {
                 let lost = self.ledger.missing(server.shard, self.servers[master].data);
                 if lost > 0 && self.has_raced(sent_at) {
