@@ -141,7 +141,10 @@ impl RoleLoop<'_> {
         agent.appoint(transaction, master).await?;
         agent.check_lease(view.at)?;
         let Some(session) = sessions.get_mut(master) else { return driver.promote().await };
-        session.promote().await?;
+        // The server's own sidecar would take repeated promotions for somebody else's orders.
+        if view.server(master).is_none_or(|server| !server.is_master) {
+            session.promote().await?;
+        }
         agent.check_lease(view.at)?;
         session.release().await?;
         tracing::warn!(master = &**master, "this sidecar has made a server the master");
