@@ -191,7 +191,7 @@ fn diagnose(view: &View, memory: &Memory) -> Finding {
         return after_upgrade(view, memory, agreed);
     }
     let named = view.named().filter(|named| *named != agreed);
-    let has_rival = named.is_some() || view.masters().any(|node| node != agreed && !view.is_held(node));
+    let has_rival = named.is_some() || view.masters().any(|node| node != agreed);
     let may_have_moved = view.successor_before_restart.is_some();
     if !view.is_complete && (!view.is_serving(agreed) || has_rival || may_have_moved) {
         return (Situation::Unclear, None);
@@ -249,6 +249,10 @@ fn with_master(view: &View, memory: &Memory, agreed: &PeerName) -> Finding {
         false => view.node != *agreed && !view.is_routed && (!is_successor || view.is_fenced),
     };
     match named {
+        // The manager may have promoted it before the hold took effect. Its next hello would show that.
+        _ if is_misdirected && is_busy && view.is_master(&view.node) => {
+            (Situation::Misdirected, Some((Action::Follow(agreed.clone()), TIMERS.grace)))
+        }
         _ if is_misdirected && view.own().is_some() => (Situation::Misdirected, follow(agreed)),
         Some(_) if !is_busy && (view.is_fenced || view.node == *agreed) => {
             (Situation::ManagerBehind, promote(TIMERS.grace))

@@ -168,6 +168,13 @@ fn a_second_master_is_demoted_unless_a_manager_may_have_promoted_it() {
 }
 
 #[test]
+fn a_former_successor_is_not_demoted_before_its_manager_could_be_heard() {
+    let mut sidecar = Sidecar::of(2, 3).switching().changed(RoleChange::Appoint(n(1)));
+    sidecar.manager = Some(Manager { is_busy: true, ..Manager::default() });
+    assert_eq!(sidecar.outcome("M M 1"), (Misdirected, Some((Follow(n(1)), 5))));
+}
+
+#[test]
 fn a_manager_that_has_missed_a_switchover_does_not_reverse_it() {
     let moved = |node| Sidecar::of(node, 3).switching().changed(RoleChange::Appoint(n(2)));
     let released = |node| moved(node).changed(RoleChange::Release(n(2)));
