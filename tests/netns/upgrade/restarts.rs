@@ -93,7 +93,7 @@ fn no_store_becomes_master_before_one_with_newer_data_answers() -> Result<()> {
     old.site()?.run("start", lab.plan.to, Some(restarted.site()?.dial_address()))?;
     master.run("start", lab.plan.to, Some(old.site()?.dial_address()))?;
     restarted.restart_sidecar()?;
-    let expected = format!("[no-master] No store is master, and that of {}", newest.id);
+    let expected = format!("[no-master] No server accepts writes: the server of {}", newest.id);
     let mut last = String::new();
     let explained = wait_for(MASTER_TIME_MAX, || {
         last = old.command(&["explain"]).unwrap_or_default();
