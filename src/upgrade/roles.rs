@@ -167,7 +167,8 @@ pub fn decide(view: &View, memory: &mut Memory, now: Duration) -> (Situation, Op
 /// Returns whether a newer view still calls for an action that was decided.
 #[must_use]
 pub fn still_holds(view: &View, memory: &Memory, action: &Action) -> bool {
-    diagnose(view, memory).1.is_some_and(|(due, _)| due == *action)
+    let lasted = memory.finding.as_ref().map_or(Duration::ZERO, |(.., since)| view.at.saturating_sub(*since));
+    diagnose(view, memory).1.is_some_and(|(due, wait)| due == *action && wait <= lasted)
 }
 
 /// Returns whether this node may go on with its switchover to `successor`: nobody else has a claim to the role.
