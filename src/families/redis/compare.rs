@@ -191,20 +191,33 @@ async fn list(store: &mut Connection, db: u64) -> Result<Option<Vec<Vec<u8>>>, S
     }
 }
 
+/// Returns false for an expiring value of a module, whose type names have nine characters. `MEMORY USAGE` of one crashes
+/// Redis 8.6 and 8.10 if they use the allocator of libc.
+pub(crate) const fn is_measurable(kind: &str, ttl_ms: i64) -> bool {
+    kind.len() != 9 || ttl_ms < 0
+}
+
 /// Reads keys, and returns a value for each of them.
 async fn read(store: &mut Connection, keys: &[Key]) -> Result<Vec<StoredValue>, StoreError> {
-    let mut describe = redis::pipe();
-    describe.ignore_errors();
+    let (mut describe, mut measure) = (redis::pipe(), redis::pipe());
     for Key { db, name } in keys {
         describe.cmd("SELECT").arg(db).cmd("TYPE").arg(name).cmd("PTTL").arg(name);
-        describe.cmd("MEMORY").arg("USAGE").arg(name);
     }
-    let answers: Vec<RedisResult<Value>> = store.ask_all(&describe).await?;
-    let (mut answers, mut values) = (answers.into_iter(), Vec::with_capacity(keys.len()));
+    let answers: Vec<RedisResult<Value>> = store.ask_all(describe.ignore_errors()).await?;
+    let mut answers = answers.into_iter();
+    let describe = |_| StoredValue::described([(); 3].map(|()| answers.next().unwrap_or(Ok(Value::Nil))));
+    let described = keys.iter().map(describe).collect::<RedisResult<Vec<_>>>()?;
+    // Only what will be read is measured, and so never a module's value; see `is_measurable`.
+    let is_read = |key: &Key, value: &StoredValue| reading_commands(&value.summary.kind, &key.name).is_some();
+    for (key, _) in keys.iter().zip(&described).filter(|(key, value)| is_read(key, value)) {
+        measure.cmd("SELECT").arg(key.db).ignore().cmd("MEMORY").arg("USAGE").arg(&key.name);
+    }
+    let sizes: Vec<Option<u64>> =
+        if measure.is_empty() { Vec::new() } else { store.ask_all(&measure).await? };
+    let (mut sizes, mut values) = (sizes.into_iter(), Vec::with_capacity(keys.len()));
     let (mut group, mut group_bytes) = (Vec::new(), 0_u64);
-    for key in keys {
-        let described = [(); 4].map(|()| answers.next().unwrap_or(Ok(Value::Nil)));
-        let value = StoredValue::described(described)?;
+    for (key, mut value) in keys.iter().zip(described) {
+        value.bytes = is_read(key, &value).then(|| sizes.next()).flatten().flatten();
         let bytes = value.readable_bytes().unwrap_or(0);
         // One answer has at most the size of the largest value, so that it comes in time.
         if group_bytes.saturating_add(bytes) > VALUE_BYTES_MAX {
@@ -308,16 +321,16 @@ fn flatten(value: Value, parts: &mut Vec<Vec<u8>>) {
 }
 
 impl StoredValue {
-    /// Creates a value without content from the answers to `SELECT`, `TYPE`, `PTTL` and `MEMORY USAGE`.
-    fn described([selected, kind, ttl_ms, bytes]: [RedisResult<Value>; 4]) -> RedisResult<Self> {
-        let (kind, ttl_ms, bytes) = match selected {
-            Err(error) if error.to_string().contains(NO_DATABASE) => ("none".to_owned(), -2, None),
+    /// Creates a value without size and content from the answers to `SELECT`, `TYPE` and `PTTL`.
+    fn described([selected, kind, ttl_ms]: [RedisResult<Value>; 3]) -> RedisResult<Self> {
+        let (kind, ttl_ms) = match selected {
+            Err(error) if error.to_string().contains(NO_DATABASE) => ("none".to_owned(), -2),
             selected => {
                 selected?;
-                (from_redis_value(kind?)?, from_redis_value::<i64>(ttl_ms?)?, from_redis_value(bytes?)?)
+                (from_redis_value(kind?)?, from_redis_value::<i64>(ttl_ms?)?)
             }
         };
-        Ok(Self { summary: Summary { kind, expires: ttl_ms >= 0, length: 0 }, content: None, bytes })
+        Ok(Self { summary: Summary { kind, expires: ttl_ms >= 0, length: 0 }, content: None, bytes: None })
     }
 
     /// Returns the size of a value that is to be read as a whole.

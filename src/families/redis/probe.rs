@@ -195,10 +195,15 @@ async fn ask_content(options: &ConnectOptions, content: &Content) -> Result<Held
             Ok(has_any(!libraries.is_empty()))
         }
         Content::Key { key, .. } => {
-            let size: Option<u64> = connection.ask(redis::cmd("MEMORY").arg("USAGE").arg(&key[..])).await?;
+            let (name, ttl_ms): (String, i64) =
+                connection.ask_all(redis::pipe().cmd("TYPE").arg(&key[..]).cmd("PTTL").arg(&key[..])).await?;
+            let size: Option<u64> = if crate::compare::is_measurable(&name, ttl_ms) {
+                connection.ask(redis::cmd("MEMORY").arg("USAGE").arg(&key[..])).await?
+            } else {
+                Some(u64::MAX)
+            };
             if size.is_some_and(|size| size > VALUE_BYTES_MAX) {
                 // Of some types, a replica can hold no value at all.
-                let name: String = connection.ask(redis::cmd("TYPE").arg(&key[..])).await?;
                 return Ok(if name == "none" { Held::No } else { Held::Large(name) });
             }
             let value: Option<Vec<u8>> = connection.ask(redis::cmd("DUMP").arg(&key[..])).await?;

@@ -11,6 +11,7 @@ use segue_store::driver::{ConnectOptions, DriverError};
 
 pub use super::compare::{Comparison, IsExpected, KEYS_MAX, Key, compare_unless};
 use super::{
+    compare::is_measurable,
     connection::{Connection, StoreError, connect, not_yet},
     info::Info,
     survey,
@@ -255,7 +256,7 @@ pub enum Dumped {
     /// Strings have the same form in every release.
     Plain,
     Value(Vec<u8>),
-    /// The value takes too much memory to be read at once.
+    /// The value takes too much memory to be read at once, or its size can't be asked safely.
     TooLarge,
 }
 
@@ -287,15 +288,20 @@ impl Reader {
         let mut describe = redis::pipe();
         describe.cmd("SELECT").arg(db).ignore();
         for key in keys {
-            describe.cmd("TYPE").arg(key).cmd("MEMORY").arg("USAGE").arg(key);
+            describe.cmd("TYPE").arg(key).cmd("PTTL").arg(key);
         }
-        let answers: Vec<Value> = self.connection.ask_all(&describe).await?;
+        let described: Vec<(String, i64)> = self.connection.ask_all(&describe).await?;
+        let mut measure = redis::pipe();
+        measure.cmd("SELECT").arg(db).ignore();
+        for (key, _) in keys.iter().zip(&described).filter(|(_, (kind, ttl_ms))| is_measurable(kind, *ttl_ms))
+        {
+            measure.cmd("MEMORY").arg("USAGE").arg(key);
+        }
+        let mut sizes = self.connection.ask_all::<Vec<Option<u64>>>(&measure).await?.into_iter();
         let (mut dumped, mut wanted, mut wanted_bytes) = (Vec::new(), Vec::new(), 0_u64);
-        for (key, answer) in keys.iter().zip(answers.chunks(2)) {
-            let [kind, bytes] = answer else { continue };
-            let kind = from_redis_value::<String>(kind.clone()).map_err(redis::RedisError::from)?;
-            let bytes = from_redis_value::<Option<u64>>(bytes.clone()).map_err(redis::RedisError::from)?;
-            let bytes = bytes.unwrap_or(0);
+        for (key, (kind, ttl_ms)) in keys.iter().zip(described) {
+            let bytes =
+                if is_measurable(&kind, ttl_ms) { sizes.next().flatten().unwrap_or(0) } else { u64::MAX };
             if kind == "string" || kind == "none" {
                 dumped.push(Dumped::Plain);
                 continue;

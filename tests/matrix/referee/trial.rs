@@ -216,7 +216,8 @@ impl Outcome {
 /// Compares two stores, and returns their differences by episode.
 fn differences(first: &Server, second: &Server) -> Result<BTreeMap<u64, Found>> {
     let options = compare::Options { field_ttls: true };
-    let comparison = compare::compare_with(first.port(), second.port(), options)?;
+    let comparison = compare::compare_with(first.port(), second.port(), options)
+        .with_context(|| format!("comparing {} with {}", first.store().name(), second.store().name()))?;
     ensure!(
         comparison.differences.len() as u64 == comparison.differences_total,
         "the comparison does not keep all differences: {comparison}"

@@ -260,6 +260,19 @@ fn assert_a_difference_is_found(site: &Site) -> Result<()> {
     Ok(())
 }
 
+#[test]
+fn comparing_a_sample_does_not_crash_a_server_with_an_expiring_vector_set() -> Result<()> {
+    let site = Site::start(["redis-8.6", "redis-8.6"], false)?;
+    let mut master = site.stores[0].client()?;
+    command!("FLUSHALL").exec(&mut master)?;
+    command!("VADD", "vectors", "VALUES", 2, 1, 0, "a").exec(&mut master)?;
+    command!("EXPIRE", "vectors", 3600).exec(&mut master)?;
+    crate::cluster::await_acknowledged_by(1, &site.stores[0])?;
+    let differ = compare(&site)?;
+    ensure!(differ.is_empty(), "{differ:?}");
+    Ok(())
+}
+
 fn compare(site: &Site) -> Result<Vec<String>> {
     Ok(site.runtime.block_on(site.drivers[1].compare(&site.to(0).to, KEYS_COMPARED))?)
 }

@@ -27,7 +27,9 @@ pub fn equal(
 ) -> Result<BTreeSet<usize>> {
     let kinds = first.iter().zip(second).map(|(first, second)| (&first.kind, &second.kind));
     let of_one_kind = keys.iter().zip(kinds).enumerate().filter(|(_, (_, (first, second)))| first == second);
-    let of_one_kind: Vec<_> = of_one_kind.map(|(place, (key, (kind, _)))| (place, key, kind)).collect();
+    let of_one_kind = of_one_kind.map(|(place, (key, (kind, _)))| (place, key, kind));
+    // Measuring a module's value can crash the server.
+    let of_one_kind: Vec<_> = of_one_kind.filter(|(_, key, kind)| !questions(kind, key).is_empty()).collect();
     let usages: Vec<Cmd> =
         of_one_kind.iter().map(|(_, key, _)| cmd("MEMORY").arg("USAGE").arg(key).take()).collect();
     let usages = pair.first.ask_each(&usages)?;
