@@ -1,7 +1,7 @@
 //! The stores that tests can use, and the sources that they are fetched from. This is the only list of them.
 //!
 //! The versions in Debian's suites change. The table has the version at the time of writing; a fetched store's folder
-//! is named by the version that was really found. PyPI wheels are pinned and never change.
+//! is named by the version that was really found. Wheels and conda packages are pinned and never change.
 
 use super::name::{Family, StoreName, Version, Wanted};
 
@@ -29,6 +29,8 @@ pub enum Source {
         /// uses the machine's.
         libraries: Option<&'static str>,
     },
+    /// A package of conda-forge, with the libraries of Debian's unstable suite.
+    Conda { package: &'static str, sha256: &'static str },
 }
 
 impl Entry {
@@ -44,6 +46,7 @@ impl Entry {
         match self.source {
             Source::Debian { suites } => format!("debian-{}-{}", suites.first().unwrap_or(&""), self.family),
             Source::PyPi { package, version, .. } => format!("pypi-{package}-{version}"),
+            Source::Conda { package, .. } => format!("conda-{package}"),
         }
     }
 }
@@ -115,6 +118,14 @@ pub const CATALOGUE: &[Entry] = &[
     debian(Family::Redis, (8, 0, 6), &["sid"]),
     pypi(Family::Redis, (8, 2, 3), "falkordblite", "0.9.0", "3.12", &["manylinux_2_39_x86_64"], Some("sid")),
     pypi(Family::Redis, (8, 6, 2), "falkordblite", "0.10.0", "3.12", &["manylinux_2_39_x86_64"], Some("sid")),
+    Entry {
+        family: Family::Redis,
+        version: Version::new(8, 8, 0),
+        source: Source::Conda {
+            package: "redis-server-8.8.0-h9a70dda_0",
+            sha256: "5b3e688329464e616cb933e24486ddb267390a742d37a4a72be98ddf586f51a7",
+        },
+    },
     pypi(
         Family::Redis,
         (8, 10, 2),

@@ -147,6 +147,14 @@ impl Fetcher<'_> {
                     apt.unpack(&apt.libraries(&runtime_libraries(suite))?, &downloads, &root)?;
                 }
             }
+            Source::Conda { package, sha256 } => {
+                super::conda::unpack(package, sha256, &downloads, &root)?;
+                let (apt, libraries) = (
+                    self.apt(suite_list("sid")?)?,
+                    [&runtime_libraries("sid")[..], &["libjemalloc2"]].concat(),
+                );
+                apt.unpack(&apt.libraries(&libraries)?, &downloads, &root)?;
+            }
         }
         self.progress.advance(1);
         step::remove_folder(&downloads)?;

@@ -9,6 +9,7 @@
 
 mod apt;
 mod catalogue;
+mod conda;
 mod fetch;
 mod layout;
 mod name;

@@ -31,7 +31,6 @@ const KNOWN: &[ReleaseEntry] = &[
     known(StoreKind::Redis, 8, 2, Some(Headers::redis(12))),
     known(StoreKind::Redis, 8, 4, None),
     known(StoreKind::Redis, 8, 6, Some(Headers::redis(13))),
-    // From its release notes, because no server was available.
     known(StoreKind::Redis, 8, 8, Some(Headers::redis(14))),
     known(StoreKind::Redis, 8, 10, Some(Headers::redis(15))),
     // From its source, because no server was available.
