@@ -55,7 +55,13 @@ fn dispatch(command: Command) -> Result<(), Failure> {
         Command::Run(args) => run(args, &known),
         Command::Check(args) if args.live => {
             let search_path = env::var_os("PATH");
-            wait(cli::live_check::run(&args.config.config, &known, search_path.as_deref(), args.json))
+            wait(cli::live_check::run_for(
+                &args.config.config,
+                &known,
+                search_path.as_deref(),
+                args.to.as_ref(),
+                args.json,
+            ))
         }
         Command::Check(args) => wait(cli::check::run(&args.config.config, &known, args.json)),
         Command::Leave(args) => wait(cli::leave::run(&args, &known)),
@@ -73,6 +79,8 @@ fn dispatch(command: Command) -> Result<(), Failure> {
         Command::Sample(args) => cli::sample::run(&args),
         Command::Completions(args) => cli::manual::complete(&args),
         Command::Man(args) => cli::manual::write(&args),
+        Command::Host(args) => wait(cli::host::run(&args, &known)),
+        Command::Hook(args) => wait(cli::host::hook(&args, |name| env::var(name).ok())),
         Command::SendLater(args) => wait(cli::send_later::run(&args)),
     }
 }

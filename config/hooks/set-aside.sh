@@ -4,30 +4,8 @@
 #   set-aside.sh keep|move RELEASE FOLDER
 #
 # keep: RELEASE can read the files, so they stay.
-# move: it can't. They replace those in FOLDER/aside, and the store starts empty: its master sends everything.
+# move: it can't. The snapshot is converted if that loses nothing, and all other files go to FOLDER/aside. A server that starts
+# empty gets a full sync.
 #
-# With `move` and without an AOF, the snapshot is converted for RELEASE if nothing is lost by that. The store then starts
-# with its data, and avoids a full sync if its master's backlog reaches back far enough.
-set -eu
-data=$1 release=$2
-cd "$3"
-
-case $data in
-keep) exit 0 ;;
-move) ;;
-*) echo "expected keep or move, got: $data" >&2; exit 1 ;;
-esac
-mkdir -p aside
-for file in dump.rdb appendonly.aof appendonlydir; do
-    [ -e "$file" ] || continue
-    rm -rf "aside/$file"
-    mv "$file" aside/
-    moved=${moved:-}$file
-done
-[ "${moved:-}" = dump.rdb ] || exit 0
-if "${SEGUE:-segue}" convert --loss refuse --to "$release" aside/dump.rdb dump.rdb; then
-    # The store can't read a file of root.
-    [ "$(id -u)" != 0 ] || chown --reference=aside/dump.rdb dump.rdb
-else
-    echo "the snapshot was not converted: the store starts empty"
-fi
+# This hook knows only the default file names. [upgrade.host] gets the real ones from the server.
+exec "${SEGUE:-segue}" hook set-aside "$@"

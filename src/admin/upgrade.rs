@@ -107,16 +107,17 @@ pub(super) async fn run_action(
         let request: UpgradeRequest = parse(body, "an upgrade request")?;
         check_target(&request, &sidecar.status().node.protocol)?;
         let until = Instant::now() + REPORTED_TIME_MAX;
-        let (validated, transaction) = loop {
+        let (validated, options, transaction) = loop {
             require_reports(&*control).await?;
             let validated = validate(&request, &*control)?;
-            match validated.begin(control.now()) {
+            let options = control.options(&request.rules, &validated.topology).await.map(Box::new);
+            match validated.begin_with(options.clone(), control.now()) {
                 Err(RequestError::Rejected(_))
                     if action == UpgradeAction::Start && Instant::now() < until =>
                 {
                     tokio::time::sleep(REPORTED_CHECK_PERIOD).await;
                 }
-                transaction => break (validated, transaction?),
+                transaction => break (validated, options, transaction?),
             }
         };
         return match action {
@@ -133,7 +134,11 @@ pub(super) async fn run_action(
                 if request.force {
                     who += BY_FORCE;
                 }
-                propose(&*control, validated.entry(who, control.now())).await
+                let entry = match (validated.entry(who, control.now()), options) {
+                    (start, Some(options)) => Entry::StartWith { start: Box::new(start), options },
+                    (start, None) => start,
+                };
+                propose(&*control, entry).await
             }
         };
     }

@@ -1,15 +1,23 @@
 //! The upgrade as the admin API uses it: what this node knows of it, and the way to change it.
 
-use std::{collections::BTreeSet, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::Duration,
+};
 
 use async_trait::async_trait;
+use futures_util::future::join_all;
 use segue_api::upgrade::UpgradeNode;
 use segue_consensus::{ConsensusStatus, ProposeError};
 use segue_core::{PeerName, Release};
-use segue_store::driver::JOIN_REMEDY;
+use segue_store::driver::{ClusterNode, JOIN_REMEDY};
 use segue_upgrade::{
     format,
+    options::Options,
     plan::Command,
+    request::StrategyOverride,
+    roles::TIMERS,
     state::{Entry, EntryResponse, NodeRecord, State},
     steps::Timestamp,
     strategy::UpgradeStrategy,
@@ -49,6 +57,11 @@ pub trait UpgradeControl: Send + Sync + 'static {
     /// # Errors
     /// The nodes are not known here. The text tells an operator the reason.
     fn topology(&self) -> Result<Topology, String>;
+
+    /// Returns the options of an upgrade that is started here on these nodes, or `None` if it has none.
+    async fn options(&self, _rules: &StrategyOverride, _topology: &Topology) -> Option<Options> {
+        None
+    }
 
     /// Brings up to date what is known here of the other nodes. Returns false if that has failed.
     async fn fetch_reports(&self) -> bool {
@@ -128,6 +141,35 @@ impl UpgradeControl for Agent {
         Ok(topology)
     }
 
+    async fn options(&self, rules: &StrategyOverride, topology: &Topology) -> Option<Options> {
+        let config = self.config();
+        let fixed = config.upgrade.as_ref().map(|upgrade| upgrade.fixed_limits).unwrap_or_default();
+        let returns = rules
+            .return_master
+            .unwrap_or(config.upgrade.as_ref().is_some_and(|upgrade| upgrade.return_master));
+        let is_replica = |node: &PeerName| topology.members.contains_key(node) && !topology.is_master(node);
+        let reports = self.idle_reports().into_iter().filter(|it| it.is_fresh && !topology.has_shards());
+        let follows: BTreeMap<_, _> = reports.filter_map(|it| Some((it.node, it.report.follows?))).collect();
+        // A chain counts only if it leads to the master.
+        let leads_up = |node| {
+            std::iter::successors(Some(node), |it| follows.get(*it))
+                .take(follows.len() + 1)
+                .any(|it| topology.is_master(it))
+        };
+        let chained =
+            follows.iter().filter(|(node, source)| is_replica(node) && is_replica(source) && leads_up(*node));
+        let cluster = self.driver.as_ref().and_then(|driver| driver.cluster());
+        Some(Options {
+            steps_follow_progress: !fixed.step && rules.step_time_max_ms.is_none(),
+            gates_follow_progress: !fixed.gate && rules.gate_time_max_ms.is_none(),
+            return_to: topology.masters().into_values().flatten().filter(|_| returns).cloned().collect(),
+            empty_masters: cluster.iter().flat_map(|cluster| cluster.empty_masters()).collect(),
+            sources: chained.map(|(node, source)| (node.clone(), source.clone())).collect(),
+            absences_ms: self.absences_ms(topology).await,
+            ..Options::default()
+        })
+    }
+
     async fn fetch_reports(&self) -> bool {
         self.consensus.fetch_reports(None).await
     }
@@ -151,8 +193,14 @@ impl UpgradeControl for Agent {
         self.environment.modules_to_load(release)
     }
 
-    async fn propose(&self, entry: Entry) -> Result<EntryResponse, ProposeError> {
+    async fn propose(&self, mut entry: Entry) -> Result<EntryResponse, ProposeError> {
         match &entry {
+            Entry::StartWith { start, options } if self.raise_format().await < format::OPTIONS => {
+                if !options.return_to.is_empty() || !options.empty_masters.is_empty() {
+                    return Ok(EntryResponse::Rejected(format::TOO_OLD_FOR_OPTIONS.to_owned()));
+                }
+                entry = (**start).clone();
+            }
             Entry::Start { .. } => {
                 self.raise_format().await;
             }
@@ -173,6 +221,17 @@ impl UpgradeControl for Agent {
 }
 
 impl Agent {
+    /// Estimates each node's absence. A large cluster gets no estimate, because all sidecars store it.
+    async fn absences_ms(&self, topology: &Topology) -> BTreeMap<PeerName, u64> {
+        let Some(upkeep) = self.upkeep().filter(|_| !topology.is_large()) else { return BTreeMap::new() };
+        let estimate = async |(node, store): ClusterNode| {
+            let time = self.clock.timeout(TIMERS.probe, upkeep.restart_time(&store)).await??;
+            Some((node, time.as_millis().try_into().ok()?))
+        };
+        let stores = self.stores().into_iter().filter(|(node, _)| topology.members.contains_key(node));
+        join_all(stores.map(estimate).collect::<Vec<_>>()).await.into_iter().flatten().collect()
+    }
+
     /// Brings the highest format level into force that all members know, and returns the level in force. Called only before
     /// an upgrade starts, or for an entry that needs the level, so that until then an operator can return to the earlier
     /// release of Segue.

@@ -4,6 +4,7 @@ use std::{io, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use segue_api::RefusalStatus;
+pub use segue_base::process::Limit;
 use segue_config::{
     Config, StoreAddress,
     hook::{Hook, Placeholder},
@@ -45,7 +46,7 @@ pub trait Environment: Send + Sync {
         name: &str,
         hook: &Hook,
         value: Placeholders<'_>,
-        time_max: Duration,
+        time_max: Limit<'_>,
     ) -> (Vec<String>, Result<(), Cause>);
 }
 
@@ -119,7 +120,7 @@ impl Environment for Sidecar {
         name: &str,
         hook: &Hook,
         value: Placeholders<'_>,
-        time_max: Duration,
+        time_max: Limit<'_>,
     ) -> (Vec<String>, Result<(), Cause>) {
         hooks::run(name, hook, value, &self.0.config().state.dir, time_max).await
     }

@@ -1,10 +1,12 @@
 //! Claims, runs and reports the actions that are pending for this node, one at a time.
 
 use std::{
+    pin::pin,
     sync::Arc,
     time::{Duration, Instant},
 };
 
+use futures_util::future::select;
 use segue_api::code::Code;
 use segue_store::cause::{Cause, StepError};
 use segue_upgrade::{
@@ -23,7 +25,7 @@ use super::{
 /// Longest pause before another attempt at a failed step, because its cause may take a moment to go away.
 const RETRY_PAUSE: Duration = Duration::from_secs(5);
 /// Shortest time between two entries that tell what an action waits for, because each is stored by all sidecars.
-const WAITS_PERIOD: Duration = Duration::from_secs(5);
+pub(super) const WAITS_PERIOD: Duration = Duration::from_secs(5);
 /// Pause after an action, because the local copy of the state may lag behind its result.
 const STATE_LAG: Duration = Duration::from_millis(50);
 
@@ -32,7 +34,7 @@ pub async fn run(agent: Arc<Agent>) {
     loop {
         let state = states.borrow_and_update().clone();
         if let Some(action) = agent.pending(&state) {
-            agent.execute(action).await;
+            select(pin!(agent.execute(action.clone())), pin!(agent.watch_progress(&action))).await;
             agent.clock.sleep(STATE_LAG).await;
         } else if let Some(Err(_)) = agent.clock.timeout(PERIOD, states.changed()).await {
             return;
@@ -49,7 +51,7 @@ impl Agent {
     /// Returns whether an action is still to be done, as far as is known here.
     fn is_pending(&self, action: &Action) -> bool {
         let has_action = |running: &Transaction| running.unfinished().any(|pending| pending.id == action.id);
-        action.deadline > self.now() && self.state().running().is_some_and(has_action)
+        self.deadline(action) > self.now() && self.state().running().is_some_and(has_action)
     }
 
     /// Tries an action until it is done, has failed, or is no longer pending.
@@ -75,19 +77,21 @@ impl Agent {
         let mut reported: Option<(String, Instant)> = None;
         loop {
             // Only the deadline interrupts a try, so that a running hook is not killed for less.
-            let Some(left) = self.time_left(&action) else { return };
+            if self.time_left(&action).is_none() {
+                return;
+            }
             let reserve = self.time_to_return(&action) / 2;
-            let (outcome, code) =
-                match self.clock.timeout(left.saturating_sub(reserve), self.try_step(&mut run)).await {
-                    Some(tried) => tried,
-                    None if !reserve.is_zero() => {
-                        (Outcome::Failed("the store did not answer in time".to_owned()), None)
-                    }
-                    None => {
-                        tracing::warn!(action = %action.id, step, "upgrade step interrupted at its deadline");
-                        return;
-                    }
-                };
+            let (outcome, code) = match self.before_deadline(&action, reserve, self.try_step(&mut run)).await
+            {
+                Some(tried) => tried,
+                None if !reserve.is_zero() => {
+                    (Outcome::Failed("the store did not answer in time".to_owned()), None)
+                }
+                None => {
+                    tracing::warn!(action = %action.id, step, "upgrade step interrupted at its deadline");
+                    return;
+                }
+            };
             // All sidecars keep the output of a hook, which may repeat a password.
             let config = self.config();
             let output: Vec<_> = run.output.drain(..).map(|line| config.hide_secrets(&line)).collect();
@@ -195,7 +199,7 @@ impl Agent {
     async fn do_step(&self, context: &StepContext, run: &mut StepRun<'_>) -> Result<(), StepError> {
         match run.action.step {
             Step::Preflight => self.preflight(context, run).await,
-            Step::GateBefore | Step::GateAfter => self.check_gate(context, run.action.step).await,
+            Step::GateBefore | Step::GateAfter => self.check_gate(context, run).await,
             Step::MoveMaster => self.move_master(context, run).await,
             Step::Stop => self.stop_store(context, run).await,
             Step::SetAside => self.set_aside(context, run).await,
@@ -203,7 +207,7 @@ impl Agent {
             Step::Start => self.start_store(context, run).await,
             Step::CatchUp => self.catch_up(context, run).await,
             Step::Notify => self.confirm_release(context, run).await,
-            Step::Finalize => self.finalize(context).await,
+            Step::Finalize => self.finalize(context, run).await,
         }
     }
 }

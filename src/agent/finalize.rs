@@ -12,7 +12,10 @@ use segue_core::PeerName;
 use segue_relay::ReplicationStatus;
 use segue_store::cause::StepError;
 
-use super::{Agent, steps::StepContext};
+use super::{
+    Agent,
+    steps::{StepContext, StepRun},
+};
 
 /// Time without a link here after which a replica is not expected back. A store notices the end of its link sooner, and tries
 /// again every second.
@@ -35,7 +38,11 @@ impl Reconnect {
 }
 
 impl Agent {
-    pub(super) async fn finalize(&self, context: &StepContext) -> Result<(), StepError> {
+    pub(super) async fn finalize(
+        &self,
+        context: &StepContext,
+        run: &mut StepRun<'_>,
+    ) -> Result<(), StepError> {
         self.environment.unpin(format!("upgrade transaction {}", context.transaction.id)).await;
         let strategy = &context.transaction.strategy;
         let replication = self.environment.replication_status();
@@ -62,6 +69,8 @@ impl Agent {
             reconnecting.insert(replica, Reconnect { told_at: self.clock.now(), absent_since: None });
         }
         if reconnecting.is_empty() {
+            // There is no way back from here, so a failure must not hold the others up. It is retried in the background.
+            run.output.extend(self.persist_role(&context.transaction, true).await.err());
             return Ok(());
         }
         let names: Vec<_> =

@@ -36,12 +36,14 @@ impl Agent {
         let status = status.filter(|status| status.is_master && !transaction.is_held(master));
         let status = status.ok_or_else(|| StepError::NotYet(Cause::NodeSilent(master.clone())))?;
         // The other replicas of the shard that stay up during this batch, whether or not they are in sync.
-        let stays = |name: &PeerName| !topology.is_master(name) && !transaction.is_changing(name);
+        let is_direct = |name: &PeerName| transaction.upstream_of(name) == Some(master);
+        let stays =
+            |name: &PeerName| !topology.is_master(name) && !transaction.is_changing(name) && is_direct(name);
         let shard = topology.members.iter().filter(|(_, it)| it.shard == topology.shard_of(&self.node));
         let staying = shard.filter(|(name, member)| member.reachable && stays(name)).count();
         let Some(followers) = status.followers.filter(|_| staying > 0) else { return Ok(()) };
         // The master's count doesn't distinguish this server from the others, so it is expected too.
-        let expected = staying + 1;
+        let expected = staying + usize::from(is_direct(&self.node));
         if followers >= expected {
             return Ok(());
         }
@@ -49,7 +51,9 @@ impl Agent {
         if self.time_waited(run.action, context) < WAIT_MAX.min(transaction.strategy.step_time_max / 4) {
             return Err(StepError::not_yet(why));
         }
-        run.output.push(format!("stopping the server although {why}"));
+        let line = format!("stopping the server although {why}");
+        run.output.retain(|earlier| *earlier != line);
+        run.output.push(line);
         Ok(())
     }
 }

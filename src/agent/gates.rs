@@ -12,7 +12,10 @@ use segue_store::{
 };
 use segue_upgrade::{steps::Step, topology::Topology, transaction::Transaction};
 
-use super::{Agent, steps::StepContext};
+use super::{
+    Agent,
+    steps::{StepContext, StepRun},
+};
 
 #[doc(hidden)]
 #[allow(deprecated)]
@@ -24,8 +27,12 @@ const REFUSAL_AGE_MAX: Duration = Duration::from_secs(10);
 
 impl Agent {
     /// Checks a gate's conditions, the cheapest ones first.
-    pub(super) async fn check_gate(&self, context: &StepContext, gate: Step) -> Result<(), StepError> {
-        let StepContext { driver, upgrade, transaction } = context;
+    pub(super) async fn check_gate(
+        &self,
+        context: &StepContext,
+        run: &mut StepRun<'_>,
+    ) -> Result<(), StepError> {
+        let (StepContext { driver, upgrade, transaction }, gate) = (context, run.action.step);
         let consensus = self.consensus.status().borrow().clone();
         let refused = self.environment.refused_peers(REFUSAL_AGE_MAX);
         pass(cluster_obstacle(transaction, &consensus, upgrade.losses_max, &refused))?;
@@ -38,11 +45,13 @@ impl Agent {
         let is_master = master == Some(&self.node);
         let own = driver.status().await?;
         pass(store_obstacle(&own, is_master))?;
+        if gate == Step::GateAfter {
+            let lost = self.restore_settings(context, run).await?;
+            pass((!lost.is_empty()).then_some(Cause::SettingsLost(lost)))?;
+            self.check_rights(context).await?;
+        }
         if is_master {
             return Ok(());
-        }
-        if gate == Step::GateAfter {
-            self.check_rights(context).await?;
         }
         self.check_lag(context, &own).await?;
         if let Some(master) = master.and_then(|master| self.store_of(master))

@@ -8,7 +8,9 @@
 //! | `steps` | steps that run a hook, and those that wait until the store is in sync |
 //! | [`preflight`], [`gates`], `switchover`, `finalize` | the other steps |
 //! | `start_check` | checks that a release would start, before the store is stopped for it |
-//! | `old_store` | remembers the old store's files and the rights of its users |
+//! | `old_store` | remembers the old store's version, files, settings and users, and compares them after its restart |
+//! | `progress` | reports saves, loads and syncs, so that deadlines follow them |
+//! | [`upkeep`] | sizes the replication backlog, and writes the server's role to its files |
 //! | `switchover_record` | remembers the successor of an unfenced switchover |
 //! | `report` | polls the store, reports to the leader, and registers changes |
 //! | `problems` | what the sidecars report to each other for `segue upgrade explain` |
@@ -43,9 +45,9 @@ mod managers;
 mod master_moved;
 pub mod metrics;
 mod old_store;
-
 pub mod preflight;
 mod problems;
+mod progress;
 pub mod rehearsal;
 mod report;
 mod roles;
@@ -55,6 +57,7 @@ mod steps;
 mod switchover;
 mod switchover_record;
 mod translation;
+pub mod upkeep;
 
 use std::{
     ffi::OsString,
@@ -71,7 +74,7 @@ use segue_base::log_throttle::LogThrottle;
 use segue_config::{Config, StoreAddress};
 use segue_consensus::{Consensus, ProposeError};
 use segue_core::{PeerName, Release};
-use segue_store::{control::Store, driver::StoreStatus};
+use segue_store::{control::Store, driver::StoreStatus, upkeep::Activity};
 use segue_upgrade::{
     roles::{TIMERS, View},
     state::{Entry, EntryResponse, State},
@@ -138,6 +141,8 @@ pub struct Agent {
     hook_ended_at: SyncMutex<Option<Instant>>,
     /// True if this node's store was found to be a master beside the agreed one since its start hook ran.
     was_second_master: AtomicBool,
+    /// The latest activity that `[upgrade.host]` has reported.
+    host_activity: SyncMutex<Option<Activity>>,
     recent: RecentChanges,
     upgrade_clock: UpgradeClock,
     new_master: NewMasterRecord,
@@ -169,6 +174,7 @@ impl Agent {
             is_current: AtomicBool::new(false),
             hook_ended_at: SyncMutex::default(),
             was_second_master: AtomicBool::new(false),
+            host_activity: SyncMutex::default(),
             recent: RecentChanges::default(),
             upgrade_clock: UpgradeClock::default(),
             new_master: NewMasterRecord::open(&config.state.dir),
@@ -204,6 +210,7 @@ impl Agent {
             Box::pin(leader::run(self.clone())),
             Box::pin(master_moved::run(self.clone())),
             Box::pin(executor::run(self.clone())),
+            Box::pin(upkeep::run(self.clone())),
             Box::pin(async move { applying.environment.apply_agreed(&applying).await }),
             Box::pin(async move {
                 if let Some(driver) = &watching.driver {
@@ -229,7 +236,7 @@ impl Agent {
 
     /// Returns the time until an action's deadline, or `None` once it has passed.
     fn time_left(&self, action: &Action) -> Option<Duration> {
-        let left_ms = action.deadline.0.checked_sub(self.now().0)?;
+        let left_ms = self.deadline(action).0.checked_sub(self.now().0)?;
         (left_ms > 0).then(|| Duration::from_millis(left_ms))
     }
 

@@ -169,7 +169,8 @@ impl Agent {
             _ => config.own_value(placeholder),
         };
         let value = |placeholder| value(placeholder).unwrap_or_default();
-        let (output, ended) = self.environment.run_hook("master-moved", hook, &value, hooks.time_max).await;
+        let (output, ended) =
+            self.environment.run_hook("master-moved", hook, &value, &|| hooks.time_max).await;
         let output = config.hide_secrets(&output.join("\n"));
         let failure = ended.as_ref().err().map(|cause| config.hide_secrets(&cause.to_string()));
         match &failure {

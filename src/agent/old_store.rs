@@ -1,9 +1,15 @@
-//! Remembers what belonged to the store before its node was upgraded: its configuration files, and the rights of its users.
+//! Remembers what belonged to the store before its node was upgraded: its version, files, settings and users. The record has
+//! passwords, and is deleted when the upgrade is over.
 
 use std::path::{Path, PathBuf};
 
+use futures_util::future::OptionFuture;
 use segue_base::atomic_file;
-use segue_store::cause::{Cause, StepError};
+use segue_store::{
+    cause::{Cause, StepError},
+    driver::StoreStatus,
+    upkeep::{Restored, Settings},
+};
 use serde::{Deserialize, Serialize};
 
 use super::{
@@ -20,6 +26,12 @@ pub struct OldStore {
     pub files: Vec<PathBuf>,
     /// See [`Setup::rights`](segue_store::control::Setup::rights).
     rights: Vec<String>,
+    /// The version as the store wrote it. Absent in the records of earlier releases.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub version: Option<String>,
+    /// The settings at the store's last stop, and those of the old release that the new one lacks.
+    #[serde(default, skip_serializing_if = "Settings::is_empty")]
+    settings: Settings,
 }
 
 impl OldStore {
@@ -30,29 +42,88 @@ impl OldStore {
         let read = atomic_file::read_json_or_log(&state_dir.join(FILE), advice);
         read.filter(|old: &Self| old.transaction == transaction)
     }
+
+    /// Deletes the record, unless the next transaction has replaced it.
+    pub fn remove(state_dir: &Path, transaction: u64) {
+        if Self::read(state_dir, transaction).is_some()
+            && let Err(error) = atomic_file::remove(&state_dir.join(FILE))
+        {
+            tracing::warn!(%error, file = FILE, "cannot delete the record of the last upgrade");
+        }
+    }
 }
 
 impl Agent {
     /// Records what belongs to this node's store, which still runs the old release. What can't be recorded is not compared
     /// later, which the journal tells.
-    pub(super) async fn record_old_store(&self, context: &StepContext, run: &mut StepRun<'_>) {
+    pub(super) async fn record_old_store(
+        &self,
+        context: &StepContext,
+        own: &StoreStatus,
+        run: &mut StepRun<'_>,
+    ) {
         let files = context.driver.setup().settings_files().await.unwrap_or_default();
         let rights = context.driver.setup().rights().await.unwrap_or_else(|error| {
             run.output.push(format!("the rights of the store's users are not compared: {error}"));
             Vec::new()
         });
-        let old = OldStore { transaction: context.transaction.id, files, rights };
+        let (transaction, version) = (context.transaction.id, Some(own.version.clone()));
+        self.record_settings(
+            OldStore { transaction, files, rights, version, settings: Settings::new() },
+            run,
+        )
+        .await;
+    }
+
+    /// Adds the store's present settings to a record, and saves that.
+    pub(super) async fn record_settings(&self, mut old: OldStore, run: &mut StepRun<'_>) {
+        match OptionFuture::from(self.upkeep().map(|upkeep| upkeep.settings())).await.transpose() {
+            Ok(settings) => old.settings.extend(settings.into_iter().flatten()),
+            Err(error) => run.output.push(format!("the server's settings are not compared: {error}")),
+        }
         let dir = self.config().state.dir.clone();
         if let Err(error) = atomic_file::write_json(&dir, &dir.join(FILE), &old) {
-            run.output.push(format!("the rights of the store's users are not compared: {FILE}: {error}"));
+            run.output.push(format!("the server's settings and users are not compared: {FILE}: {error}"));
         }
+    }
+
+    pub(super) fn old_store(&self, context: &StepContext) -> Option<OldStore> {
+        OldStore::read(&self.config().state.dir, context.transaction.id)
+    }
+
+    /// Restores the settings that the restart has changed, and returns the names of those that it can't.
+    pub(super) async fn restore_settings(
+        &self,
+        context: &StepContext,
+        run: &mut StepRun<'_>,
+    ) -> Result<Vec<String>, StepError> {
+        let Some((upkeep, old)) = self.upkeep().and_then(|upkeep| Some((upkeep, self.old_store(context)?)))
+        else {
+            return Ok(Vec::new());
+        };
+        let Restored { restored, lost } =
+            upkeep.restore(&old.settings, &context.upgrade.ignore_settings).await?;
+        if !restored.is_empty() {
+            let names = restored.join(", ");
+            run.output.push(format!(
+                "restored {names}, which the restart had changed; add these to the server's config file"
+            ));
+        }
+        Ok(lost)
+    }
+
+    /// Returns the last lines of the server's log as the end of a sentence, if the sidecar may read them.
+    pub(super) fn log_tail(&self, context: &StepContext) -> String {
+        let tail = self.upkeep().and_then(|upkeep| upkeep.log_tail(&self.old_store(context)?.settings));
+        tail.map(|tail| format!("; its log ends with: {tail}")).unwrap_or_default()
     }
 
     /// Checks that the users of the upgraded store have all rights that they had before.
     pub(super) async fn check_rights(&self, context: &StepContext) -> Result<(), StepError> {
-        let Some(old) = OldStore::read(&self.config().state.dir, context.transaction.id) else {
-            return Ok(());
-        };
+        let Some(mut old) = self.old_store(context) else { return Ok(()) };
+        old.rights.retain(|line| {
+            !context.upgrade.ignore_settings.iter().any(|user| line.starts_with(&format!("{user} ")))
+        });
         if old.rights.is_empty() {
             return Ok(());
         }

@@ -2,15 +2,17 @@
 
 use segue_api::code::Code;
 use segue_config::{Config, ReleaseSetting, intercept::InterceptMode};
-use segue_core::PeerName;
+use segue_core::{PeerName, Release};
 use segue_store::{
     cause::{Cause, StepError},
     control::Store,
+    upkeep::{Readiness, Roles, Source},
 };
 use segue_upgrade::{
     format,
     state::Entry,
     steps::{Generation, Step},
+    topology::SMALL_NODES_MAX,
     transaction::{SavedSnapshot, Transaction},
 };
 
@@ -93,6 +95,8 @@ impl Agent {
         if own.is_master != (*master == self.node) {
             return failed(Cause::RoleChanged { is_master: own.is_master });
         }
+        self.check_readiness(context, master, run).await?;
+        self.record_old_store(context, &own, run).await;
         self.check_both_start(context, run).await?;
         if let Some(hook) = &context.upgrade.hooks.save_snapshot
             && saves_snapshot(&context.transaction, &self.node)
@@ -101,6 +105,32 @@ impl Agent {
             self.tell_snapshot(run).await;
         }
         Ok(())
+    }
+
+    /// Checks that this node's store can take each role that the upgrade may give it.
+    async fn check_readiness(
+        &self,
+        context: &StepContext,
+        master: &PeerName,
+        run: &mut StepRun<'_>,
+    ) -> Result<(), StepError> {
+        let (Some(upkeep), config, transaction) = (self.upkeep(), self.config(), &context.transaction) else {
+            return Ok(());
+        };
+        let topology = &transaction.topology;
+        let shard =
+            topology.members.keys().filter(|node| topology.shard_of(node) == topology.shard_of(&self.node));
+        let may_lead = !transaction.keeps_role(master) && transaction.source_of(&self.node).is_none();
+        let sources = shard.filter(|node| !transaction.keeps_role(master) || *node == master);
+        let roles = roles(&config, sources, Some(master).filter(|_| may_lead), Some(&transaction.to), true);
+        let Readiness { notes, obstacles } = upkeep.readiness(&roles).await?;
+        run.output.extend(notes);
+        let problems: Vec<_> = obstacles.iter().map(|it| format!("{}; {}", it.problem, it.remedy)).collect();
+        if problems.is_empty() {
+            Ok(())
+        } else {
+            Err(StepError::Failed(Cause::Family(Code::RoleUnfit, problems.join("; "))))
+        }
     }
 
     /// Checks that this node's store could follow every other node, because each may become master.
@@ -127,6 +157,28 @@ impl Agent {
             let snapshot = SavedSnapshot { node: self.node.clone(), place: place.clone() };
             let _logged = self.propose(Entry::Saved { at: self.now(), snapshot }).await;
         }
+    }
+}
+
+/// Returns the roles of a node that may replicate from these nodes and replace a master. Of many nodes, the first ones stand for all.
+pub fn roles<'a>(
+    config: &'a Config,
+    nodes: impl Iterator<Item = &'a PeerName>,
+    replaces: Option<&'a PeerName>,
+    to: Option<&'a Release>,
+    may_fix: bool,
+) -> Roles<'a> {
+    let source = |node: &PeerName| {
+        Some(Source { node: node.clone(), store: config.peer(node)?.store.clone(), dial: config.dial(node)? })
+    };
+    let nodes = replaces.into_iter().chain(nodes.filter(|node| Some(*node) != replaces));
+    let ignored = config.upgrade.as_ref().map_or(&[][..], |upgrade| &upgrade.ignore_settings);
+    Roles {
+        peers: nodes.filter_map(source).take(SMALL_NODES_MAX).collect(),
+        replaces: replaces.cloned(),
+        to,
+        ignored,
+        may_fix,
     }
 }
 

@@ -4,7 +4,7 @@
 //! lease. A sidecar that acts later either has closed this one's session, or makes the confirmation fail.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     sync::{Arc, atomic::Ordering::Relaxed},
     time::Duration,
 };
@@ -102,7 +102,8 @@ impl RoleLoop<'_> {
         let (&Self { agent, driver, .. }, transaction) = (self, &before.transaction);
         let Some(dial) = agent.dial(master) else { return Ok(()) };
         let mut session = OptionFuture::from(driver.fencing().map(|it| it.open(None))).await.transpose()?;
-        let view = agent.observe(driver, Some(master).filter(|_| !before.is_complete)).await?;
+        let view =
+            agent.observe(driver, transaction.topology.master().filter(|_| !before.is_complete)).await?;
         require(roles::still_holds(&view, &self.memory, &Action::Follow(master.clone())))?;
         agent.confirm(transaction).await?;
         agent.check_lease(view.at)?;
@@ -147,6 +148,8 @@ impl RoleLoop<'_> {
         }
         agent.check_lease(view.at)?;
         session.release().await?;
+        // `Outage` misses the time in which the mesh had no leader, and the polls during this promotion.
+        let pause = before.serving().next().is_none().then(|| self.memory.lasted(agent.clock.uptime()));
         tracing::warn!(master = &**master, "this sidecar has made a server the master");
         agent.role_report.lock().has_ended_ring = transaction.phase.is_over() && *master == agent.node;
         agent.check_lease(view.at)?;
@@ -154,6 +157,7 @@ impl RoleLoop<'_> {
         if transaction.is_held(master) {
             agent.change_role(transaction, 1, RoleChange::Release(master.clone())).await?;
         }
+        OptionFuture::from(pause.map(|pause| agent.tell_pause(pause))).await;
         announced
     }
 
@@ -221,7 +225,18 @@ impl Agent {
         let verdict = OptionFuture::from(driver.fencing().map(|fencing| fencing.verdict(TIMERS.probe)));
         let (servers, verdict) = join(join_all(nodes.into_iter().map(&query)), verdict).await;
         let answers = (servers.into_iter().flatten().collect(), verdict.unwrap_or_else(|| heard(driver)));
-        self.view(&state, at, answers, only.is_none()).ok_or_else(outdated)
+        let mut view = self.view(&state, at, answers, only.is_none()).ok_or_else(outdated)?;
+        // Only an election among different histories needs to know how they are related.
+        let histories: BTreeSet<_> = view.servers.values().flatten().map(|it| &it.history).collect();
+        if histories.len() > 1 && view.serving().next().is_none() {
+            let ask = async |(node, server): (&PeerName, &mut Option<Server>)| {
+                let (Some(server), store) = (server, self.store_of(node)) else { return };
+                server.branch_offset =
+                    self.clock.timeout(TIMERS.probe, driver.branch_offset(store.as_ref())).await.flatten();
+            };
+            join_all(view.servers.iter_mut().map(&ask)).await;
+        }
+        Ok(view)
     }
 
     /// Translates addresses into nodes. `state` and `at` are from before the queries. Returns `None` before the first upgrade.
@@ -241,6 +256,7 @@ impl Agent {
             follows: sources.get(node).cloned().flatten(),
             history: status.replication_id.clone(),
             offset: status.position().rank(),
+            branch_offset: None,
             run: status.run_id.clone(),
         };
         let manager = verdict.as_ref().map(|&Verdict { ref master, ref run_id, is_own, epoch, is_busy }| {
@@ -250,7 +266,7 @@ impl Agent {
             Manager { master: node.or_else(|| node_at(&config, master.as_ref()?)), epoch, is_busy }
         });
         let servers = answers.iter().map(|(node, it)| (node.clone(), it.as_ref().map(|it| server(node, it))));
-        let dial = transaction.topology.master().and_then(|master| config.dial(master));
+        let dial = transaction.upstream_of(&self.node).and_then(|source| config.dial(source));
         let routes = [dial, verdict.and_then(|verdict| verdict.master)];
         Some(View {
             node: self.node.clone(),

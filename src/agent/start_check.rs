@@ -3,7 +3,10 @@
 //! The hook `check_start` tries it. Without that hook, the sidecar looks for options that the old release doesn't know in the
 //! files that the store names: a newer server adds them when it rewrites its config, which a manager requests at each failover.
 
+use futures_util::future::OptionFuture;
+use segue_api::code::Code;
 use segue_core::Release;
+use segue_hosts::helper::Task;
 use segue_store::{
     cause::{Cause, StepError},
     config_file,
@@ -12,7 +15,7 @@ use segue_store::{
 use segue_upgrade::steps::Generation;
 
 use super::{
-    Agent, is_release,
+    Agent,
     old_store::OldStore,
     steps::{StepContext, StepRun, release_of},
 };
@@ -24,6 +27,9 @@ impl Agent {
         context: &StepContext,
         run: &mut StepRun<'_>,
     ) -> Result<(), StepError> {
+        if context.upgrade.host.is_some() {
+            self.try_on_host(Task::Check, Generation::New, context, run).await?;
+        }
         if context.upgrade.hooks.check_start.is_none() {
             // The old release runs with these files, so an objection may be about a change that is meant for the new one.
             let checked = self.check_files(context, &context.transaction.from, run).await;
@@ -44,19 +50,25 @@ impl Agent {
         own: &StoreStatus,
         run: &mut StepRun<'_>,
     ) -> Result<(), StepError> {
-        let old = &context.transaction.from;
-        let runs_old = self.release_of(own).is_some_and(|release| is_release(&release, old));
-        match self.target_generation(&context.transaction) {
-            Generation::New if runs_old => {
-                self.record_old_store(context, run).await;
-                Ok(())
-            }
-            Generation::Old if !runs_old => match context.upgrade.hooks.check_start {
-                Some(_) => self.run_start_check(context, Generation::Old, run).await,
-                None => self.check_files(context, old, run).await,
-            },
-            _ => Ok(()),
+        let (old, generation) = (&context.transaction.from, self.target_generation(&context.transaction));
+        let runs_old = self.check_release(context, own, Generation::Old).is_ok();
+        OptionFuture::from(self.upkeep().map(|upkeep| upkeep.release_backlog())).await.transpose()?;
+        match (generation, &context.upgrade.hooks.check_start) {
+            (Generation::New, _) if runs_old => self.record_old_store(context, own, run).await,
+            (Generation::Old, Some(_)) if !runs_old => self.run_start_check(context, generation, run).await?,
+            (Generation::Old, None) if !runs_old => self.check_files(context, old, run).await?,
+            _ => return Ok(()),
         }
+        // A server that is taken back after a failed start may never have got its settings.
+        let has_served =
+            context.transaction.nodes.get(&self.node).is_some_and(|node| node.generation == Generation::New);
+        if let Some(before) = self.old_store(context).filter(|_| has_served) {
+            self.record_settings(before, run).await;
+        }
+        if context.upgrade.host.is_some() && (generation == Generation::New || has_served) {
+            self.try_on_host(Task::Prepare, generation, context, run).await?;
+        }
+        Ok(())
     }
 
     async fn run_start_check(
@@ -65,11 +77,29 @@ impl Agent {
         generation: Generation,
         run: &mut StepRun<'_>,
     ) -> Result<(), StepError> {
-        let Some(hook) = &context.upgrade.hooks.check_start else { return Ok(()) };
+        let Some(hook) = context.upgrade.hooks.check_start.as_ref().filter(|hook| !hook.is_built_in()) else {
+            return Ok(());
+        };
         let checked = self.run_hook_for(generation, hook, context, run).await;
         checked.map_err(|error| match error {
             StepError::Failed(why) => self.would_not_start(release_of(&context.transaction, generation), why),
             waits => waits,
+        })
+    }
+
+    /// Has `[upgrade.host]` prove that a release would start.
+    async fn try_on_host(
+        &self,
+        task: Task,
+        generation: Generation,
+        context: &StepContext,
+        run: &mut StepRun<'_>,
+    ) -> Result<(), StepError> {
+        self.run_task(task, generation, context, run).await.map_err(|error| match error {
+            StepError::Failed(Cause::Family(_, why)) => {
+                StepError::Failed(Cause::Family(Code::ConfigCheck, why))
+            }
+            other => other,
         })
     }
 
@@ -88,7 +118,7 @@ impl Agent {
         release: &Release,
         run: &mut StepRun<'_>,
     ) -> Result<(), StepError> {
-        let before = OldStore::read(&self.config().state.dir, context.transaction.id);
+        let before = self.old_store(context);
         let files = context.driver.setup().settings_files().await?;
         let has_own_file =
             |before: &OldStore| !before.files.is_empty() && before.files.first() != files.first();

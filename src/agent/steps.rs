@@ -9,19 +9,21 @@ use std::{
 };
 
 use segue_api::code::Code;
+use segue_base::process::{self, Fault};
 use segue_config::{
     StoreAddress, Upgrade,
     hook::{Hook, Placeholder},
 };
 use segue_core::{Protocol, Release};
+use segue_hosts::helper::{Event, Request, Task};
 use segue_store::{
-    cause::{Cause, StepError},
+    cause::{Cause, DriverError, StepError},
     control::{DataPlan, Store},
     driver::StoreStatus,
     position::Progress,
 };
 use segue_upgrade::{
-    steps::{Action, Generation},
+    steps::{Action, Generation, Step},
     transaction::Transaction,
 };
 
@@ -45,6 +47,10 @@ pub struct StepRun<'a> {
     hook_done: bool,
     /// True once [`Agent::prepare_stop`] has succeeded.
     stop_prepared: bool,
+    /// The run of the store that is being stopped.
+    stopped_run: Option<String>,
+    /// True once the restarted store has got its settings back.
+    has_settings: bool,
     /// Number of polls in a row that the store didn't answer.
     failed_polls: u32,
 
@@ -59,6 +65,8 @@ impl<'a> StepRun<'a> {
             output: Vec::new(),
             hook_done: false,
             stop_prepared: false,
+            stopped_run: None,
+            has_settings: false,
             failed_polls: 0,
 
             vain_pauses: 0,
@@ -83,8 +91,10 @@ impl Agent {
         if !run.stop_prepared
             && let Ok(own) = context.driver.status().await
         {
+            // Preparing restores the size of the backlog, which empties it before 7.0. Nobody may depend on it then.
+            self.await_followers(context, run).await?;
             self.prepare_stop(context, &own, run).await?;
-            run.stop_prepared = true;
+            (run.stop_prepared, run.stopped_run) = (true, own.run_id);
         }
         if !run.hook_done && context.transaction.topology.is_master(&self.node) && !self.keeps_role(context) {
             return Err(StepError::Failed(Cause::StillMaster(self.node.clone())));
@@ -107,6 +117,16 @@ impl Agent {
                     return Err(StepError::NotYet(Cause::Family(Code::GateManager, why)));
                 }
                 self.check_shards(context, run.action.step).await?;
+                if self.keeps_role(context)
+                    && context.driver.cluster().is_some_and(|cluster| {
+                        context.transaction.topology.has_shards()
+                            && !cluster.empty_masters().contains(&self.node)
+                    })
+                {
+                    return Err(StepError::failed(
+                        "this master has got slots since the upgrade began: move them away again",
+                    ));
+                }
                 self.await_master_moved(context, run).await?;
                 // The roles are checked last, because the hook must not run on outdated ones.
                 let observed_at = self.clock.uptime();
@@ -121,6 +141,9 @@ impl Agent {
         }
         self.run_once(&context.upgrade.hooks.stop, context, run).await?;
         match context.driver.status().await {
+            Ok(own) if run.stopped_run.is_some() && own.run_id != run.stopped_run => {
+                Err(StepError::Failed(Cause::RunsAgain(self.node.clone())))
+            }
             Ok(_) => Err(StepError::NotYet(Cause::StillRuns)),
             Err(_) => Ok(()),
         }
@@ -149,7 +172,12 @@ impl Agent {
                 && !self.keeps_role(context)
                 && context.driver.status().await.is_ok();
         }
-        self.run_once(&context.upgrade.hooks.start, context, run).await?;
+        self.run_once(&context.upgrade.hooks.start, context, run).await.map_err(|error| match error {
+            StepError::Failed(Cause::Hook { fault, why }) => {
+                StepError::Failed(Cause::Hook { fault, why: why + &self.log_tail(context) })
+            }
+            other => other,
+        })?;
         let own = self.check_started(context, run).await?;
         self.check_replica(context, &own).await?;
         let generation = self.target_generation(&context.transaction);
@@ -184,6 +212,12 @@ impl Agent {
         run: &mut StepRun<'_>,
     ) -> Result<(), StepError> {
         let own = self.check_started(context, run).await?;
+        // The link may need a setting that was lost, such as the master's password.
+        if !run.has_settings && !own.loading && run.action.step == Step::CatchUp {
+            let lost = self.restore_settings(context, run).await?;
+            run.output.extend((!lost.is_empty()).then(|| Cause::SettingsLost(lost).to_string()));
+            run.has_settings = true;
+        }
         if let Some(master) = context.transaction.topology.master_of(&self.node)
             && *master == self.node
         {
@@ -199,7 +233,7 @@ impl Agent {
         if own.loading {
             return Err(StepError::NotYet(Cause::Loading));
         }
-        let dial = context.transaction.topology.master_of(&self.node).and_then(|master| self.dial(master));
+        let dial = context.transaction.upstream_of(&self.node).and_then(|source| self.dial(source));
         let is_direct =
             context.transaction.topology.has_shards() || own.follows.is_none() || own.follows == dial;
         if own.is_master || !own.link_up || !is_direct && context.driver.managers().known().is_empty() {
@@ -269,20 +303,36 @@ impl Agent {
         Ok(())
     }
 
-    fn check_release(
+    pub(super) fn check_release(
         &self,
         context: &StepContext,
         own: &StoreStatus,
         generation: Generation,
     ) -> Result<(), StepError> {
-        let expected = release_of(&context.transaction, generation);
+        let expected = self.exact_release(context, generation);
+        let exact: Option<Release> = format!("{}-{}", own.store, own.version).parse().ok();
+        let is_other_patch = exact
+            .as_ref()
+            .and_then(Release::patch)
+            .zip(expected.patch())
+            .is_some_and(|(own, wanted)| own != wanted);
         match self.release_of(own) {
-            Some(found) if is_release(&found, expected) => Ok(()),
+            Some(found) if is_release(&found, &expected) && !is_other_patch => Ok(()),
             found => {
+                let found = exact.filter(|_| is_other_patch).or(found);
                 let found = found.map_or_else(|| format!("{} {}", own.store, own.version), |r| r.to_string());
-                Err(StepError::Failed(Cause::NotInstalledRelease { found, expected: expected.clone() }))
+                Err(StepError::Failed(Cause::NotInstalledRelease { found, expected }))
             }
         }
+    }
+
+    /// Returns a generation's release. If the upgrade stays within one, the old release has the patch that this node ran.
+    fn exact_release(&self, context: &StepContext, generation: Generation) -> Release {
+        let Transaction { from, to, .. } = &context.transaction;
+        let is_ambiguous = generation == Generation::Old && from.patch().is_none() && *from == to.short();
+        let ran = is_ambiguous
+            .then(|| format!("{}-{}", from.store(), self.old_store(context)?.version?).parse().ok());
+        ran.flatten().unwrap_or_else(|| release_of(&context.transaction, generation).clone())
     }
 
     /// Returns the status of the store that the start hook started. Runs the hook again if the store doesn't answer for
@@ -303,7 +353,8 @@ impl Agent {
                     run.output.push("the store does not answer: it is started again".to_owned());
                     self.run_hook(&context.upgrade.hooks.start, context, run).await?;
                 }
-                Err(StepError::NotYet(Cause::StoreSilent(error)))
+                let tail = if run.failed_polls > 1 { self.log_tail(context) } else { String::new() };
+                Err(StepError::NotYet(Cause::StoreSilent(DriverError::NotYet(format!("{error}{tail}")))))
             }
         }
     }
@@ -342,7 +393,8 @@ impl Agent {
         context: &StepContext,
         run: &mut StepRun<'_>,
     ) -> Result<(), StepError> {
-        let names_master = hook.names(Placeholder::Master) || hook.names(Placeholder::MasterHost);
+        let names_master =
+            hook.is_built_in() || hook.names(Placeholder::Master) || hook.names(Placeholder::MasterHost);
         if names_master && !self.keeps_role(context) {
             let is_known =
                 context.transaction.topology.master_of(&self.node).is_some_and(|master| *master != self.node);
@@ -363,30 +415,93 @@ impl Agent {
         context: &StepContext,
         run: &mut StepRun<'_>,
     ) -> Result<(), StepError> {
+        if hook.is_built_in() {
+            let task = match run.action.step {
+                Step::Preflight => Task::Snapshot,
+                Step::Stop => Task::Stop,
+                Step::SetAside => Task::SetAside,
+                Step::Install => Task::Install,
+                _ => Task::Start,
+            };
+            return self.run_task(task, generation, context, run).await;
+        }
         let value = |placeholder| self.placeholder_value(placeholder, context, generation);
-
-        let left = self.time_left(run.action).unwrap_or_default();
-        let time_max = context.upgrade.hooks.time_max.min(left.saturating_sub(REPORT_TIME).max(left / 2));
-        let (output, ended) = self.environment.run_hook("hook", hook, &value, time_max).await;
+        let (output, ended) =
+            self.environment.run_hook("hook", hook, &value, &self.hook_limit(context, run.action)).await;
         *self.hook_ended_at.lock() = Some(self.clock.now());
         run.output.extend(output);
         ended.map_err(StepError::Failed)
     }
 
+    /// Has `[upgrade.host]` carry out a task for a node that is on its way to this generation.
+    pub(super) async fn run_task(
+        &self,
+        task: Task,
+        generation: Generation,
+        context: &StepContext,
+        run: &mut StepRun<'_>,
+    ) -> Result<(), StepError> {
+        let StepContext { upgrade, transaction, .. } = context;
+        let Some(host) = &upgrade.host else { return Ok(()) };
+        let request = Request {
+            task,
+            transaction: transaction.id,
+            to: Some(transaction.to.to_string()),
+            is_rollback: generation == Generation::Old,
+            master: transaction
+                .upstream_of(&self.node)
+                .and_then(|source| self.dial(source))
+                .map(|dial| dial.to_string()),
+        };
+        let limit = self.hook_limit(context, run.action);
+        let report = |event| match event {
+            Event::Note(note) => run.output.push(note),
+            Event::Activity(activity) => *self.host_activity.lock() = Some(activity),
+            Event::Done | Event::Failed(_) => {}
+        };
+        let ended = process::within(&limit, request.send(host, report)).await;
+        *self.hook_ended_at.lock() = Some(self.clock.now());
+        match ended {
+            Some(ended) => ended.map_err(|why| StepError::Failed(Cause::Family(Code::HostFailed, why))),
+            None => {
+                let why = format!("it has stalled, or exceeded step_time_max, after {} s", limit().as_secs());
+                Err(StepError::Failed(Cause::Hook { fault: Fault::TimedOut, why }))
+            }
+        }
+    }
+
+    /// Returns the time limit of a hook that begins now. It grows with the action's deadline, unless the operator has fixed it.
+    fn hook_limit<'a>(
+        &'a self,
+        context: &'a StepContext,
+        action: &'a Action,
+    ) -> impl Fn() -> Duration + Sync + 'a {
+        let (left, deadline) = (self.time_left(action).unwrap_or_default(), self.deadline(action));
+        let Upgrade { hooks, fixed_limits, host, .. } = &context.upgrade;
+        // A host is bound only by the step's limit.
+        let own = if host.is_some() && !fixed_limits.hook { Duration::MAX } else { hooks.time_max };
+        move || {
+            let extension = Duration::from_millis(self.deadline(action).0.saturating_sub(deadline.0));
+            let own = if fixed_limits.hook { own } else { own.saturating_add(extension) };
+            own.min(left.saturating_sub(REPORT_TIME).max(left / 2).saturating_add(extension))
+        }
+    }
+
     fn placeholder_value(
         &self,
         placeholder: Placeholder,
-        StepContext { driver, transaction, .. }: &StepContext,
+        context: &StepContext,
         generation: Generation,
     ) -> String {
+        let StepContext { driver, transaction, .. } = context;
         if let Some(value) = self.config().own_value(placeholder) {
             return value;
         }
-        let dial = transaction.topology.master_of(&self.node).and_then(|master| self.dial(master));
+        let dial = transaction.upstream_of(&self.node).and_then(|source| self.dial(source));
         let master = |part: fn(&StoreAddress) -> String| dial.as_ref().map_or_else(String::new, part);
         match placeholder {
-            Placeholder::Release => release_of(transaction, generation).to_string(),
-            Placeholder::From => transaction.from.to_string(),
+            Placeholder::Release => self.exact_release(context, generation).to_string(),
+            Placeholder::From => self.exact_release(context, Generation::Old).to_string(),
             Placeholder::To => transaction.to.to_string(),
             Placeholder::Data => {
                 data_action(&**driver, self.environment.protocol(), transaction, generation).to_owned()
@@ -402,7 +517,7 @@ impl Agent {
     /// Returns whether this node's store is a master that keeps its role while it is upgraded.
     fn keeps_role(&self, context: &StepContext) -> bool {
         let StepContext { transaction, .. } = context;
-        transaction.strategy.master_restart.is_some() && transaction.topology.is_master(&self.node)
+        transaction.keeps_role(&self.node) && transaction.topology.is_master(&self.node)
     }
 
     /// Returns the time since an action that is no gate was requested.

@@ -270,6 +270,9 @@ pub struct PlanStatus {
     /// Master after whose upgrade no rollback is possible, because the old release can't read its data.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub no_return_after: Option<String>,
+    /// Time for which each node is expected to be away, estimated from its data size.
+    #[serde(default, skip_serializing_if = "std::collections::BTreeMap::is_empty")]
+    pub absences_ms: std::collections::BTreeMap<String, u64>,
     pub steps: Vec<PlannedStep>,
 }
 

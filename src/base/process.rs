@@ -85,6 +85,30 @@ pub async fn run_noted_with_fault(
     arguments: &[String],
     time_max: Duration,
 ) -> (CommandResult, Option<Fault>) {
+    run_noted_within(note, program, arguments, &|| time_max).await
+}
+
+/// A time limit that may grow while it runs.
+pub type Limit<'a> = &'a (dyn Fn() -> Duration + Sync);
+
+/// Waits for a task until the limit has passed.
+pub async fn within<T>(limit: Limit<'_>, task: impl Future<Output = T>) -> Option<T> {
+    let (start, mut task) = (tokio::time::Instant::now(), std::pin::pin!(task));
+    loop {
+        let left = limit().checked_sub(start.elapsed()).filter(|left| !left.is_zero())?;
+        if let Ok(done) = timeout(left, &mut task).await {
+            return Some(done);
+        }
+    }
+}
+
+/// Same as [`run_noted_with_fault`], with a limit that may grow.
+pub async fn run_noted_within(
+    note: &Path,
+    program: &str,
+    arguments: &[String],
+    time_max: Limit<'_>,
+) -> (CommandResult, Option<Fault>) {
     end_noted(note).await;
     let result = run_with(program, arguments, time_max, Some(note)).await;
     remove_note(note);
@@ -158,17 +182,23 @@ impl Noted {
 /// Runs a program. If it exceeds `time_max`, or if the returned future is dropped, the program and all that it started
 /// are killed.
 pub async fn run(program: &str, arguments: &[String], time_max: Duration) -> CommandResult {
-    run_with(program, arguments, time_max, None).await.0
+    run_with(program, arguments, &|| time_max, None).await.0
 }
 
 async fn run_with(
     program: &str,
     arguments: &[String],
-    time_max: Duration,
+    time_max: Limit<'_>,
     note: Option<&Path>,
 ) -> (CommandResult, Option<Fault>) {
     let mut command = Command::new(program);
     command.args(arguments).stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
+    // The sample hooks call back into this binary.
+    if let Some(own) =
+        std::env::current_exe().ok().filter(|own| own.exists() && std::env::var_os("SEGUE").is_none())
+    {
+        command.env("SEGUE", own);
+    }
     let (mut child, mut group) = match ProcessGroup::spawn(&mut command) {
         Ok(spawned) => spawned,
         Err(error) => {
@@ -183,16 +213,16 @@ async fn run_with(
         write_note(note, program, &group);
     }
     let mut output = Output::from_child(&mut child);
-    let ended = timeout(time_max, output.read_until_exit(&mut child)).await;
-    let fault = if ended.is_ok() { Fault::Failed } else { Fault::TimedOut };
+    let ended = within(time_max, output.read_until_exit(&mut child)).await;
+    let fault = if ended.is_some() { Fault::Failed } else { Fault::TimedOut };
     let ended = match ended {
-        Ok(Ok(status)) => outcome(program, status),
-        Ok(Err(error)) => Err(format!("cannot wait for {program}: {error}")),
-        Err(_) => {
+        Some(Ok(status)) => outcome(program, status),
+        Some(Err(error)) => Err(format!("cannot wait for {program}: {error}")),
+        None => {
             group.signal(Signal::TERM);
             let _exited = timeout(TERM_TIME_MAX, output.read_until_exit(&mut child)).await;
             group.signal(Signal::KILL);
-            Err(format!("{program} did not end within {time_max:?} and was killed"))
+            Err(format!("{program} did not end within {:?} and was killed", time_max()))
         }
     };
     // Processes that the hook left behind, such as a store that it started, must go on.
@@ -495,8 +525,8 @@ mod tests {
             ("sleep 60", Duration::from_millis(10), Some(Fault::TimedOut)),
         ] {
             let arguments = ["-c".to_owned(), script.to_owned()];
-            assert_eq!(run_with("sh", &arguments, time_max, None).await.1, fault, "{script}");
+            assert_eq!(run_with("sh", &arguments, &|| time_max, None).await.1, fault, "{script}");
         }
-        assert_eq!(run_with("/nowhere/hook", &[], LONG, None).await.1, Some(Fault::NotStarted));
+        assert_eq!(run_with("/nowhere/hook", &[], &|| LONG, None).await.1, Some(Fault::NotStarted));
     }
 }

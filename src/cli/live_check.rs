@@ -3,6 +3,7 @@
 use std::{ffi::OsStr, path::Path};
 
 use segue_config::{Config, KnownProtocol};
+use segue_core::Release;
 use segue_ops::check::{self, Finding, Outcome};
 
 use super::{
@@ -20,8 +21,22 @@ pub async fn run(
     search_path: Option<&OsStr>,
     json: bool,
 ) -> Result<(), Failure> {
+    run_for(file, protocols, search_path, None, json).await
+}
+
+/// Same as [`run`], and also checks an upgrade `to` a release.
+///
+/// # Errors
+/// As [`run`].
+pub async fn run_for(
+    file: &Path,
+    protocols: &[KnownProtocol<'_>],
+    search_path: Option<&OsStr>,
+    to: Option<&Release>,
+    json: bool,
+) -> Result<(), Failure> {
     let config = Config::load(file, protocols)?;
-    let findings = check::live(&config, &store_access::servers(&config), search_path).await?;
+    let findings = check::live(&config, &store_access::servers(&config), search_path, to).await?;
     let failures = findings.failures();
     if json {
         let answer = serde_json::json!({ "ok": failures == 0, "checks": findings.0 });

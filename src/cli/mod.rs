@@ -4,6 +4,7 @@
 //! |---|---|
 //! | this file | [`Cli`], [`Command`] and their arguments |
 //! | [`init`] | `segue init`: writes the files for a running cluster |
+//! | [`host`] | `segue host` and `segue hook`: the steps on a host, for the sidecar and for the sample hooks |
 //! | [`sample`] | `segue sample`: the example files |
 //! | [`check`], [`live_check`] | `segue check`, without and with `--live` |
 //! | [`leave`] | `segue leave`: links the stores directly again |
@@ -38,6 +39,7 @@ mod terminal;
 pub mod audit;
 pub mod check;
 pub mod convert;
+pub mod host;
 pub mod init;
 pub mod intercept;
 pub mod leave;
@@ -106,7 +108,7 @@ Exit codes: 0 done; 1 failed or refused; 2 wrong command line or config file. Wi
 
 #[derive(Clone, Debug, Subcommand)]
 pub enum Command {
-    /// Write the config, keys and hooks of each sidecar for a running cluster.
+    /// Write the config and keys of each sidecar for a running cluster.
     Init(init::InitArgs),
     /// Run the sidecar until SIGTERM or ctrl-c.
     Run(RunArgs),
@@ -146,6 +148,12 @@ pub enum Command {
     /// Write a text once standard input ends. The sidecar uses this to restore a store's settings.
     #[command(hide = true)]
     SendLater(SendLaterArgs),
+    /// Carry out one step of an upgrade on this host. The sidecar runs this, directly or through segue-host.socket.
+    #[command(hide = true)]
+    Host(ConfigArgs),
+    /// Carry out one of the sample hooks.
+    #[command(hide = true)]
+    Hook(host::HookArgs),
 }
 
 impl Command {
@@ -204,7 +212,7 @@ pub struct ConfigArgs {
 
 #[derive(Clone, Debug, Args)]
 #[command(after_help = "\
---live logs in to all stores, reaches all sidecars and looks for the hooks, as an upgrade does. It changes nothing.
+--live logs in to all stores, reaches all sidecars and tries a start, as an upgrade does. It changes nothing.
 Run it as the user of the sidecar. Exit code 1: a check has failed.")]
 pub struct CheckArgs {
     #[command(flatten)]
@@ -212,6 +220,9 @@ pub struct CheckArgs {
     /// Try all that an upgrade will need from this node, and print a line for each.
     #[arg(long)]
     pub live: bool,
+    /// Also download this release, and start it with the server's settings but without its data.
+    #[arg(long, value_name = "RELEASE", requires = "live")]
+    pub to: Option<Release>,
     /// Print JSON.
     #[arg(long)]
     pub json: bool,

@@ -52,6 +52,8 @@ pub const SAMPLES: &[Sample] = samples![
     "hooks" / "save-snapshot.sh",
     "systemd" / "segue-hook@.service",
     "systemd" / "segue-hooks.rules",
+    "systemd" / "segue-host.socket",
+    "systemd" / "segue-host@.service",
     "systemd" / "segue.service",
     "systemd" / "segue.socket",
     "." / "segue.toml",

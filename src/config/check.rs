@@ -22,10 +22,11 @@ use super::{
 /// Turns the file's content into a config. Returns `None` if that is impossible; the reasons are in `problems`.
 pub(super) fn check(
     raw: RawConfig,
-    folder: &Path,
+    file: &Path,
     protocols: &[KnownProtocol<'_>],
     problems: &mut Problems,
 ) -> Option<Config> {
+    let folder = super::folder_of(file);
     let protocol = raw.protocol.as_ref().and_then(|name| known_protocol(name, protocols, problems));
     ids(&raw, problems);
     buses(&raw, protocol, problems);
@@ -61,7 +62,7 @@ pub(super) fn check(
     }
     let upgrade = raw.upgrade.map(|upgrade| {
         let nodes = own_id.iter().chain(&ids);
-        upgrade::check(upgrade, folder, nodes, problems)
+        upgrade::check(upgrade, file, nodes, problems)
     });
     let state_dir = state_dir(raw.state_dir, folder);
     let admin = admin::check(raw.admin, folder, &state_dir, problems);

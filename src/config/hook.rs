@@ -129,7 +129,21 @@ impl Hook {
     /// Creates a hook, or returns `None` if there is no program.
     pub(super) fn new(arguments: Vec<HookArg>) -> Option<Self> {
         let mut arguments = arguments.into_iter();
-        Some(Self { program: arguments.next()?, arguments: arguments.collect() })
+        Some(Self {
+            program: arguments.next().filter(|program| !program.0.is_empty())?,
+            arguments: arguments.collect(),
+        })
+    }
+
+    /// Returns the stand-in for a step that `[upgrade.host]` carries out.
+    pub(super) const fn built_in() -> Self {
+        Self { program: HookArg(Vec::new()), arguments: Vec::new() }
+    }
+
+    /// Returns whether `[upgrade.host]` carries out the step, so that there is no program to run.
+    #[must_use]
+    pub const fn is_built_in(&self) -> bool {
+        self.program.0.is_empty()
     }
 
     #[must_use]

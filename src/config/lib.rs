@@ -28,6 +28,7 @@ pub mod admin;
 pub mod etcd;
 pub mod exec;
 pub mod hook;
+pub mod host;
 pub mod intercept;
 pub mod mesh;
 pub mod problem;
@@ -289,8 +290,8 @@ impl Config {
     /// Returns the same errors as [`Config::load`].
     pub fn parse(file: &Path, text: &str, protocols: &[KnownProtocol<'_>]) -> Result<Self, ConfigError> {
         let mut problems = problem::Problems::default();
-        let config = raw::read(text, &mut problems)
-            .and_then(|raw| check::check(raw, folder_of(file), protocols, &mut problems));
+        let config =
+            raw::read(text, &mut problems).and_then(|raw| check::check(raw, file, protocols, &mut problems));
         match config {
             Some(config) if problems.is_empty() => Ok(config),
             _ => Err(problems.into_error(file)),

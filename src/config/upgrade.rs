@@ -11,6 +11,7 @@ use super::{
     document::{Located, Section},
     exec::{self, ExecCommands},
     hook::{Hook, HookArg, Placeholder, parse_argument},
+    host::{self, Host, RawHost},
     problem::{Problems, did_you_mean},
     strategy::{ATTEMPTS_MAX, BATCH_MAX, Finalize, MasterRestart, OnFailure, Order, UpgradeStrategy},
     time::{self, TIME_EXPECTED},
@@ -29,6 +30,13 @@ pub struct Upgrade {
     pub strategy: UpgradeStrategy,
     pub driver: DriverKind,
     pub hooks: Hooks,
+    /// Carries out the steps that have no hook.
+    pub host: Option<Host>,
+    /// Settings and users of the server that may differ after a restart, and between nodes.
+    pub ignore_settings: Vec<String>,
+    /// True if the master role returns to the node that had it.
+    pub return_master: bool,
+    pub fixed_limits: FixedLimits,
     /// Largest number of losses at which a gate still passes.
     pub losses_max: u64,
     /// Largest replication lag at which a store still counts as in sync.
@@ -41,6 +49,14 @@ pub struct Upgrade {
     pub data_dir: Option<PathBuf>,
     /// Time limit of a write pause during a switchover.
     pub pause_time_max: Duration,
+}
+
+/// The time limits that the config sets explicitly. The others count from the last progress of a save, load or sync.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct FixedLimits {
+    pub step: bool,
+    pub gate: bool,
+    pub hook: bool,
 }
 
 /// Drivers that ask and control the stores.
@@ -70,7 +86,7 @@ pub struct Hooks {
 }
 
 impl Hooks {
-    /// Returns all hooks, each with its config key.
+    /// Returns all hooks that run a program, each with its config key.
     pub fn all(&self) -> impl Iterator<Item = (&'static str, &Hook)> {
         let required = [
             ("stop", &self.stop),
@@ -84,7 +100,7 @@ impl Hooks {
             (MASTER_MOVED, &self.master_moved),
         ];
         let optional = optional.into_iter().filter_map(|(key, hook)| Some((key, hook.as_ref()?)));
-        required.into_iter().chain(optional)
+        required.into_iter().chain(optional).filter(|(_, hook)| !hook.is_built_in())
     }
 }
 
@@ -93,6 +109,10 @@ pub(super) struct RawUpgrade {
     first: Option<(usize, Vec<PeerName>)>,
     driver: Option<DriverKind>,
     hooks: Option<Hooks>,
+    host: Option<RawHost>,
+    ignore_settings: Vec<String>,
+    return_master: bool,
+    fixed_limits: FixedLimits,
     losses_max: u64,
     lag_bytes_max: u64,
     sample_keys: usize,
@@ -106,6 +126,8 @@ pub(super) fn read(mut section: Section<'_>, problems: &mut Problems) -> RawUpgr
     const COUNT_MAX: u64 = 1 << 40;
     let default = UpgradeStrategy::default();
     let line = section.line();
+    let mut fixed_limits =
+        FixedLimits { step: section.has("step_time_max"), gate: section.has("gate_time_max"), hook: false };
     let order = section.text("order", ORDER_EXPECTED, order, problems);
     let first = section.texts("first", "ids of nodes", |id| Ok::<_, String>(id.into()), problems);
     let batch = section.number("batch", "nodes", 1..=BATCH_MAX as u64, problems);
@@ -143,10 +165,22 @@ pub(super) fn read(mut section: Section<'_>, problems: &mut Problems) -> RawUpgr
     let disk_free_bytes_min = number("disk_free_bytes_min", "bytes", 1 << 60, DISK_FREE_BYTES_MIN_DEFAULT);
     let data_dir = section.text("data_dir", "the path of a folder", super::value::non_empty, problems);
     let as_secondary = section.flag("start_as_secondary", problems).is_some_and(|flag| flag.value);
+    let ignore_settings =
+        section.texts("ignore_settings", "names of settings", super::value::non_empty, problems);
+    let return_master = section.flag("return_master", problems).is_some_and(|flag| flag.value);
+    let has_host = section.has("host");
+    let host = section.inner_table("host", problems).and_then(|host| host::read(host, problems));
+    if has_host && is_exec {
+        problems.add(line, "[upgrade.host]", "driver = \"exec\" needs [upgrade.hooks] instead");
+    }
     let hooks = match section.inner_table("hooks", problems) {
-        Some(hooks) => read_hooks(hooks, as_secondary, problems),
+        Some(hooks) => {
+            fixed_limits.hook = hooks.has("time_max");
+            read_hooks(hooks, as_secondary, has_host, problems)
+        }
+        None if has_host => Some(built_in_hooks()),
         None => {
-            let message = "the table is missing; expected stop, install, start and set_aside";
+            let message = "the table is missing; expected stop, install, start and set_aside, or [upgrade.host] instead";
             problems.add(line, "[upgrade.hooks]", message);
             None
         }
@@ -174,6 +208,10 @@ pub(super) fn read(mut section: Section<'_>, problems: &mut Problems) -> RawUpgr
         first: first.map(|first| (line, first)),
         driver,
         hooks,
+        host,
+        ignore_settings: ignore_settings.unwrap_or_default(),
+        return_master,
+        fixed_limits,
         losses_max,
         lag_bytes_max,
         sample_keys,
@@ -195,10 +233,31 @@ fn master_restart(section: &mut Section<'_>, problems: &mut Problems) -> Option<
     time_max.map(|time| MasterRestart { time_max: time.value, is_one_way })
 }
 
-fn read_hooks(mut section: Section<'_>, as_secondary: bool, problems: &mut Problems) -> Option<Hooks> {
+const fn built_in_hooks() -> Hooks {
+    Hooks {
+        stop: Hook::built_in(),
+        install: Hook::built_in(),
+        start: Hook::built_in(),
+        set_aside: Hook::built_in(),
+        check_start: Some(Hook::built_in()),
+        save_snapshot: Some(Hook::built_in()),
+        master_moved: None,
+        time_max: HOOK_TIME_MAX_DEFAULT,
+    }
+}
+
+fn read_hooks(
+    mut section: Section<'_>,
+    as_secondary: bool,
+    has_host: bool,
+    problems: &mut Problems,
+) -> Option<Hooks> {
     const EXPECTED: &str = "a program and its arguments, such as [\"systemctl\", \"stop\", \"UNIT\"]";
     let line = section.line();
     let mut hook = |key| {
+        if !section.has(key) && has_host && key != MASTER_MOVED {
+            return Some(Hook::built_in());
+        }
         if !section.has(key) && ![CHECK_START, SAVE_SNAPSHOT, MASTER_MOVED].contains(&key) {
             problems.add(
                 line,
@@ -244,7 +303,8 @@ fn read_hooks(mut section: Section<'_>, as_secondary: bool, problems: &mut Probl
     let time_max = section.text("time_max", TIME_EXPECTED, time::time, problems);
     section.finish(problems);
     let names_master = |start: &Hook| {
-        start.names(Placeholder::Master)
+        start.is_built_in()
+            || start.names(Placeholder::Master)
             || start.names(Placeholder::MasterHost) && start.names(Placeholder::MasterPort)
     };
     if start.as_ref().is_some_and(|start| !as_secondary && !names_master(start)) {
@@ -285,7 +345,7 @@ const fn is_general(placeholder: Placeholder) -> bool {
 
 pub(super) fn check<'a>(
     raw: RawUpgrade,
-    folder: &Path,
+    file: &Path,
     nodes: impl Iterator<Item = &'a PeerName>,
     problems: &mut Problems,
 ) -> Option<Upgrade> {
@@ -300,11 +360,15 @@ pub(super) fn check<'a>(
         strategy: UpgradeStrategy { first, ..raw.strategy },
         driver: raw.driver?,
         hooks: raw.hooks?,
+        host: raw.host.map(|raw| host::check(raw, file)),
+        ignore_settings: raw.ignore_settings,
+        return_master: raw.return_master,
+        fixed_limits: raw.fixed_limits,
         losses_max: raw.losses_max,
         lag_bytes_max: raw.lag_bytes_max,
         sample_keys: raw.sample_keys,
         disk_free_bytes_min: raw.disk_free_bytes_min,
-        data_dir: raw.data_dir.map(|dir| folder.join(dir.value)),
+        data_dir: raw.data_dir.map(|dir| super::folder_of(file).join(dir.value)),
         pause_time_max: raw.pause_time_max,
     })
 }

@@ -1,6 +1,6 @@
 //! Checks and runs the operator's hooks.
 
-use std::{env, ffi::OsStr, os::unix::fs::PermissionsExt, path::Path, time::Duration};
+use std::{env, ffi::OsStr, os::unix::fs::PermissionsExt, path::Path};
 
 use segue_base::process;
 use segue_config::{
@@ -16,11 +16,11 @@ pub async fn run(
     hook: &Hook,
     value: impl Fn(Placeholder) -> String,
     state_dir: &Path,
-    time_max: Duration,
+    time_max: process::Limit<'_>,
 ) -> (Vec<String>, Result<(), Cause>) {
     let (program, arguments) = hook.render(value);
     let note = state_dir.join(format!("{name}.running"));
-    let (result, fault) = process::run_noted_with_fault(&note, &program, &arguments, time_max).await;
+    let (result, fault) = process::run_noted_within(&note, &program, &arguments, time_max).await;
     let failure = fault.zip(result.explained().err()).map(|(fault, why)| Cause::Hook { fault, why });
     (result.output, failure.map_or(Ok(()), Err))
 }

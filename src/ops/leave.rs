@@ -3,7 +3,7 @@
 //! 1. It checks that no upgrade is under way, and that all stores run one release.
 //! 2. It checks that nobody knows a store by the address of a sidecar.
 //! 3. A replica follows its master's store instead of a sidecar. If its link does not come up, it returns. In a cluster, the
-//!    stores tell each other their new addresses themselves.
+//!    stores tell each other their new addresses themselves. The server's role is written to its files.
 //! 4. New connections are no longer intercepted. Those of before pass the sidecar until it ends, so that no client waits.
 //! 5. Replicas and clients that still connect to the sidecar are named: they have to leave first.
 
@@ -54,6 +54,14 @@ pub async fn run(
         // A cluster tells its replicas itself whom to follow.
         if !report.has_bus {
             report.left = leave_sidecars(config, &*driver, accepts_full_sync, progress).await?;
+        }
+        if let Some(upkeep) =
+            driver.setup().upkeep().filter(|_| config.upgrade.is_some() || report.left.is_some())
+            && let Err(why) = segue_agent::upkeep::finish(config, upkeep, 0).await
+        {
+            progress(Event::Step(format!(
+                "the server may come back in another role when it restarts: {why}"
+            )));
         }
     }
     if let Some(plan) = Plan::of(config) {

@@ -273,8 +273,15 @@ impl SessionHost {
     ) -> NamedStore {
         let directory = &self.context.directory;
         let from = link.dialer_address().ip().to_canonical();
-        let ip = address.and_then(|address| address.parse().ok()).unwrap_or(from);
-        let named = self.configured.peer.clone().or_else(|| directory.by_address(ip, listening_port));
+        let ip = address.as_ref().and_then(|address| address.parse().ok()).unwrap_or(from);
+        let announced = address.filter(|host| is_accepted && host.parse::<std::net::IpAddr>().is_err());
+        directory.resolve_names().await;
+        let by_name = match announced.zip(listening_port) {
+            Some((host, port)) => directory.by_name(&host, port).await,
+            None => None,
+        };
+        let named =
+            self.configured.peer.clone().or(by_name).or_else(|| directory.by_address(ip, listening_port));
         match (named, listening_port) {
             (Some(name), _) => {
                 let known = directory.release(&name).await;
@@ -284,7 +291,7 @@ impl SessionHost {
                 let announced = SocketAddr::new(ip, port);
                 let name: PeerName = announced.to_string().into();
                 let known = match is_accepted {
-                    true => directory.release_at(announced).await,
+                    true => directory.release_of_replica(announced).await,
                     false => self.context.links.known_dialer(&name),
                 };
                 (name, known)

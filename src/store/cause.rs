@@ -90,6 +90,7 @@ pub enum Cause {
         is_upgraded: bool,
     },
     RightsLost(Vec<String>),
+    SettingsLost(Vec<String>),
     NodeSilent(PeerName),
     NodeBehind(PeerName),
     NoLeader,
@@ -140,6 +141,7 @@ impl Cause {
             Self::Lag { .. } => Code::GateLag,
             Self::KeysDiffer { .. } => Code::GateKeys,
             Self::RightsLost(_) => Code::GateRights,
+            Self::SettingsLost(_) => Code::GateSettings,
             Self::NodeSilent(_) | Self::NodeBehind(_) => Code::GateNode,
             Self::NoLeader | Self::NoQuorum { .. } => Code::GateMesh,
             Self::Losses { .. } => Code::GateLosses,
@@ -225,6 +227,9 @@ impl Cause {
                 };
                 format!("users have fewer rights than before the upgrade: {}{more}", first(lost).join("; "))
             }
+            Self::SettingsLost(names) => {
+                format!("the restart has changed {}, which can't be restored at run time", names.join(", "))
+            }
             Self::NodeSilent(node) => format!("{node} does not answer"),
             Self::NodeBehind(node) => format!("{node} is not in sync"),
             Self::NoLeader => "the mesh has no leader".into(),
@@ -254,6 +259,9 @@ impl Cause {
                 &format!("start the sidecar of {peer}, or correct dial in [[peer]] {peer} on {node}")
             }
             Self::DiskFull { .. } => "make room",
+            Self::SettingsLost(_) => {
+                "correct the config file and restart the server, or accept the change with ignore_settings in [upgrade]"
+            }
             Self::NotInstalledRelease { .. } => "see the install and start hooks",
             Self::SecondMaster { .. } => "change the hook so that it starts the store as a secondary",
             Self::RunsAgain(_) => "disable what starts it besides the hooks",

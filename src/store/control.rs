@@ -14,6 +14,7 @@ use crate::{
     },
     position::{Position, Progress},
     switchover::Fencing,
+    upkeep::Upkeep,
 };
 
 /// Controls this node's server. Every call may be interrupted at any point and repeated.
@@ -23,6 +24,11 @@ pub trait Store: Send + Sync {
 
     /// Returns the status of another node's server, at the address by which the sidecar reaches it.
     async fn status_of(&self, store: &StoreAddress) -> Result<StoreStatus, DriverError>;
+
+    /// Returns the offset at which a promotion began the history of a server, or of this node's for `None`.
+    async fn branch_offset(&self, _store: Option<&StoreAddress>) -> Option<u64> {
+        None
+    }
 
     /// Returns why the server, which is a master, refuses writes, or `None` if it is not known to.
     async fn write_refusal(&self) -> Result<Option<String>, DriverError>;
@@ -109,6 +115,11 @@ pub trait Setup: Send + Sync {
 
     /// Returns the command with which an operator promotes the server, if there is one.
     fn promotion_command(&self) -> Option<&'static str>;
+
+    /// Returns `None` if only the operator's hooks know what the server needs around a restart.
+    fn upkeep(&self) -> Option<&dyn Upkeep> {
+        None
+    }
 }
 
 /// Tracks the systems other than Segue that decide which server is master.

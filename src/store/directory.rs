@@ -22,6 +22,9 @@ use segue_core::{Capabilities, Content, Held, PeerName, Protocol, Release, effec
 use tokio::sync::Mutex as AsyncMutex;
 
 use super::driver::{ConnectOptions, DriverError, Probe};
+use hosts::Hosts;
+
+mod hosts;
 
 /// Largest answer of a store that the config does not name, in bytes. The largest that is asked for is a value of 1 MiB.
 const UNNAMED_BYTES_MAX: u64 = 4 << 20;
@@ -101,6 +104,7 @@ pub struct NodeDirectory {
     unreachable: RwLock<HashSet<StoreAddress>>,
     /// What is known of the configured stores, for each address family of the dialers.
     trust: Mutex<HashMap<(PeerName, bool), Trust>>,
+    hosts: Hosts,
 }
 
 /// When a store was last asked whether it keeps strangers out, and its answer.
@@ -131,8 +135,8 @@ struct Nodes {
 struct Node {
     name: PeerName,
     store: StoreAddress,
-    /// Port at which other stores reach a peer through its sidecar.
-    dial_port: Option<u16>,
+    /// Address at which other stores reach a peer through its sidecar.
+    dial: Option<StoreAddress>,
     bus_port: Option<u16>,
     release: ReleaseSetting,
     credentials: Option<Credentials>,
@@ -155,6 +159,7 @@ impl NodeDirectory {
             last_releases: RwLock::default(),
             unreachable: RwLock::default(),
             trust: Mutex::default(),
+            hosts: Hosts::default(),
         }
     }
 
@@ -209,16 +214,63 @@ impl NodeDirectory {
     /// which the nodes of a cluster announce as their own.
     pub fn by_address(&self, ip: IpAddr, port: Option<u16>) -> Option<PeerName> {
         let nodes = self.nodes.load();
-        let mut found = nodes
-            .at(ip)
-            .filter(|peer| port.is_none_or(|port| peer.store.port() == port || peer.dial_port == Some(port)));
+        let has_port = |peer: &&Node| port.is_none_or(|port| peer.addresses().any(|it| it.port() == port));
+        let mut found =
+            nodes.peers.iter().filter(|peer| self.hosts.is_at(peer.store.host(), ip)).filter(has_port);
         let first = found.next()?;
         found.next().is_none().then(|| first.name.clone())
     }
 
     /// Returns true if any peer's store is configured with this address.
     pub fn any_at(&self, ip: IpAddr) -> bool {
-        self.nodes.load().at(ip).next().is_some()
+        self.nodes.load().peers.iter().any(|peer| self.hosts.is_at(peer.store.host(), ip))
+    }
+
+    /// Looks up the host names of the config, so that [`Self::by_address`] and [`Self::any_at`] recognize their addresses.
+    pub async fn resolve_names(&self) {
+        let nodes = self.nodes.load_full();
+        let hosts = nodes.all().flat_map(Node::addresses).map(StoreAddress::host);
+        self.hosts.resolve(hosts.map(str::to_owned).collect()).await;
+    }
+
+    /// Returns an address as the config spells it, if the config has another name or address of the same host and port.
+    pub async fn as_configured(&self, address: StoreAddress) -> StoreAddress {
+        let nodes = self.nodes.load_full();
+        let known: Vec<_> =
+            nodes.all().flat_map(Node::addresses).filter(|it| it.port() == address.port()).collect();
+        if known.is_empty() || known.contains(&&address) {
+            return address;
+        }
+        self.hosts
+            .resolve(known.iter().copied().chain([&address]).map(|it| it.host().to_owned()).collect())
+            .await;
+        let ips = self.hosts.addresses(address.host());
+        let found = known.into_iter().find(|it| ips.iter().any(|ip| self.hosts.is_at(it.host(), *ip)));
+        found.cloned().unwrap_or(address)
+    }
+
+    /// Returns the peer that announces itself by this host name.
+    pub async fn by_name(&self, host: &str, port: u16) -> Option<PeerName> {
+        let address = self.as_configured(StoreAddress::from_parts(host, &port.to_string())?).await;
+        let nodes = self.nodes.load();
+        nodes
+            .peers
+            .iter()
+            .find(|peer| peer.addresses().any(|it| *it == address))
+            .map(|peer| peer.name.clone())
+    }
+
+    /// Same as [`Self::release_at`] for a replica that this node's store has accepted, with this node's login if it needs one.
+    pub async fn release_of_replica(&self, address: SocketAddr) -> Option<ResolvedRelease> {
+        let own = self.nodes.load().own.as_ref().and_then(|own| own.credentials.clone());
+        let (store, tls) = (address.into(), self.uses_tls(&address.to_string().into(), address.port()));
+        let mut login = None;
+        if let (Some(probe), Some(own)) = (&self.probe, &own)
+            && let Err(DriverError::NoLogin(_)) = probe.identify(&self.options(&store, None, tls).await).await
+        {
+            login = Some(own);
+        }
+        self.ask_release(&store, login, tls).await.known(&*self.protocol)
     }
 
     /// Asks this node's store for its release.
@@ -470,7 +522,7 @@ impl Nodes {
         let own = node.store.as_ref().map(|store| Node {
             name: node.id.clone(),
             store: store.clone(),
-            dial_port: None,
+            dial: None,
             bus_port: node.bus_port,
             release: node.release.clone(),
             credentials: node.credentials.clone(),
@@ -479,7 +531,7 @@ impl Nodes {
         let peers = config.peers.iter().map(|peer| Node {
             name: peer.id.clone(),
             store: peer.store.clone(),
-            dial_port: peer.dial.as_ref().map(StoreAddress::port),
+            dial: peer.dial.clone(),
             bus_port: peer.bus_port,
             release: peer.release.clone(),
             credentials: peer.credentials.clone(),
@@ -503,15 +555,13 @@ impl Nodes {
     fn named(&self, name: &PeerName) -> Option<&Node> {
         self.all().find(|node| node.name == *name)
     }
-
-    fn at(&self, ip: IpAddr) -> impl Iterator<Item = &Node> {
-        let ip = ip.to_canonical();
-        let is_there = move |host: &str| host.parse::<IpAddr>().is_ok_and(|host| host.to_canonical() == ip);
-        self.peers.iter().filter(move |peer| is_there(peer.store.host()))
-    }
 }
 
 impl Node {
+    fn addresses(&self) -> impl Iterator<Item = &StoreAddress> {
+        std::iter::once(&self.store).chain(&self.dial)
+    }
+
     /// Returns the address of the store's cluster bus. The config check guarantees a bus port where a link needs one.
     fn bus(&self) -> StoreAddress {
         self.store.with_port(self.bus_port.unwrap_or_else(|| self.store.port()))

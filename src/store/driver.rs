@@ -299,6 +299,11 @@ pub trait ClusterDriver: Send + Sync {
         Ok(self.check(nodes, limits).await?)
     }
 
+    /// Returns the masters that owned no keys at the last call of [`ClusterDriver::shards`].
+    fn empty_masters(&self) -> Vec<PeerName> {
+        Vec::new()
+    }
+
     /// Returns the remedy for a node that belongs to no shard.
     fn join_remedy(&self) -> &'static str {
         JOIN_REMEDY

@@ -15,3 +15,4 @@ pub mod master_finder;
 pub mod no_driver;
 pub mod position;
 pub mod switchover;
+pub mod upkeep;

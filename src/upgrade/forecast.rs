@@ -42,6 +42,15 @@ pub fn forecast(
     now: Timestamp,
     duration: impl Fn(Step) -> Duration,
 ) -> Vec<ForecastItem> {
+    forecast_by(transaction, now, |action| duration(action.step))
+}
+
+/// Same as [`forecast`], for durations that depend on the node.
+pub(super) fn forecast_by(
+    transaction: &Transaction,
+    now: Timestamp,
+    duration: impl Fn(&Action) -> Duration,
+) -> Vec<ForecastItem> {
     let mut simulation = Simulation {
         transaction: transaction.clone(),
         index: Index::new(transaction),
@@ -75,21 +84,21 @@ struct Simulation {
 }
 
 impl Simulation {
-    fn start_now(&mut self, actions: Vec<Action>, duration: &impl Fn(Step) -> Duration) {
+    fn start_now(&mut self, actions: Vec<Action>, duration: &impl Fn(&Action) -> Duration) {
         let now = self.now;
         self.start(actions.into_iter().map(|action| (now, action)).collect(), duration);
     }
 
-    fn start(&mut self, actions: Vec<(Timestamp, Action)>, duration: &impl Fn(Step) -> Duration) {
+    fn start(&mut self, actions: Vec<(Timestamp, Action)>, duration: &impl Fn(&Action) -> Duration) {
         for (at, action) in actions {
-            let end = at.after(duration(action.step)).max(self.now);
+            let end = at.after(duration(&action)).max(self.now);
             self.running.insert((end, self.items.len()), action.id);
             self.items.push(ForecastItem { at, event: ForecastEvent::Step(action) });
         }
     }
 
     /// Goes on to the next event. Returns false once the transaction is over.
-    fn advance(&mut self, duration: &impl Fn(Step) -> Duration) -> bool {
+    fn advance(&mut self, duration: &impl Fn(&Action) -> Duration) -> bool {
         let actions = if let Some(((end, _), id)) = self.running.pop_first() {
             self.now = end;
             self.transaction.complete(id, &mut self.index, end)
@@ -118,6 +127,7 @@ impl Simulation {
             Phase::Resting { until, .. } => (until, ForecastEvent::Rest(left(until))),
             Phase::Soaking { until } => (until, ForecastEvent::Soak(left(until))),
             Phase::Upgraded { finalize_at: Some(until) } => (until, ForecastEvent::Decide(Some(left(until)))),
+            Phase::Rolling { .. } | Phase::RollingBack { .. } => return self.transaction.returns_until(),
             _ => return None,
         };
         if until > self.now {

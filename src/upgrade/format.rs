@@ -13,7 +13,7 @@
 //! | 6 | 0.2.0 | nodes that host a part of a manager, of which one is upgraded at a time ([`NodeView::hosts_manager`]); changes of the translation that end by themselves ([`Entry::EndTranslation`]) |
 //! | 7 | 0.3.0 | a master that keeps its role while it is upgraded ([`UpgradeStrategy::master_restart`]) |
 //! | 8 | 0.3.0 | the state of a large cluster as a log in an etcd; no offsets of such a cluster while their master answers ([`Topology::level_offsets`]) |
-//! | 9 | after 0.3.0 | the code of each reason ([`Entry::Obstructed`]); fenced switchovers ([`Entry::Role`]) |
+//! | 9 | after 0.3.0 | the code of each reason ([`Entry::Obstructed`]); fenced switchovers ([`Entry::Role`]); the options of a transaction ([`Entry::StartWith`], [`Entry::Progressed`]) |
 //!
 //! A release adds at most one level.
 //!
@@ -77,6 +77,12 @@ pub const CODES: u32 = 9;
 
 /// First level at which a switchover has a commit point in the agreed state.
 pub const FENCING: u32 = 9;
+
+/// First level at which a transaction has [`Options`](super::options::Options).
+pub const OPTIONS: u32 = 9;
+/// Answer below this level to an upgrade that can't do without them.
+pub const TOO_OLD_FOR_OPTIONS: &str = "a sidecar of the mesh is too old to return the master role or to upgrade a master without slots: \
+     install this release of Segue on all nodes first";
 
 /// First level that is raised by [`Entry::RequireFormat`].
 pub const REQUIRED: u32 = 9;

@@ -15,6 +15,7 @@
 //! | `finalize` | lets all links change to the new release |
 //! | `index` | lists of nodes that save the planner a search through all of them |
 //! | `schedule` | chooses each node's next step |
+//! | [`options`] | deadlines that follow progress; chains, empty masters and the return of the master role |
 //! | `shards` | what a node of a cluster waits for while others are changed |
 //! | [`state`] | the state that all sidecars agree on: registry, transaction, journal |
 //! | [`format`] | levels of the state's format, for sidecars of different releases |
@@ -39,6 +40,7 @@ pub mod forecast;
 pub mod format;
 mod index;
 mod legacy;
+pub mod options;
 pub mod order;
 pub mod outage;
 pub mod plan;

@@ -21,6 +21,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     index::Index,
+    options::Options,
     order,
     schedule::NextStep,
     steps::{Action, ActionId, Generation, Outcome, Step, Timestamp},
@@ -135,12 +136,24 @@ impl Transaction {
     /// The master's role could not move: [`Rejected::NoMaster`], [`Rejected::NoSecondary`], and the same for shards.
     pub fn begin(
         id: u64,
-        (from, to): (Release, Release),
+        releases: (Release, Release),
         strategy: UpgradeStrategy,
         topology: Topology,
         now: Timestamp,
     ) -> Result<(Self, Vec<Action>), Rejected> {
-        check_masters(&topology, &strategy)?;
+        Self::begin_with(id, releases, strategy, topology, None, now)
+    }
+
+    /// Same as [`Self::begin`], with options.
+    pub(super) fn begin_with(
+        id: u64,
+        (from, to): (Release, Release),
+        strategy: UpgradeStrategy,
+        topology: Topology,
+        options: Option<Box<Options>>,
+        now: Timestamp,
+    ) -> Result<(Self, Vec<Action>), Rejected> {
+        check_masters(&topology, &strategy, options.as_deref())?;
         let batches = order::batches(&topology, &strategy);
         let nodes: BTreeMap<_, _> =
             topology.members.keys().map(|name| (name.clone(), NodeState::default())).collect();
@@ -164,6 +177,7 @@ impl Transaction {
             barrier_open: false,
             codes: None,
             authority: None,
+            options,
         };
         let mut actions = Vec::new();
         for name in transaction.nodes.keys().cloned().collect::<Vec<_>>() {
@@ -532,7 +546,9 @@ impl Transaction {
         let mut has_one = false;
         waiting.retain(|node| !self.topology.hosts_manager(node) || !std::mem::replace(&mut has_one, true));
         if waiting.is_empty() {
-            self.phase = self.after_batch(batch, index, now);
+            if batch + 1 < self.batches.len() || self.return_roles(index, now, actions) {
+                self.phase = self.after_batch(batch, index, now);
+            }
             return;
         }
         if self.strategy.hold_before_master && !self.barrier_open && self.touches_master(&waiting) {
@@ -562,7 +578,11 @@ impl Transaction {
 }
 
 /// Checks that another node could take over from each master, or that the only one may be restarted.
-fn check_masters(topology: &Topology, strategy: &UpgradeStrategy) -> Result<(), Rejected> {
+fn check_masters(
+    topology: &Topology,
+    strategy: &UpgradeStrategy,
+    options: Option<&Options>,
+) -> Result<(), Rejected> {
     if topology.members.is_empty() {
         return Err(Rejected::NoMaster);
     }
@@ -576,7 +596,8 @@ fn check_masters(topology: &Topology, strategy: &UpgradeStrategy) -> Result<(), 
     let index = Index::default();
     for (shard, master) in topology.masters() {
         let master = master.ok_or(shard.map_or(Rejected::NoMaster, Rejected::NoShardMaster))?;
-        if topology.elect(index.shard_of(master, topology), |_| true, |_| false).is_none() {
+        let is_empty = options.is_some_and(|options| options.empty_masters.contains(master));
+        if !is_empty && topology.elect(index.shard_of(master, topology), |_| true, |_| false).is_none() {
             return Err(match shard {
                 Some(shard) => Rejected::NoReplica { shard, master: master.clone() },
                 None => Rejected::NoSecondary(unready(topology)),

@@ -4,6 +4,8 @@ use std::time::Duration;
 
 use super::{
     super::{
+        options::Options,
+        roles::TIMERS,
         steps::{Action, Generation, Outcome, Step, Timestamp},
         strategy::{Finalize, MasterRestart, OnFailure, Order, UpgradeStrategy},
         topology::{Role, Topology},
@@ -390,4 +392,87 @@ fn a_failed_preflight_touches_nothing() {
     let reason = "preflight of n3 failed: the disk is full".to_owned();
     assert_eq!(upgrade.transaction.phase, Phase::Failed { reason });
     assert!(upgrade.transaction.nodes.values().all(|node| !node.touched));
+}
+
+fn with_options(topology: Topology, options: Options) -> Upgrade {
+    let (releases, options) =
+        (("redis-6.0".parse().unwrap(), "redis-8.0".parse().unwrap()), Some(Box::new(options)));
+    let (transaction, actions) =
+        Transaction::begin_with(1, releases, UpgradeStrategy::default(), topology, options, Timestamp(0))
+            .unwrap();
+    Upgrade { transaction, actions, now: Timestamp(0) }
+}
+
+#[test]
+fn a_step_times_out_only_when_it_stalls_unless_its_limit_is_fixed() {
+    let limit = UpgradeStrategy::default().step_time_max;
+    for steps_follow_progress in [true, false] {
+        let mut upgrade =
+            with_options(Topology::of_nodes(3), Options { steps_follow_progress, ..Options::default() });
+        upgrade.end_actions(|action| (action.step != Step::Stop).then_some(Outcome::Done));
+        let id = upgrade.transaction.pending[0].action.id;
+        let is_pending = |upgrade: &Upgrade| upgrade.transaction.unfinished().any(|action| action.id == id);
+        for _ in 0..10 {
+            upgrade.later(limit / 2);
+            upgrade.transaction.progress(id, "saving".to_owned(), upgrade.now);
+        }
+        upgrade.later(limit - Duration::from_millis(1));
+        assert_eq!(is_pending(&upgrade), steps_follow_progress);
+        upgrade.later(Duration::from_millis(1));
+        assert!(!is_pending(&upgrade));
+    }
+}
+
+#[test]
+fn the_master_role_returns_after_the_upgrade_and_after_its_rollback() {
+    let mut upgrade = with_options(
+        Topology::of_nodes(3),
+        Options { return_to: ["n1".into()].into(), ..Options::default() },
+    );
+    for phase in ["upgraded", "rolled-back"] {
+        assert!(upgrade.all_done().last().unwrap().ends_with(" move-master"));
+        upgrade.later(TIMERS.grace);
+        assert_eq!(
+            (upgrade.transaction.phase.label(), upgrade.transaction.topology.master()),
+            (phase, Some(&"n1".into()))
+        );
+        let _over = upgrade.command(Command::Rollback { accept_losses: false });
+    }
+}
+
+#[test]
+fn a_failed_return_of_the_master_role_does_not_hold_the_upgrade_up() {
+    let mut upgrade = with_options(
+        Topology::of_nodes(3),
+        Options { return_to: ["n1".into()].into(), ..Options::default() },
+    );
+    upgrade.end_actions(|action| {
+        Some(if action.new_master == Some("n1".into()) {
+            Outcome::Failed("no".to_owned())
+        } else {
+            Outcome::Done
+        })
+    });
+    upgrade.later(TIMERS.grace);
+    assert_eq!(upgrade.transaction.phase.label(), "upgraded");
+}
+
+#[test]
+fn a_replica_of_a_replica_does_not_become_master() {
+    let mut upgrade = with_options(
+        Topology::of_nodes(3),
+        Options { sources: [("n2".into(), "n3".into())].into(), ..Options::default() },
+    );
+    upgrade.all_done();
+    assert_eq!(upgrade.transaction.topology.master(), Some(&"n3".into()));
+}
+
+#[test]
+fn a_master_without_keys_is_restarted_in_its_role() {
+    let mut topology = Topology::of_shards(2, 2);
+    topology.members.remove("n4");
+    let steps = with_options(topology, Options { empty_masters: ["n2".into()].into(), ..Options::default() })
+        .all_done();
+    let has = |step: &str| steps.iter().any(|own| own == step);
+    assert!(has("n1 move-master") && has("n2 gate-after") && !has("n2 move-master"), "{steps:?}");
 }

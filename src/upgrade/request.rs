@@ -6,6 +6,7 @@ use segue_core::{PeerName, Release};
 use serde::{Deserialize, Serialize};
 
 use super::{
+    options::Options,
     plan::Rejected,
     state::{Entry, State},
     steps::Timestamp,
@@ -58,6 +59,8 @@ pub struct StrategyOverride {
     pub step_time_max_ms: Option<u64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub gate_time_max_ms: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub return_master: Option<bool>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -130,10 +133,20 @@ impl ValidatedRequest {
     /// # Errors
     /// [`RequestError::Rejected`].
     pub fn begin(&self, now: Timestamp) -> Result<Transaction, RequestError> {
-        let releases = (self.from.clone(), self.to.clone());
-        let (transaction, _) =
-            Transaction::begin(0, releases, self.strategy.clone(), self.topology.clone(), now)?;
-        Ok(transaction)
+        self.begin_with(None, now)
+    }
+
+    /// Same as [`Self::begin`], with options.
+    ///
+    /// # Errors
+    /// [`RequestError::Rejected`].
+    pub fn begin_with(
+        &self,
+        options: Option<Box<Options>>,
+        now: Timestamp,
+    ) -> Result<Transaction, RequestError> {
+        let Self { from, to, strategy, topology } = self.clone();
+        Ok(Transaction::begin_with(0, (from, to), strategy, topology, options, now)?.0)
     }
 
     /// Returns the entry that begins the transaction.

@@ -50,7 +50,7 @@ pub struct View {
     pub manager: Option<Manager>,
     /// True if the transaction has an [`Authority`](super::authority::Authority), and the driver can fence servers.
     pub is_fenced: bool,
-    /// True if this node's server replicates from its configured address of the agreed master, or from the manager's choice.
+    /// True if this node's server replicates from the configured address of its upstream node, or from the manager's choice.
     pub is_routed: bool,
     /// The successor of an unfenced switchover, if this node's server has restarted as a master since that began.
     pub successor_before_restart: Option<PeerName>,
@@ -71,6 +71,8 @@ pub struct Server {
     /// Offsets are comparable within one history.
     pub history: String,
     pub offset: u64,
+    /// The offset at which a promotion began this history. Offsets run on across promotions.
+    pub branch_offset: Option<u64>,
     /// Identifies the process.
     pub run: Option<String>,
 }
@@ -167,8 +169,7 @@ pub fn decide(view: &View, memory: &mut Memory, now: Duration) -> (Situation, Op
 /// Returns whether a newer view still calls for an action that was decided.
 #[must_use]
 pub fn still_holds(view: &View, memory: &Memory, action: &Action) -> bool {
-    let lasted = memory.finding.as_ref().map_or(Duration::ZERO, |(.., since)| view.at.saturating_sub(*since));
-    diagnose(view, memory).1.is_some_and(|(due, wait)| due == *action && wait <= lasted)
+    diagnose(view, memory).1.is_some_and(|(due, wait)| due == *action && wait <= memory.lasted(view.at))
 }
 
 /// Returns whether this node may go on with its switchover to `successor`: nobody else has a claim to the role.
@@ -254,7 +255,11 @@ fn with_master(view: &View, memory: &Memory, agreed: &PeerName) -> Finding {
         _ if is_misdirected && is_busy && view.is_master(&view.node) => {
             (Situation::Misdirected, Some((Action::Follow(agreed.clone()), TIMERS.grace)))
         }
-        _ if is_misdirected && view.own().is_some() => (Situation::Misdirected, follow(agreed)),
+        _ if is_misdirected && view.own().is_some() => {
+            let is_replica = !view.is_master(&view.node) && !view.is_held(&view.node);
+            let source = view.transaction.source_of(&view.node).filter(|_| is_replica);
+            (Situation::Misdirected, follow(source.unwrap_or(agreed)))
+        }
         Some(_) if !is_busy && (view.is_fenced || view.node == *agreed) => {
             (Situation::ManagerBehind, promote(TIMERS.grace))
         }
@@ -326,6 +331,11 @@ fn after_upgrade(view: &View, memory: &Memory, last_master: &PeerName) -> Findin
     let mut masters = view.masters();
     match (masters.next(), masters.next()) {
         _ if view.is_busy() => (Situation::ManagerBusy, None),
+        (Some(_), None)
+            if own.and_then(|own| own.follows.as_ref()) == view.transaction.source_of(&view.node) =>
+        {
+            (Situation::Steady, None)
+        }
         (Some(only), None) if is_recent && view.named().is_none_or(|named| named == only) => {
             (Situation::Misdirected, follow(only))
         }
@@ -363,7 +373,8 @@ fn elect(view: &View, agreed: &PeerName, kind: fn(Option<PeerName>) -> Situation
 }
 
 /// Returns the node with the newest data: in the most common history, or in the last master's if that has come as far. A server
-/// that has lost its data or served on its own has a history to itself.
+/// that has lost its data or served on its own has a history to itself. It counts only if it branched off with all the data of
+/// the others, as after they have restarted from snapshots that predate a switchover.
 fn newest<'a>(candidates: &[(&'a PeerName, &Server)], last_master: &PeerName) -> Option<&'a PeerName> {
     let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
     for (_, server) in candidates {
@@ -371,8 +382,9 @@ fn newest<'a>(candidates: &[(&'a PeerName, &Server)], last_master: &PeerName) ->
     }
     let usual = candidates.iter().max_by_key(|(_, server)| (counts.get(&*server.history), server.offset))?;
     let own = candidates.iter().find(|(node, _)| *node == last_master).unwrap_or(usual);
-    let trusted =
-        candidates.iter().filter(|(_, it)| [usual, own].iter().any(|of| of.1.history == it.history));
+    let continues = |it: &Server| it.branch_offset >= Some(usual.1.offset);
+    let is_trusted = |it: &Server| continues(it) || [usual, own].iter().any(|of| of.1.history == it.history);
+    let trusted = candidates.iter().filter(|(_, it)| is_trusted(it));
     trusted.max_by_key(|(node, server)| (server.offset, *node == last_master)).map(|(node, _)| *node)
 }
 
@@ -409,7 +421,7 @@ impl View {
         self.is_master(node) && !self.is_held(node)
     }
 
-    pub(super) fn serving(&self) -> impl Iterator<Item = &PeerName> {
+    pub fn serving(&self) -> impl Iterator<Item = &PeerName> {
         self.masters().filter(|node| !self.is_held(node))
     }
 
@@ -469,6 +481,12 @@ impl View {
 }
 
 impl Memory {
+    /// Returns for how long the current situation has lasted.
+    #[must_use]
+    pub fn lasted(&self, now: Duration) -> Duration {
+        self.finding.as_ref().map_or(Duration::ZERO, |(.., since)| now.saturating_sub(*since))
+    }
+
     /// Returns whether an upgrade or a ring was recent.
     #[must_use]
     pub fn is_in_aftercare(&self, now: Duration) -> bool {

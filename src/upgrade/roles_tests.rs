@@ -63,6 +63,7 @@ impl Sidecar {
 
     /// Decides a second after the last time. Each word of `servers` is `M` for a master, `P` for a parked one, `L` for a replica
     /// that is loading, `-` for silence, or the number of the node that a replica follows; then optionally a history and an offset.
+    /// The history `b` began with a promotion at offset 50.
     fn poll(&mut self, servers: &str) -> (Situation, Option<Action>) {
         let server = |(at, word): (usize, &str)| {
             let (role, data) = word.split_at(1);
@@ -75,6 +76,7 @@ impl Sidecar {
                 follows: role.parse().ok().map(n),
                 history: history.to_owned(),
                 offset: offset.parse().unwrap(),
+                branch_offset: (history == "b").then_some(50),
                 run: Some(at.to_string()),
             })
         };
@@ -200,6 +202,9 @@ fn the_server_with_the_newest_data_is_elected_once_all_answer() {
     for (servers, newest) in
         [("2h70 1h70 1h70", 1), ("2h70 1h70 1h80", 3), ("2x0 1h90 1h80", 2), ("2h7 1h7 1x9", 1)]
     {
+        assert_eq!(outcome(servers), (NoMaster(None), Some((Promote(n(newest)), 5))), "{servers}");
+    }
+    for (servers, newest) in [("2h40 1h50 1b90", 3), ("2h40 1h51 1b90", 2)] {
         assert_eq!(outcome(servers), (NoMaster(None), Some((Promote(n(newest)), 5))), "{servers}");
     }
     assert_eq!(outcome("- 1 1"), (MasterSilent, None), "its host may be starting");

@@ -23,6 +23,9 @@ impl Transaction {
             return;
         }
         self.paused = None;
+        if let Some(options) = &mut self.options {
+            options.returning = None;
+        }
         self.phase = Phase::RollingBack { reason };
         self.pending.retain(|pending| pending.action.step == Step::MoveMaster);
         for node in self.nodes.values_mut() {
@@ -48,7 +51,9 @@ impl Transaction {
         }
         let next = self.next_to_roll_back(index);
         if next.is_empty() {
-            self.phase = Phase::RolledBack { reason };
+            if self.return_roles(index, now, actions) {
+                self.phase = Phase::RolledBack { reason };
+            }
             return;
         }
         self.begin_batch(next, Generation::Old, index);

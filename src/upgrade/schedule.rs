@@ -23,6 +23,12 @@ impl From<Step> for NextStep {
     }
 }
 
+impl NextStep {
+    pub(super) const fn move_to(new_master: PeerName) -> Self {
+        Self { step: Step::MoveMaster, generation: None, new_master: Some(new_master) }
+    }
+}
+
 impl Transaction {
     /// Puts these nodes on their way to a generation. No other node may be in progress.
     pub(super) fn begin_batch(&mut self, mut names: Vec<PeerName>, to: Generation, index: &mut Index) {
@@ -64,7 +70,8 @@ impl Transaction {
         let is_rolling_back = matches!(self.phase, Phase::RollingBack { .. });
         let is_paused = self.paused.is_some();
         let is_master = self.topology.is_master(name);
-        let moves_role = is_master && self.strategy.master_restart.is_none();
+        let moves_role = is_master && !self.keeps_role(name);
+        let is_awaited = is_master && self.strategy.master_restart.is_some();
         let successor = if moves_role && next == Some(Step::MoveMaster) {
             self.successor(name, index).cloned()
         } else {
@@ -92,7 +99,7 @@ impl Transaction {
             progress.return_to_move();
             return Some(None);
         }
-        if is_master && !moves_role && step == Step::Stop && progress.to == Generation::New {
+        if is_awaited && step == Step::Stop && progress.to == Generation::New {
             progress.away_since.get_or_insert(now);
         }
         let mut new_master = None;
@@ -129,10 +136,15 @@ impl Transaction {
             .filter(|_| progress.attempts > 0);
         let is_free = |name: &PeerName| {
             let is_idle = self.nodes.get(name).is_some_and(|node| node.progress.is_none());
-            name != node && is_idle && kept.is_none_or(|kept| kept == name)
+            let is_direct = self.source_of(name).is_none_or(|source| source == node);
+            name != node && is_idle && is_direct && kept.is_none_or(|kept| kept == name)
         };
         let shard = index.shard_of(node, &self.topology);
-        self.topology.elect(shard, is_free, |name| self.generation(name) == progress.to)
+        let is_done = |name: &PeerName| self.generation(name) == progress.to;
+        let returns =
+            |name: &PeerName| is_done(name) && self.options().is_some_and(|it| it.return_to.contains(name));
+        let original = self.topology.elect(shard, |name| is_free(name) && returns(name), |_| false);
+        original.or_else(|| self.topology.elect(shard, is_free, is_done))
     }
 
     /// Adds an action to the pending ones and to `actions`.

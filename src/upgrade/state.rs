@@ -16,6 +16,7 @@ use serde::{Deserialize, Serialize};
 use super::{
     authority::RoleChange,
     format,
+    options::Options,
     plan::{Command, Event},
     steps::{ActionId, Outcome, Timestamp},
     strategy::UpgradeStrategy,
@@ -179,6 +180,10 @@ pub enum Entry {
     Obstructed { at: Timestamp, id: ActionId, outcome: Outcome, output: Vec<String>, code: Code },
     /// Changes the roles unless the term has passed, even after the transaction is over; from format level 9 on.
     Role { at: Timestamp, transaction: u64, term: u64, change: RoleChange },
+    /// Like the `Start` in it, with options; from format level 9 on.
+    StartWith { start: Box<Entry>, options: Box<Options> },
+    /// Reports that the save, load or sync which an action waits for has advanced; from format level 9 on.
+    Progressed { at: Timestamp, id: ActionId, text: String },
     /// Like `RaiseFormat`, for levels from 9 on. A sidecar that doesn't know the level can't read this entry, so after a downgrade
     /// it stops here instead of applying the rest of the log by its own rules.
     RequireFormat {
@@ -218,9 +223,12 @@ impl StateMachine for State {
                 self.nodes.insert(node.node.clone(), node);
                 EntryResponse::Done
             }
-            Entry::Start { at, who, from, to, strategy, topology } => {
-                self.start(at, &who, (from, to), strategy, topology)
-            }
+            Entry::Start { .. } => self.start(entry, None),
+            Entry::StartWith { start, options } => self.start(*start, Some(options)),
+            Entry::Progressed { at, id, text } => self.change(at, |transaction| {
+                transaction.progress(id, text, at);
+                EntryResponse::Done
+            }),
             Entry::Seen { at, topology } => self.apply_event(Event::Seen(topology), at),
             Entry::Tick { at } => self.apply_event(Event::Tick, at),
             Entry::Claim { at, id } => self.claim(id, at),
@@ -314,14 +322,11 @@ impl State {
         lowest
     }
 
-    fn start(
-        &mut self,
-        at: Timestamp,
-        who: &str,
-        releases: (Release, Release),
-        strategy: UpgradeStrategy,
-        mut topology: Topology,
-    ) -> EntryResponse {
+    fn start(&mut self, start: Entry, options: Option<Box<Options>>) -> EntryResponse {
+        let Entry::Start { at, who, from, to, strategy, mut topology } = start else {
+            return EntryResponse::Stale;
+        };
+        let releases = (from, to);
         if let Some(why) = self.running().map(Transaction::runs_already) {
             return EntryResponse::Rejected(why);
         }
@@ -338,7 +343,7 @@ impl State {
         let ran =
             if self.format >= format::RAN { self.lowest_registered(&releases.0, &topology) } else { None };
         let text = format!("{who} starts the upgrade from {} to {}", releases.0, releases.1);
-        match Transaction::begin(id, releases, strategy, topology, at) {
+        match Transaction::begin_with(id, releases, strategy, topology, options, at) {
             Err(why) => EntryResponse::Rejected(why.to_string()),
             Ok((mut transaction, _)) => {
                 transaction.ran = ran;
@@ -554,6 +559,11 @@ impl State {
         };
         let (phase, paused) = (transaction.phase.label(), transaction.paused.clone());
         let response = change(transaction);
+        if let (Phase::RollingBack { .. }, Some(options)) = (&transaction.phase, &mut transaction.options)
+            && transaction.phase.label() != phase
+        {
+            options.turned_after = self.steps_done;
+        }
         let now = (transaction.phase.label(), transaction.paused.clone());
         if now.0 != phase {
             self.journal(at, None, None, &format!("the transaction is {}", now.0));

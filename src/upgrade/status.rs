@@ -16,7 +16,7 @@ use segue_api::{
 use segue_core::PeerName;
 
 use super::{
-    forecast::{ForecastEvent, ForecastItem, forecast},
+    forecast::{ForecastEvent, ForecastItem, forecast, forecast_by},
     format,
     state::{JournalEntry, NodeRecord, PastTransaction, STEPS_MAX, State},
     steps::{Action, Generation, Step, Timestamp},
@@ -61,6 +61,12 @@ pub fn plan(transaction: &Transaction, state: &State) -> PlanStatus {
         managers: Vec::new(),
         apart: apart(transaction),
         modules: Vec::new(),
+        absences_ms: transaction
+            .options()
+            .iter()
+            .flat_map(|it| &it.absences_ms)
+            .map(|(node, ms)| (node.to_string(), *ms))
+            .collect(),
         no_return_after: transaction.one_way_master().map(ToString::to_string),
         steps: items.iter().filter_map(|item| planned_step(&item.event, transaction)).collect(),
     }
@@ -201,7 +207,15 @@ fn node_progress(node: &NodeState, is_pending: bool) -> NodeProgressStatus {
 
 fn transaction_status(transaction: &Transaction, state: &State, now: Timestamp) -> TransactionStatus {
     let durations = StepDurations::new(state);
-    let items = forecast(transaction, now, |step| durations.average(step).unwrap_or_default());
+    // Until a node has restarted, its estimated absence stands for all of its steps.
+    let estimate = |action: &Action| {
+        let ms =
+            transaction.options()?.absences_ms.get(&action.node).filter(|_| action.step == Step::Start)?;
+        Some(Duration::from_millis(*ms))
+    };
+    let duration =
+        |action: &Action| durations.average(action.step).or_else(|| estimate(action)).unwrap_or_default();
+    let items = forecast_by(transaction, now, duration);
     let (left, left_is_at_least) = time_left(&items, &durations, now);
     let over = transaction.phase.is_over();
     let is_step = |item: &&ForecastItem| matches!(item.event, ForecastEvent::Step(_));
@@ -307,16 +321,20 @@ const fn wait_end(phase: &Phase) -> Option<Timestamp> {
     }
 }
 
-/// Number and total duration of the measured steps, by label.
+/// Number and total duration of the measured steps, by label. Those of the current transaction and direction replace all others.
 struct StepDurations<'a>(BTreeMap<&'a str, (u32, Duration)>);
 
 impl<'a> StepDurations<'a> {
     fn new(state: &'a State) -> Self {
         let mut sums: BTreeMap<&str, (u32, Duration)> = BTreeMap::new();
+        let mut current = sums.clone();
+        let since = state.running().and_then(|running| Some((running.id, running.options()?.turned_after)));
         for step in &state.steps {
-            let sum = sums.entry(&step.label).or_default();
+            let is_current = since.is_some_and(|(id, number)| step.transaction == id && step.number > number);
+            let sum = if is_current { &mut current } else { &mut sums }.entry(&step.label).or_default();
             *sum = (sum.0 + 1, sum.1.saturating_add(Duration::from_millis(step.took_ms)));
         }
+        sums.extend(current);
         Self(sums)
     }
 
@@ -383,14 +401,16 @@ fn describe(event: &ForecastEvent, transaction: &Transaction) -> String {
 
 /// Describes a step of a master that keeps its role, where it differs from that of other nodes.
 fn describe_restart(action: &Action, transaction: &Transaction) -> Option<String> {
-    let restart = transaction.strategy.master_restart?;
     let is_master = transaction.topology.is_master(&action.node);
+    if is_master && action.step == Step::Start && transaction.keeps_role(&action.node) {
+        return Some("start the master in its role".to_owned());
+    }
+    let restart = transaction.strategy.master_restart?;
     let Transaction { from, to, .. } = transaction;
     match action.step {
         Step::Stop if is_master => {
             Some(format!("stop the master: clients wait, for at most {}", rounded(restart.time_max)))
         }
-        Step::Start if is_master => Some("start the master in its role".to_owned()),
         Step::CatchUp if is_master && restart.is_one_way => {
             Some(format!("wait until it serves; no way back then: {from} can't read data of {to}"))
         }

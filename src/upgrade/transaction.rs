@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     authority::Authority,
+    options::Options,
     steps::{Action, ActionId, Generation, Step, Timestamp},
     strategy::UpgradeStrategy,
     topology::Topology,
@@ -58,6 +59,8 @@ pub struct Transaction {
     pub(super) codes: Option<Codes>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) authority: Option<Authority>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) options: Option<Box<Options>>,
 }
 
 /// The snapshot that the hook `save_snapshot` has made.

@@ -33,7 +33,8 @@ async fn run(lines: &str) -> CommandResult {
     write(folder, "install", &format!("#!/bin/sh\n{lines}\n"));
     let path = format!("PATH={at}:/usr/local/bin:/usr/bin:/bin");
     let script = format!("{at}/run-as-root.sh");
-    let words = [&path, "sh", &script, "install", "redis-8.0"].map(str::to_owned);
+    let segue = format!("SEGUE={}", env!("CARGO_BIN_EXE_segue"));
+    let words = [&path, &segue, "sh", &script, "install", "redis-8.0"].map(str::to_owned);
     process::run("/usr/bin/env", &words, TIME_MAX).await
 }
 

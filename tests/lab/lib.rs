@@ -20,6 +20,7 @@ pub mod dns;
 pub mod earlier;
 pub mod forms;
 pub mod grammar;
+pub mod inited;
 pub mod kaitai;
 pub mod load;
 pub mod netns;

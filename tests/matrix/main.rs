@@ -32,6 +32,7 @@ mod masters;
 mod migrate;
 mod monitoring;
 mod negotiation;
+mod node;
 mod nodes;
 mod page;
 mod pairs;

@@ -78,7 +78,7 @@ impl Environment for Handle {
         _: &str,
         hook: &Hook,
         value: Placeholders<'_>,
-        _: Duration,
+        _: segue_agent::environment::Limit<'_>,
     ) -> (Vec<String>, Result<(), Cause>) {
         let ((_, arguments), (done, ended)) = (hook.render(value), oneshot::channel());
         {

@@ -111,7 +111,10 @@ fn a_sidecar_that_has_missed_the_switchover_does_not_demote_the_new_master() {
         After(500) => KillSidecar Node(0), 10;
         After(0) => KillServer Node(0), 1;
     };
-    run(&setup, Seen::StrayDemoted);
+    // If the cut hits the leader of the mesh, the switchover is undone, and another node gets the role.
+    let outcomes = run(&setup, Seen::Done);
+    let reached = outcomes.iter().filter(|outcome| outcome.seen.contains(&Seen::StrayDemoted)).count();
+    assert!(reached > outcomes.len() / 2, "{outcomes:?}");
 }
 
 #[test]

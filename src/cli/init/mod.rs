@@ -53,7 +53,10 @@ pub struct InitArgs {
     /// Program of every release, with VERSION for its number.
     #[arg(long, value_name = "PATH")]
     pub program: Option<String>,
-    /// Hook to use instead of the chosen one, such as 'stop=systemctl stop redis'; repeatable.
+    /// The servers of --program run under systemd, and so will the sidecars.
+    #[arg(long)]
+    pub systemd: bool,
+    /// Hook to use instead of the built-in step, such as 'stop=systemctl stop redis'; repeatable.
     #[arg(long = "hook", value_name = "NAME=COMMAND", value_parser = hooks::parse_hook)]
     pub hooks: Vec<Hook>,
     /// User that the stores run as. The kernel then redirects their connections; see segue intercept.
@@ -131,6 +134,7 @@ async fn write(
         out: args.out,
         program: args.program,
         hooks: args.hooks,
+        systemd: args.systemd,
         store_user: args.store_user,
         links: args.links,
         witness: args.witness,

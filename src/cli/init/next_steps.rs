@@ -42,7 +42,7 @@ pub fn text(plan: &Plan, out: &Path) -> String {
     let headers = ["NODE", "STORE", "RELEASE", "ROLE"].map(|header| (header, Align::Left));
     let mut text = table(headers, &rows) + "\n";
     text.extend(notes(plan).iter().map(|note| format!("note: {note}\n")));
-    text += &format!("{} has a folder for each sidecar, with its config, keys and hooks.\n", out.display());
+    text += &format!("{} has a folder for each sidecar, with its config and keys.\n", out.display());
     let config = plan.nodes.first().map(|first| first.folder.join(CONFIG_FILE)).unwrap_or_default();
     let on_node = |command: &str| vec![format!("segue {command} --config {}", config.display())];
     let steps = [
@@ -52,7 +52,7 @@ pub fn text(plan: &Plan, out: &Path) -> String {
             "Let every store announce its sidecar, also after a restart. Clients are then led there too",
             redis::announce_commands(plan),
         ),
-        ("On each node, see that all is there for an upgrade", on_node("check --live")),
+        ("On each node, see that all is there for an upgrade", on_node("check --live --to RELEASE")),
         ("Upgrade, from any node", on_node("upgrade start --to RELEASE --watch")),
     ];
     for (number, (step, commands)) in (1..).zip(steps.iter().filter(|(_, commands)| !commands.is_empty())) {
@@ -100,8 +100,8 @@ fn notes(plan: &Plan) -> Vec<String> {
     }
     if plan.runs_stores {
         notes.push(
-            "the hooks stop and start the stores' programs themselves. A service manager that runs these would start them again: if \
-             there is one, name its commands by --hook stop=COMMAND and --hook start=COMMAND (docs/upgrade.md, Hooks)"
+            "the sidecars stop and start the servers directly. A service manager that runs these would start them again: for \
+             systemd, add --systemd; for another, give its commands with --hook stop=COMMAND and --hook start=COMMAND"
                 .to_owned(),
         );
     }

@@ -3,6 +3,7 @@ use std::{fs, os::unix::fs::MetadataExt as _, path::Path};
 use clap::Parser as _;
 use segue_config::{
     Config,
+    host::{self, HostKind},
     intercept::{InterceptMode, StoreProcess},
 };
 use segue_lab::test_ca::TestCa;
@@ -72,6 +73,25 @@ fn stores_of_a_package_are_intercepted() {
     assert!(!steps.contains("REPLICAOF"), "{steps}");
     let key = folder.path().join("out/n1").join("mesh.key");
     assert_eq!(fs::metadata(key).unwrap().mode() & 0o777, 0o600);
+}
+
+#[test]
+fn the_host_replaces_every_hook_that_is_not_given() {
+    let upgrade = |line: &str| write(line, nodes(&THREE, |_| {})).unwrap().0.remove(0).upgrade.unwrap();
+    let packages = upgrade("segue init --store a:1 --hook stop=/opt/stop");
+    assert_eq!(packages.hooks.all().map(|(key, _)| key).collect::<Vec<_>>(), ["stop"]);
+    assert_eq!(
+        packages.host.map(|host| (host.kind, host.socket)),
+        Some((HostKind::Packages, Some(host::SOCKET.into())))
+    );
+    let socket = |more: &str| {
+        upgrade(&format!("segue init --store a:1 --program /opt/VERSION/a{more}")).host.unwrap().socket
+    };
+    assert_eq!([socket(""), socket(" --systemd")], [None, Some(host::SOCKET.into())]);
+    let own = upgrade(
+        "segue init --store a:1 --hook stop=a --hook install=a --hook start={master} --hook set_aside=a",
+    );
+    assert_eq!((own.hooks.all().count(), own.host), (4, None));
 }
 
 #[test]
@@ -232,8 +252,6 @@ fn stores_with_tls_get_copies_of_the_files() {
     assert_eq!(configs[1].tls.as_ref().unwrap().options().files.key, own);
     assert_eq!(fs::metadata(own).unwrap().mode() & 0o777, 0o600);
     assert!(next_steps::text(&plan, Path::new("out")).contains("redis-cli --tls --cacert "));
-    let hook = fs::read_to_string(folder.path().join("out/n2/hooks/save-snapshot")).unwrap();
-    assert!(hook.contains("REDIS_TLS=/etc/segue\n"), "{hook}");
     assert!(Cli::try_parse_from("segue init --store a:1 --tls-ca ca.crt".split(' ')).is_err());
 }
 

@@ -99,6 +99,9 @@ pub struct RequestArgs {
     /// Time limit for a closed health gate; then the upgrade pauses.
     #[arg(long, value_name = "TIME", value_parser = time)]
     pub gate_time_max: Option<Duration>,
+    /// Move the master role back to the node that has it now, at the end of the upgrade or its rollback.
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
+    pub return_master: Option<bool>,
     /// Accept a release that this Segue does not know, such as one that is newer than it.
     #[arg(long)]
     pub force: bool,
@@ -224,6 +227,7 @@ impl RequestArgs {
             attempts_max: self.attempts_max,
             step_time_max_ms: self.step_time_max.map(ms),
             gate_time_max_ms: self.gate_time_max.map(ms),
+            return_master: self.return_master,
         };
         UpgradeRequest {
             to: self.to.to_string(),

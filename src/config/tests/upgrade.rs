@@ -52,8 +52,18 @@ fn the_example_loads_and_its_comments_are_the_defaults() {
     assert_eq!(data_dir.as_deref(), Some(Path::new("/var/lib/redis")));
 
     let (defaults, exec) = FILE.split_once("#[upgrade.exec]").unwrap();
-    assert_eq!(parse_in(&uncommented(defaults)), config);
-    let defaults = uncommented(defaults).replace("driver = \"redis\"", "driver = \"exec\"");
+    let (before, host) = defaults.split_once("#[upgrade.host]").unwrap();
+    let (host, hooks) = host.split_once("\n\n").unwrap();
+    let built_in = parse_in(&format!("{before}[upgrade.host]{}", uncommented(host))).upgrade.unwrap();
+    assert!(built_in.host.is_some());
+
+    // A limit that is written down no longer follows progress, even if it has the default value.
+    let defaults = uncommented(&format!("{before}{hooks}"));
+    let mut explicit = parse_in(&defaults);
+    let fixed = std::mem::take(&mut explicit.upgrade.as_mut().unwrap().fixed_limits);
+    assert!(fixed.step && fixed.gate);
+    assert_eq!(explicit, config);
+    let defaults = defaults.replace("driver = \"redis\"", "driver = \"exec\"");
     let exec = format!("{defaults}[upgrade.exec]{}", uncommented(exec));
     let DriverKind::Exec(commands) = parse_in(&exec).upgrade.unwrap().driver else {
         panic!("another driver");
@@ -77,7 +87,8 @@ fn hooks_are_complete_and_use_known_placeholders() {
     assert_refused(
         &with("[upgrade]\n"),
         &[
-            "segue.toml:30: [upgrade.hooks]: the table is missing; expected stop, install, start and set_aside",
+            "segue.toml:30: [upgrade.hooks]: the table is missing; expected stop, install, start and set_aside, or \
+             [upgrade.host] instead",
         ],
     );
     let expected = "expected a program and its arguments, such as [\"systemctl\", \"stop\", \"UNIT\"]";
@@ -198,4 +209,22 @@ fn exec_commands_and_their_driver_require_each_other() {
            [\"/usr/local/bin/driver\", \"see\", \"{store}\"]",
         ],
     );
+}
+
+#[test]
+fn a_host_takes_the_place_of_missing_hooks_and_is_checked() {
+    let host =
+        |keys: &str| parse(&with(&format!("[upgrade]\nstep_time_max = \"300s\"\n[upgrade.host]\n{keys}\n")));
+    let upgrade = host("kind = \"packages\"\n[upgrade.hooks]\nstop = [\"halt\"]").unwrap().upgrade.unwrap();
+    assert_eq!(upgrade.hooks.all().map(|(key, _)| key).collect::<Vec<_>>(), ["stop"]);
+    assert!(upgrade.hooks.start.is_built_in() && upgrade.fixed_limits.step && !upgrade.fixed_limits.gate);
+    for (keys, problem) in [
+        ("kind = \"apt\"", "expected \"packages\" or \"directory\""),
+        ("kind = \"directory\"", "\"program\" is missing"),
+        ("kind = \"directory\"\nprogram = \"/opt/redis-server\"", "with VERSION in place"),
+        ("kind = \"packages\"\nprogram = \"/opt/VERSION\"", "program"),
+    ] {
+        let error = host(keys).unwrap_err().to_string();
+        assert!(error.contains(problem), "{error}");
+    }
 }

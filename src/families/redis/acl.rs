@@ -1,6 +1,9 @@
 //! The users of a store, and the files from which it reads them and its options.
 
-use std::path::{Path, PathBuf};
+use std::{
+    collections::BTreeSet,
+    path::{Path, PathBuf},
+};
 
 use redis::RedisError;
 use segue_store::driver::{ConnectOptions, DriverError};
@@ -70,6 +73,27 @@ pub async fn lost_rights(options: &ConnectOptions, before: &[String]) -> Result<
         }
     }
     Ok(lost)
+}
+
+/// Returns whether two lines of `ACL LIST` of one release describe the same user. The order of passwords may differ.
+pub fn is_same(one: Option<&String>, other: Option<&String>) -> bool {
+    let rules = |line: &String| {
+        let is_kept = |rule: &&str| !rule.ends_with("sanitize-payload");
+        line.split(' ').filter(is_kept).map(str::to_owned).collect::<BTreeSet<_>>()
+    };
+    one.map(rules) == other.map(rules)
+}
+
+/// Names what a user has in the line `before` but not in the line `now`, other than channels and single commands.
+pub fn shortfall(before: &str, now: Option<&String>) -> Option<&'static str> {
+    let old = User::parse(before).filter(|user| user.is_on)?;
+    let Some((line, new)) = now.and_then(|line| Some((line, User::parse(line)?))) else {
+        return Some("permission to log in");
+    };
+    let has = |rule: &str| line.split(' ').any(|own| own == rule || own == "nopass");
+    let lacks_password =
+        before.split(' ').any(|rule| (rule.starts_with('#') || rule == "nopass") && !has(rule));
+    old.lost(&new).or(lacks_password.then_some("the same passwords"))
 }
 
 /// Returns whether a user may run a command that needs channels. Releases before 7.0 can't tell, and give all channels to

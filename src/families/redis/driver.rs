@@ -22,6 +22,7 @@ use segue_store::{
     },
     position::{Position, Progress},
     switchover::{Fencing, Session, Verdict},
+    upkeep::Upkeep,
 };
 use tokio::sync::Mutex;
 
@@ -137,7 +138,11 @@ impl Store for RedisDriver {
         let options = self.directory.own_options().await?;
         let info = read_info(&options).await?;
         self.cluster.record_mode(info.is_of_cluster());
-        status(&info, &options)
+        let mut own = status(&info, &options)?;
+        if let Some(master) = own.follows.take() {
+            own.follows = Some(self.directory.as_configured(master).await);
+        }
+        Ok(own)
     }
 
     async fn write_refusal(&self) -> Result<Option<String>, DriverError> {
@@ -182,6 +187,14 @@ impl Store for RedisDriver {
     async fn status_of(&self, store: &StoreAddress) -> Result<StoreStatus, DriverError> {
         let options = self.directory.connect_options(store).await;
         status(&read_info(&options).await?, &options)
+    }
+
+    async fn branch_offset(&self, store: Option<&StoreAddress>) -> Option<u64> {
+        let options = match store {
+            Some(store) => self.directory.connect_options(store).await,
+            None => self.directory.own_options().await.ok()?,
+        };
+        read_info(&options).await.ok()?.number("second_repl_offset").checked_sub(1)
     }
 
     async fn follow(&self, master: &StoreAddress) -> Result<Option<Demoted>, DriverError> {
@@ -288,6 +301,10 @@ impl Setup for RedisDriver {
 
     fn promotion_command(&self) -> Option<&'static str> {
         Some("REPLICAOF NO ONE")
+    }
+
+    fn upkeep(&self) -> Option<&dyn Upkeep> {
+        Some(self)
     }
 }
 

@@ -2,14 +2,20 @@
 
 use super::{
     cluster::{View, unserved},
+    files::{join, split},
     info::Info,
     sentinels::Hello,
 };
 
-/// Reads a store's answer as each of those that are texts.
+/// Reads a store's answer as each of those that are texts, and as a line of a config file.
 pub fn fuzz_answer(text: &str) {
     let info = Info::from(text.to_owned());
     drop((info.status(), info.replicas(), info.databases(), info.calls(), unserved(&info)));
+    if let Some(words) =
+        split(text.as_bytes()).filter(|words| words.first().is_some_and(|name| !name.starts_with(b"#")))
+    {
+        assert_eq!(split(&join(&words)), Some(words));
+    }
     let view = View::parse(text);
     drop((view.myself(), view.masters()));
     if let Ok(hello) = text.parse::<Hello>() {

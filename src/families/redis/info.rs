@@ -63,7 +63,7 @@ impl Info {
     }
 
     /// Returns true for this release of Redis, newer ones, and the forks, which are all newer.
-    fn is_since(&self, major: u32, minor: u32) -> bool {
+    pub fn is_since(&self, major: u32, minor: u32) -> bool {
         self.version().is_some_and(|ServerVersion { store, version, .. }| {
             let mut numbers = version.split('.').map_while(|number| number.parse::<u32>().ok());
             store != "redis" || (numbers.next(), numbers.next()) >= (Some(major), Some(minor))
@@ -101,7 +101,7 @@ impl Info {
     ///
     /// A store that loads a snapshot may report that it has no such file. So every store that loads counts, and so does
     /// a replica with such a file while its link is down, because a snapshot may follow.
-    fn is_saving(&self) -> bool {
+    pub fn is_saving(&self) -> bool {
         let rewrites = self.is_set("aof_rewrite_in_progress") || self.is_set("aof_rewrite_scheduled");
         let may_load = self.is_set("aof_enabled") && self.get("master_link_status") == Some("down");
         rewrites || may_load || self.is_set("loading")
@@ -187,6 +187,15 @@ impl Info {
     /// diskless sync it waits for the first acknowledgement, which takes a replica older than 6.2 up to a second.
     pub fn may_withhold_stream(&self, acknowledged: u64) -> bool {
         acknowledged == 0 && self.is_set("master_repl_offset")
+    }
+
+    /// Returns a counter or a size, which is 0 if the field is missing.
+    pub fn number(&self, name: &str) -> u64 {
+        self.get(name).and_then(|value| value.parse().ok()).unwrap_or_default()
+    }
+
+    pub fn build_id(&self) -> Option<&str> {
+        self.get("redis_build_id").or_else(|| self.get("redict_build_id"))
     }
 
     /// Returns true if the field exists and is not `0`.

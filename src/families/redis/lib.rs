@@ -10,6 +10,8 @@ mod connection;
 pub mod convert;
 mod describe;
 mod driver;
+mod effective;
+pub mod files;
 mod foreign_orders;
 mod fuzz;
 mod info;
@@ -17,6 +19,7 @@ pub mod init;
 pub mod leave;
 #[doc(hidden)]
 pub mod legacy;
+pub mod node;
 mod probe;
 pub mod rehearsal;
 pub mod rehearse;
@@ -26,6 +29,7 @@ mod served;
 mod settings;
 mod survey;
 mod switchover;
+mod upkeep;
 mod wording;
 mod write_refusal;
 

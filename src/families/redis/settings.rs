@@ -9,7 +9,7 @@ use std::{
 };
 
 use segue_base::atomic_file;
-use segue_store::{config_file, switchover::parking_address};
+use segue_store::{config_file, switchover::parking_address, upkeep::Settings};
 
 use super::{
     connection::{Connection, StoreError},
@@ -161,6 +161,14 @@ fn is_temporary(text: &str, temporary: &[(&str, String)]) -> bool {
 
 async fn rewrite(store: &mut Connection) -> Result<(), StoreError> {
     store.ask(&redis::cmd("CONFIG").arg("REWRITE").take()).await
+}
+
+/// Removes the settings that a switchover changes, while it holds the server's writes.
+pub fn without_hold(mut settings: Settings) -> Settings {
+    if settings.get(REPLICAS).map(Vec::as_slice) == temporary_value(REPLICAS).map(str::as_bytes) {
+        settings.retain(|name, _| temporary_value(name).is_none());
+    }
+    settings
 }
 
 /// Returns the value that a setting has during a switchover.

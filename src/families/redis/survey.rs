@@ -149,7 +149,8 @@ fn missing_right(command: &[&str], error: &RedisError) -> Option<String> {
     let text = error.to_string();
     let name = command.first()?.to_lowercase();
     if text.to_lowercase().contains("unknown command") {
-        return Some(format!("{name} (renamed or disabled in the store's config)"));
+        // Every use of `CONFIG` has a fallback.
+        return (name != "config").then(|| format!("{name} (renamed or disabled in the store's config)"));
     }
     if error.code() != Some("NOPERM") {
         return None;

@@ -22,7 +22,7 @@ pub fn check(config: &Config, search_path: Option<&OsStr>, findings: &mut Findin
         return;
     }
     let Some(upgrade) = &config.upgrade else {
-        let remedy = "add [upgrade] with its hooks to the config of every node";
+        let remedy = "add [upgrade] with its host or hooks to the config of every node";
         findings.failed(
             "config",
             node,

@@ -4,11 +4,13 @@
 //! |---|---|
 //! | `host` | hooks, free space, settings of the config |
 //! | `stores` | logins, rights, roles, releases, clocks, the links to the servers, and their managers |
+//! | `node` | the roles that the server may get, and a start of both releases with its settings |
 //! | `mesh` | the other sidecars, with certificates in both roles |
 
 mod findings;
 mod host;
 mod mesh;
+mod node;
 mod stores;
 
 use std::{ffi::OsStr, net::SocketAddr, sync::Arc};
@@ -23,15 +25,17 @@ use segue_store::{
 use crate::{Error, Servers};
 pub use findings::{Finding, Findings, Outcome};
 
-/// Runs every check of `--live`. The programs of hooks are looked up in `search_path`.
+/// Runs every check of `--live`, also those for an upgrade `to` a release. The programs of hooks are looked up in `search_path`.
 pub async fn live(
     config: &Config,
     servers: &Servers,
     search_path: Option<&OsStr>,
+    to: Option<&Release>,
 ) -> Result<Findings, Error> {
     let mut findings = Findings::default();
     host::check(config, search_path, &mut findings);
     stores::check(config, servers, &mut findings).await?;
+    node::check(config, servers, to, &mut findings).await?;
     mesh::check(config, &mut findings).await;
     Ok(findings)
 }

@@ -5,12 +5,12 @@ use std::{
     net::{IpAddr, Ipv4Addr, SocketAddr},
 };
 
-use segue_config::StoreAddress;
+use segue_config::{StoreAddress, host};
 use toml::Value;
 
 use super::{
     cluster::Node,
-    hooks::{Hook, PASSWORD_FILE},
+    hooks::{Hook, PASSWORD_FILE, Starter},
     keys, tls,
 };
 
@@ -118,6 +118,8 @@ pub struct Content<'a> {
     pub data_dir: Option<String>,
     /// True for a cluster with shards, whose stores can't be told their master when they start.
     pub has_shards: bool,
+    pub starter: &'a Starter,
+    pub uses_systemd: bool,
     pub hooks: &'a [Hook],
     pub protocol: &'a str,
 }
@@ -235,7 +237,19 @@ impl Content<'_> {
         if self.has_shards {
             writeln!(text, "start_as_secondary = true")?;
         }
-        writeln!(text, "\n[upgrade.hooks]")?;
+        match self.starter {
+            Starter::Package(_) => writeln!(text, "\n[upgrade.host]\nkind = \"packages\"")?,
+            Starter::Program(program) => {
+                writeln!(text, "\n[upgrade.host]\nkind = \"directory\"\nprogram = {}", quoted(program))?;
+                if self.uses_systemd {
+                    writeln!(text, "socket = {}", quoted(host::SOCKET))?;
+                }
+            }
+            Starter::Unknown => {}
+        }
+        if !self.hooks.is_empty() {
+            writeln!(text, "\n[upgrade.hooks]")?;
+        }
         for Hook { name, words } in self.hooks {
             let words: Vec<_> = words.iter().map(|word| quoted(word)).collect();
             writeln!(text, "{name} = [{}]", words.join(", "))?;

@@ -1,32 +1,22 @@
-//! The hooks that `segue init` writes into a config file.
+//! The host and the hooks that `segue init` writes into a config file.
+
+pub use segue_config::host::VERSION;
 
 use super::cluster::Node;
 use crate::split_command;
 
 /// Folder of the sidecar's files on a host with systemd.
 pub const SYSTEM_FOLDER: &str = "/etc/segue";
-/// Stands for the number of a release in the path of a program.
-pub const VERSION: &str = "VERSION";
 
 /// Names of the hooks that every upgrade needs, as in `[upgrade.hooks]`.
 pub const REQUIRED: [&str; 4] = ["stop", "install", "start", "set_aside"];
 const OPTIONAL: [&str; 3] = ["check_start", "save_snapshot", "master_moved"];
 
-/// A store's Debian packages, and what they bring.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Package {
-    /// Name of the store, as in a release.
-    pub store: &'static str,
-    /// Name of both the unit and the package of the server.
-    pub unit: &'static str,
-    /// User that the unit runs the store as.
-    pub user: &'static str,
-}
-
 /// Method by which a server is started.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Starter {
-    Package(Package),
+    /// From a package, as this user.
+    Package(String),
     /// Path of the program, with [`VERSION`] in place of its number.
     Program(String),
     /// Only the operator knows.
@@ -55,24 +45,6 @@ pub fn parse_hook(text: &str) -> Result<Hook, String> {
     Ok(Hook { name, words })
 }
 
-/// Details of the login to the servers that the hooks need.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct Login<'a> {
-    pub username: Option<&'a str>,
-    pub has_password: bool,
-    pub uses_tls: bool,
-}
-
-/// Hooks of a node, and the programs that they need beside the samples.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Hooks {
-    pub hooks: Vec<Hook>,
-    /// Names of the sample scripts that the hooks run.
-    pub samples: Vec<&'static str>,
-    /// Names and texts of scripts that run as root, for the folder `hooks`.
-    pub root_scripts: Vec<(&'static str, String)>,
-}
-
 /// Name of the file with the stores' password, beside the config.
 pub const PASSWORD_FILE: &str = "store.password";
 
@@ -81,18 +53,8 @@ pub trait Recipes {
     /// Recognizes how a server was started. `program` is the path that the operator has given, if any.
     fn starter(&self, node: &Node, program: Option<&str>) -> Starter;
 
-    /// Returns the hooks of a server whose sidecar has its files in `folder`. Hooks in `own` are used as they are.
-    ///
-    /// # Errors
-    /// Describes what must be given on the command line.
-    fn hooks(
-        &self,
-        node: &Node,
-        starter: &Starter,
-        folder: &str,
-        login: Login<'_>,
-        own: &[Hook],
-    ) -> Result<Hooks, String>;
+    /// Returns the names of the sample scripts that the operator's own hooks may call on such a host.
+    fn scripts(&self, starter: &Starter) -> &'static [&'static str];
 }
 
 #[cfg(test)]

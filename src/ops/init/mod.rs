@@ -3,7 +3,8 @@
 //! | module | holds |
 //! |---|---|
 //! | `cluster` | finds all stores from one of them |
-//! | `hooks` | hooks, and the trait by which a family chooses them |
+//! | `hooks` | hooks, and the trait by which a family recognizes the kind of host |
+//! | `set_up` | installs a written directory under systemd |
 //! | `config` | the text of each config file |
 //! | `keys` | the CA of the mesh, and its certificates |
 //! | `tls` | files for stores that use TLS |
@@ -15,6 +16,7 @@ mod files;
 pub mod fixtures;
 pub mod hooks;
 mod keys;
+pub mod set_up;
 pub mod tls;
 
 use std::{
@@ -33,7 +35,7 @@ pub use cluster::Node;
 use config::{Content, Ports};
 pub use config::{Member, Way};
 use files::{create_folder, replace, write_new};
-use hooks::{Hook, Hooks, Login, PASSWORD_FILE, Recipes, SYSTEM_FOLDER, Starter};
+use hooks::{Hook, PASSWORD_FILE, REQUIRED, Recipes, SYSTEM_FOLDER, Starter};
 pub use keys::CERTIFICATE_DAYS;
 use keys::MeshCa;
 
@@ -57,6 +59,7 @@ pub struct Options {
     pub out: PathBuf,
     pub program: Option<String>,
     pub hooks: Vec<Hook>,
+    pub systemd: bool,
     pub store_user: Option<String>,
     pub links: bool,
     pub witness: Option<String>,
@@ -153,13 +156,15 @@ pub struct Plan {
     pub has_shards: bool,
     /// True if `config/hooks/set-up.sh` starts the sidecars.
     pub uses_systemd: bool,
-    /// True if `config/hooks/store-process.sh` stops or starts the stores.
+    /// True if the sidecars stop or start the servers' processes directly.
     pub runs_stores: bool,
+    /// `Unknown` if the operator's hooks do everything.
+    starter: Starter,
+    hooks: Vec<Hook>,
 }
 
 pub struct PlannedNode {
     pub node: Node,
-    hooks: Hooks,
     /// Folder of its files on its host.
     pub folder: PathBuf,
 }
@@ -198,21 +203,23 @@ impl Plan {
 
         let starter = starter(options, &nodes, shares_host, context);
         let way = way(options, &nodes, &starter, has_shards, shares_host, context)?;
-        let uses_systemd = matches!(starter, Starter::Package(_)) && !shares_host;
+        if options.systemd && shares_host {
+            return Err(Error::failed(
+                "--systemd sets up one sidecar per host, and a host has several servers: use --hook instead",
+            ));
+        }
+        let uses_systemd = matches!(starter, Starter::Package(_)) || options.systemd;
         let is_given = |name: &str| options.hooks.iter().any(|hook| hook.name == name);
-        let runs_stores = matches!(starter, Starter::Program(_)) && !(is_given("stop") && is_given("start"));
-        let credentials = access.credentials.as_ref();
-        let login = Login {
-            username: credentials.and_then(|login| login.username.as_deref()),
-            has_password: credentials.is_some(),
-            uses_tls: access.keys.is_some(),
+        let runs_stores =
+            !uses_systemd && starter != Starter::Unknown && !(is_given("stop") && is_given("start"));
+        let starter = if REQUIRED.into_iter().all(is_given) {
+            Starter::Unknown
+        } else {
+            check_starter(starter, &nodes, context.wording)?
         };
-        let planned = nodes.into_iter().map(|node| {
-            let folder = folder(&node, &options.out, shares_host)?;
-            let hooks =
-                context.recipes.hooks(&node, &starter, &folder.display().to_string(), login, &options.hooks);
-            Ok(PlannedNode { hooks: hooks.map_err(Error::failed)?, folder, node })
-        });
+        let planned = nodes
+            .into_iter()
+            .map(|node| Ok(PlannedNode { folder: folder(&node, &options.out, shares_host)?, node }));
         Ok(Self {
             nodes: planned.collect::<Result<_, Error>>()?,
             members,
@@ -221,6 +228,8 @@ impl Plan {
             has_shards,
             uses_systemd,
             runs_stores,
+            starter,
+            hooks: options.hooks.clone(),
         })
     }
 
@@ -236,8 +245,16 @@ impl Plan {
         let Some(master) = master.filter(|_| self.way == Way::Links && !self.has_shards) else {
             return Vec::new();
         };
+        // A replica lists its source first.
+        let source = |replica: &PlannedNode| {
+            let source = replica.node.description.neighbours.first();
+            self.members
+                .iter()
+                .find(|member| member.store.as_ref() == source && member.id != replica.node.id)
+                .unwrap_or(master)
+        };
         let secondaries = self.nodes.iter().filter(|planned| !planned.node.description.is_master);
-        secondaries.map(|secondary| (secondary, master)).collect()
+        secondaries.map(|secondary| (secondary, source(secondary))).collect()
     }
 
     /// Writes all folders, or none.
@@ -259,7 +276,7 @@ impl Plan {
                 (keys::KEY_FILE.to_owned(), identity.key, 0o600),
                 (keys::CA_FILE.to_owned(), ca.certificate.clone(), 0o644),
             ];
-            files.extend(self.scripts(planned.map(|planned| &planned.hooks), context));
+            files.extend(self.scripts(planned.is_some(), context));
             if planned.is_some() {
                 files.extend(self.access.keys.as_deref().map(tls::copies).transpose()?.unwrap_or_default());
                 let of_stores = self.access.credentials.as_ref().map(|login| &login.password);
@@ -295,21 +312,40 @@ impl Plan {
             state_dir: self.uses_systemd.then_some(SYSTEM_STATE_DIR),
             data_dir: description.and_then(|found| Some(found.data_dir.as_ref()?.display().to_string())),
             has_shards: self.has_shards,
-            hooks: planned.map(|planned| &*planned.hooks.hooks).unwrap_or_default(),
+            starter: &self.starter,
+            uses_systemd: self.uses_systemd,
+            hooks: &self.hooks,
             protocol,
         }
         .text()
     }
 
-    /// Returns the scripts for a sidecar with these hooks, or for a witness: name, text and mode of each.
-    fn scripts(&self, hooks: Option<&Hooks>, context: &Context<'_>) -> Vec<(String, String, u32)> {
-        let mut names = Vec::from_iter(self.uses_systemd.then_some(SET_UP));
-        let root_scripts = hooks.map(|hooks| &*hooks.root_scripts).unwrap_or_default();
-        names.extend(hooks.iter().flat_map(|hooks| &hooks.samples));
-        let samples =
-            names.into_iter().filter_map(|name| Some((name.to_owned(), (context.script)(name)?.to_owned())));
-        let of_root = root_scripts.iter().map(|(name, text)| (format!("hooks/{name}"), text.clone()));
-        samples.chain(of_root).map(|(name, text)| (name, text, 0o755)).collect()
+    /// Returns the name, text and mode of each script for a sidecar.
+    fn scripts(&self, has_server: bool, context: &Context<'_>) -> Vec<(String, String, u32)> {
+        let of_server = context.recipes.scripts(&self.starter).iter().copied().filter(|_| has_server);
+        let names = self.uses_systemd.then_some(SET_UP).into_iter().chain(of_server);
+        names.filter_map(|name| Some((name.to_owned(), (context.script)(name)?.to_owned(), 0o755))).collect()
+    }
+}
+
+/// Checks that Segue can restart the servers itself.
+fn check_starter(starter: Starter, nodes: &[Node], wording: &Wording) -> Result<Starter, Error> {
+    let hooks = format!("or give your own hooks with --hook: {}", REQUIRED.join(", "));
+    if let Some(Node { address, .. }) = nodes.iter().find(|node| node.description.config_file.is_none()) {
+        return Err(Error::failed(format_args!(
+            "the server at {address} was started without a configuration file, so it can't be restarted: start it with one, {hooks}"
+        )));
+    }
+    match (starter, nodes.first()) {
+        (Starter::Unknown, Some(Node { address, description, .. })) => Err(Error::failed(format_args!(
+            "the server at {address} runs {}, which doesn't show where other releases are: give their path with --program, such as {}, {hooks}",
+            description.program.as_deref().unwrap_or(Path::new("an unknown binary")).display(),
+            wording.example_program
+        ))),
+        (Starter::Program(program), _) => {
+            Ok(Starter::Program(std::path::absolute(program).map_err(Error::invalid)?.display().to_string()))
+        }
+        (starter, _) => Ok(starter),
     }
 }
 
@@ -340,7 +376,7 @@ fn way(
     context: &Context<'_>,
 ) -> Result<Way, Error> {
     let of_package = match starter {
-        Starter::Package(package) if !shares_host && !options.links => Some(package.user.to_owned()),
+        Starter::Package(user) if !shares_host && !options.links => Some(user.clone()),
         _ => None,
     };
     let has_managers = nodes.iter().any(|node| node.description.sentinels > 0);

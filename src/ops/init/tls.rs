@@ -11,7 +11,7 @@ pub const CA_FILE: &str = "store-ca.crt";
 pub const CERTIFICATE_FILE: &str = "store.crt";
 pub const KEY_FILE: &str = "store.key";
 
-pub(super) fn keys(files: &Files) -> Result<Arc<Keys>, Error> {
+pub fn keys(files: &Files) -> Result<Arc<Keys>, Error> {
     let options = TlsOptions { files: files.clone(), auth_clients: AuthClients::Yes, verify_name: false };
     Keys::read(options).map(Arc::new).map_err(|error| {
         Error::invalid(format_args!("cannot use --tls-ca, --tls-certificate and --tls-key: {error}"))

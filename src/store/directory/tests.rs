@@ -75,3 +75,23 @@ fn a_node_that_announces_its_sidecar_is_known_by_that_port() {
     assert_eq!(directory.by_address([127, 0, 0, 1].into(), Some(7403)), Some("n3".into()));
     assert_eq!(directory.by_address([127, 0, 0, 1].into(), Some(7402)), None);
 }
+
+#[tokio::test]
+async fn a_peer_is_recognized_by_its_name_and_by_its_address() {
+    let directory = NodeDirectory::new(
+        &config(&TEXT.replace("127.0.0.1:6403", "localhost:6403")),
+        Arc::new(Redis),
+        None,
+        no_tls(),
+    );
+    directory.resolve_names().await;
+    assert_eq!(directory.by_address([127, 0, 0, 1].into(), Some(6403)), Some("n3".into()));
+    assert_eq!(directory.by_name("localhost", 6402).await, Some("n2".into()));
+    for (seen, configured) in [
+        ("127.0.0.1:6403", "localhost:6403"),
+        ("localhost:6402", "127.0.0.1:6402"),
+        ("127.0.0.2:6402", "127.0.0.2:6402"),
+    ] {
+        assert_eq!(directory.as_configured(seen.parse().unwrap()).await.to_string(), configured);
+    }
+}

@@ -175,7 +175,7 @@ impl Plan {
                 // The shipped hook converts the data, so the server starts with it.
                 _ => format!(
                     r#"["env", "SEGUE={}", {:?}, "{{data}}", "{{release}}", {folder:?}]"#,
-                    own.binary,
+                    sidecar::binary(),
                     workspace().join("config/hooks/set-aside.sh")
                 ),
             };

@@ -111,7 +111,12 @@ fn the_example_check_refuses_a_file_with_which_the_older_release_does_not_start(
 
     let check = |release: &str| -> Result<(Option<i32>, String)> {
         let mut check = Command::new(workspace().join("config/hooks/check-start.sh"));
-        let output = check.arg(release).arg(&config).arg(Store::want(release)?.server).output()?;
+        let output = check
+            .env("SEGUE", env!("CARGO_BIN_EXE_segue"))
+            .arg(release)
+            .arg(&config)
+            .arg(Store::want(release)?.server)
+            .output()?;
         Ok((output.status.code(), String::from_utf8_lossy(&output.stderr).into_owned()))
     };
     let (code, why) = check("redis-6.0")?;
@@ -137,6 +142,7 @@ fn the_example_start_hook_starts_a_node_of_a_cluster() -> Result<()> {
     );
     fs::write(&config, text)?;
     let mut hook = Command::new(workspace().join("config/hooks/start-store.sh"));
+    hook.env("SEGUE", env!("CARGO_BIN_EXE_segue"));
     hook.args(["redis-8.0", "redis-7.0", "127.0.0.1", "1"]).arg(&config).arg(&store.server).arg(&config);
     let mut running = ChildProcess::spawn(&mut hook)?;
     let info = wait_for(SYNC_TIME_MAX, || {

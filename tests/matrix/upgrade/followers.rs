@@ -36,7 +36,8 @@ fn the_former_master_is_stopped_only_when_both_replicas_follow_the_new_one() -> 
 
 #[test]
 fn a_store_that_can_not_follow_the_new_master_holds_up_the_stop_only_for_a_while() -> Result<()> {
-    let lab = Lab::start(&Plan::new("redis-6.0", "redis-8.0"))?;
+    let upgrade = r#"ignore_settings = ["masterauth"]"#;
+    let lab = Lab::start(&Plan { upgrade, ..Plan::new("redis-6.0", "redis-8.0") })?;
     command!("CONFIG", "SET", "masterauth", "wrong").exec(&mut client::connect(lab.stores[0].port)?)?;
     upgrade_until_stop_of_n1(&lab)?;
     let journal = finish(&lab)?;

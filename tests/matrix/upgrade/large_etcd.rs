@@ -74,7 +74,11 @@ fn the_state_stays_whole_while_a_sidecar_of_an_earlier_release_takes_part() -> R
     let server = Server::start(1, None)?;
     let earlier = earlier::FORMAT_1.binary()?;
     let (etcd, programs) = (&*mesh_lines(&server, None)?.leak(), [SEGUE, earlier, SEGUE]);
-    upgrade(&Lab::start(&Plan { etcd, programs, ..Plan::new("redis-6.0", "redis-8.0") })?)?;
+    let lab = Lab::start(&Plan { etcd, programs, ..Plan::new("redis-6.0", "redis-8.0") })?;
+    // The oldest member leads, and a leader of that release can't upgrade its own node.
+    lab.nodes[1].sidecar.replace(Path::new(earlier))?;
+    lab.await_registered()?;
+    upgrade(&lab)?;
     ensure!(!has_log(&server)?, "a log has begun that the earlier release can't read");
     Ok(())
 }

@@ -40,7 +40,10 @@ fn sidecars_of_format_8_can_be_replaced_during_an_upgrade_with_etcd() -> Result<
 /// earlier release took part in this one.
 fn replace_sidecars(release: earlier::Release, etcd: &'static str) -> Result<()> {
     let earlier = release.binary()?;
-    let lab = Lab::start(&Plan { programs: [earlier; 3], etcd, ..Plan::new("redis-6.0", "redis-8.0") })?;
+    // Earlier sidecars let a changed default through, and the next preflight would refuse nodes that persist differently.
+    let options = "--save 3600 1";
+    let lab =
+        Lab::start(&Plan { programs: [earlier; 3], etcd, options, ..Plan::new("redis-6.0", "redis-8.0") })?;
     if !etcd.is_empty() {
         // With etcd, a leader of 0.1.0 can't upgrade its own node. The oldest member leads, and n1 is replaced before its turn.
         lab.nodes[1..].iter().try_for_each(|node| node.sidecar.replace(Path::new(earlier)))?;

@@ -1,7 +1,8 @@
-//! Debian hosts with Redis, its sentinels and Segue from packages: from `segue init` over an upgrade and back to the removal of
-//! Segue, without a file written by hand.
+//! Hosts under systemd with Redis, its Sentinels and Segue's package: from `segue init` over an upgrade and its rollback to the removal
+//! of Segue and a reboot, without a file written by hand.
 
 use std::{
+    collections::BTreeMap,
     fs,
     net::SocketAddr,
     path::{Path, PathBuf},
@@ -25,16 +26,15 @@ const BOOT_TIME_MAX: Duration = Duration::from_secs(60);
 const SETTLE_TIME_MAX: Duration = Duration::from_secs(60);
 /// Longest time from the installation of the package to its removal.
 const WHOLE_TIME_MAX: Duration = Duration::from_secs(15 * 60);
+const SENTINEL_PORT: u16 = 26379;
 const WRITES_PER_S: u32 = 500;
 const CONFIG: &str = "/etc/segue/segue.toml";
-/// Hook that installs the packages of a release.
-const INSTALL_HOOK: &str = "/etc/segue/hooks/install";
 
 /// A host that runs systemd. It is ended when this value is dropped.
 struct Machine {
     host: Host,
     /// Process that waits for the machine's init.
-    _unshare: ChildProcess,
+    unshare: ChildProcess,
     /// The machine's init, as this host sees it.
     init: u32,
 }
@@ -50,7 +50,7 @@ impl Machine {
         let init = wait_for(BOOT_TIME_MAX, || {
             Ok(fs::read_to_string(&children)?.split_whitespace().next().map(str::parse).transpose()?)
         })?;
-        let machine = Self { host: host.clone(), _unshare: unshare, init: init.context("there is no init")? };
+        let machine = Self { host: host.clone(), unshare, init: init.context("there is no init")? };
         let has_booted = || {
             // Some units of a real machine fail here.
             let state = machine.run("systemctl is-system-running || :").unwrap_or_default();
@@ -58,6 +58,13 @@ impl Machine {
         };
         wait_for(BOOT_TIME_MAX, has_booted)?.context("systemd does not come up")?;
         Ok(machine)
+    }
+
+    fn reboot(&mut self, root: &Path, folder: PathBuf) -> Result<()> {
+        let _cut_off = self.run("systemctl poweroff");
+        wait_for(BOOT_TIME_MAX, || self.unshare.exited())?.context("the machine does not shut down")?;
+        *self = Self::boot(&self.host, root, folder)?;
+        Ok(())
     }
 
     /// Runs a shell command on the machine, and returns what it prints.
@@ -91,7 +98,10 @@ impl Machine {
     }
 
     /// Starts the store and its sentinel with the files of the packages. The first host's store is the master.
-    fn start_store(&self, master: &Host) -> Result<()> {
+    fn start_store(&self, kind: &str, master: &Host) -> Result<()> {
+        copy(&workspace().join("tests/netns/packages/hosts.sh"), &self.path("/root/hosts.sh"))?;
+        let unit = self.run(&format!("sh /root/hosts.sh {kind}"))?;
+        let unit = unit.trim();
         let (own, master) = (self.host.ipv4(), master.ipv4());
         let replicaof = if own == master {
             String::new()
@@ -99,16 +109,49 @@ impl Machine {
             format!("echo 'replicaof {master} {STORE_PORT}' >>redis.conf;")
         };
         self.run(&format!(
-            "cd /etc/redis && sed -i 's/^bind .*/bind {own} 127.0.0.1/; s/^protected-mode .*/protected-mode no/; \
+            "cd /etc/redis && sed -i --follow-symlinks 's/^bind .*/bind {own} 127.0.0.1/; s/^protected-mode .*/protected-mode no/; \
              s/^sentinel monitor .*/sentinel monitor mymaster {master} {STORE_PORT} 2/' redis.conf sentinel.conf && \
-             {replicaof} systemctl enable --now redis-server redis-sentinel || {{ journalctl --no-pager | tail -n 30; exit 1; }}"
+             {replicaof} echo 'user app on >a ~app:* +get' >>redis.conf && systemctl enable --now {unit} redis-sentinel && \
+             redis-cli config set maxmemory-policy volatile-lru && redis-cli acl setuser unsaved on '>b' +ping || {{ journalctl --no-pager | tail -n 30; exit 1; }}"
         ))
         .map(drop)
     }
 
-    fn release(&self) -> Result<String> {
-        self.run("redis-cli info server | sed -n 's/^redis_version://p'")
-            .map(|version| version.trim().to_owned())
+    /// Returns the release of the server and that of its Sentinel.
+    fn releases(&self) -> Result<[String; 2]> {
+        let release = |port: u16| {
+            self.run(&format!("redis-cli -p {port} info server | sed -n 's/^\\(redis\\|valkey\\)_version:/\\1-/p' | tail -n 1"))
+        };
+        Ok([release(STORE_PORT)?, release(SENTINEL_PORT)?])
+    }
+
+    /// Returns the settings other than the role, and each user's rights, in a form that the products share.
+    fn settings(&self) -> Result<BTreeMap<String, String>> {
+        let listed = self.run("redis-cli config get '*'")?.replace("valkey", "redis");
+        let lines: Vec<_> = listed.lines().map(str::to_owned).collect();
+        let mut settings: BTreeMap<_, _> =
+            lines.chunks_exact(2).map(|pair| (pair[0].clone(), pair[1].clone())).collect();
+        settings.retain(|name, _| !["replicaof", "slaveof", "io-threads-do-reads"].contains(&&**name));
+        for user in self.run("redis-cli acl list")?.lines() {
+            let rules: Vec<_> = user.split(' ').filter(|rule| *rule != "sanitize-payload").collect();
+            settings.insert(rules[..2].join(" "), rules[2..].join(" "));
+        }
+        Ok(settings)
+    }
+
+    fn assert_unchanged(&self, release: &str, before: &BTreeMap<String, String>) -> Result<()> {
+        let (host, releases, now) = (self.host.ipv4(), self.releases()?, self.settings()?);
+        ensure!(
+            releases.iter().all(|own| own.starts_with(release)),
+            "{host} runs {releases:?} and not {release}"
+        );
+        let differs = |(name, value): &(&String, &String)| {
+            now.get(*name).map_or(name.starts_with("user "), |own| own != *value)
+        };
+        let changed: Vec<_> =
+            before.iter().filter(differs).map(|(name, value)| (name, value, now.get(name))).collect();
+        ensure!(changed.is_empty(), "{host} on {release}: {changed:?}");
+        Ok(())
     }
 
     fn is_master(&self) -> bool {
@@ -128,7 +171,8 @@ impl Machine {
 
     /// Returns the address to which the sentinel of this host leads clients.
     fn named_master(&self) -> Result<String> {
-        let named = self.run("redis-cli -p 26379 sentinel get-master-addr-by-name mymaster")?;
+        let named =
+            self.run(&format!("redis-cli -p {SENTINEL_PORT} sentinel get-master-addr-by-name mymaster"))?;
         Ok(named.lines().next().unwrap_or_default().to_owned())
     }
 
@@ -160,18 +204,6 @@ fn renew_certificates(machines: &[Machine]) -> Result<()> {
     renewed.with_context(|| format!("not all sidecars use the new certificates: {before:?}, {:?}", ends()))
 }
 
-/// Begins an upgrade that `broken` can't install. It pauses, and the operator reads what the hook itself has said.
-fn begin_with_a_broken_hook(first: &Machine, broken: &Machine) -> Result<()> {
-    const WORDS: &str = "the mirror is closed for repairs";
-    let refusal = format!("case $1 in redis-8*) echo {WORDS} >&2; exit 1 ;; esac");
-    broken.run(&format!("sed -i.good '2i {refusal}' {INSTALL_HOOK}"))?;
-    let paused = first.segue("upgrade start --to redis-8.0 --wait --timeout 5m").err();
-    let paused = paused.context("the upgrade does not pause, although a hook fails")?;
-    let explained = first.segue("upgrade explain")?;
-    ensure!(explained.contains(WORDS), "the hook's own words are missing: {explained}\n{paused}");
-    broken.run(&format!("mv {INSTALL_HOOK}.good {INSTALL_HOOK}")).map(drop)
-}
-
 /// Removes Segue from all hosts, the master's last, and returns the master. The others must follow it, and the sentinels name it.
 fn remove_segue(machines: &[Machine]) -> Result<&Machine> {
     let (masters, secondaries): (Vec<_>, Vec<_>) = machines.iter().partition(|machine| machine.is_master());
@@ -187,7 +219,9 @@ fn remove_segue(machines: &[Machine]) -> Result<&Machine> {
     }
     for machine in secondaries.iter().chain(&masters) {
         machine.run("sh /etc/segue/set-up.sh remove && apt-get -q purge -y segue")?;
-        let left = ["/etc/segue", "/var/lib/segue", "/usr/bin/segue"].map(|file| machine.path(file));
+        let left =
+            ["/etc/segue", "/var/lib/segue", "/var/lib/segue-host", "/var/cache/segue", "/usr/bin/segue"]
+                .map(|file| machine.path(file));
         ensure!(left.iter().all(|file| !file.exists()), "files are left");
     }
     master.await_secondaries()?;
@@ -200,12 +234,12 @@ fn remove_segue(machines: &[Machine]) -> Result<&Machine> {
 
 /// Returns a root that has been made before, or makes it.
 fn root() -> Result<PathBuf> {
-    let root = workspace().join("target/debian-root");
+    let root = workspace().join("target/packages-root");
     if !root.exists() {
         let script = workspace().join("tests/netns/packages/root.sh");
         let output = Command::new("sh").arg(script).arg(&root).stdin(Stdio::null()).output()?;
         let errors = String::from_utf8_lossy(&output.stderr);
-        ensure!(output.status.success(), "no Debian root (this needs debootstrap and a mirror): {errors}");
+        ensure!(output.status.success(), "no Debian root (this needs a mirror): {errors}");
     }
     Ok(root)
 }
@@ -239,6 +273,7 @@ fn the_package_has_a_stripped_program_with_all_that_belongs_to_it() -> Result<()
         "usr/bin/segue",
         "usr/lib/systemd/system/segue.service",
         "usr/lib/systemd/system/segue-hook@.service",
+        "usr/lib/systemd/system/segue-host.socket",
         "usr/share/man/man1/segue.1",
         "usr/share/man/man1/segue-upgrade.1",
         "usr/share/bash-completion/completions/segue",
@@ -265,57 +300,86 @@ fn the_package_has_a_stripped_program_with_all_that_belongs_to_it() -> Result<()
     Ok(())
 }
 
-#[test]
-#[ignore = "too long for every change: makes a Debian root, and installs packages 13 times"]
-fn a_cluster_from_packages_is_upgraded_and_left_without_a_file_written_by_hand() -> Result<()> {
+macro_rules! journeys {
+    ($($name:ident: $kind:literal to $release:literal,)*) => {$(
+        #[test]
+        #[ignore = "too long for every change: makes a Debian root, boots it, and installs packages many times"]
+        fn $name() -> Result<()> {
+            journey($kind, $release)
+        }
+    )*};
+}
+
+journeys! {
+    apt_hosts_go_to_a_newer_redis_and_survive_a_reboot: "apt" to "redis-8.0",
+    apt_hosts_go_to_valkey_and_survive_a_reboot: "apt" to "valkey-8.1",
+    dnf_hosts_go_to_a_newer_redis_and_survive_a_reboot: "dnf" to "redis-8.0",
+    dnf_hosts_go_to_valkey_and_survive_a_reboot: "dnf" to "valkey-8.1",
+    directories_under_systemd_go_to_valkey_and_survive_a_reboot: "directory" to "valkey-8.1",
+}
+
+/// Takes three hosts of a kind that `hosts.sh` knows up, back and up again, finalizes, removes Segue, and reboots them.
+fn journey(kind: &str, release: &str) -> Result<()> {
+    let (package, lock) = make_package("--no-dbgsym")?;
     let (network, root) = (network(HOSTS + 1)?, root()?);
     let (clients, hosts) = network.hosts.split_last().context("no host")?;
     let folder = tempfile::tempdir()?;
     let boot = |host: &Host| Machine::boot(host, &root, folder.path().join(host.ipv4()));
-    let machines = hosts.iter().map(boot).collect::<Result<Vec<_>>>()?;
+    let mut machines = hosts.iter().map(boot).collect::<Result<Vec<_>>>()?;
+    machines.iter().try_for_each(|machine| copy(&package, &machine.path("/root/segue.deb")))?;
+    drop(lock);
     let first = machines.first().context("no machine")?;
-    let (package, _lock) = make_package("--no-dbgsym")?;
     let begun = Instant::now();
     let tell = |what: &str| println!("{:4} s: {what}", begun.elapsed().as_secs());
     for machine in &machines {
-        machine.start_store(&first.host)?;
-        copy(&package, &machine.path("/root/segue.deb"))?;
+        machine.start_store(kind, &first.host)?;
         machine.run("apt-get -q install -y --no-install-recommends /root/segue.deb")?;
     }
     first.await_secondaries()?;
+    let before = machines.iter().map(Machine::settings).collect::<Result<Vec<_>>>()?;
     tell("Segue is installed beside a cluster that runs");
     let addresses = hosts.iter().map(|host| Ok(SocketAddr::new(host.ipv4().parse()?, STORE_PORT)));
     let addresses = addresses.collect::<Result<Vec<_>>>()?;
     let writers = clients.enter(|| Ok(Writers::start(addresses, WRITES_PER_S)))?;
 
-    first.run(&format!("cd /root && segue init --store {}:{STORE_PORT}", first.host.ipv4()))?;
+    let options = if kind == "directory" { "--systemd --store-user redis" } else { "" };
+    first.run(&format!("cd /root && segue init --store {}:{STORE_PORT} {options}", first.host.ipv4()))?;
     for (number, machine) in (1..).zip(&machines) {
         copy(&first.path(&format!("/root/segue-nodes/n{number}")), &machine.path("/root/segue-init"))?;
         machine.run("sh /root/segue-init/set-up.sh")?;
     }
-    let ready = || Ok(first.segue("check --live").ok());
-    wait_for(SETTLE_TIME_MAX, ready)?.with_context(|| format!("{:?}", first.segue("check --live")))?;
+    let check = format!("check --live --to {release}");
+    wait_for(SETTLE_TIME_MAX, || Ok(first.segue(&check).ok()))?
+        .with_context(|| format!("{:?}", first.segue(&check)))?;
     tell("all sidecars are set up");
     renew_certificates(&machines)?;
-    tell("all sidecars have new certificates");
-    begin_with_a_broken_hook(first, machines.last().context("no machine")?)?;
-    tell("segue upgrade start has paused because of a broken hook");
+    let start = format!("start --to {release}");
     for (action, release) in
-        [("resume", "8.0."), ("rollback", "7.0."), ("start --to redis-8.0", "8.0."), ("finalize", "8.0.")]
+        [(&*start, release), ("rollback", "redis-7.0"), (&start, release), ("finalize", release)]
     {
         first.segue(&format!("upgrade {action} --wait --timeout 5m"))?;
-        for machine in &machines {
-            let found = machine.release()?;
-            ensure!(found.starts_with(release), "{action}: {} runs {found}", machine.host.ipv4());
-        }
+        machines
+            .iter()
+            .zip(&before)
+            .try_for_each(|(machine, before)| machine.assert_unchanged(release, before))?;
         tell(&format!("segue upgrade {action} has ended"));
     }
-
-    let master = remove_segue(&machines)?;
+    let master = remove_segue(&machines)?.host.clone();
     tell("Segue is removed");
     ensure!(begun.elapsed() < WHOLE_TIME_MAX, "all of it took {:?}", begun.elapsed());
     let history = writers.stop()?;
-    let lost = master.host.enter(|| history.lost(STORE_PORT))?;
+
+    for (machine, before) in machines.iter_mut().zip(&before) {
+        machine.reboot(&root, folder.path().join(machine.host.ipv4()))?;
+        machine.assert_unchanged(release, before)?;
+    }
+    let masters: Vec<_> = machines.iter().filter(|machine| machine.is_master()).collect();
+    ensure!(
+        masters.iter().map(|machine| machine.host.ipv4()).eq([master.ipv4()]),
+        "the roles have changed in the reboot"
+    );
+    masters[0].await_secondaries()?;
+    let lost = master.enter(|| history.lost(STORE_PORT))?;
     println!("{} writes, longest pause {:?}", history.writes.len(), history.longest_pause);
     ensure!(lost.is_empty(), "{} of {} acknowledged writes are lost", lost.len(), history.writes.len());
     Ok(())

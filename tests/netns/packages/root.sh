@@ -1,12 +1,14 @@
 #!/bin/sh
-# Makes a Debian root with systemd and Redis from packages, and with the packages of an older and a newer release.
+# Makes a Debian root with systemd and Redis 7.0, with the packages of Redis 8.0 and Valkey, and with the tools to build and
+# install RPMs.
 #
 #   root.sh FOLDER
 set -eu
 root=$1
 mirror=http://deb.debian.org/debian
-debootstrap --variant=minbase --include=systemd,systemd-sysv,libpam-systemd,dbus,polkitd,nftables,iproute2,apt-utils \
-    trixie "$root.new" "$mirror"
+command -v debootstrap >/dev/null || apt-get -qq install -y --no-install-recommends debootstrap
+rm -rf "$root.new"
+debootstrap --variant=minbase --include=systemd,systemd-sysv,dbus,nftables,iproute2,apt-utils,procps trixie "$root.new" "$mirror"
 cp /etc/resolv.conf "$root.new/etc/"
 printf 'deb %s trixie main\ndeb %s bookworm main\n' "$mirror" "$mirror" >"$root.new/etc/apt/sources.list"
 chroot "$root.new" sh -eu <<'END'
@@ -14,16 +16,21 @@ export DEBIAN_FRONTEND=noninteractive
 apt-get -qq update
 old=$(apt-cache madison redis-server | awk '$3 ~ /:7\.0/ { print $3; exit }')
 new=$(apt-cache madison redis-server | awk '$3 ~ /:8\.0/ { print $3; exit }')
-apt-get -qq install -y --no-install-recommends "redis-server=$old" "redis-sentinel=$old" "redis-tools=$old"
+apt-get -qq install -y --no-install-recommends "redis-server=$old" "redis-sentinel=$old" "redis-tools=$old" \
+    dnf dnf-plugins-core rpm createrepo-c
 mkdir -p /srv/packages
 cd /srv/packages
 for version in "$old" "$new"; do
     apt-get -qq -o APT::Sandbox::User=root download "redis-server=$version" "redis-sentinel=$version" "redis-tools=$version"
 done
+# shellcheck disable=SC2046 # one package per word
+apt-get -qq -o APT::Sandbox::User=root download \
+    $(apt-get -s install --no-install-recommends valkey-server valkey-sentinel | awk '$1 == "Inst" { print $2 }')
 apt-ftparchive packages . >Packages
 # The hosts of the test reach no mirror.
 echo 'deb [trusted=yes] file:/srv/packages ./' >/etc/apt/sources.list
 apt-get -qq update
+apt-get -qq clean
 systemctl disable --quiet redis-server redis-sentinel
 END
 mv "$root.new" "$root"

@@ -57,7 +57,8 @@ fn upgrade_with_store(site: &Site, sentinel: &Mutex<Sentinel>, stop: &AtomicBool
 
 fn fit_file(release: &str, file: &Path) -> Result<()> {
     let script = workspace().join("config/hooks/sentinel-file.sh");
-    let output = Command::new(script).arg(release).arg(file).output()?;
+    let output =
+        Command::new(script).env("SEGUE", env!("CARGO_BIN_EXE_segue")).arg(release).arg(file).output()?;
     ensure!(output.status.success(), "sentinel-file.sh: {}", String::from_utf8_lossy(&output.stderr));
     Ok(())
 }

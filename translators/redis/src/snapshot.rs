@@ -32,6 +32,8 @@ pub struct Snapshot {
     /// The rewritten snapshot, if it is held until its length is known.
     held: Option<BytesMut>,
     held_bytes_max: usize,
+    /// Takes the rewriter's output if the replica gets the original bytes.
+    discarded: Option<BytesMut>,
 }
 
 /// The end of the snapshot, as the master marks it.
@@ -76,7 +78,14 @@ impl Snapshot {
             changeable_bytes: 0,
             held: None,
             held_bytes_max: limits.held_bytes_max,
+            discarded: None,
         })
+    }
+
+    /// Sends the snapshot unchanged, to a replica that reads it, and only checks that the older release could hold its content.
+    pub fn keep_original(&mut self) {
+        self.rewriter.check_only();
+        self.discarded = Some(BytesMut::new());
     }
 
     /// Announces a snapshot of unknown length.
@@ -119,7 +128,18 @@ impl Snapshot {
         if !self.rewritten {
             let mut losses = Vec::new();
             let into = self.held.as_mut().unwrap_or_else(|| out.buffer(REPLICA));
-            let progress = self.rewriter.feed(input, into, &mut losses);
+            let progress = match &mut self.discarded {
+                None => self.rewriter.feed(input, into, &mut losses),
+                Some(discarded) => {
+                    let start = into.len();
+                    into.extend_from_slice(input);
+                    let progress = self.rewriter.feed(input, discarded, &mut losses);
+                    into.truncate(if progress.is_ok() { into.len() - input.len() } else { start });
+                    discarded.clear();
+                    losses.retain(|loss| loss.grade == Grade::Data);
+                    progress
+                }
+            };
             for loss in losses {
                 self.left_out |= loss.grade == Grade::Data;
                 if is_changed_as_string(&loss) {

@@ -18,8 +18,10 @@ use super::{
     client, read_view,
 };
 
-/// Time after which a replica is asked again to take over. By then, stores have given up a move that did not succeed.
-const FAILOVER_TIME_MAX: Duration = Duration::from_secs(6);
+/// Time after which servers give up a move, unless they have `cluster-manual-failover-timeout`.
+const FAILOVER_TIME_DEFAULT: Duration = Duration::from_secs(5);
+/// Time after that at which a replica is asked again to take over.
+const FAILOVER_MARGIN: Duration = Duration::from_secs(1);
 /// Time in which a replica has to receive everything once the sidecar holds the writes.
 const RECEIPT_TIME_MAX: Duration = Duration::from_secs(2);
 /// Time between two looks at the stores while a role moves.
@@ -34,6 +36,8 @@ struct Pair<'a> {
     control: &'a (dyn SwitchoverControl + 'a),
     /// Time at which the role was last known not to have moved. The sidecar may have been frozen since.
     unmoved_at: Instant,
+    /// Time by which the replica has given up a move.
+    time_max: Duration,
 }
 
 /// Moves the role, unless an earlier call has done that, and checks that clients find the new master.
@@ -44,8 +48,13 @@ pub async fn fail_over(
     [own_options, replica_options]: [&ConnectOptions; 2],
     control: &(dyn SwitchoverControl + '_),
 ) -> Result<(), DriverError> {
-    let (own, replica) = (connect(own_options).await?, connect(replica_options).await?);
-    let mut pair = Pair { own_options, replica_options, own, replica, control, unmoved_at: Instant::now() };
+    let (own, mut replica) = (connect(own_options).await?, connect(replica_options).await?);
+    let timeout_ms =
+        replica.announced("cluster-manual-failover-timeout").await.and_then(|ms| ms.parse::<u32>().ok());
+    let time_max =
+        timeout_ms.map_or(FAILOVER_TIME_DEFAULT, |ms| Duration::from_millis(ms.into())) + FAILOVER_MARGIN;
+    let mut pair =
+        Pair { own_options, replica_options, own, replica, control, unmoved_at: Instant::now(), time_max };
     if !pair.has_moved().await? {
         pair.move_role().await?;
     }
@@ -73,7 +82,7 @@ impl Pair<'_> {
         if has_moved {
             return Ok(());
         }
-        let mut why = format!("it did not become master within {FAILOVER_TIME_MAX:?} after CLUSTER FAILOVER");
+        let mut why = format!("it did not become master within {:?} after CLUSTER FAILOVER", self.time_max);
         if counts_differently && !holds_writes {
             why += &self.reconnect_replica().await;
         }
@@ -120,7 +129,7 @@ impl Pair<'_> {
     /// Does the same without the master's help, while the sidecar holds the writes.
     async fn force(&mut self) -> Result<bool, DriverError> {
         // The replica gives up before writes go on by themselves. So it never takes over without the latest ones.
-        let time_max = RECEIPT_TIME_MAX + self.replica_options.limit + FAILOVER_TIME_MAX;
+        let time_max = RECEIPT_TIME_MAX + self.replica_options.limit + self.time_max;
         let mut pause = redis::cmd("CLIENT");
         pause.arg("PAUSE").arg(u64::try_from(time_max.as_millis()).unwrap_or(u64::MAX)).arg("WRITE");
         let started = Instant::now();
@@ -175,7 +184,7 @@ impl Pair<'_> {
 
     /// Waits until the replica has taken over. Returns false once it has given up.
     async fn await_move(&mut self) -> Result<bool, DriverError> {
-        let until = Instant::now() + FAILOVER_TIME_MAX;
+        let until = Instant::now() + self.time_max;
         while let now = Instant::now()
             && now < until
         {

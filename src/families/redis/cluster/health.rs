@@ -1,7 +1,8 @@
 //! Checks whether a cluster is ready for the next change of an upgrade. Each node that is asked has its own view.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 
+use redis::Value;
 use segue_api::code::Code;
 use segue_core::PeerName;
 use segue_store::{cause::Cause, driver::ClusterLimits};
@@ -19,6 +20,8 @@ pub struct Answer {
     pub cluster: Info,
     pub view: View,
     pub replication: Info,
+    /// True while an atomic slot migration runs, which `CLUSTER NODES` doesn't show.
+    pub migrates: bool,
 }
 
 impl Answer {
@@ -26,7 +29,16 @@ impl Answer {
         let mut ask = redis::pipe();
         ask.cmd("CLUSTER").arg("INFO").cmd("CLUSTER").arg("NODES").cmd("INFO").arg("replication");
         let (cluster, nodes, replication): (String, String, String) = store.ask_all(&ask).await?;
-        Ok(Self { cluster: cluster.into(), view: View::parse(&nodes), replication: replication.into() })
+        let cluster = Info::from(cluster);
+        // Only Valkey 9 and later have this command.
+        let jobs: Result<Vec<HashMap<String, Value>>, _> =
+            store.ask(redis::cmd("CLUSTER").arg("GETSLOTMIGRATIONS")).await;
+        let is_over = |state: &Value| {
+            ["success", "failed", "cancelled"].iter().any(|end| *state == Value::BulkString((*end).into()))
+        };
+        let migrates = cluster.is_set("cluster_slot_migration_active_tasks")
+            || jobs.iter().flatten().any(|job| !job.get("state").is_some_and(is_over));
+        Ok(Self { cluster, view: View::parse(&nodes), replication: replication.into(), migrates })
     }
 }
 
@@ -56,7 +68,7 @@ fn problem_at(answer: &Answer, limits: ClusterLimits) -> Option<String> {
     if let Some((node, problem)) = problems.first().filter(|_| problems.len() > limits.away) {
         return Some(format!("it sees the node {} as {problem}", node.id));
     }
-    if answer.view.nodes.iter().any(|node| node.moves_slots) {
+    if answer.migrates || answer.view.nodes.iter().any(|node| node.moves_slots) {
         return Some("a slot is migrating or importing: complete that first".to_owned());
     }
     unserved(&answer.cluster)
@@ -110,6 +122,7 @@ mod tests {
             cluster: info.to_owned().into(),
             view: View::parse(nodes),
             replication: replication.to_owned().into(),
+            migrates: false,
         };
         let mut answers = BTreeMap::from([("n1".into(), answer(nodes, replication))]);
         if away == 0 {
@@ -150,12 +163,16 @@ mod tests {
             cluster: info.to_owned().into(),
             view: View::parse(nodes),
             replication: "role:slave\r\nmaster_link_status:up\r\n".to_owned().into(),
+            migrates: false,
         };
         let both = |other: Answer| {
             let answers = BTreeMap::from([("n1".into(), answer(INFO, NODES)), ("n2".into(), other)]);
             problem(&answers, ClusterLimits { nodes: 2, away: 0, lag_bytes_max: 10 })
         };
         assert_eq!(both(answer(INFO, NODES)), None);
+        assert!(
+            both(Answer { migrates: true, ..answer(INFO, NODES) }).unwrap().to_string().contains("migrating")
+        );
         let epoch = both(answer(&INFO.replace(":7", ":8"), NODES));
         assert_eq!(epoch, Some(Cause::Other("the nodes name different epochs: 7, 8".into())));
         let moved = "a :1@2 myself,slave b 0 0 7 connected\nb :3@4 master - 0 0 7 connected 0-16383\n";

@@ -45,6 +45,7 @@ pub struct RedisCluster {
     is_node: AtomicBool,
     /// IDs of the stores that have answered. They stay the same over restarts.
     ids: Mutex<HashMap<StoreAddress, String>>,
+    empty_masters: Mutex<Vec<PeerName>>,
 }
 
 #[async_trait]
@@ -61,7 +62,13 @@ impl ClusterDriver for RedisCluster {
                 names.insert(id, name.clone());
             }
         }
+        *self.empty_masters.lock() =
+            view.empty_masters().filter_map(|node| names.get(&node.id).cloned()).collect();
         Ok(shards(&view, &names))
+    }
+
+    fn empty_masters(&self) -> Vec<PeerName> {
+        self.empty_masters.lock().clone()
     }
 
     async fn check(&self, nodes: &[ClusterNode], limits: ClusterLimits) -> Result<(), DriverError> {
@@ -110,6 +117,9 @@ impl ClusterDriver for RedisCluster {
         let Some(id) = self.id_in(&view, master).await else {
             return wait(&format!("it does not know {master} as a node of its cluster yet"));
         };
+        if myself.follows.as_ref() == Some(&id) && view.empty_masters().any(|node| node.id == id) {
+            return Ok(());
+        }
         tracing::info!(%master, "this node's store is told to replicate the master of its shard");
         let mut own = connect(&options).await?;
         own.ask::<()>(redis::cmd("CLUSTER").arg("REPLICATE").arg(id)).await.map_err(not_yet(&options))?;
@@ -129,7 +139,12 @@ impl ClusterDriver for RedisCluster {
 
 impl RedisCluster {
     pub fn new(directory: Arc<NodeDirectory>) -> Self {
-        Self { directory, is_node: AtomicBool::new(false), ids: Mutex::default() }
+        Self {
+            directory,
+            is_node: AtomicBool::new(false),
+            ids: Mutex::default(),
+            empty_masters: Mutex::default(),
+        }
     }
 
     /// Remembers whether this node's store is a node of a cluster, so that other stores are not asked about one.
@@ -156,7 +171,7 @@ async fn read_view(options: &ConnectOptions) -> Result<View, DriverError> {
     Ok(View::parse(&nodes))
 }
 
-/// Returns the shards of a view. `names` gives the name of each ID.
+/// Returns the shards of a view, those without slots last. `names` gives the name of each ID.
 fn shards(view: &View, names: &HashMap<String, PeerName>) -> Vec<Shard> {
     let mut replicas: HashMap<&str, Vec<_>> = HashMap::new();
     for node in &view.nodes {
@@ -168,7 +183,7 @@ fn shards(view: &View, names: &HashMap<String, PeerName>) -> Vec<Shard> {
         let replicas = replicas.remove(&*master.id).unwrap_or_default();
         Some(Shard { master: names.get(&master.id)?.clone(), replicas })
     };
-    view.masters().into_iter().filter_map(shard).collect()
+    view.masters().into_iter().chain(view.empty_masters()).filter_map(shard).collect()
 }
 
 #[cfg(test)]

@@ -56,6 +56,14 @@ impl View {
         masters.sort_by_key(|node| node.first_slot);
         masters
     }
+
+    /// Returns the masters without slots, in the order of their IDs.
+    pub fn empty_masters(&self) -> impl Iterator<Item = &NodeLine> {
+        let mut masters: Vec<_> =
+            self.nodes.iter().filter(|node| node.is_master && node.first_slot.is_none()).collect();
+        masters.sort_by_key(|node| &node.id);
+        masters.into_iter()
+    }
 }
 
 impl NodeLine {

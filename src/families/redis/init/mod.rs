@@ -1,4 +1,4 @@
-//! The Redis parts of `segue init`: hooks, and the commands that route the servers' links through their sidecars.
+//! The Redis parts of `segue init`: the kind of host, and the commands that route the servers' links through their sidecars.
 
 mod hooks;
 
@@ -7,7 +7,7 @@ use segue_ops::init::{Member, Plan, PlannedNode, Way};
 
 pub use hooks::RedisRecipes;
 
-/// Returns the commands that make each replica replicate from the master's sidecar.
+/// Returns the commands that make each replica replicate from the sidecar of its source.
 pub fn follow_commands(plan: &Plan) -> Vec<String> {
     let command = |(replica, master): (_, &Member)| {
         format!("{} REPLICAOF {} {}", redis_cli(plan, replica), master.host, master.ports.link)

@@ -77,6 +77,11 @@ impl Rewriter {
         }
     }
 
+    /// Skips the conversions that can lose nothing. The output is then no snapshot for the target, and only the losses count.
+    pub const fn check_only(&mut self) {
+        self.walk.is_check = true;
+    }
+
     /// Consumes what it can from the front of `input`, appends the rewritten bytes to `out`, and adds what
     /// was left out to `losses`.
     ///

@@ -20,6 +20,8 @@ use super::{
 pub struct Walk {
     pub target: Target,
     policy: LossPolicy,
+    /// True if the output is discarded, so that a listpack, which every release can hold in some form, need not be converted.
+    pub is_check: bool,
     codes: Codes,
     /// The snapshot ends with a checksum.
     pub has_checksum: bool,
@@ -80,11 +82,15 @@ const FIELD_TTL_MAX: i64 = (1 << 46) - 1;
 /// Most bytes that stay in the input until more follow: a score as text.
 pub const TOKEN_BYTES_MAX: usize = 254;
 
+/// The types of hashes, sorted sets, lists and sets in listpacks.
+const LISTPACKS: [u8; 4] = [16, 17, 18, 20];
+
 impl Walk {
     pub fn new(target: Target, policy: LossPolicy) -> Self {
         Self {
             target,
             policy,
+            is_check: false,
             codes: Codes::Redis,
             has_checksum: true,
             item: &layout::UNKNOWN,
@@ -134,7 +140,7 @@ impl Walk {
         self.state.lost = lacks_database;
         self.fate = match self.item.older {
             _ if lacks_database => Fate::LeftOut,
-            _ if self.target.loads(self.item) => Fate::Native,
+            _ if self.target.loads(self.item) || self.is_check && LISTPACKS.contains(&code) => Fate::Native,
             Fallback::As(forms) => match forms.iter().find(|form| self.target.loads_type(form.code)) {
                 Some(form) => {
                     becomes = form.code;

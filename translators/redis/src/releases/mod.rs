@@ -22,7 +22,7 @@ use segue_core::Release;
 pub use self::{
     known::{RELEASES, level, read_as, stand_in},
     line::{StoreKind, StoreVersion},
-    pair::{Pair, payload_modules, payload_target, rdb_target, verdict},
+    pair::{Pair, payload_modules, payload_target, rdb_target, reads_snapshots, verdict},
     since::Since,
 };
 

@@ -63,6 +63,15 @@ pub fn verdict(from: &Release, to: &Release) -> Verdict {
     }
 }
 
+/// Returns whether a release loads every snapshot that another one writes, even if it doesn't know all of its commands.
+pub fn reads_snapshots(writer: &Release, reader: &Release) -> bool {
+    let loads = |(sender, pair): (Measured, Pair)| {
+        !pair.sends_unlisted && pair.rdb.accepts(sender.headers.written()) && pair.rdb.loads_all_of(pair.from)
+    };
+    understands_unlisted(writer, reader)
+        || known::sender(writer).zip(Pair::new(writer, reader)).is_some_and(loads)
+}
+
 /// Returns the target for a file or snapshot for a known release, whatever release wrote it.
 pub fn rdb_target(to: &Release) -> Option<rdb::Target> {
     known::find(to).and_then(|_| payload_target(to))

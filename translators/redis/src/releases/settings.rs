@@ -8,7 +8,7 @@
 use segue_core::{Release, UnknownSetting};
 
 use super::{
-    known,
+    StoreVersion, known,
     since::{self, Since},
 };
 
@@ -60,11 +60,14 @@ const OPTIONS: &[(Since, &str)] = &[
     (since::redis(8, 4).valkey(9, 0), "tls-auth-clients-user"),
     (
         since::redis(8, 8),
-        "array-slice-size array-sparse-kmax array-sparse-kmin backup-sealed-ttl backupdirname \
-         cluster-bus-port-protected-mode hash-max-template-entries hash-min-template-entries \
-         hash-rdb-load-max-template-entries hash-rdb-load-min-template-entries \
-         hash-rdb-load-template-disassembly-threshold preload-file slowlog-entry-max-argc \
-         slowlog-entry-max-string-len tls-expected-peer-name",
+        "array-slice-size array-sparse-kmax array-sparse-kmin slowlog-entry-max-argc \
+         slowlog-entry-max-string-len",
+    ),
+    (
+        since::redis(8, 10),
+        "backup-sealed-ttl backupdirname cluster-bus-port-protected-mode hash-max-template-entries \
+         hash-min-template-entries hash-rdb-load-max-template-entries hash-rdb-load-min-template-entries \
+         hash-rdb-load-template-disassembly-threshold preload-file tls-expected-peer-name",
     ),
     (
         since::valkey(8, 0),
@@ -91,7 +94,73 @@ const OPTIONS: &[(Since, &str)] = &[
 const USER_RULES: &[(Since, &str)] = &[
     (since::common(6, 2), "sanitize-payload skip-sanitize-payload allchannels resetchannels &"),
     (since::common(7, 0), "% ( clearselectors"),
+    (since::valkey(9, 1), "alldbs resetdbs db="),
 ];
+
+/// Options that follow the word `sentinel` in a Sentinel's file.
+const SENTINEL_OPTIONS: &[(Since, &str)] = &[
+    (since::common(6, 0), "auth-user"),
+    (since::common(6, 2), "announce-hostnames resolve-hostnames sentinel-pass sentinel-user"),
+    (since::common(7, 0), "master-reboot-down-after-period"),
+    (since::valkey(8, 0), "primary-reboot-down-after-period"),
+];
+
+/// Fields after the address in `nodes.conf`. A release calls the file corrupt if it finds any other.
+const NODE_FIELDS: &[(Since, &str)] = &[
+    (since::common(7, 2), "shard-id nodename tcp-port tls-port"),
+    (since::valkey(8, 0), "client-ipv4 client-ipv6"),
+    (since::valkey(9, 0), "client-tcp-port client-tls-port"),
+    (since::valkey(9, 1), "availability-zone"),
+];
+
+/// Parts of option names, each with the spelling that every release since 5.0 accepts in its place.
+const ALIASES: &[(&str, &str)] = &[
+    ("slave", "replica"),
+    ("primary", "master"),
+    ("hash-max-listpack", "hash-max-ziplist"),
+    ("zset-max-listpack", "zset-max-ziplist"),
+    ("list-max-listpack", "list-max-ziplist"),
+    ("aof-rewrite-cpulist", "aof_rewrite_cpulist"),
+    ("-cpulist", "_cpulist"),
+    ("busy-reply-threshold", "lua-time-limit"),
+    ("commandlog-execution-slower-than", "slowlog-log-slower-than"),
+    ("commandlog-slow-execution-max-len", "slowlog-max-len"),
+];
+
+/// Returns the name by which the most releases know an option.
+#[must_use]
+pub fn portable_name(option: &str) -> String {
+    ALIASES.iter().fold(option.to_ascii_lowercase(), |name, (alias, portable)| name.replace(alias, portable))
+}
+
+/// Returns when a table's entry was introduced, or `None` if it isn't listed.
+fn introduced(table: &[(Since, &str)], is_it: impl Fn(&str) -> bool) -> Option<Since> {
+    table.iter().find(|(_, names)| names.split_ascii_whitespace().any(&is_it)).map(|(since, _)| *since)
+}
+
+/// Returns whether a release is known to refuse this option, which is in lower case.
+#[must_use]
+pub fn lacks_option(level: StoreVersion, option: &str) -> bool {
+    let since =
+        if option == "user" { Some(since::common(6, 0)) } else { introduced(OPTIONS, |it| it == option) };
+    since.is_some_and(|since| !since.has(level))
+}
+
+#[must_use]
+pub fn lacks_sentinel_option(level: StoreVersion, option: &str) -> bool {
+    introduced(SENTINEL_OPTIONS, |it| it == option).is_some_and(|since| !since.has(level))
+}
+
+#[must_use]
+pub fn lacks_user_rule(level: StoreVersion, rule: &str) -> bool {
+    introduced(USER_RULES, |start| rule.starts_with(start)).is_some_and(|since| !since.has(level))
+}
+
+/// Returns whether a release is known to read this field of `nodes.conf`. The nodes send each other all of them again.
+#[must_use]
+pub fn reads_node_field(level: StoreVersion, field: &str) -> bool {
+    introduced(NODE_FIELDS, |it| it == field).is_some_and(|since| since.has(level))
+}
 
 /// Returns the options of the table, each with the releases that know it.
 pub fn options() -> impl Iterator<Item = (&'static str, Since)> {
@@ -104,23 +173,13 @@ pub fn unknown_setting(text: &str, release: &Release) -> Option<UnknownSetting> 
     text.lines().enumerate().find_map(|(index, line)| {
         let mut words = line.split_ascii_whitespace();
         let option = words.next()?.to_ascii_lowercase();
-        let name = if option == "user" {
-            let user = words.next()?;
-            if !since::common(6, 0).has(level) {
-                return Some(UnknownSetting { line: index + 1, name: option });
+        let name = match &*option {
+            _ if lacks_option(level, &option) => option,
+            "user" => {
+                let user = words.next()?;
+                format!("{} of user {user}", words.find(|rule| lacks_user_rule(level, rule))?)
             }
-            let is_unknown = |word: &&str| {
-                USER_RULES.iter().any(|(since, starts)| {
-                    !since.has(level) && starts.split_ascii_whitespace().any(|start| word.starts_with(start))
-                })
-            };
-            format!("{} of user {user}", words.find(is_unknown)?)
-        } else {
-            let (_, since) = options().find(|(name, _)| *name == option)?;
-            if since.has(level) {
-                return None;
-            }
-            option
+            _ => return None,
         };
         Some(UnknownSetting { line: index + 1, name })
     })

@@ -279,6 +279,9 @@ impl RedisSession {
         }
         let header = line.trim_ascii_end();
         let mut snapshot = Snapshot::new(header, &pair, self.hints.on_loss, self.limits, &self.hints.nonce)?;
+        if pair.rdb.reads_original && pair.rdb.gets_everything() && !identity.is_reader {
+            snapshot.keep_original();
+        }
         if !identity.is_reader || self.announced.eof {
             snapshot.begin(out);
         } else if let Err(refusal) = snapshot.hold() {

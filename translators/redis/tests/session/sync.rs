@@ -345,3 +345,22 @@ fn a_request_in_the_middle_of_the_stream_is_malformed() {
     assert_eq!(link.fault.as_ref().unwrap().kind.label(), "malformed");
     assert!(!link.effects.contains(&Effect::Splice));
 }
+
+#[test]
+fn a_full_sync_between_upgraded_nodes_is_checked_but_not_rewritten() {
+    /// A hash with one field in a listpack, which 6.0 can't load.
+    const HASH: &[u8] = b"\x10\x01h\x0d\x0d\0\0\0\x02\0\x81a\x02\x81b\x02\xff";
+    let sync = |rdb: &[u8]| {
+        let upgrade = Mode::Upgrade("redis-6.0".parse().unwrap());
+        let mut link = Link::open(Some("redis-8.0.2"), Some("redis-8.0.2"), upgrade, LossPolicy::Refuse);
+        link.handshake("?", "-1");
+        link.master(format!("+FULLRESYNC {ID} 0\r\n$EOF:{MARK}\r\n"));
+        link.sent = Default::default();
+        [rdb, MARK.as_bytes()].concat().chunks(7).for_each(|part| link.master(part));
+        link
+    };
+    let rdb = [&EMPTY_12[..9], HASH, &EMPTY_12[9..]].concat();
+    assert_eq!(sync(&rdb).sent[0], [&rdb, MARK.as_bytes()].concat());
+    let exceeding = sync(&with_library(&rdb, 0));
+    assert!(!exceeding.sent[0].ends_with(MARK.as_bytes()), "6.0 has no functions");
+}

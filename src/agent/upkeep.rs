@@ -1,0 +1,171 @@
+//! Enlarges the server's backlog while other nodes restart, and writes its role to its files when the roles have settled.
+
+use std::{
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use segue_config::Config;
+use segue_hosts::helper::{Request, Task};
+use segue_store::{cause::DriverError, upkeep::Upkeep};
+use segue_upgrade::transaction::{Phase, Transaction};
+
+use super::{Agent, PERIOD, old_store::OldStore, report::NodeReport};
+
+/// Pause after the server's files could not be written.
+const RETRY_PERIOD: Duration = Duration::from_secs(30);
+
+/// The recent peak of the rate at which the replication stream grows.
+#[derive(Default)]
+struct WriteRate {
+    bytes_per_s: u64,
+    /// The rate of the last sample. A peak has to last for two, because a replica that catches up jumps ahead.
+    last_bytes_per_s: Option<u64>,
+    /// The time, replication ID and offset of the last sample.
+    last: Option<(Instant, String, u64)>,
+}
+
+impl WriteRate {
+    fn sample(&mut self, report: &NodeReport, now: Instant) {
+        let Some(store) =
+            report.store.as_ref().filter(|it| it.error.is_none() && (it.is_master || it.link_up))
+        else {
+            self.last = None;
+            return;
+        };
+        if let Some((at, _, offset)) = self.last.as_ref().filter(|(_, id, _)| *id == store.replication_id) {
+            let Some(seconds) = Some(now.duration_since(*at).as_secs()).filter(|seconds| *seconds > 0) else {
+                return;
+            };
+            let rate = store.offset.saturating_sub(*offset) / seconds;
+            let lasting = self.last_bytes_per_s.replace(rate).map_or(rate, |last| last.min(rate));
+            self.bytes_per_s = lasting.max(self.bytes_per_s - self.bytes_per_s / 64);
+        }
+        self.last = Some((now, store.replication_id.clone(), store.offset));
+    }
+}
+
+pub async fn run(agent: Arc<Agent>) {
+    let Some(upkeep) = agent.upkeep() else { return };
+    let (mut states, mut rate) = (agent.consensus.state(), WriteRate::default());
+    let (mut persisted, mut failed_at) = (None, None);
+    while !matches!(agent.clock.timeout(PERIOD, states.changed()).await, Some(Err(_))) {
+        let (state, Some(report)) = (agent.state(), agent.own_report.borrow().clone()) else { continue };
+        rate.sample(&report, agent.clock.now());
+        let transaction =
+            state.transaction.as_ref().filter(|it| agent.is_current() && !it.is_changing(&agent.node));
+        let (Some(transaction), Some(store)) =
+            (transaction, report.store.as_ref().filter(|it| it.error.is_none()))
+        else {
+            continue;
+        };
+        if let Err(error) = agent.size_backlog(upkeep, transaction, store.is_master, rate.bytes_per_s).await
+            && let Some(unsaid) = agent.log_allowed("backlog")
+        {
+            tracing::warn!(%error, unsaid, "cannot resize the replication backlog; a restarted replica may need a full sync");
+        }
+        if matches!(transaction.phase, Phase::Failed { .. }) {
+            OldStore::remove(&agent.config().state.dir, transaction.id);
+        }
+        // While nodes are upgraded, a promoted server that restarts had better come back as a replica than as a master with old data.
+        let is_due = match transaction.phase {
+            Phase::Soaking { .. } | Phase::Upgraded { .. } | Phase::RollingBack { .. } => {
+                has_host(&agent.config())
+            }
+            Phase::Done | Phase::RolledBack { .. } => true,
+            _ => false,
+        };
+        let is_settled = !transaction.is_moving_master()
+            && !transaction.is_held(&agent.node)
+            && (store.is_master || store.link_up)
+            && (transaction.phase.is_over()
+                || store.is_master == transaction.topology.is_master(&agent.node));
+        let role = Some((
+            transaction.id,
+            transaction.phase.label(),
+            (!transaction.phase.is_over()).then(|| report.follows.clone()),
+        ));
+        if is_due
+            && is_settled
+            && persisted != role
+            && failed_at.is_none_or(|at| agent.clock.since(at) >= RETRY_PERIOD)
+        {
+            match agent.persist_role(transaction, transaction.phase.is_over()).await {
+                Ok(()) => persisted = role,
+                Err(error) => {
+                    tracing::warn!(error, "the server may come back in another role when it restarts");
+                    failed_at = Some(agent.clock.now());
+                }
+            }
+        }
+    }
+}
+
+fn has_host(config: &Config) -> bool {
+    config.upgrade.as_ref().is_some_and(|upgrade| upgrade.host.is_some())
+}
+
+/// Writes the role of a node's server to its files, and removes what this transaction, or any for 0, has kept for a
+/// rollback.
+///
+/// # Errors
+/// The reason, for an operator.
+pub async fn finish(config: &Config, upkeep: &dyn Upkeep, transaction: u64) -> Result<(), String> {
+    upkeep.release_backlog().await.map_err(|error| error.to_string())?;
+    match config.upgrade.as_ref().and_then(|upgrade| upgrade.host.as_ref()) {
+        Some(host) => {
+            Request { transaction, ..Request::outside_upgrade(Task::Finish, None) }.send(host, drop).await
+        }
+        None => upkeep.persist_role().await.map_err(|error| error.to_string()),
+    }
+}
+
+impl Agent {
+    pub(super) fn upkeep(&self) -> Option<&dyn Upkeep> {
+        self.driver.as_ref()?.setup().upkeep()
+    }
+
+    /// Any node may become master, so each keeps a backlog for the others' restarts.
+    async fn size_backlog(
+        &self,
+        upkeep: &dyn Upkeep,
+        transaction: &Transaction,
+        is_master: bool,
+        bytes_per_s: u64,
+    ) -> Result<(), DriverError> {
+        if !matches!(transaction.phase, Phase::Rolling { .. } | Phase::RollingBack { .. }) {
+            return upkeep.release_backlog().await;
+        }
+        let is_calm = !is_master || !transaction.nodes.keys().any(|node| transaction.keeps_down(node));
+        let is_ignored = self
+            .config()
+            .upgrade
+            .iter()
+            .flat_map(|it| &it.ignore_settings)
+            .any(|name| name == "repl-backlog-size");
+        if !is_ignored && let Some(bytes) = upkeep.reserve_backlog(bytes_per_s, is_calm).await? {
+            tracing::info!(
+                bytes,
+                bytes_per_s,
+                "the replication backlog is enlarged until all nodes have restarted"
+            );
+        }
+        Ok(())
+    }
+
+    /// Writes the server's role to its files, unless that has been done for the end of this transaction.
+    pub(super) async fn persist_role(&self, transaction: &Transaction, is_final: bool) -> Result<(), String> {
+        let config = self.config();
+        let is_open =
+            OldStore::read(&config.state.dir, transaction.id).is_some_and(|old| old.version.is_some());
+        let Some(upkeep) = self.upkeep().filter(|_| is_open) else { return Ok(()) };
+        match config.upgrade.as_ref().and_then(|upgrade| upgrade.host.as_ref()) {
+            Some(host) if !is_final => {
+                Request::outside_upgrade(Task::PersistRole, None).send(host, drop).await
+            }
+            _ => finish(&config, upkeep, transaction.id)
+                .await
+                .map(|()| OldStore::remove(&config.state.dir, transaction.id)),
+        }
+    }
+}

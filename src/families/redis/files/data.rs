@@ -1,0 +1,228 @@
+//! Makes the snapshot and the append-only files of a stopped server fit another release.
+
+use std::{
+    fs,
+    path::{Path, PathBuf},
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering::Relaxed},
+    },
+    time::SystemTime,
+};
+
+use anyhow::{Context, Result, anyhow};
+use segue_core::{LossPolicy, Release, Verdict};
+use segue_hosts::helper::Reporter;
+use segue_ops::Event;
+use segue_redis::{aof, releases};
+use segue_store::upkeep::{Activity, Settings, Work};
+use serde::{Deserialize, Serialize};
+
+use super::path_of;
+use crate::convert;
+
+/// Subdirectory for the files that the running release can't read.
+const ASIDE: &str = "aside";
+/// Number of bytes between two reports of progress.
+const REPORT_BYTES: u64 = 8 << 20;
+
+/// The names of a server's data files, relative to its working directory.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DataFiles {
+    pub snapshot: PathBuf,
+    append_file: PathBuf,
+    append_dir: PathBuf,
+    pub nodes: PathBuf,
+    /// True if the server starts from its append-only files.
+    pub appends: bool,
+}
+
+/// The outcome of [`DataFiles::fit`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Fitted {
+    Readable,
+    /// The server would start empty, for this reason. Its files were set aside.
+    Empty(String),
+}
+
+impl DataFiles {
+    #[must_use]
+    pub fn of(settings: &Settings) -> Self {
+        let name = |option: &str, default: &str| {
+            settings.get(option).map_or(default.into(), |name| path_of(name).to_owned())
+        };
+        Self {
+            snapshot: name("dbfilename", "dump.rdb"),
+            append_file: name("appendfilename", "appendonly.aof"),
+            append_dir: name("appenddirname", "appendonlydir"),
+            nodes: name("cluster-config-file", "nodes.conf"),
+            appends: settings.get("appendonly").is_some_and(|value| value == b"yes"),
+        }
+    }
+
+    /// Returns the name of the snapshot that is kept from before the upgrade. Several servers may share a directory.
+    #[must_use]
+    pub fn backup(&self) -> PathBuf {
+        match self.snapshot.to_string_lossy() {
+            name if name == "dump.rdb" => "before-upgrade.rdb".into(),
+            name => format!("before-upgrade-{name}").into(),
+        }
+    }
+
+    /// Returns all files of the server that exist, relative to `dir`.
+    #[must_use]
+    pub fn all(&self, dir: &Path) -> Vec<PathBuf> {
+        let mut all = self.append_only(dir);
+        all.extend([self.snapshot.clone(), self.nodes.clone(), self.backup()]);
+        all.extend(
+            self.append_only(&dir.join(ASIDE))
+                .iter()
+                .chain([&self.snapshot])
+                .map(|name| Path::new(ASIDE).join(name)),
+        );
+        all.retain(|name| dir.join(name).exists());
+        all
+    }
+
+    fn append_only(&self, dir: &Path) -> Vec<PathBuf> {
+        let start = format!("{}.", self.append_file.to_string_lossy());
+        let parts = fs::read_dir(dir.join(&self.append_dir))
+            .into_iter()
+            .flatten()
+            .flatten()
+            .map(|entry| entry.file_name());
+        let parts = parts
+            .filter(|name| name.to_string_lossy().starts_with(&start))
+            .map(|name| self.append_dir.join(name));
+        parts.chain(dir.join(&self.append_file).exists().then(|| self.append_file.clone())).collect()
+    }
+
+    /// Returns whether the snapshot is at least as new as the append-only files. Only a snapshot lets a replica resume.
+    #[must_use]
+    pub fn has_fresh_snapshot(&self, dir: &Path) -> bool {
+        let modified = |name: &PathBuf| fs::metadata(dir.join(name)).and_then(|file| file.modified()).ok();
+        let appended =
+            self.append_only(dir).iter().filter_map(modified).max().unwrap_or(SystemTime::UNIX_EPOCH);
+        modified(&self.snapshot).is_some_and(|saved| saved >= appended)
+    }
+
+    /// Keeps the files that `reader` can load, converts the snapshot if that loses nothing, and sets all others aside. Without a
+    /// `writer`, nothing is taken to be readable. With `uses_snapshot`, the server starts from a fresh snapshot even if it appends.
+    ///
+    /// # Errors
+    /// A file can't be moved, or the step was abandoned.
+    pub fn fit(
+        &self,
+        dir: &Path,
+        writer: Option<&Release>,
+        reader: &Release,
+        uses_snapshot: bool,
+        reporter: &Reporter,
+    ) -> Result<Fitted> {
+        let append_only = self.append_only(dir);
+        let needs_log = self.appends && !(uses_snapshot && self.has_fresh_snapshot(dir));
+        let reads_log = writer.is_some_and(|writer| {
+            // A release that keeps a directory takes over a single file only if it starts from that.
+            releases::verdict(writer, reader) == Verdict::Same
+                && (needs_log || aof::layout(writer) == aof::layout(reader))
+        });
+        let mut fitted = Fitted::Readable;
+        if !reads_log && !append_only.is_empty() {
+            self.set_aside(dir, &append_only)?;
+            if needs_log {
+                fitted = Fitted::Empty(format!("{reader} can't read the append-only files"));
+            }
+        }
+        let snapshot = dir.join(&self.snapshot);
+        if snapshot.exists()
+            && !writer.is_some_and(|writer| releases::reads_snapshots(writer, reader))
+            && let Err(why) = rewrite(&snapshot, &snapshot, reader, Work::Converting, reporter)
+        {
+            reporter.check()?;
+            self.set_aside(dir, std::slice::from_ref(&self.snapshot))?;
+            if !(needs_log && reads_log) {
+                fitted = Fitted::Empty(format!("the snapshot was not converted: {why}"));
+            }
+        }
+        Ok(fitted)
+    }
+
+    fn set_aside(&self, dir: &Path, names: &[PathBuf]) -> Result<()> {
+        let aside = dir.join(ASIDE);
+        if !names.contains(&self.snapshot) {
+            self.append_only(&aside).iter().try_for_each(|name| fs::remove_file(aside.join(name)))?;
+        }
+        for name in names {
+            let to = aside.join(name);
+            let moved =
+                to.parent().map_or(Ok(()), fs::create_dir_all).and_then(|()| fs::rename(dir.join(name), &to));
+            moved.with_context(|| format!("cannot move {} to {}", name.display(), aside.display()))?;
+        }
+        let _not_empty = fs::remove_dir(dir.join(&self.append_dir));
+        Ok(())
+    }
+
+    /// Deletes what [`Self::fit`] has set aside.
+    ///
+    /// # Errors
+    /// A file can't be deleted.
+    pub fn clear_aside(&self, dir: &Path) -> Result<()> {
+        self.all(dir)
+            .iter()
+            .filter(|name| name.starts_with(ASIDE))
+            .try_for_each(|name| fs::remove_file(dir.join(name)))?;
+        let _not_empty = [dir.join(ASIDE).join(&self.append_dir), dir.join(ASIDE)].map(fs::remove_dir);
+        Ok(())
+    }
+}
+
+/// Reads a whole snapshot, and checks its checksum and that a release can load it.
+///
+/// # Errors
+/// It is damaged, or has content that the release lacks.
+pub fn verify_snapshot(file: &Path, release: &Release, reporter: &Reporter) -> Result<()> {
+    rewrite(file, Path::new("/dev/null"), release, Work::Verifying, reporter)
+}
+
+fn rewrite(input: &Path, output: &Path, to: &Release, work: Work, reporter: &Reporter) -> Result<()> {
+    let (input, output, to, modules) =
+        (input.to_owned(), output.to_owned(), to.clone(), vec!["all".to_owned()]);
+    let (total_bytes, done, sink) =
+        (fs::metadata(&input).ok().map(|file| file.len()), AtomicU64::new(0), reporter.clone());
+    let options = convert::Options {
+        to,
+        from: None,
+        loss: LossPolicy::Refuse,
+        modules,
+        databases: None,
+        renamed: Vec::new(),
+        input,
+        output,
+    };
+    let progress: segue_ops::Progress = Arc::new(move |event| {
+        let Event::Read(bytes) = event else { return };
+        let done_bytes = done.fetch_add(bytes, Relaxed) + bytes;
+        sink.activity((done_bytes % REPORT_BYTES < bytes).then_some(Activity {
+            work,
+            done_bytes,
+            total_bytes,
+        }));
+    });
+    let abandoned = async { while reporter.pause().await.is_ok() {} };
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build()?;
+    runtime
+        .block_on(convert::run(&options, abandoned, &progress))
+        .map(drop)
+        .map_err(|error| anyhow!("{error}"))
+}
+
+/// Returns the size of the newest snapshot or append-only file that is being written in a directory.
+#[must_use]
+pub fn written_bytes(dir: &Path) -> Option<u64> {
+    let files = fs::read_dir(dir)
+        .ok()?
+        .flatten()
+        .filter(|entry| entry.file_name().to_string_lossy().starts_with("temp-"));
+    let newest = files.filter_map(|entry| entry.metadata().ok()).max_by_key(|file| file.modified().ok())?;
+    Some(newest.len())
+}

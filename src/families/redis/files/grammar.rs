@@ -1,0 +1,99 @@
+//! Splits a config line into words as the servers do, and quotes words so that they come out unchanged.
+
+use std::{ffi::OsStr, os::unix::ffi::OsStrExt, path::Path};
+
+/// A word need not be text.
+pub type Word = Vec<u8>;
+
+#[must_use]
+pub fn path_of(word: &[u8]) -> &Path {
+    Path::new(OsStr::from_bytes(word))
+}
+
+/// Returns the words of a line, of which a comment has none. Returns `None` if a quote isn't closed.
+#[must_use]
+pub fn split(line: &[u8]) -> Option<Vec<Word>> {
+    let mut rest = line.split(|byte| *byte == 0).next().unwrap_or_default().trim_ascii();
+    let mut words = Vec::new();
+    if rest.starts_with(b"#") {
+        return Some(words);
+    }
+    while !rest.is_empty() {
+        let (mut word, mut quote) = (Word::new(), None);
+        loop {
+            let byte;
+            (byte, rest) = match (quote, rest) {
+                (None, [] | [b' ' | b'\t' | b'\r' | b'\n', ..]) => break,
+                (_, []) => return None,
+                (None, [open @ (b'"' | b'\''), rest @ ..]) => (quote.replace(*open).and(None), rest),
+                (Some(b'"'), [b'\\', b'x', high, low, rest @ ..]) if hex(*high, *low).is_some() => {
+                    (hex(*high, *low), rest)
+                }
+                (Some(b'"'), [b'\\', escaped, rest @ ..]) => (Some(unescape(*escaped)), rest),
+                (Some(b'\''), [b'\\', b'\'', rest @ ..]) => (Some(b'\''), rest),
+                (Some(open), [close, rest @ ..]) if *close == open => (quote.take().and(None), rest),
+                (_, [byte, rest @ ..]) => (Some(*byte), rest),
+            };
+            word.extend(byte);
+        }
+        words.push(word);
+        rest = rest.trim_ascii_start();
+    }
+    Some(words)
+}
+
+fn hex(high: u8, low: u8) -> Option<u8> {
+    u8::try_from(char::from(high).to_digit(16)? * 16 + char::from(low).to_digit(16)?).ok()
+}
+
+const fn unescape(byte: u8) -> u8 {
+    match byte {
+        b'n' => b'\n',
+        b'r' => b'\r',
+        b't' => b'\t',
+        b'b' => 8,
+        b'a' => 7,
+        other => other,
+    }
+}
+
+/// Returns a line with these words, without its end.
+#[must_use]
+pub fn join(words: &[impl AsRef<[u8]>]) -> Vec<u8> {
+    let is_plain = |byte: &u8| byte.is_ascii_graphic() && !b"\"'\\".contains(byte);
+    let escaped = |byte: &u8| match byte {
+        _ if is_plain(byte) || *byte == b' ' => char::from(*byte).to_string(),
+        _ => format!("\\x{byte:02x}"),
+    };
+    let quoted = |word: &[u8]| match !word.is_empty() && word.iter().all(is_plain) {
+        true => word.to_vec(),
+        false => format!("\"{}\"", word.iter().map(escaped).collect::<String>()).into_bytes(),
+    };
+    words.iter().map(|word| quoted(word.as_ref())).collect::<Vec<_>>().join(&b' ')
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::{collection::vec, prelude::*};
+
+    use super::*;
+
+    #[test]
+    fn quotes_escapes_and_comments_are_read_like_a_server_does() {
+        let words = |line: &str| split(line.as_bytes()).map(|words| words.join(&b'|'));
+        assert_eq!(
+            words("\tDir  \"/a b\\x41\\n\\xzz\" 'it\\'s \\n' a#b ''\r\n").unwrap(),
+            b"Dir|/a bA\nxzz|it's \\n|a#b|"
+        );
+        assert_eq!(words("  # it's a comment").unwrap(), b"");
+        assert_eq!(words("requirepass it's"), None);
+    }
+
+    proptest! {
+        #[test]
+        fn joined_words_are_split_again(arguments in vec(vec(any::<u8>(), 0..12), 0..4)) {
+            let words = [vec![b"name".to_vec()], arguments].concat();
+            prop_assert_eq!(split(&join(&words)), Some(words));
+        }
+    }
+}

@@ -1,0 +1,178 @@
+//! Finds the exact build that a server runs, and the one that it is upgraded to.
+
+use std::{
+    path::{Path, PathBuf},
+    process::Command,
+};
+
+use anyhow::{Context, Result, ensure};
+use segue_config::host::{HostKind, VERSION};
+use segue_core::Release;
+use segue_hosts::{account::Account, command, directory, packages::Packages};
+use segue_redis::releases::{self, StoreKind, StoreVersion};
+use serde::{Deserialize, Serialize};
+
+use super::server::Running;
+
+const PRODUCTS: [&str; 3] = [StoreKind::Redis.store(), StoreKind::Valkey.store(), StoreKind::Redict.store()];
+/// Directories of a package's own libraries.
+const LIBRARIES: [&str; 4] =
+    ["usr/lib64", "usr/lib/x86_64-linux-gnu", "usr/lib/aarch64-linux-gnu", "usr/lib"];
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Build {
+    pub product: String,
+    /// The full version, such as `8.0.6`.
+    pub version: String,
+    /// Distinguishes builds of one version.
+    id: String,
+    /// The server's binary once the build is installed.
+    pub program: PathBuf,
+    pub packages: Option<Packages>,
+}
+
+impl Build {
+    /// Runs a binary as the server's user to learn what it is.
+    pub fn identify(program: &Path, packages: Option<Packages>, account: &Account) -> Result<Self> {
+        let mut build = Self {
+            product: String::new(),
+            version: String::new(),
+            id: String::new(),
+            program: program.to_owned(),
+            packages,
+        };
+        let banner = account.run(|| command::run(build.command().arg("--version")))?;
+        let field = |name: &str| {
+            banner.split_whitespace().find_map(|word| word.strip_prefix(name)).map(str::to_owned)
+        };
+        build.version =
+            field("v=").with_context(|| format!("{} is no server of Redis or Valkey", program.display()))?;
+        build.id = field("build=").unwrap_or_default();
+        // Valkey 7.2 calls itself only "Server".
+        let named = PRODUCTS.into_iter().find(|product| banner.to_ascii_lowercase().starts_with(product));
+        named.unwrap_or(StoreKind::Valkey.store()).clone_into(&mut build.product);
+        Ok(build)
+    }
+
+    pub fn name(&self) -> String {
+        format!("{}-{}", self.product, self.version)
+    }
+
+    pub fn release(&self) -> Result<Release> {
+        releases::recognize(&self.product, &self.version)
+            .with_context(|| format!("{} is not a release", self.name()))
+    }
+
+    pub fn level(&self) -> Result<StoreVersion> {
+        releases::level(&self.release()?).with_context(|| format!("{} is not a release", self.name()))
+    }
+
+    pub fn fetch(&self) -> Result<()> {
+        self.packages.as_ref().map_or(Ok(()), Packages::fetch)
+    }
+
+    /// Returns the command that runs the build, whether or not it is installed.
+    pub fn command(&self) -> Command {
+        let Some(root) = self.packages.as_ref().map(Packages::root).filter(|root| root.exists()) else {
+            return Command::new(&self.program);
+        };
+        let mut command = Command::new(root.join(self.program.strip_prefix("/").unwrap_or(&self.program)));
+        command.env(
+            "LD_LIBRARY_PATH",
+            std::env::join_paths(LIBRARIES.map(|dir| root.join(dir))).unwrap_or_default(),
+        );
+        command
+    }
+
+    fn numbers(&self) -> Vec<u32> {
+        self.version.split('.').filter_map(|number| number.parse().ok()).collect()
+    }
+}
+
+/// Replaces the name of any product in the name of a package, a unit or a file.
+pub fn renamed(name: &str, product: &str) -> String {
+    PRODUCTS.iter().fold(name.to_owned(), |name, other| name.replace(other, product))
+}
+
+fn number(release: &Release) -> String {
+    release.to_string().rsplit('-').next().unwrap_or_default().to_owned()
+}
+
+/// Returns the build of a running server.
+pub fn running(kind: &HostKind, running: &Running) -> Result<Build> {
+    let Running { server, info, .. } = running;
+    let (version, account) = (info.version().context("its INFO has no version")?, &server.service.account);
+    let is_running =
+        |build: &Build| build.version == version.version && info.build_id().is_none_or(|id| id == build.id);
+    let name = format!("{}-{}", version.store, version.version);
+    let HostKind::Directory(template) = kind else {
+        let program = server
+            .unit_program
+            .as_ref()
+            .context("the server has no systemd unit, which kind = \"packages\" requires")?;
+        let build = Build::identify(program, None, account)?;
+        ensure!(
+            is_running(&build),
+            "the server runs {name}, but {} has been replaced since: restart the server first",
+            program.display()
+        );
+        return Ok(Build { packages: Some(Packages::owning(program)?), ..build });
+    };
+    let short = version.version.rsplit_once('.').map_or(&*version.version, |(short, _)| short);
+    let found = directory::candidates(template, &version.store, &PRODUCTS, short);
+    let programs =
+        server.unit_program.iter().cloned().chain(found).chain(info.get("executable").map(PathBuf::from));
+    let build = programs
+        .filter_map(|program| Build::identify(&program, None, account).ok())
+        .find(is_running)
+        .with_context(|| {
+            format!(
+                "the running build of {name} is no longer on disk, and a rollback needs it: put it at {}",
+                template.replace(VERSION, &version.version)
+            )
+        })?;
+    if let (Some(unit), Some(program)) = (&server.service.unit, &server.unit_program) {
+        ensure!(
+            *program == build.program,
+            "{} starts {}, which is not the running server: use [upgrade.hooks]",
+            unit.0,
+            program.display()
+        );
+    }
+    Ok(build)
+}
+
+/// Returns the newest available build of a release, and downloads it.
+pub fn next(kind: &HostKind, running: &Running, current: &Build, release: &Release) -> Result<Build> {
+    ensure!(PRODUCTS.contains(&release.store()), "{release} is no release of {}", PRODUCTS.join(", "));
+    let account = &running.server.service.account;
+    let packages = match (kind, &current.packages) {
+        (HostKind::Directory(template), _) => return in_directory(template, release, account),
+        (HostKind::Packages, packages) => packages.as_ref().context("the server is not from a package")?,
+    };
+    let packages = packages.available(|name| renamed(name, release.store()), &number(release))?;
+    packages.fetch()?;
+    let program = renamed(&current.program.to_string_lossy(), release.store());
+    let build = Build::identify(Path::new(&program), Some(packages), account);
+    build.with_context(|| {
+        format!("the packages of {release} don't run on this host's libraries; upgrade those first")
+    })
+}
+
+/// Returns the newest build of a release on a host with a directory for each.
+pub fn in_directory(template: &str, release: &Release, account: &Account) -> Result<Build> {
+    let is_wanted = |build: &Build| {
+        let wanted = [Some(release.major()), Some(release.minor()), release.patch()];
+        build.product == release.store()
+            && build.numbers().starts_with(&wanted.into_iter().flatten().map(u32::from).collect::<Vec<_>>())
+    };
+    let programs = directory::candidates(template, release.store(), &PRODUCTS, &number(&release.short()));
+    let (builds, errors): (Vec<_>, Vec<_>) =
+        programs.iter().map(|it| Build::identify(it, None, account)).partition(Result::is_ok);
+    builds.into_iter().flatten().filter(is_wanted).rev().max_by_key(Build::numbers).with_context(|| {
+        let expected = renamed(template, release.store()).replace(VERSION, &number(release));
+        let broken =
+            errors.into_iter().find_map(Result::err).map(|error| format!(" ({error:#})")).unwrap_or_default();
+        format!("there is no binary of {release}{broken}: install it at {expected}")
+    })
+}

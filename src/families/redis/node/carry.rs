@@ -1,0 +1,245 @@
+//! Finds the edits with which another release has the settings, users and modules of the running server.
+//!
+//! No table of defaults is involved. A trial of the running build shows what its files lack, and a trial of the other build
+//! shows what that would do differently.
+
+use std::{collections::BTreeMap, os::unix::ffi::OsStrExt};
+
+use anyhow::{Context, Result, bail, ensure};
+use segue_hosts::helper::Reporter;
+use segue_redis::releases::{StoreVersion, settings::lacks_option};
+use segue_store::upkeep::Settings;
+use serde::{Deserialize, Serialize};
+
+use super::{
+    Node,
+    builds::Build,
+    server::{Running, ServerFiles},
+    trial::{Refusal, trial},
+};
+use crate::{
+    acl,
+    effective::{Effective, PLACES, differences, is_ignored, is_tls_path, names, normalized},
+    files::{LineEdit, Word},
+};
+
+/// Number of trials of the other build. Each may reveal one more option that it doesn't know.
+const TRIALS_MAX: usize = 64;
+
+/// The edits that a server's files need for a build.
+#[derive(Clone, Default, Serialize, Deserialize)]
+pub struct Changes {
+    settings: Settings,
+    /// Options that the build doesn't know, beyond those of the release tables.
+    dropped: Vec<String>,
+    /// Users whose definition in the files is outdated or missing, and `None` for those that were deleted.
+    users: BTreeMap<String, Option<String>>,
+    modules: Vec<Vec<Word>>,
+    #[serde(skip)]
+    notes: Vec<String>,
+}
+
+impl Changes {
+    /// Reverts `earlier` edits and makes these. Returns those that belong to the build, and the names of what it lacks.
+    pub fn apply(
+        &self,
+        files: &mut ServerFiles,
+        level: StoreVersion,
+        earlier: &[LineEdit],
+    ) -> (Vec<LineEdit>, Vec<String>) {
+        files.each().for_each(|file| file.revert(earlier));
+        for (name, description) in &self.users {
+            files.acl.as_mut().unwrap_or(&mut files.config).set_user(name, description.as_deref());
+        }
+        for module in &self.modules {
+            if !files.config.directives().any(|line| line.name == "loadmodule" && line.arguments() == module)
+            {
+                files.config.append(&[&["loadmodule".into()], &**module].concat());
+            }
+        }
+        files.each().for_each(|file| drop(file.take_edits()));
+        self.settings.iter().for_each(|(name, value)| files.config.set_value(name, value));
+        let left_out = files.each().flat_map(|file| file.fit(level, &self.dropped)).collect();
+        (files.each().flat_map(|file| file.take_edits()).collect(), left_out)
+    }
+
+    pub fn report(&self, reporter: &Reporter) {
+        self.notes.iter().for_each(|note| reporter.note(note));
+    }
+
+    fn note(&mut self, names: String, text: &str) {
+        self.notes.extend((!names.is_empty()).then(|| format!("{text}: {names}")));
+    }
+}
+
+impl Node<'_> {
+    /// Returns the edits for `target` of a server that runs `current`. For a rollback, `earlier` has the settings from before the
+    /// upgrade and the edits of the upgrade, and a setting that can't be kept is no reason to refuse.
+    pub(super) async fn carry(
+        &self,
+        running: &Running,
+        current: &Build,
+        target: &Build,
+        earlier: Option<(&Settings, &[LineEdit])>,
+    ) -> Result<Changes> {
+        let Running { server, files, effective: live, .. } = running;
+        let (account, ignored, level) =
+            (&server.service.account, &self.upgrade.ignore_settings, target.level()?);
+        let given = command_line(running, target)?;
+        // These two settings define users.
+        let logins = ["requirepass", "acl-pubsub-default"]
+            .into_iter()
+            .filter_map(|name| Some(vec![name.into(), live.settings.get(name)?.clone()]));
+        let logins = logins.filter(|line| !line[1].is_empty());
+        let saved =
+            trial(current, files, &[given.clone(), logins.collect()].concat(), account, self.reporter)
+                .await?;
+        let mut changes = unsaved(running, &saved, ignored)?;
+
+        let mut wanted = earlier.map(|(settings, _)| settings.clone()).unwrap_or_default();
+        wanted.extend(saved.settings.clone().into_iter().chain(live.settings.clone()));
+        // Before 6.2, every user may use all channels.
+        if files.acl.is_some() || files.config.value("user").is_some() || !changes.users.is_empty() {
+            wanted.entry("acl-pubsub-default".to_owned()).or_insert_with(|| "allchannels".into());
+        }
+        for _ in 0..TRIALS_MAX {
+            let mut edited = files.clone();
+            let (_, left_out) = changes.apply(&mut edited, level, earlier.map_or(&[], |(_, edits)| edits));
+            let places = misplaced(running, &edited, level);
+            let got = match trial(target, &edited, &given, account, self.reporter).await {
+                Ok(got) => got,
+                Err(error) => {
+                    match error.downcast_ref::<Refusal>().and_then(|refusal| refusal.unknown.clone()) {
+                        Some(option) if !changes.dropped.contains(&option) => {
+                            changes.dropped.push(option);
+                            continue;
+                        }
+                        _ => return Err(error),
+                    }
+                }
+            };
+            let lost: Settings =
+                differences(&wanted, &got.settings, ignored).into_iter().chain(places).collect();
+            if lost.keys().any(|name| !changes.settings.contains_key(name)) {
+                changes.settings.extend(lost);
+                continue;
+            }
+            let (name, config) = (target.name(), server.config.display());
+            let problems = shortfalls(live, &got, &lost, ignored);
+            if earlier.is_none() && !problems.is_empty() {
+                bail!(
+                    "{name} would not keep {}: correct {config}, or accept that with ignore_settings in [upgrade]",
+                    problems.join(", ")
+                );
+            }
+            let is_default =
+                |(name, value): &(String, Word)| saved.settings.get(name).is_none_or(|saved| saved == value);
+            let (defaults, others): (Settings, Settings) =
+                changes.settings.clone().into_iter().partition(is_default);
+            changes
+                .note(names(&others), &format!("these settings differ from {config}, and are written to it"));
+            changes.note(
+                names(&defaults),
+                &format!("{name} has other defaults, so the present values are written to {config}"),
+            );
+            changes.note(
+                left_out.join(", "),
+                &format!("{name} doesn't know these, so they are disabled in its files"),
+            );
+            changes.note(problems.join(", "), &format!("{name} can't keep"));
+            return Ok(changes);
+        }
+        bail!("{} refuses more than {TRIALS_MAX} options of {}", target.name(), server.config.display())
+    }
+}
+
+/// Returns the options that the unit's command line adds to the files.
+fn command_line(running: &Running, target: &Build) -> Result<Vec<Vec<Word>>> {
+    let mut lines = Vec::new();
+    for (name, arguments) in &running.given {
+        ensure!(
+            !lacks_option(target.level()?, name),
+            "{} doesn't know --{name}: remove it from the server's unit",
+            target.name()
+        );
+        // systemd shows neither quotes nor the values of variables.
+        let value =
+            running.effective.settings.get(name).filter(|value| arguments.len() < 2 || value.is_empty());
+        lines.push(
+            [vec![name.clone().into()], value.map_or_else(|| arguments.clone(), |value| vec![value.clone()])]
+                .concat(),
+        );
+    }
+    Ok(lines)
+}
+
+/// Returns the users and modules that a restart would lose, given what the files define.
+fn unsaved(running: &Running, saved: &Effective, ignored: &[String]) -> Result<Changes> {
+    let (live, mut changes) = (&running.effective, Changes::default());
+    if let (Some(now), Some(saved)) = (&live.users, &saved.users) {
+        let differs = |name: &&String| {
+            !acl::is_same(now.get(*name), saved.get(*name)) && !is_ignored(&format!("user {name}"), ignored)
+        };
+        changes.users = now
+            .keys()
+            .chain(saved.keys())
+            .filter(differs)
+            .map(|name| (name.clone(), now.get(name).cloned()))
+            .collect();
+    }
+    for (name, words) in live.modules.iter().filter(|(name, _)| !saved.modules.contains_key(*name)) {
+        let config = running.server.config.display();
+        words.first().with_context(|| {
+            format!("the module {name} would not be loaded after a restart: add its loadmodule to {config}")
+        })?;
+        changes.modules.push(words.clone());
+    }
+    let users = changes.users.keys().map(String::as_str).collect::<Vec<_>>().join(", ");
+    changes.note(users, "these users have unsaved changes, which are written to the server's files");
+    Ok(changes)
+}
+
+/// Returns the ports and paths of the running server that a start from these files would not have.
+fn misplaced(running: &Running, files: &ServerFiles, level: StoreVersion) -> Settings {
+    let Running { effective, given, server, .. } = running;
+    let default = |name: &str| {
+        PLACES
+            .iter()
+            .find(|(place, _)| *place == name)
+            .map(|(_, value)| *value)
+            .or(is_tls_path(name).then_some(""))
+    };
+    let differs = |(name, value): &(String, Word)| {
+        let in_file =
+            |default: &str| normalized(name, files.config.value(name).unwrap_or_else(|| default.into()));
+        let trimmed = |value: &[u8]| String::from_utf8_lossy(value).trim_start_matches('0').to_owned();
+        default(name).is_some_and(|default| trimmed(&in_file(default)) != trimmed(value))
+    };
+    let mut places: Settings = effective.settings.clone().into_iter().filter(differs).collect();
+    places.extend(
+        (files.config.dir != server.dir)
+            .then(|| ("dir".to_owned(), server.dir.as_os_str().as_bytes().into())),
+    );
+    // `config.dir` is from before the edits.
+    places.retain(|name, value| files.config.value(name).as_ref() != Some(value));
+    places.retain(|name, _| !lacks_option(level, name) && given.iter().all(|(given, _)| given != name));
+    places
+}
+
+/// Names the settings, modules and rights of the running server that a trial has not reproduced.
+fn shortfalls(live: &Effective, got: &Effective, lost: &Settings, ignored: &[String]) -> Vec<String> {
+    let modules = live
+        .modules
+        .keys()
+        .filter(|name| !got.modules.contains_key(*name))
+        .map(|name| format!("module {name}"));
+    let mut problems: Vec<_> =
+        lost.keys().cloned().chain(modules.filter(|name| !is_ignored(name, ignored))).collect();
+    if let (Some(before), Some(now)) = (&live.users, &got.users) {
+        let users = before.iter().filter(|(name, _)| !is_ignored(&format!("user {name}"), ignored));
+        problems.extend(users.filter_map(|(name, line)| {
+            Some(format!("user {name} with {}", acl::shortfall(line, now.get(name))?))
+        }));
+    }
+    problems
+}

@@ -1,0 +1,217 @@
+//! Moves a server between the packages of two products, which differ in unit, user and paths: `redis-server.service`, `redis` and
+//! `/etc/redis/redis.conf` become `valkey-server.service`, `valkey` and `/etc/valkey/valkey.conf`. A rollback is the same move in
+//! the other direction.
+
+use std::{
+    fs,
+    os::unix::{
+        ffi::OsStrExt,
+        fs::{MetadataExt, lchown},
+    },
+    path::{Path, PathBuf},
+};
+
+use anyhow::{Context, Result};
+use segue_hosts::{
+    account::Account,
+    helper::Reporter,
+    packages::Packages,
+    systemd::{Unit, systemctl},
+};
+
+use super::{
+    builds::{Build, renamed},
+    server::Server,
+};
+use crate::files::{DataFiles, Edit, Word, path_of};
+
+/// The directories in which each product's package has one of its own.
+const PARENTS: [&str; 5] = ["/etc", "/var/lib", "/var/log", "/run", "/var/run"];
+
+/// Returns the unit of a server that has to move for a build.
+fn unit_to_leave<'a>(server: &'a Server, build: &Build) -> Option<&'a Unit> {
+    server
+        .service
+        .unit
+        .as_ref()
+        .filter(|unit| build.packages.is_some() && build.product != server.product && unit.is_packaged())
+}
+
+/// Returns where a path of the product `from` is under the product `to`. Data on a volume of its own stays there.
+fn moved(path: &Path, from: &str, to: &str) -> PathBuf {
+    let is_volume = |own: &Path| {
+        let parent = own.parent().and_then(|parent| fs::metadata(parent).ok());
+        let differs =
+            |(own, parent): (fs::Metadata, fs::Metadata)| own.is_symlink() || own.dev() != parent.dev();
+        own.starts_with("/var/lib") && fs::symlink_metadata(own).ok().zip(parent).is_some_and(differs)
+    };
+    let mut own = PARENTS.iter().map(|parent| Path::new(parent).join(from)).chain(["/run/sentinel".into()]);
+    match own.any(|own| path.starts_with(&own) && !is_volume(&own)) {
+        true => path.to_string_lossy().replace(from, to).into(),
+        false => path.to_owned(),
+    }
+}
+
+/// Notes what the operator has to adapt to a move.
+pub fn announce(server: &Server, build: &Build, reporter: &Reporter) {
+    let Some(Unit(unit)) = unit_to_leave(server, build) else { return };
+    let (from, to) = (&server.product, &build.product);
+    reporter.note(format!(
+        "{unit} is replaced by {}, with the user {to} and {}; paths in /var/lib/{from}, /var/log/{from} and /run/{from} move likewise, \
+         so adapt backups, clients of a Unix socket, and store_user in [intercept]",
+        renamed(unit, to),
+        moved(&server.config, from, to).display()
+    ));
+}
+
+/// Disables the units that new packages have enabled, because they would start with their stock files at the next boot.
+pub fn disable_units(packages: &Packages) -> Result<()> {
+    let dirs = ["lib", "usr/lib"].map(|lib| packages.root().join(lib).join("systemd/system"));
+    let names = dirs
+        .iter()
+        .flat_map(fs::read_dir)
+        .flatten()
+        .flatten()
+        .filter_map(|entry| entry.file_name().into_string().ok());
+    systemctl(&["daemon-reload"])?;
+    names
+        .filter(|name| name.ends_with(".service") && !name.contains('@'))
+        .try_for_each(|name| Unit(name).control(&["disable"]))
+}
+
+/// Copies the drop-ins and the config of a stopped server to their places under a build's product, and returns the server as it
+/// is there. Returns `None` if it stays where it is.
+pub fn copy_config(server: &Server, build: &Build) -> Result<Option<Server>> {
+    let Some(old_unit) = unit_to_leave(server, build) else { return Ok(None) };
+    let (from, to, old) = (&server.product, &build.product, &server.service.account);
+    let place = |path: &Path| moved(path, from, to);
+    let unit = Unit(renamed(&old_unit.0, to));
+    for file in old_unit.drop_ins() {
+        let word = |word: &str| match word.find('/') {
+            Some(at) if word[at..].starts_with("/usr/bin/") => word.replace(from, to),
+            Some(at) => format!("{}{}", &word[..at], place(Path::new(&word[at..])).display()),
+            None if word.starts_with("User=") || word.starts_with("Group=") => word.replace(from, to),
+            None => word.to_owned(),
+        };
+        // Files with variables are not copied.
+        let line = |line: &str| {
+            if line.starts_with("EnvironmentFile") {
+                line.to_owned()
+            } else {
+                line.split(' ').map(word).collect::<Vec<_>>().join(" ")
+            }
+        };
+        let text: String = fs::read_to_string(&file)?.lines().map(|own| line(own) + "\n").collect();
+        let copy = PathBuf::from(renamed(&file.to_string_lossy(), to));
+        copy.parent().map(fs::create_dir_all).transpose()?;
+        fs::write(&copy, text)?;
+        fs::set_permissions(&copy, fs::metadata(&file)?.permissions())?;
+    }
+    systemctl(&["daemon-reload"])?;
+    let new = unit.account()?;
+
+    let (mut files, mut named) = (server.read()?, Vec::new());
+    files.config.edit(|line| {
+        let mut placed = |word: &Word| {
+            named.extend(word.starts_with(b"/").then(|| path_of(word).to_owned()));
+            place(path_of(word)).as_os_str().as_bytes().to_vec()
+        };
+        let is_secret = ["masterauth", "requirepass", "user"].contains(&&*line.name);
+        let words: Vec<Word> =
+            line.words.iter().map(|word| if is_secret { word.clone() } else { placed(word) }).collect();
+        if words == line.words { Edit::Keep } else { Edit::Replace(words) }
+    });
+    // Certificates and keys come along.
+    let others =
+        named.iter().filter(|file| file.starts_with("/etc") && file.is_file() && place(file) != **file);
+    let mut contents = others
+        .map(|file| Ok((file.clone(), old.run(|| Ok(fs::read(file)?))?)))
+        .collect::<Result<Vec<_>>>()?;
+    contents.extend(files.each().flat_map(|set| {
+        set.contents().map(|(file, content, _)| (file.to_owned(), content)).collect::<Vec<_>>()
+    }));
+    for (file, content) in contents {
+        let copy = place(&file);
+        if copy == file {
+            old.replace(&file, &content, false)?;
+        } else {
+            copy.parent().map(|dir| create_dir(dir, to, &new)).transpose()?;
+            new.replace(&copy, &content, false)?;
+        }
+    }
+    let mut moved = server.clone();
+    (moved.service.unit, moved.service.account, moved.product) = (Some(unit), new, to.clone());
+    (moved.config, moved.cwd, moved.dir) = (place(&server.config), place(&server.cwd), place(&server.dir));
+    moved.log = server.log.as_deref().map(place);
+    moved.named =
+        named.into_iter().chain([server.config.clone()]).filter(|file| place(file) == *file).collect();
+    Ok(Some(moved))
+}
+
+/// Gives the data files, the files that have stayed in place, and the start at boot to the server in its new place.
+pub fn take_over(left: &Server, server: &Server, data: Option<&DataFiles>) -> Result<()> {
+    let (old, new) = (&left.service.account, &server.service.account);
+    let (Some(old_unit), Some(unit)) = (&left.service.unit, &server.service.unit) else { return Ok(()) };
+    for dir in [Some(&*server.dir), server.log.as_deref().and_then(Path::parent)].into_iter().flatten() {
+        create_dir(dir, &server.product, new)?;
+    }
+    for name in data.map(|data| data.all(&left.dir)).unwrap_or_default() {
+        let (from, to) =
+            (left.dir.join(&name), moved(&server.dir.join(&name), &left.product, &server.product));
+        let to = if name.is_absolute() { to } else { server.dir.join(&name) };
+        // Root moves only what the old user could have moved.
+        if fs::symlink_metadata(&from)?.uid() == old.uid {
+            to.parent().map(|dir| create_dir(dir, &server.product, new)).transpose()?;
+            fs::rename(&from, &to)
+                .with_context(|| format!("cannot move {} to {}", from.display(), to.display()))?;
+            to.ancestors().take_while(|it| *it != server.dir).try_for_each(|path| give(path, old, new))?;
+        }
+    }
+    let is_in_place = left.dir == server.dir && data.is_some();
+    let stayed = server.named.iter().map(PathBuf::as_path).chain(is_in_place.then_some(&*server.dir));
+    stayed.flat_map(Path::ancestors).try_for_each(|path| give(path, old, new))?;
+    if is_in_place {
+        unit.allow_writes(&server.dir)?;
+    }
+    if old_unit.property("UnitFileState")? == "enabled" {
+        // Both units may claim the same alias.
+        unit.control(&["enable", "--force"])?;
+        old_unit.control(&["disable"])?;
+        unit.control(&["enable"])?;
+    }
+    Ok(())
+}
+
+/// Creates a directory for a product's user, unless it exists.
+fn create_dir(dir: &Path, product: &str, account: &Account) -> Result<()> {
+    // Some packages leave the product's directory in /etc to root.
+    if dir == Path::new("/etc").join(product) {
+        lchown(dir, Some(account.uid), None)?;
+    }
+    account.run(|| fs::create_dir_all(dir).with_context(|| format!("cannot create {}", dir.display())))
+}
+
+/// Passes what the old user or group owns of a file to the new one.
+fn give(path: &Path, old: &Account, new: &Account) -> Result<()> {
+    let Ok(file) = fs::symlink_metadata(path) else { return Ok(()) };
+    let (uid, gid) = ((file.uid() == old.uid).then_some(new.uid), (file.gid() == old.gid).then_some(new.gid));
+    if old.uid == 0 || (uid, gid) == (None, None) {
+        return Ok(());
+    }
+    lchown(path, uid, gid).with_context(|| format!("cannot change the owner of {}", path.display()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_paths_of_the_package_move() {
+        let place = |path: &str| moved(Path::new(path), "redis", "valkey");
+        assert_eq!(place("/etc/redis/redis-cache.conf"), Path::new("/etc/valkey/valkey-cache.conf"));
+        assert_eq!(place("/run/redis/redis-server.sock"), Path::new("/run/valkey/valkey-server.sock"));
+        for path in ["/data/redis", "/etc/redis-tls/redis.key", "redis.log"] {
+            assert_eq!(place(path), Path::new(path));
+        }
+    }
+}

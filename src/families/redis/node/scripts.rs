@@ -1,0 +1,246 @@
+//! The steps behind the sample hooks in `config/hooks`, whose comments describe the arguments.
+
+use std::{
+    fs,
+    os::unix::process::CommandExt,
+    path::{Path, PathBuf},
+    process::Command,
+};
+
+use anyhow::{Context, Result, bail, ensure};
+use segue_config::StoreAddress;
+use segue_core::Release;
+use segue_hosts::{
+    account::Account,
+    command,
+    helper::Reporter,
+    packages::Packages,
+    process::{Process, is_listened_on},
+    systemd::systemctl,
+};
+use segue_redis::releases::{self, StoreVersion, settings::lacks_option};
+use segue_store::{driver::ConnectOptions, upkeep::Settings};
+
+use super::{
+    builds::{self, Build},
+    restart::keep_snapshot,
+    server::ServerFiles,
+    trial::trial,
+};
+use crate::{
+    connection::Connection,
+    effective::read_settings,
+    files::{ConfigFiles, DataFiles, Fitted, path_of, verify_snapshot},
+};
+
+/// Runs the hook with this name. `connect` returns the login to a server, and looks for its files in a directory if it gets one.
+///
+/// # Errors
+/// The arguments are wrong, or the step has failed.
+pub async fn run(
+    words: &[&str],
+    connect: impl Fn(StoreAddress, Option<&Path>) -> Result<ConnectOptions>,
+) -> Result<()> {
+    let (reporter, own) = (&Reporter::plain(), &Account::own());
+    let address = |host, port| {
+        StoreAddress::from_parts(host, port).with_context(|| format!("{host} {port} is not an address"))
+    };
+    let program =
+        |release: &str, template| anyhow::Ok(builds::in_directory(template, &release.parse()?, own)?.program);
+    match *words {
+        ["check-start", release, _, server] if !Path::new(server).is_file() => {
+            reporter.note(format!("{release} was not tried, because there is no binary {server}"));
+            Ok(())
+        }
+        ["check-start", release, config, server] => {
+            check_start(release, config, Build::identify(server.as_ref(), None, own)?, own).await
+        }
+        ["save-snapshot", release, host, port, dir, check] => {
+            save(release, &connect(address(host, port)?, None)?, dir, Some(check)).await
+        }
+        ["sentinel-file", release, file] => fit_sentinel(release, file.as_ref()),
+        ["set-aside", "keep", _, _] => Ok(()),
+        ["set-aside", "move", release, dir] => set_aside(&release.parse()?, dir.as_ref()),
+        ["start-store", release, from, host, port, config, program, ref arguments @ ..] => {
+            select_files(release, from, StoreAddress::from_parts(host, port), &resolved(config)?)?;
+            Err(Command::new(program).args(arguments).exec()).with_context(|| format!("cannot run {program}"))
+        }
+        ["store-process", _, "install", release, template] => {
+            program(release, template).map(|it| reporter.note(it.to_string_lossy()))
+        }
+        ["store-process", _, "check", release, template, config] => {
+            check_start(release, config, builds::in_directory(template, &release.parse()?, own)?, own).await
+        }
+        ["store-process", beside, "save", release, _, host, port, dir] => {
+            save(release, &connect(address(host, port)?, Some(beside.as_ref()))?, dir, None).await
+        }
+        ["store-process", _, "stop", port] => {
+            let process = Process::listening(port.parse()?, None);
+            process.map(Process::terminate).transpose()?;
+            while process.is_some_and(Process::runs) {
+                reporter.pause().await?;
+            }
+            Ok(())
+        }
+        ["store-process", _, "start", _, _, _, _, port] if is_listened_on(port.parse()?) => Ok(()),
+        ["store-process", _, "start", release, template, config, dir, _] => {
+            let mut server = Command::new(program(release, template)?);
+            Err(server.args([config, "--daemonize", "yes"]).current_dir(dir).exec())
+                .context("cannot run the server")
+        }
+        ["install-package", "install", release, package, _unit] => install(&release.parse()?, package),
+        ["install-package", "check", release, package, config, user] => {
+            let (account, packages) = (Account::named(user, user)?, packages_of(&release.parse()?, package)?);
+            packages.fetch()?;
+            check_start(
+                release,
+                config,
+                Build::identify(&Path::new("/usr/bin").join(package), Some(packages), &account)?,
+                &account,
+            )
+            .await
+        }
+        _ => bail!(
+            "wrong arguments: see the comment at the top of {}.sh",
+            words.first().unwrap_or(&"the hook")
+        ),
+    }
+}
+
+fn level(release: &str) -> Result<StoreVersion> {
+    releases::level(&release.parse()?).with_context(|| format!("{release} is no release of Redis or Valkey"))
+}
+
+fn resolved(config: &str) -> Result<PathBuf> {
+    fs::canonicalize(config).with_context(|| format!("there is no config file {config}"))
+}
+
+fn suffixed(file: &Path, suffix: &str) -> PathBuf {
+    format!("{}.{suffix}", file.display()).into()
+}
+
+/// Returns the release that a config file is for, as [`select_files`] has noted it.
+fn release_of(config: &Path) -> Option<String> {
+    Some(fs::read_to_string(suffixed(config, "release")).ok()?.trim().to_owned())
+}
+
+fn read(config: &Path) -> Result<ConfigFiles> {
+    ConfigFiles::read(config, config.parent().unwrap_or(config))
+}
+
+fn write(files: &ConfigFiles) -> Result<()> {
+    files
+        .contents()
+        .filter(|(.., is_changed)| *is_changed)
+        .try_for_each(|(file, content, _)| Account::own().replace(file, &content, false))
+}
+
+/// Tries a build with the files that [`select_files`] would give it.
+async fn check_start(release: &str, config: &str, mut build: Build, account: &Account) -> Result<()> {
+    let config = resolved(config)?;
+    let is_kept = release_of(&config).as_deref() != Some(release);
+    let own = |file: &Path| {
+        Some(suffixed(file, release))
+            .filter(|copy| is_kept && copy.exists())
+            .unwrap_or_else(|| file.to_owned())
+    };
+    let files = account.run(|| {
+        let config = read(&own(&config))?;
+        let acl = config
+            .value("aclfile")
+            .filter(|file| !file.is_empty())
+            .map(|file| own(&config.dir.join(path_of(&file))));
+        Ok(ServerFiles { acl: acl.as_deref().map(ConfigFiles::read_acl).transpose()?, config })
+    })?;
+    release.rsplit('-').next().unwrap_or_default().clone_into(&mut build.version);
+    trial(&build, &files, &[], account, &Reporter::plain()).await.map(drop)
+}
+
+/// Keeps or restores the config and ACL files of the release `from`, and makes the server start as a replica.
+fn select_files(release: &str, from: &str, master: Option<StoreAddress>, config: &Path) -> Result<()> {
+    let copy = |from: &Path, to: &Path| {
+        command::run(Command::new("cp").args(["-p", "--"]).args([from, to])).map(drop)
+    };
+    let is_switch = release_of(config).as_deref().unwrap_or(from) != release;
+    if is_switch {
+        let files = read(config)?;
+        let acl =
+            files.value("aclfile").filter(|file| !file.is_empty()).map(|file| files.dir.join(path_of(&file)));
+        for file in [config].into_iter().chain(acl.as_deref()).filter(|file| file.exists()) {
+            if release != from {
+                copy(file, &suffixed(file, from))?;
+            } else if suffixed(file, from).exists() {
+                copy(file, &suffixed(file, "left"))?;
+                Account::own().replace(file, &fs::read(suffixed(file, from))?, false)?;
+            }
+        }
+    }
+    fs::write(suffixed(config, "release"), format!("{release}\n"))?;
+    let mut files = read(config)?;
+    // Until 6.2, users without rules for channels may use all; from 7.0 on, none.
+    let has_open_channels =
+        level(from)?.number() < (7, 0, 0) && !lacks_option(level(release)?, "acl-pubsub-default");
+    if is_switch && release != from && has_open_channels && files.value("acl-pubsub-default").is_none() {
+        files.set_value("acl-pubsub-default", b"allchannels");
+    }
+    files.set_role(master.filter(|_| !files.is_on("cluster-enabled")).as_ref());
+    write(&files)
+}
+
+fn fit_sentinel(release: &str, file: &Path) -> Result<()> {
+    let mut files = read(&resolved(&file.to_string_lossy())?)?;
+    files.fit_sentinel(level(release)?);
+    write(&files)
+}
+
+fn set_aside(release: &Release, dir: &Path) -> Result<()> {
+    let (mut data, reporter) = (DataFiles::of(&Settings::new()), Reporter::plain());
+    data.appends = ["appendonly.aof", "appendonlydir"].iter().any(|name| dir.join(name).exists());
+    // The conversion has a runtime of its own, which needs another thread.
+    if let Fitted::Empty(why) = Account::own().run(|| data.fit(dir, None, release, false, &reporter))? {
+        reporter.note(format!("the server starts empty, because {why}"));
+    }
+    Ok(())
+}
+
+async fn save(release: &str, options: &ConnectOptions, dir: &str, check: Option<&str>) -> Result<()> {
+    let (mut server, reporter, own) = (Connection::open(options).await?, Reporter::plain(), Account::own());
+    let data = DataFiles::of(&read_settings(&mut server, b"CONFIG").await?.0);
+    keep_snapshot(&mut server, &data, dir.as_ref(), &own, &reporter).await?;
+    let kept = Path::new(dir).join(data.backup());
+    let checked = match check {
+        Some(check) => command::run(Command::new(check).arg(&kept)).map(drop),
+        None => own.run(|| verify_snapshot(&kept, &release.parse()?, &reporter)),
+    };
+    checked.with_context(|| format!("{release} can't read {}", kept.display()))?;
+    reporter
+        .note(format!("the snapshot from before the upgrade, which {release} can read: {}", kept.display()));
+    Ok(())
+}
+
+fn packages_of(release: &Release, package: &str) -> Result<Packages> {
+    ensure!(
+        package.starts_with(release.store()),
+        "{release} is not in {package}: use [upgrade.host] to change the product"
+    );
+    let number = release.to_string().rsplit('-').next().unwrap_or_default().to_owned();
+    Packages::owning(&Path::new("/usr/bin").join(package))?.available(str::to_owned, &number)
+}
+
+fn install(release: &Release, package: &str) -> Result<()> {
+    let (packages, product) = (packages_of(release, package)?, release.store());
+    if packages.are_installed()? {
+        return Ok(());
+    }
+    packages.install()?;
+    Reporter::plain().note(format!("installed {} {}", packages.names.join(", "), packages.version));
+    let (unit, file) =
+        (format!("{product}-sentinel"), PathBuf::from(format!("/etc/{product}/sentinel.conf")));
+    systemctl(&["daemon-reload"])?;
+    if file.exists() && systemctl(&["is-active", &unit]).is_ok() {
+        systemctl(&["stop", &unit])?;
+        fit_sentinel(&release.to_string(), &file)?;
+        systemctl(&["start", &unit])?;
+    }
+    Ok(())
+}

@@ -1,0 +1,301 @@
+//! A server or a Sentinel as it runs: its process, its files and its log.
+
+use std::{
+    fs::{self, File},
+    io::{Read, Seek, SeekFrom},
+    path::{Path, PathBuf},
+};
+
+use anyhow::{Context, Result, ensure};
+use segue_config::{Credentials, StoreAddress};
+use segue_hosts::{command::tail, helper::Reporter, process::Process, service::Service};
+use segue_redis::releases::settings::portable_name;
+use segue_store::driver::ConnectOptions;
+use serde::{Deserialize, Serialize};
+
+use super::builds::{Build, renamed};
+use crate::{
+    connection::Connection,
+    effective::{Effective, PLACES, normalized},
+    files::{ConfigFiles, DataFiles, Word, path_of},
+    info::Info,
+    upkeep::align_role,
+};
+
+/// Size of the end of a log that is searched for its last lines.
+const LOG_TAIL_BYTES: u64 = 8 << 10;
+
+/// What a server or a Sentinel needs to start again.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Server {
+    pub service: Service,
+    /// The product whose unit, user and paths it has.
+    pub product: String,
+    pub config: PathBuf,
+    /// The directory that it starts in.
+    pub cwd: PathBuf,
+    /// The directory that it works in.
+    pub dir: PathBuf,
+    pub log: Option<PathBuf>,
+    pub daemonize: Option<String>,
+    /// The binary that its unit started before the upgrade.
+    pub unit_program: Option<PathBuf>,
+    /// Paths in its config that a move has left in place.
+    pub named: Vec<PathBuf>,
+    /// True if its unit names the config file, so that root may write that for it.
+    is_trusted: bool,
+}
+
+/// A server's config files and ACL file.
+#[derive(Clone)]
+pub struct ServerFiles {
+    pub config: ConfigFiles,
+    pub acl: Option<ConfigFiles>,
+}
+
+/// A server that answers.
+pub struct Running {
+    pub connection: Connection,
+    pub info: Info,
+    pub server: Server,
+    pub files: ServerFiles,
+    pub effective: Effective,
+    /// The options on its unit's command line, each with its arguments.
+    pub given: Vec<(String, Vec<Word>)>,
+}
+
+impl ServerFiles {
+    pub fn with_acl(config: ConfigFiles, acl: Option<Word>) -> Result<Self> {
+        let acl = acl.or_else(|| config.value("aclfile")).filter(|file| !file.is_empty());
+        let acl = acl.map(|file| ConfigFiles::read_acl(&config.dir.join(path_of(&file)))).transpose()?;
+        Ok(Self { config, acl })
+    }
+
+    pub fn each(&mut self) -> impl Iterator<Item = &mut ConfigFiles> {
+        std::iter::once(&mut self.config).chain(&mut self.acl)
+    }
+}
+
+impl Server {
+    fn describe(process: Process, port: u16, info: &Info) -> Result<(Self, ConfigFiles)> {
+        let service = Service::of(process, port)?;
+        let config = info.get("config_file").filter(|file| !file.is_empty()).map(PathBuf::from);
+        let config = config.context(
+            "the server was started without a config file: start it with one, or use [upgrade.hooks]",
+        )?;
+        let dir = process
+            .link("cwd")
+            .with_context(|| format!("the working directory of process {} is unknown", process.pid))?;
+        let (files, cwd) = service.account.run(|| ConfigFiles::locate(&config, &dir))?;
+        let words = service.unit.as_ref().map(|unit| unit.words()).transpose()?.unwrap_or_default();
+        let server = Self {
+            product: info.version().context("its INFO has no version")?.store,
+            log: files.value("logfile").filter(|file| !file.is_empty()).map(|file| dir.join(path_of(&file))),
+            daemonize: None,
+            named: Vec::new(),
+            unit_program: words.first().map(PathBuf::from),
+            is_trusted: words.iter().any(|word| Path::new(word) == config),
+            service,
+            config,
+            cwd,
+            dir,
+        };
+        Ok((server, files))
+    }
+
+    /// Takes over a newer observation of the same server.
+    pub fn update(&mut self, now: Self) {
+        *self = Self {
+            unit_program: self.unit_program.take(),
+            product: std::mem::take(&mut self.product),
+            ..now
+        };
+    }
+
+    pub fn read(&self) -> Result<ServerFiles> {
+        self.service.account.run(|| ServerFiles::with_acl(ConfigFiles::read(&self.config, &self.cwd)?, None))
+    }
+
+    pub fn write(&self, files: &ServerFiles) -> Result<()> {
+        // The edits of an include only disable or respell its lines, but those of an ACL file come from the server.
+        let config = files.config.contents().map(|file| (file, self.is_trusted));
+        let mut all =
+            config.chain(files.acl.iter().flat_map(ConfigFiles::contents).map(|file| (file, false)));
+        all.try_for_each(|((path, content, is_changed), is_trusted)| match is_changed {
+            true => self.service.account.replace(path, &content, is_trusted),
+            false => Ok(()),
+        })
+    }
+
+    /// Makes the server's unit, if it has one, start a build.
+    pub fn select(&self, build: &Build, is_original: bool) -> Result<()> {
+        let (Some(unit), Some(original)) = (&self.service.unit, &self.unit_program) else { return Ok(()) };
+        let sentinel = build.program.with_file_name(format!("{}-sentinel", build.product));
+        let program = match original.to_string_lossy() {
+            _ if build.packages.is_some() => renamed(&original.to_string_lossy(), &build.product).into(),
+            _ if is_original => original.clone(),
+            name if name.ends_with("sentinel") => sentinel,
+            _ => build.program.clone(),
+        };
+        unit.set_program(&program)
+    }
+
+    /// Returns the last lines of the server's log, as the end of a sentence.
+    pub fn log_tail(&self, elsewhere: &str) -> String {
+        let file = self.log.as_deref().or(self.service.output());
+        let logged = file.and_then(|file| self.service.account.run(|| Ok(log_tail(file))).ok()?);
+        let parts: Vec<_> =
+            logged.as_deref().into_iter().chain([elsewhere]).filter(|part| !part.is_empty()).collect();
+        if parts.is_empty() {
+            "; it has logged nothing".to_owned()
+        } else {
+            format!("; its log ends with: {}", parts.join(" | "))
+        }
+    }
+}
+
+/// Returns the last lines of a log file, without the process ID and the time of each.
+pub fn log_tail(file: &Path) -> Option<String> {
+    let size = fs::metadata(file).ok().filter(fs::Metadata::is_file)?.len();
+    let (mut log, mut end) = (File::open(file).ok()?, Vec::new());
+    log.seek(SeekFrom::Start(size.saturating_sub(LOG_TAIL_BYTES))).ok()?;
+    log.take(LOG_TAIL_BYTES).read_to_end(&mut end).ok()?;
+    let text = String::from_utf8_lossy(&end);
+    let lines = text.lines().filter(|line| !line.contains("# WARNING")).map(|line| {
+        let has_prefix = line.starts_with(|c: char| c.is_ascii_digit());
+        line.splitn(7, ' ').nth(6).filter(|_| has_prefix).unwrap_or(line)
+    });
+    Some(tail(&lines.collect::<Vec<_>>().join("\n")))
+}
+
+impl Running {
+    pub async fn observe(options: &ConnectOptions) -> Result<Self> {
+        let (address, port) = (&options.address, options.address.port());
+        let mut connection = Connection::open(options).await.with_context(|| address.to_string())?;
+        let info = connection.info().await.with_context(|| address.to_string())?;
+        let process = Process::listening(port, info.get("process_id").and_then(|pid| pid.parse().ok()));
+        let process = process.with_context(|| {
+            format!("no process of this user listens on port {port}: run the sidecar on the server's host, as the server's user")
+        })?;
+        let (mut server, config) = Server::describe(process, port, &info)?;
+        let mut effective = Effective::read(&mut connection, &config_command(&config)).await?;
+        if !effective.has_config && config.value("tls-port").is_none() {
+            effective.settings.insert("port".to_owned(), port.to_string().into());
+        }
+        // Old releases don't list every option.
+        for name in
+            PLACES.iter().map(|(name, _)| *name).chain(["dbfilename", "appendfilename", "appenddirname"])
+        {
+            if let Some(value) = config.value(name) {
+                effective.settings.entry(name.to_owned()).or_insert_with(|| normalized(name, value));
+            }
+        }
+        server.daemonize = effective.settings.contains_key("daemonize").then(|| effective.text("daemonize"));
+        server.log =
+            Some(effective.text("logfile")).filter(|file| !file.is_empty()).map(|file| server.dir.join(file));
+        let files = server
+            .service
+            .account
+            .run(|| ServerFiles::with_acl(config, effective.settings.get("aclfile").cloned()))?;
+        let mut given: Vec<(String, Vec<Word>)> = Vec::new();
+        for word in server.service.unit.iter().flat_map(|unit| unit.words()).flatten() {
+            match (word.strip_prefix("--"), given.last_mut()) {
+                (Some(name), _) => given.push((portable_name(name), Vec::new())),
+                (None, Some((_, arguments))) if !word.starts_with('$') => arguments.push(word.into()),
+                _ => {}
+            }
+        }
+        Ok(Self { connection, info, server, files, effective, given })
+    }
+
+    /// Checks that Segue can stop the server, and start it in another role.
+    pub fn check_control(&self) -> Result<()> {
+        self.server.service.check_rights()?;
+        let (Some(unit), config) = (&self.server.service.unit, self.server.config.display()) else {
+            return Ok(());
+        };
+        ensure!(
+            self.given.iter().all(|(name, _)| name != "replicaof"),
+            "{0} has --replicaof, which would undo a change of roles: move it to {config} (systemctl edit --full {0})",
+            unit.0
+        );
+        Ok(())
+    }
+
+    pub fn data(&self) -> DataFiles {
+        DataFiles::of(&self.effective.settings)
+    }
+
+    pub fn config_command(&self) -> Option<Word> {
+        self.effective.has_config.then(|| config_command(&self.files.config))
+    }
+
+    /// Estimates the size of the next snapshot.
+    pub fn snapshot_bytes(&self) -> u64 {
+        let saved = fs::metadata(self.server.dir.join(self.data().snapshot)).map_or(0, |file| file.len());
+        saved.max(self.info.number("used_memory_dataset") / 3)
+    }
+
+    pub fn persist_role(&self) -> Result<()> {
+        let mut files = self.files.clone();
+        let mut settings = self.effective.settings.clone();
+        settings.retain(|name, _| self.given.iter().all(|(given, _)| given != name));
+        align_role(&mut files.config, &self.info, &settings, true);
+        self.server.write(&files)
+    }
+
+    /// Returns the Sentinels on this host that run the same build as the server, and that this process can restart.
+    pub async fn sentinels(
+        &self,
+        options: &ConnectOptions,
+        login: Option<&Credentials>,
+        reporter: &Reporter,
+    ) -> Vec<Server> {
+        let mut found = Vec::new();
+        let is_sentinel = |title: String| {
+            ["[sentinel]", "-sentinel ", " --sentinel"].iter().any(|mark| title.contains(mark))
+        };
+        for process in Process::all().filter(|process| is_sentinel(process.title())) {
+            let addresses = process.addresses();
+            let mut described = None;
+            for (address, keys) in addresses.iter().flat_map(|it| [(it, None), (it, options.keys.clone())]) {
+                let options = ConnectOptions {
+                    address: StoreAddress::from(*address),
+                    credentials: login.cloned(),
+                    keys,
+                    ..options.clone()
+                };
+                if let Ok(info) = async { Connection::open(&options).await?.info().await }.await {
+                    described = Some((address.port(), info));
+                    break;
+                }
+            }
+            let Some((port, info)) = described.filter(|(_, info)| info.build_id() == self.info.build_id())
+            else {
+                if let Some(address) = addresses.first() {
+                    reporter.note(format!("the Sentinel on port {} is not restarted: it runs another build, or refuses the login", address.port()));
+                }
+                continue;
+            };
+            match Server::describe(process, port, &info)
+                .and_then(|(server, _)| server.service.check_rights().map(|()| server))
+            {
+                Ok(server) => found.push(server),
+                Err(error) => {
+                    reporter.note(format!("the Sentinel on port {port} is not restarted: {error:#}"))
+                }
+            }
+        }
+        found
+    }
+}
+
+/// Returns the name that the files give to `CONFIG`. A disabled command keeps its name, which the server then refuses.
+fn config_command(files: &ConfigFiles) -> Word {
+    let renamed =
+        files.directives().find(|line| line.name == "rename-command" && line.keyword(1) == "config");
+    renamed
+        .and_then(|line| line.words.get(2).cloned())
+        .filter(|name| !name.is_empty())
+        .unwrap_or_else(|| "CONFIG".into())
+}

@@ -1,0 +1,198 @@
+//! Starts a build with a node's settings and reads them back. It gets a temporary directory and socket, and no data or master.
+
+use std::{
+    fs::{self, File},
+    net::{Ipv4Addr, TcpListener},
+    os::unix::ffi::OsStrExt,
+    path::{Path, PathBuf},
+    process::{Child, Stdio},
+    time::{Duration, Instant},
+};
+
+use anyhow::{Context, Result, ensure};
+use segue_config::{Credentials, Secret};
+use segue_hosts::{account::Account, helper::Reporter};
+use segue_redis::releases::settings::{lacks_option, portable_name};
+use segue_store::driver::ConnectOptions;
+use tokio::net::UnixStream;
+
+use super::{
+    builds::Build,
+    server::{ServerFiles, log_tail},
+};
+use crate::{
+    bounded::AnswerLimit,
+    connection::Connection,
+    effective::{Effective, OF_RUN, PLACES, is_tls_path},
+    files::{Word, join, path_of},
+};
+
+/// Time in which a server without data starts.
+const START_TIME_MAX: Duration = Duration::from_secs(30);
+/// The user that the trial adds for its queries.
+const USER: &str = "segue-trial";
+/// Commands that the trial needs under their own names.
+const COMMANDS: [&str; 6] = ["acl", "auth", "client", "config", "info", "module"];
+/// Distance between a node's port and that of its cluster bus.
+const BUS_OFFSET: u16 = 10_000;
+
+/// The reason why a build doesn't start.
+#[derive(Debug, thiserror::Error)]
+#[error("{message}")]
+pub struct Refusal {
+    message: String,
+    /// An option that it doesn't know.
+    pub unknown: Option<String>,
+}
+
+/// Kills the server when the trial ends.
+struct Started(Child);
+
+impl Drop for Started {
+    fn drop(&mut self) {
+        let _exited = self.0.kill().and_then(|()| self.0.wait());
+    }
+}
+
+/// Returns what a build has when it starts with these files and the `extra` lines, or fails with a [`Refusal`].
+pub async fn trial(
+    build: &Build,
+    files: &ServerFiles,
+    extra: &[Vec<Word>],
+    account: &Account,
+    reporter: &Reporter,
+) -> Result<Effective> {
+    let mut random = [0; 16];
+    getrandom::fill(&mut random).map_err(|error| anyhow::anyhow!("no random numbers: {error}"))?;
+    let password = format!("{:032x}", u128::from_le_bytes(random));
+    let has_users = !lacks_option(build.level()?, "user");
+    let (dir, origins, mut started) = account.run(|| {
+        let dir = tempfile::tempdir()?;
+        let origins = write_config(dir.path(), files, extra, has_users.then_some(&password))?;
+        let log = File::create(dir.path().join("log"))?;
+        let mut command = build.command();
+        command.arg(dir.path().join("conf")).stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
+        let child = command.spawn().with_context(|| format!("cannot run {}", build.program.display()))?;
+        Ok((dir, origins, Started(child)))
+    })?;
+    let until = Instant::now() + START_TIME_MAX;
+    let own_password = extra.iter().rfind(|line| line[0] == b"requirepass").map(|line| line[1..].concat());
+    let login = match own_password.or_else(|| files.config.value("requirepass")) {
+        _ if has_users => Some((Some(USER.to_owned()), password)),
+        own => {
+            own.filter(|own| !own.is_empty()).map(|own| (None, String::from_utf8_lossy(&own).into_owned()))
+        }
+    };
+    let credentials = login.map(|(username, password)| Credentials {
+        username,
+        password_file: PathBuf::new(),
+        password: Secret::new(password),
+    });
+    let address = std::net::SocketAddr::from((Ipv4Addr::LOCALHOST, 1)).into();
+    let options = ConnectOptions {
+        address,
+        credentials,
+        keys: None,
+        mark: None,
+        limit: START_TIME_MAX,
+        bytes_max: None,
+    };
+    while started.0.try_wait()?.is_none() {
+        // A server listens before it has loaded its users and modules, and may still exit.
+        if let Ok(stream) = UnixStream::connect(dir.path().join("socket")).await
+            && let Ok(mut connection) =
+                Connection::open_on(&options, (Box::new(stream), AnswerLimit::new(u64::MAX))).await
+            && let Ok(mut effective) = Effective::read(&mut connection, b"CONFIG").await
+        {
+            effective.users.iter_mut().for_each(|users| drop(users.remove(USER)));
+            return Ok(effective);
+        }
+        ensure!(Instant::now() < until, "{} did not start within {START_TIME_MAX:?}", build.name());
+        reporter.pause().await?;
+    }
+    let log = account.run(|| Ok(log_tail(&dir.path().join("log")).unwrap_or_default()))?;
+    Err(refusal(build, files, &log, &origins, dir.path()).into())
+}
+
+/// Writes one config file with the lines of all, and returns the file and the number that each line comes from.
+fn write_config(
+    dir: &Path,
+    files: &ServerFiles,
+    extra: &[Vec<Word>],
+    password: Option<&String>,
+) -> Result<Vec<(PathBuf, usize)>> {
+    let (config, mut text, mut origins) = (&files.config, Vec::new(), Vec::new());
+    let lines = config.directives().map(|line| (line.words, Some((line.file.to_owned(), line.line))));
+    let (mut has_cluster, mut has_tls_bus) = (false, false);
+    for (mut words, origin) in lines.chain(extra.iter().map(|words| (words.clone(), None))) {
+        let name = portable_name(&String::from_utf8_lossy(&words[0]));
+        let first =
+            words.get(1).map(|word| String::from_utf8_lossy(word).to_ascii_lowercase()).unwrap_or_default();
+        match &*name {
+            "include" => continue,
+            "rename-command" if COMMANDS.contains(&&*first) => continue,
+            name if OF_RUN.contains(&name) || PLACES.iter().any(|(place, _)| *place == name) => continue,
+            "cluster-enabled" => has_cluster = first == "yes",
+            "tls-cluster" => has_tls_bus = first == "yes",
+            name if !first.is_empty() && (name == "loadmodule" || is_tls_path(name)) => {
+                words[1] = config.dir.join(path_of(&words[1])).as_os_str().as_bytes().into();
+            }
+            _ => {}
+        }
+        text.extend(join(&words).into_iter().chain(*b"\n"));
+        origins.extend(origin);
+    }
+    let mut add = |words: &[&[u8]]| text.extend(join(words).into_iter().chain(*b"\n"));
+    add(&[b"dir", dir.as_os_str().as_bytes()]);
+    add(&[b"unixsocket", dir.join("socket").as_os_str().as_bytes()]);
+    add(&[b"unixsocketperm", b"700"]);
+    add(&[b"bind", b"127.0.0.1"]);
+    add(&[b"port", b"0"]);
+    if has_cluster {
+        add(&[if has_tls_bus { b"tls-port" } else { b"port" }, cluster_port()?.to_string().as_bytes()]);
+    }
+    let user =
+        password.map(|password| format!("\nuser {USER} on >{password} ~* +@all\n")).unwrap_or_default();
+    match files.acl.iter().flat_map(|acl| acl.contents()).next() {
+        Some((_, content, _)) => {
+            fs::write(dir.join("acl"), [content, user.into()].concat())?;
+            add(&[b"aclfile", dir.join("acl").as_os_str().as_bytes()]);
+        }
+        None => text.extend(user.bytes()),
+    }
+    fs::write(dir.join("conf"), text)?;
+    Ok(origins)
+}
+
+/// Returns a free port on loopback whose bus port is free too.
+fn cluster_port() -> Result<u16> {
+    const TRIES_MAX: usize = 100;
+    let free =
+        |port| TcpListener::bind((Ipv4Addr::LOCALHOST, port)).and_then(|listener| listener.local_addr()).ok();
+    let pair = |_| free(free(0)?.port().checked_sub(BUS_OFFSET)?).map(|address| address.port());
+    (0..TRIES_MAX).find_map(pair).context("there is no free port for a trial start")
+}
+
+/// Explains a failed start by the server's own words, with the real files and line numbers.
+fn refusal(
+    build: &Build,
+    files: &ServerFiles,
+    log: &str,
+    origins: &[(PathBuf, usize)],
+    dir: &Path,
+) -> Refusal {
+    let after = |mark: &str, ends: &[char]| log.split_once(mark)?.1.split(ends).next();
+    let (mut file, mut said) = (files.config.main(), log.replace(" | ", " "));
+    if let Some(number) = after("at line ", &[' '])
+        && let Some((origin, line)) =
+            number.parse::<usize>().ok().and_then(|number| origins.get(number.checked_sub(1)?))
+    {
+        (file, said) = (origin, said.replace(&format!("at line {number}"), &format!("at line {line}")));
+    }
+    if let Some(acl) = &files.acl {
+        said = said.replace(&*dir.join("acl").to_string_lossy(), &acl.main().to_string_lossy());
+    }
+    let is_unknown = log.contains("Bad directive") || log.contains("Module Configuration detected");
+    let unknown = after(">>> '", &[' ', '\'']).filter(|_| is_unknown).map(portable_name);
+    Refusal { message: format!("{} does not start with {}: {said}", build.name(), file.display()), unknown }
+}

@@ -1,0 +1,309 @@
+//! What the sidecar itself does for a server around its restart, whether hooks or `[upgrade.host]` restart it.
+
+mod readiness;
+
+use std::{
+    path::{Path, PathBuf},
+    time::Duration,
+};
+
+use async_trait::async_trait;
+use segue_base::atomic_file;
+use segue_config::StoreAddress;
+use segue_hosts::{account::Account, process::available_bytes};
+use segue_store::{
+    driver::{ConnectOptions, DriverError},
+    switchover::parking_address,
+    upkeep::{Activity, Readiness, Restored, Roles, Settings, Upkeep, Work},
+};
+use serde::{Deserialize, Serialize};
+
+use crate::{
+    RedisDriver,
+    connection::{Connection, StoreError, connect, not_yet},
+    effective::{differences, read_settings},
+    files::{ConfigFiles, path_of, written_bytes},
+    info::Info,
+    node::log_tail,
+};
+
+const FILE: &str = "upkeep.json";
+const BACKLOG: &str = "repl-backlog-size";
+/// Time for a server's answer while it loads. It answers only after every 2 MB.
+const BUSY_ANSWER_TIME_MAX: Duration = Duration::from_secs(30);
+
+/// The costs of saving and loading once, as `bench/` measures them on a slow host.
+const RESTART_TIME_MIN: Duration = Duration::from_secs(1);
+const RESTART_KEYS_PER_S: u64 = 800_000;
+const RESTART_BYTES_PER_S: u64 = 150 << 20;
+/// The backlog covers this many restarts, and this time for an installation.
+const BACKLOG_RESTARTS: u32 = 4;
+const BACKLOG_TIME_MIN: Duration = Duration::from_secs(60);
+
+/// The changes to the running server that its files don't have.
+#[derive(Default, Serialize, Deserialize)]
+struct Unsaved {
+    /// The size of the backlog before it was enlarged.
+    backlog_bytes: Option<u64>,
+    /// True if the login to the master was copied from another node.
+    has_login: bool,
+}
+
+impl RedisDriver {
+    fn unsaved_file(&self) -> PathBuf {
+        self.tools.settings.dir().join(FILE)
+    }
+
+    fn unsaved(&self) -> Unsaved {
+        atomic_file::read_json_or_log(&self.unsaved_file(), "check repl-backlog-size on the server")
+            .unwrap_or_default()
+    }
+
+    fn change_unsaved(&self, change: impl FnOnce(&mut Unsaved)) -> Result<(), DriverError> {
+        let mut unsaved = self.unsaved();
+        change(&mut unsaved);
+        let written = atomic_file::write_json(self.tools.settings.dir(), &self.unsaved_file(), &unsaved);
+        written.map_err(|error| DriverError::NotYet(format!("cannot write {FILE}: {error}")))
+    }
+
+    /// Runs queries on this node's server.
+    async fn on_own<T>(
+        &self,
+        queries: impl AsyncFnOnce(Connection) -> Result<T, StoreError>,
+    ) -> Result<T, DriverError> {
+        let options = self.directory.own_options().await?;
+        queries(connect(&options).await?).await.map_err(not_yet(&options))
+    }
+}
+
+async fn set(server: &mut Connection, name: &str, value: &[u8]) -> Result<(), StoreError> {
+    server.ask(redis::cmd("CONFIG").arg("SET").arg(name).arg(value)).await
+}
+
+#[async_trait]
+impl Upkeep for RedisDriver {
+    async fn settings(&self) -> Result<Settings, DriverError> {
+        let mut settings = self.on_own(async |mut own| read_settings(&mut own, b"CONFIG").await).await?.0;
+        settings
+            .extend(self.unsaved().backlog_bytes.map(|bytes| (BACKLOG.to_owned(), bytes.to_string().into())));
+        Ok(settings)
+    }
+
+    async fn restore(&self, before: &Settings, ignored: &[String]) -> Result<Restored, DriverError> {
+        let changed = differences(before, &self.settings().await?, ignored);
+        if changed.is_empty() {
+            return Ok(Restored::default());
+        }
+        let options = self.directory.own_options().await?;
+        let mut own = connect(&options).await?;
+        for (name, value) in &changed {
+            let _compared_below = set(&mut own, name, value).await;
+        }
+        let lost = differences(&changed, &self.settings().await?, ignored);
+        let (lost, restored) = changed.into_keys().partition(|name| lost.contains_key(name));
+        Ok(Restored { restored, lost })
+    }
+
+    fn log_tail(&self, settings: &Settings) -> Option<String> {
+        log_tail(&path_of(settings.get("dir")?).join(path_of(settings.get("logfile")?)))
+            .filter(|tail| !tail.is_empty())
+    }
+
+    async fn readiness(&self, roles: &Roles<'_>) -> Result<Readiness, DriverError> {
+        readiness::check(self, roles).await
+    }
+
+    async fn activity(&self, master: Option<&StoreAddress>, data_dir: Option<&Path>) -> Option<Activity> {
+        let read = async |options: ConnectOptions| Connection::open(&options).await.ok()?.info().await.ok();
+        let own = self.directory.own_options().await.ok()?;
+        let written = data_dir.and_then(written_bytes).map(|done_bytes| Activity {
+            work: Work::Saving,
+            done_bytes,
+            total_bytes: None,
+        });
+        // A server that saves before it exits doesn't answer.
+        let limit = if written.is_some() { own.limit } else { BUSY_ANSWER_TIME_MAX };
+        let Some(info) = read(ConnectOptions { limit, ..own }).await else { return written };
+        let bytes = |work, done, total| Activity {
+            work,
+            done_bytes: info.number(done),
+            total_bytes: Some(info.number(total)).filter(|it| *it > 1),
+        };
+        let is_syncing = info.is_set("master_sync_in_progress");
+        if info.is_set("loading") || info.is_set("async_loading") {
+            return Some(bytes(
+                if is_syncing { Work::LoadingSync } else { Work::Loading },
+                "loading_loaded_bytes",
+                "loading_total_bytes",
+            ));
+        } else if !is_syncing {
+            return written.or_else(|| saved_share(&info, Work::Saving));
+        }
+        let mut syncing = bytes(Work::Syncing, "master_sync_read_bytes", "master_sync_total_bytes");
+        // Releases before 6.2 report only what is left, which is negative while the size is unknown.
+        let left =
+            info.get("master_sync_left_bytes").and_then(|left| left.parse::<i64>().ok()).unwrap_or_default();
+        syncing.done_bytes = syncing
+            .done_bytes
+            .max(written.map_or(left.min(0).unsigned_abs().saturating_sub(1), |it| it.done_bytes));
+        if syncing.done_bytes > 0 {
+            return Some(syncing);
+        }
+        saved_share(&read(self.directory.connect_options(master?).await).await?, Work::MasterSaving)
+    }
+
+    async fn restart_time(&self, server: &StoreAddress) -> Option<Duration> {
+        let mut server = Connection::open(&self.directory.connect_options(server).await).await.ok()?;
+        Some(restart_time(&server.info().await.ok()?))
+    }
+
+    async fn reserve_backlog(&self, bytes_per_s: u64, is_calm: bool) -> Result<Option<u64>, DriverError> {
+        let options = self.directory.own_options().await?;
+        let mut own = connect(&options).await?;
+        let info = own.info().await.map_err(not_yet(&options))?;
+        let (present, original) = (info.number("repl_backlog_size"), self.unsaved().backlog_bytes);
+        let size = backlog_bytes(&info, bytes_per_s, available_bytes().unwrap_or_default());
+        // Before 7.0, a new size empties the backlog.
+        let may_resize = info.is_since(7, 0) || is_calm && original.is_none();
+        if size <= present.saturating_add(present / 2) || !may_resize || info.is_set("loading") {
+            return Ok(None);
+        }
+        self.change_unsaved(|unsaved| unsaved.backlog_bytes = original.or(Some(present)))?;
+        set(&mut own, BACKLOG, size.to_string().as_bytes()).await.map_err(not_yet(&options))?;
+        Ok(Some(size))
+    }
+
+    async fn release_backlog(&self) -> Result<(), DriverError> {
+        let Some(bytes) = self.unsaved().backlog_bytes else { return Ok(()) };
+        let restore = async |mut own: Connection| match own.info().await?.number("repl_backlog_size") == bytes
+        {
+            true => Ok(()),
+            false => set(&mut own, BACKLOG, bytes.to_string().as_bytes()).await,
+        };
+        self.on_own(restore).await?;
+        self.change_unsaved(|unsaved| unsaved.backlog_bytes = None)
+    }
+
+    async fn persist_role(&self) -> Result<(), DriverError> {
+        let options = self.directory.own_options().await?;
+        let mut own = connect(&options).await?;
+        let (info, settings) = (own.info().await.map_err(not_yet(&options))?, self.settings().await?);
+        let Some(main) = info.get("config_file").filter(|file| !file.is_empty()) else { return Ok(()) };
+        let dir = settings.get("dir").map_or(Path::new("/"), |dir| path_of(dir));
+        // A file of that name on this host may belong to another server.
+        let is_local = info
+            .get("process_id")
+            .and_then(|pid| pid.parse().ok())
+            .and_then(segue_hosts::process::Process::of)
+            .is_some();
+        let edit = || {
+            anyhow::ensure!(is_local);
+            let (mut files, _) = ConfigFiles::locate(Path::new(main), dir)?;
+            align_role(&mut files, &info, &settings, self.unsaved().has_login);
+            let mut changed = files.contents().filter(|(.., is_changed)| *is_changed);
+            changed.try_for_each(|(file, content, _)| Account::own().replace(file, &content, false))
+        };
+        if edit().is_err() && !info.is_of_cluster() {
+            let failed = |error| {
+                DriverError::Failed(format!(
+                    "{main} may not have the server's role, because CONFIG REWRITE failed ({error}): check its replicaof"
+                ))
+            };
+            own.ask::<()>(redis::cmd("CONFIG").arg("REWRITE")).await.map_err(failed)?;
+        }
+        Ok(())
+    }
+}
+
+/// Gives config files the role of the running server and the size of its backlog, which a Sentinel may have saved while it was
+/// enlarged. With `has_login`, they also get its login to a master.
+pub fn align_role(files: &mut ConfigFiles, info: &Info, settings: &Settings, has_login: bool) {
+    let master = info.follows().filter(|_| !info.is_master());
+    if !info.is_of_cluster() && master != Some(parking_address()) {
+        files.set_role(master.as_ref());
+    }
+    for (name, value) in settings {
+        let differs = match &**name {
+            BACKLOG => files.value(name).is_some_and(|own| bytes_of(&own) != bytes_of(value)),
+            "masterauth" | "masteruser" => {
+                has_login && !value.is_empty() && files.value(name).as_ref() != Some(value)
+            }
+            _ => false,
+        };
+        if differs {
+            files.set_value(name, value);
+        }
+    }
+}
+
+/// Parses a size such as `64mb`.
+fn bytes_of(size: &[u8]) -> Option<u64> {
+    const UNITS: [(&str, u64); 8] = [
+        ("kb", 1 << 10),
+        ("mb", 1 << 20),
+        ("gb", 1 << 30),
+        ("k", 1000),
+        ("m", 1_000_000),
+        ("g", 1_000_000_000),
+        ("b", 1),
+        ("", 1),
+    ];
+    let size = String::from_utf8_lossy(size).to_ascii_lowercase();
+    UNITS.iter().find_map(|(unit, factor)| size.strip_suffix(unit)?.parse::<u64>().ok()?.checked_mul(*factor))
+}
+
+/// Returns the progress of a background save, in bytes of memory.
+fn saved_share(info: &Info, work: Work) -> Option<Activity> {
+    let (total, keys) = (info.number("used_memory_dataset"), info.number("current_save_keys_total"));
+    let done = u128::from(total >> 20 << 20) * u128::from(info.number("current_save_keys_processed"));
+    Some(Activity {
+        work,
+        done_bytes: done.checked_div(keys.into())?.try_into().ok()?,
+        total_bytes: Some(total),
+    })
+}
+
+fn restart_time(info: &Info) -> Duration {
+    let keys = info.databases().iter().fold(0, |sum: u64, (_, keys)| sum.saturating_add(*keys));
+    let ms = |count: u64, per_s: u64| Duration::from_millis(count / (per_s / 1000));
+    RESTART_TIME_MIN
+        .saturating_add(ms(keys, RESTART_KEYS_PER_S))
+        .saturating_add(ms(info.number("used_memory"), RESTART_BYTES_PER_S))
+}
+
+/// Returns the size of a backlog that covers a replica's absence, as far as the memory allows.
+fn backlog_bytes(info: &Info, bytes_per_s: u64, available_bytes: u64) -> u64 {
+    /// Default limit of a replica's output buffer, through which releases before 7.0 send the backlog.
+    const BUFFER_BYTES: u64 = 256 << 20;
+    let absence = restart_time(info).saturating_mul(BACKLOG_RESTARTS).saturating_add(BACKLOG_TIME_MIN);
+    let present = info.number("repl_backlog_size");
+    // The backlog counts towards `maxmemory`, and must not evict keys.
+    let below_limit = match info.number("maxmemory") {
+        0 => u64::MAX,
+        limit => (limit.saturating_sub(info.number("used_memory")) / 2)
+            .saturating_add(present.min(info.number("mem_replication_backlog"))),
+    };
+    let sendable = if info.is_since(7, 0) { u64::MAX } else { BUFFER_BYTES };
+    bytes_per_s.saturating_mul(absence.as_secs()).min(available_bytes / 4).min(below_limit).min(sendable)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_backlog_covers_the_absence_within_every_limit_of_memory() {
+        const MIB: u64 = 1 << 20;
+        let size = |fields: &str, rate, available| {
+            backlog_bytes(
+                &format!("{fields}\nredis_version:7.0.15\nused_memory:{}\n", 100 * MIB).into(),
+                rate * MIB,
+                available * MIB,
+            ) / MIB
+        };
+        assert_eq!(size("", 1, 4000), 66);
+        assert_eq!(size("", 100, 4000), 1000);
+        assert_eq!(size(&format!("maxmemory:{}", 120 * MIB), 100, 4000), 10);
+        assert_eq!(size("redis_version:6.2.14", 100, 4000), 256);
+    }
+}

@@ -1,0 +1,111 @@
+//! Acts as a server's user. Root must not follow paths that this user controls.
+
+use std::{
+    fs::{self, Metadata},
+    io::{self, Write},
+    os::unix::fs::{MetadataExt, PermissionsExt, fchown},
+    path::Path,
+    thread,
+};
+
+use anyhow::{Context, Result, anyhow};
+use rustix::{
+    process::{Gid, Uid, geteuid},
+    thread::{set_thread_groups, set_thread_res_gid, set_thread_res_uid},
+};
+use segue_base::accounts;
+use serde::{Deserialize, Serialize};
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Account {
+    pub uid: u32,
+    pub gid: u32,
+    pub groups: Vec<u32>,
+}
+
+impl Account {
+    /// Returns the account of this process.
+    #[must_use]
+    pub fn own() -> Self {
+        let groups = rustix::process::getgroups().unwrap_or_default().into_iter().map(Gid::as_raw).collect();
+        Self { uid: geteuid().as_raw(), gid: rustix::process::getegid().as_raw(), groups }
+    }
+
+    /// Looks up a user and a group by name or number.
+    ///
+    /// # Errors
+    /// One of them doesn't exist.
+    pub fn named(user: &str, group: &str) -> Result<Self> {
+        let (uid, gid) = (accounts::uid(user), accounts::gid(group));
+        Ok(Self {
+            uid: uid.map_err(|why| anyhow!(why))?,
+            gid: gid.map_err(|why| anyhow!(why))?,
+            groups: Vec::new(),
+        })
+    }
+
+    /// Runs `work` on a thread with this user's rights, which the processes that it starts inherit. Only root changes its user.
+    ///
+    /// # Errors
+    /// The error of `work`.
+    pub fn run<T: Send>(&self, work: impl FnOnce() -> Result<T> + Send) -> Result<T> {
+        let switch = || {
+            let (uid, gid) = (Uid::from_raw(self.uid), Gid::from_raw(self.gid));
+            set_thread_groups(&self.groups.iter().copied().map(Gid::from_raw).collect::<Vec<_>>())?;
+            set_thread_res_gid(gid, gid, gid)?;
+            set_thread_res_uid(uid, uid, uid)
+        };
+        let as_user = || {
+            if geteuid().is_root() && self.uid != 0 {
+                switch().with_context(|| format!("cannot act as {}", accounts::user_name(self.uid)))?;
+            }
+            work()
+        };
+        thread::scope(|scope| scope.spawn(as_user).join())
+            .unwrap_or_else(|_| Err(anyhow!("a thread panicked")))
+    }
+
+    /// Replaces the content of a file as this user. With `is_trusted`, root writes a file that only root controls.
+    ///
+    /// # Errors
+    /// The file can't be written.
+    pub fn replace(&self, file: &Path, content: &[u8], is_trusted: bool) -> Result<()> {
+        let is_roots =
+            |path: &Path| fs::metadata(path).is_ok_and(|it| it.uid() == 0 && it.mode() & 0o022 == 0);
+        let real = fs::canonicalize(file).unwrap_or_else(|_| file.to_owned());
+        let written = match is_trusted && file.ancestors().chain(real.ancestors()).all(is_roots) {
+            true => replace(&real, content).map_err(Into::into),
+            false => self.run(|| Ok(replace(&real, content)?)),
+        };
+        written
+            .with_context(|| format!("cannot write {} as {}", file.display(), accounts::user_name(self.uid)))
+    }
+}
+
+/// Replaces a file atomically and keeps its owner and mode. Where its directory is read-only or the file is a mount point, it is
+/// overwritten instead.
+fn replace(file: &Path, content: &[u8]) -> io::Result<()> {
+    let (directory, old) = (file.parent().unwrap_or(Path::new("/")), fs::metadata(file).ok());
+    let atomically = |old: Option<&Metadata>| {
+        let mut new = tempfile::NamedTempFile::new_in(directory)?;
+        new.write_all(content)?;
+        if let Some(old) = old {
+            // Only root can give a file away, and the server's own rewrite doesn't either.
+            let _denied = fchown(new.as_file(), Some(old.uid()), Some(old.gid()));
+        }
+        new.as_file()
+            .set_permissions(fs::Permissions::from_mode(old.map_or(0o640, |old| old.mode() & 0o777)))?;
+        new.as_file().sync_all()?;
+        new.persist(file)?;
+        fs::File::open(directory)?.sync_all()
+    };
+    match atomically(old.as_ref()) {
+        Err(error) if old.is_some() && error.kind() != io::ErrorKind::StorageFull => {
+            let mut same = fs::File::options().write(true).open(file)?;
+            same.write_all(content)?;
+            same.set_len(content.len() as u64)?;
+            same.sync_all()
+        }
+        written => written,
+    }
+}

@@ -1,0 +1,204 @@
+//! The protocol between a sidecar and `segue host`, the process that carries out one step on its host.
+//!
+//! The sidecar writes a [`Request`] as one line of JSON, and reads [`Event`]s. It abandons the step by closing the connection.
+//! A request names no file, binary or command: the helper, which may run as root, takes those from its own config file and from
+//! the running server.
+
+use std::{
+    io::{self, BufRead, Read, Write},
+    process::Stdio,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
+    time::Duration,
+};
+
+use anyhow::{Context, Result, anyhow, bail, ensure};
+use segue_config::host::Host;
+use segue_store::upkeep::Activity;
+use serde::{Deserialize, Serialize};
+use tokio::{
+    io::{AsyncBufReadExt, AsyncRead, AsyncWrite, AsyncWriteExt, BufReader},
+    net::UnixStream,
+    process::Command,
+};
+
+/// Size up to which a request is read.
+const REQUEST_BYTES_MAX: u64 = 64 << 10;
+/// Time between two checks of a condition that a step waits for.
+const POLL_PERIOD: Duration = Duration::from_millis(20);
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Request {
+    pub task: Task,
+    /// 0 outside an upgrade, in which case nothing is recorded.
+    pub transaction: u64,
+    /// The release that the upgrade leads to.
+    pub to: Option<String>,
+    /// True if the node is on its way back to the build that it ran before.
+    pub is_rollback: bool,
+    /// Address that the server replicates from once it starts. Absent for a master.
+    pub master: Option<String>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Task {
+    /// Proves that both releases are available and start with the node's settings.
+    Check,
+    /// Keeps a snapshot from before the upgrade.
+    Snapshot,
+    /// Records what the running server has, and proves that the next release starts with it.
+    Prepare,
+    Stop,
+    SetAside,
+    Install,
+    Start,
+    /// Writes the server's role to its files.
+    PersistRole,
+    /// Does the same, and removes what the upgrade has kept for a rollback.
+    Finish,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Event {
+    Note(String),
+    Activity(Activity),
+    Done,
+    Failed(String),
+}
+
+impl Request {
+    /// Returns a request that belongs to no upgrade.
+    #[must_use]
+    pub const fn outside_upgrade(task: Task, to: Option<String>) -> Self {
+        Self { task, transaction: 0, to, is_rollback: false, master: None }
+    }
+
+    /// Has a helper carry out the request, and passes on its notes and activity.
+    ///
+    /// # Errors
+    /// The helper can't be reached, or the task has failed.
+    pub async fn send(&self, host: &Host, report: impl FnMut(Event)) -> Result<(), String> {
+        let sent = async {
+            if let Some(socket) = &host.socket {
+                let remedy = "run systemctl enable --now segue-host.socket, and connect as root or segue";
+                let connected = UnixStream::connect(socket).await;
+                let mut stream = connected
+                    .map_err(|error| anyhow!("cannot connect to {} ({error}): {remedy}", socket.display()))?;
+                let (input, output) = stream.split();
+                return self.exchange(input, output, report).await;
+            }
+            // This path leads to the running binary even after an update has replaced it.
+            let mut command = Command::new("/proc/self/exe");
+            command
+                .arg0("segue")
+                .args(["host", "--config"])
+                .arg(&host.config_file)
+                .env_remove("NOTIFY_SOCKET");
+            let mut child = command
+                .stdin(Stdio::piped())
+                .stdout(Stdio::piped())
+                .spawn()
+                .context("cannot run segue host")?;
+            let (input, output) =
+                child.stdout.take().zip(child.stdin.take()).context("segue host has no pipes")?;
+            let result = self.exchange(input, output, report).await;
+            child.wait().await?;
+            result
+        };
+        sent.await.map_err(|error| format!("{error:#}"))
+    }
+
+    async fn exchange(
+        &self,
+        input: impl AsyncRead + Unpin,
+        mut output: impl AsyncWrite + Unpin,
+        mut report: impl FnMut(Event),
+    ) -> Result<()> {
+        // A helper that can't start explains that before it reads.
+        let _closed = output.write_all(format!("{}\n", serde_json::to_string(self)?).as_bytes()).await;
+        let mut lines = BufReader::new(input).lines();
+        while let Some(line) = lines.next_line().await? {
+            match serde_json::from_str(&line) {
+                Ok(Event::Done) => return Ok(()),
+                Ok(Event::Failed(why)) => bail!(why),
+                Ok(event) => report(event),
+                // An event of a newer release.
+                Err(_) => {}
+            }
+        }
+        bail!("segue host exited without a result: see the log of the sidecar or of segue-host@.service")
+    }
+}
+
+/// The helper's side of the connection.
+#[derive(Clone)]
+pub struct Reporter {
+    send: fn(&Event),
+    is_abandoned: Arc<AtomicBool>,
+}
+
+impl Reporter {
+    /// Returns a reporter that prints notes as text, for a hook.
+    #[must_use]
+    pub fn plain() -> Self {
+        let send = |event: &Event| {
+            if let Event::Note(note) = event {
+                let _closed = writeln!(io::stdout(), "{note}");
+            }
+        };
+        Self { send, is_abandoned: Arc::default() }
+    }
+
+    /// Reads the request from standard input, and detaches this process from the sidecar, whose session and capabilities a
+    /// server must not inherit.
+    pub fn accept() -> (Self, Result<Request>) {
+        let _is_leader = rustix::process::setsid();
+        let _has_none = rustix::thread::clear_ambient_capability_set();
+        let send = |event: &Event| {
+            drop(writeln!(io::stdout(), "{}", serde_json::to_string(event).unwrap_or_default()))
+        };
+        let (reporter, mut line) = (Self { send, is_abandoned: Arc::default() }, String::new());
+        let read = io::stdin().lock().take(REQUEST_BYTES_MAX).read_line(&mut line);
+        let is_abandoned = reporter.is_abandoned.clone();
+        std::thread::spawn(move || {
+            let _closed = io::copy(&mut io::stdin(), &mut io::sink());
+            is_abandoned.store(true, Relaxed);
+        });
+        let request = read.map_err(anyhow::Error::from).and_then(|_| Ok(serde_json::from_str(&line)?));
+        (reporter, request.context("the request can't be read"))
+    }
+
+    pub fn note(&self, text: impl Into<String>) {
+        (self.send)(&Event::Note(text.into()));
+    }
+
+    pub fn activity(&self, activity: Option<Activity>) {
+        activity.into_iter().for_each(|activity| (self.send)(&Event::Activity(activity)));
+    }
+
+    pub fn finish(&self, result: Result<()>) {
+        (self.send)(&result.map_or_else(|error| Event::Failed(format!("{error:#}")), |()| Event::Done));
+    }
+
+    /// Waits a moment between two checks of a condition.
+    ///
+    /// # Errors
+    /// The sidecar has abandoned the step.
+    pub async fn pause(&self) -> Result<()> {
+        tokio::time::sleep(POLL_PERIOD).await;
+        self.check()
+    }
+
+    /// Checks that the step is still wanted.
+    ///
+    /// # Errors
+    /// The sidecar has abandoned it.
+    pub fn check(&self) -> Result<()> {
+        ensure!(!self.is_abandoned.load(Relaxed), "the step was abandoned");
+        Ok(())
+    }
+}

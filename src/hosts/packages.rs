@@ -1,0 +1,314 @@
+//! Downloads, unpacks and installs the packages of a release, with apt or dnf.
+
+use std::{
+    fs::{self, File},
+    os::unix::fs::PermissionsExt,
+    path::{Path, PathBuf},
+    process::Command,
+};
+
+use anyhow::{Context, Result, bail, ensure};
+use serde::{Deserialize, Serialize};
+
+use crate::command::{run, tool};
+
+/// Directory with a subdirectory of package files for each version.
+pub const CACHE: &str = "/var/cache/segue";
+/// Option that makes apt wait for another installation, such as an unattended upgrade.
+const APT_LOCK: &str = "-oDPkg::Lock::Timeout=240";
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+enum Manager {
+    Apt,
+    Dnf,
+}
+
+/// Packages that are built from one source and share a version.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Packages {
+    manager: Manager,
+    /// The first one has the server.
+    pub names: Vec<String>,
+    /// The version with its epoch and revision.
+    pub version: String,
+}
+
+impl Packages {
+    /// Returns the package that owns a file, and the installed ones of the same source.
+    ///
+    /// # Errors
+    /// No package owns the file.
+    pub fn owning(file: &Path) -> Result<Self> {
+        let query = |program, arguments: &[&str]| run(tool(program, arguments).arg(file));
+        let (manager, name) =
+            match (query("dpkg-query", &["--search"]), query("rpm", &["-qf", "--qf", "%{NAME}:"])) {
+                (Ok(found), _) => (Manager::Apt, found),
+                (_, Ok(found)) => (Manager::Dnf, found),
+                _ => bail!(
+                    "{} belongs to no package: use kind = \"directory\" in [upgrade.host], or hooks",
+                    file.display()
+                ),
+            };
+        let name = name.split(':').next().unwrap_or_default();
+        let installed = manager.installed()?;
+        let [_, source, version] =
+            installed.iter().find(|it| it[0] == name).with_context(|| format!("{name} is not installed"))?;
+        let siblings =
+            installed.iter().filter(|it| it[0] != name && it[1] == *source).map(|it| it[0].clone());
+        Ok(Self {
+            manager,
+            names: [name.to_owned()].into_iter().chain(siblings).collect(),
+            version: version.clone(),
+        })
+    }
+
+    /// Returns these packages, or their `renamed` counterparts, in the newest available version that starts with `number`.
+    ///
+    /// # Errors
+    /// No repository has such a version.
+    pub fn available(&self, renamed: impl Fn(&str) -> String, number: &str) -> Result<Self> {
+        let (manager, mut names) =
+            (self.manager, self.names.iter().map(|name| renamed(name)).collect::<Vec<_>>());
+        let server = names.first().cloned().unwrap_or_default();
+        let newest =
+            || anyhow::Ok(manager.versions(&server)?.into_iter().find(|version| has_number(version, number)));
+        if newest()?.is_none() && manager == Manager::Apt {
+            run(&mut tool("apt-get", &["-qq", "update"]))?;
+        }
+        let Some(version) = newest()? else {
+            let known = manager.versions(&server)?.join(", ");
+            bail!(
+                "no repository has {server} {number}: add one that does (available: {})",
+                if known.is_empty() { "none" } else { &known }
+            );
+        };
+        // Another product may split its packages differently.
+        names.retain(|name| {
+            self.names.contains(name) || manager.versions(name).is_ok_and(|it| it.contains(&version))
+        });
+        Ok(Self { manager, names, version })
+    }
+
+    /// Returns whether all of the packages are installed in this version.
+    ///
+    /// # Errors
+    /// The package database can't be read.
+    pub fn are_installed(&self) -> Result<bool> {
+        let installed = self.manager.installed()?;
+        Ok(self.names.iter().all(|name| installed.iter().any(|it| it[0] == *name && it[2] == self.version)))
+    }
+
+    /// Returns whether the server's package is installed in any version.
+    ///
+    /// # Errors
+    /// The package database can't be read.
+    pub fn has_any_version(&self) -> Result<bool> {
+        Ok(self.manager.installed()?.iter().any(|it| Some(&it[0]) == self.names.first()))
+    }
+
+    fn directory(&self) -> PathBuf {
+        let name = self.names.first().map_or("", String::as_str);
+        Path::new(CACHE).join(format!("{name}_{}", self.version.replace(':', "_")))
+    }
+
+    /// Returns the directory in which [`Self::fetch`] unpacks the packages.
+    #[must_use]
+    pub fn root(&self) -> PathBuf {
+        self.directory().join("root")
+    }
+
+    fn files(&self) -> Vec<PathBuf> {
+        let files = fs::read_dir(self.directory()).into_iter().flatten().flatten().map(|entry| entry.path());
+        files.filter(|file| file.extension().is_some_and(|it| it == "deb" || it == "rpm")).collect()
+    }
+
+    /// Downloads the packages with their missing dependencies, and unpacks them so that the server can be tried.
+    ///
+    /// # Errors
+    /// They are unavailable, or would remove other packages.
+    pub fn fetch(&self) -> Result<()> {
+        let directory = self.directory();
+        fs::create_dir_all(CACHE)?;
+        let scratch =
+            || tempfile::Builder::new().permissions(fs::Permissions::from_mode(0o755)).tempdir_in(CACHE);
+        if self.files().is_empty() {
+            let new = scratch()?;
+            self.download(new.path()).with_context(|| {
+                let (names, version, directory) = (self.names.join(", "), &self.version, directory.display());
+                format!("cannot download {names} {version}; add a repository that has them, or copy their files to {directory}")
+            })?;
+            fs::rename(new.path(), &directory)?;
+        }
+        if !self.root().exists() {
+            let new = scratch()?;
+            self.files().iter().try_for_each(|file| self.manager.unpack(file, new.path()))?;
+            fs::rename(new.path(), self.root())?;
+        }
+        Ok(())
+    }
+
+    fn download(&self, into: &Path) -> Result<()> {
+        let joint = if self.manager == Manager::Apt { '=' } else { '-' };
+        let mut wanted: Vec<_> =
+            self.names.iter().map(|name| format!("{name}{joint}{}", self.version)).collect();
+        if self.manager == Manager::Dnf {
+            let download = |options: &[&str]| {
+                run(tool("dnf", &["-qy", "download"]).args(options).args(&wanted).current_dir(into))
+            };
+            download(&[])?;
+            return if self.are_installed()? { Ok(()) } else { download(&["--resolve"]).map(drop) };
+        }
+        for line in run(apt_install().arg("--simulate").args(&wanted))?.lines() {
+            let name = line.strip_prefix("Inst ").and_then(|rest| rest.split(' ').next());
+            let version = line.split_once('(').and_then(|(_, rest)| rest.split(' ').next());
+            let needed = name.zip(version).map(|(name, version)| format!("{name}={version}"));
+            wanted.extend(needed.filter(|needed| !wanted.contains(needed)));
+        }
+        for package in wanted {
+            // A version that its repository has dropped may still be in apt's own cache.
+            let start = format!("/var/cache/apt/archives/{}_", package.replace('=', "_").replace(':', "%3a"));
+            match glob::glob(&format!("{}*.deb", glob::Pattern::escape(&start)))?.flatten().next() {
+                Some(file) => drop(fs::copy(&file, into.join(file.file_name().unwrap_or_default()))?),
+                None => {
+                    drop(run(tool("apt-get", &["-qq", "-oAPT::Sandbox::User=root", "download", &package])
+                        .current_dir(into))?)
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Installs the fetched packages. No unit is started or restarted, and changed config files and holds are kept.
+    ///
+    /// # Errors
+    /// The package manager fails.
+    pub fn install(&self) -> Result<()> {
+        if self.are_installed()? {
+            return Ok(());
+        }
+        self.fetch()?;
+        let install = |command: &mut Command| run(command.args(self.files()).env("SYSTEMD_OFFLINE", "1"));
+        if self.manager == Manager::Dnf {
+            // By default, dnf doesn't verify local files.
+            let signatures = run(tool(
+                "rpm",
+                &["-qp", "--nosignature", "--qf", "%{RSAHEADER:pgpsig}%{DSAHEADER:pgpsig}"],
+            )
+            .args(self.files()))?;
+            let check = format!("--setopt=localpkg_gpgcheck={}", u8::from(signatures.contains("Key ID")));
+            install(&mut tool(
+                "dnf",
+                &[
+                    "-qy",
+                    "--disablerepo=*",
+                    "--disableexcludes=all",
+                    "--disableplugin=versionlock",
+                    &check,
+                    "install",
+                ],
+            ))?;
+        } else {
+            let marked = |mark| anyhow::Ok(run(tool("apt-mark", &[mark]).args(&self.names))?);
+            let marks = [("auto", marked("showauto")?), ("hold", marked("showhold")?)];
+            // Completes an installation that was interrupted.
+            let _locked =
+                run(tool("dpkg", &["--force-confold", "--configure", "--pending"])
+                    .env("SYSTEMD_OFFLINE", "1"));
+            fs::create_dir_all(self.directory().join("partial"))?;
+            install(apt_install().arg(format!("-oDir::Cache::Archives={}", self.directory().display())))?;
+            for (mark, names) in marks.iter().filter(|(_, names)| !names.trim().is_empty()) {
+                run(tool("apt-mark", &[APT_LOCK, mark]).args(names.split_whitespace()))?;
+            }
+        }
+        ensure!(
+            self.are_installed()?,
+            "{} is not at version {} after its installation",
+            self.names.join(", "),
+            self.version
+        );
+        Ok(())
+    }
+
+    /// Deletes the cached files.
+    pub fn forget(&self) {
+        let _absent = fs::remove_dir_all(self.directory());
+    }
+}
+
+fn apt_install() -> Command {
+    let mut command =
+        tool("apt-get", &["-q", "-y", APT_LOCK, "-oDpkg::Options::=--force-confold", "install"]);
+    command.args([
+        "--allow-downgrades",
+        "--allow-change-held-packages",
+        "--no-remove",
+        "--no-install-recommends",
+    ]);
+    command
+}
+
+impl Manager {
+    /// Returns the name, source and version of each installed package.
+    fn installed(self) -> Result<Vec<[String; 3]>> {
+        let listed = run(&mut match self {
+            Self::Apt => {
+                tool("dpkg-query", &["-Wf", "${db:Status-Status} ${Package} ${source:Package} ${Version}\n"])
+            }
+            Self::Dnf => tool(
+                "rpm",
+                &["-qa", "--qf", "installed %{NAME} %{SOURCERPM} %{EPOCHNUM}:%{VERSION}-%{RELEASE}\n"],
+            ),
+        })?;
+        let fields = |line: &str| line.split(' ').map(str::to_owned).collect::<Vec<_>>().try_into().ok();
+        Ok(listed.lines().filter_map(|line| fields(line.strip_prefix("installed ")?)).collect())
+    }
+
+    /// Returns the versions that the repositories have of a package, newest first.
+    fn versions(self, name: &str) -> Result<Vec<String>> {
+        if self == Self::Apt {
+            let listed = run(&mut tool("apt-cache", &["madison", name]))?;
+            let binaries = listed.lines().filter(|line| !line.ends_with("Sources"));
+            return Ok(binaries.filter_map(|line| Some(line.split('|').nth(1)?.trim().to_owned())).collect());
+        }
+        let listed =
+            run(&mut tool("dnf", &["-qy", "repoquery", "--qf", "%{epoch}:%{version}-%{release}\n", name]))?;
+        let mut versions: Vec<_> = listed.split_whitespace().map(str::to_owned).collect();
+        let numbers = |version: &String| {
+            version.split(|c: char| !c.is_ascii_digit()).filter_map(|it| it.parse().ok()).collect()
+        };
+        versions.sort_by_cached_key::<std::cmp::Reverse<Vec<u64>>, _>(|version| {
+            std::cmp::Reverse(numbers(version))
+        });
+        Ok(versions)
+    }
+
+    fn unpack(self, file: &Path, into: &Path) -> Result<()> {
+        if self == Self::Apt {
+            return run(tool("dpkg-deb", &["--extract"]).arg(file).arg(into)).map(drop);
+        }
+        let archive = tempfile::NamedTempFile::new_in(CACHE)?;
+        run(tool("rpm2archive", &["-"]).stdin(File::open(file)?).stdout(archive.reopen()?))?;
+        run(tool("tar", &["--no-same-owner", "-xf"]).arg(archive.path()).current_dir(into)).map(drop)
+    }
+}
+
+/// Returns whether a package's version, such as `5:7.0.15-1`, belongs to a release number such as `7.0`.
+fn has_number(version: &str, number: &str) -> bool {
+    let upstream = version.split_once(':').map_or(version, |(_, upstream)| upstream);
+    upstream.strip_prefix(number).is_some_and(|rest| !rest.starts_with(|c: char| c.is_ascii_digit()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_version_belongs_to_its_release_whatever_its_epoch_and_revision_are() {
+        assert!(has_number("5:7.0.15-1~deb12u5", "7.0") && has_number("8.1.1+dfsg1-3", "8.1.1"));
+        assert!(
+            !has_number("8.10.2-1", "8.1")
+                && !has_number("5:8.0.2-3", "5.8")
+                && !has_number("8.0.21", "8.0.2")
+        );
+    }
+}

@@ -1,0 +1,205 @@
+//! A running process, as `/proc` shows it.
+
+use std::{
+    collections::BTreeMap,
+    fs,
+    net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
+    path::{Path, PathBuf},
+};
+
+use anyhow::{Context, Result};
+use rustix::process::{Pid, Signal, kill_process};
+
+use crate::account::Account;
+
+/// A process. Its start time tells it from a later one with the same ID.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Process {
+    pub pid: i32,
+    started: u64,
+}
+
+impl Process {
+    /// Returns the process with this ID, unless it has exited.
+    #[must_use]
+    pub fn of(pid: i32) -> Option<Self> {
+        let text = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
+        let mut fields = text.rsplit_once(')')?.1.split_whitespace();
+        fields.next().filter(|state| *state != "Z")?;
+        Some(Self { pid, started: fields.nth(18)?.parse().ok()? })
+    }
+
+    pub fn all() -> impl Iterator<Item = Self> {
+        let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
+        entries.filter_map(|entry| Self::of(entry.file_name().to_str()?.parse().ok()?))
+    }
+
+    /// Returns a process that listens on a TCP port of this network namespace. `hint` is the ID of the likely one.
+    #[must_use]
+    pub fn listening(port: u16, hint: Option<i32>) -> Option<Self> {
+        let mut sockets = listeners();
+        sockets.retain(|_, own| own.port() == port);
+        let mut candidates = hint.and_then(Self::of).into_iter().chain(Self::all());
+        (!sockets.is_empty())
+            .then(|| candidates.find(|it| it.files().any(|(_, file)| sockets.contains_key(&file))))?
+    }
+
+    /// Returns the TCP addresses at which the process can be reached in this network namespace.
+    #[must_use]
+    pub fn addresses(self) -> Vec<SocketAddr> {
+        let sockets = listeners();
+        self.files().filter_map(|(_, file)| sockets.get(&file).copied()).collect()
+    }
+
+    #[must_use]
+    pub fn runs(self) -> bool {
+        Self::of(self.pid) == Some(self)
+    }
+
+    /// Sends SIGTERM.
+    ///
+    /// # Errors
+    /// The process belongs to another user.
+    pub fn terminate(self) -> Result<()> {
+        let Some(pid) = Pid::from_raw(self.pid).filter(|_| self.runs()) else { return Ok(()) };
+        kill_process(pid, Signal::TERM).with_context(|| format!("cannot stop process {}", self.pid))
+    }
+
+    fn path(self, name: &str) -> PathBuf {
+        format!("/proc/{}/{name}", self.pid).into()
+    }
+
+    fn read(self, name: &str) -> String {
+        String::from_utf8_lossy(&fs::read(self.path(name)).unwrap_or_default()).into_owned()
+    }
+
+    /// Returns the target of `cwd`, `exe` or `fd/N`.
+    #[must_use]
+    pub fn link(self, name: &str) -> Option<PathBuf> {
+        fs::read_link(self.path(name)).ok()
+    }
+
+    /// Returns the command line, or the title that has replaced it.
+    #[must_use]
+    pub fn title(self) -> String {
+        self.read("cmdline").replace('\0', " ")
+    }
+
+    /// Returns the environment. It is empty if the process has overwritten it with its title.
+    #[must_use]
+    pub fn environment(self) -> BTreeMap<String, String> {
+        let text = self.read("environ");
+        let variables = text.split('\0').filter_map(|variable| variable.split_once('='));
+        variables.map(|(name, value)| (name.to_owned(), value.to_owned())).collect()
+    }
+
+    /// Returns the user that the process runs as.
+    ///
+    /// # Errors
+    /// The process has exited.
+    pub fn account(self) -> Result<Account> {
+        let status = self.read("status");
+        let numbers = |name: &str| -> Vec<u32> {
+            let line = status.lines().find_map(|line| line.strip_prefix(name)).unwrap_or_default();
+            line.split_whitespace().filter_map(|number| number.parse().ok()).collect()
+        };
+        let effective =
+            |name| numbers(name).get(1).copied().with_context(|| format!("process {} has exited", self.pid));
+        Ok(Account { uid: effective("Uid:")?, gid: effective("Gid:")?, groups: numbers("Groups:") })
+    }
+
+    /// Returns the hard limit of open files.
+    #[must_use]
+    pub fn files_max(self) -> Option<u64> {
+        let limits = self.read("limits");
+        limits
+            .lines()
+            .find_map(|line| line.strip_prefix("Max open files"))?
+            .split_whitespace()
+            .nth(1)?
+            .parse()
+            .ok()
+    }
+
+    /// Returns the name of the system service whose control group has the process.
+    #[must_use]
+    pub fn service(self) -> Option<String> {
+        let groups = self.read("cgroup");
+        let groups = groups.lines().filter(|line| line.starts_with("0::") || line.contains(":name=systemd:"));
+        groups
+            .rev()
+            .find_map(|group| group.rsplit('/').find(|part| part.ends_with(".service")))
+            .map(str::to_owned)
+    }
+
+    /// Returns the position in a file that the process has open, and the file's size.
+    pub fn position(self, is_wanted: impl Fn(&Path) -> bool) -> Option<(u64, u64)> {
+        let (number, _) = self.files().find(|(_, file)| is_wanted(file))?;
+        let info = self.read(&format!("fdinfo/{number}"));
+        let position = info.lines().find_map(|line| line.strip_prefix("pos:"))?.trim().parse().ok()?;
+        Some((position, fs::metadata(self.path(&format!("fd/{number}"))).ok()?.len()))
+    }
+
+    /// Returns the number and the target of each open file.
+    fn files(self) -> impl Iterator<Item = (String, PathBuf)> {
+        let entries = fs::read_dir(self.path("fd")).into_iter().flatten().flatten();
+        entries.filter_map(|entry| {
+            Some((entry.file_name().into_string().ok()?, fs::read_link(entry.path()).ok()?))
+        })
+    }
+}
+
+/// Returns whether anything listens on a TCP port.
+#[must_use]
+pub fn is_listened_on(port: u16) -> bool {
+    listeners().values().any(|own| own.port() == port)
+}
+
+/// Returns an address of each listening socket, by the name that the socket has among a process's files.
+fn listeners() -> BTreeMap<PathBuf, SocketAddr> {
+    const LISTEN: &str = "0A";
+    let listener = |line: &str| {
+        let fields: Vec<_> = line.split_whitespace().collect();
+        let [_, local, _, LISTEN, _, _, _, _, _, inode, ..] = *fields else { return None };
+        let (host, port) = local.rsplit_once(':')?;
+        // The address is printed as 32-bit words in this host's byte order.
+        let word = |at| u32::from_str_radix(host.get(at..at + 8)?, 16).ok().map(u32::to_ne_bytes);
+        let bytes: Vec<u8> = (0..host.len()).step_by(8).filter_map(word).flatten().collect();
+        let ip = match <[u8; 4]>::try_from(&*bytes)
+            .map(IpAddr::from)
+            .or_else(|_| <[u8; 16]>::try_from(&*bytes).map(IpAddr::from))
+            .ok()?
+        {
+            IpAddr::V4(Ipv4Addr::UNSPECIFIED) => Ipv4Addr::LOCALHOST.into(),
+            IpAddr::V6(Ipv6Addr::UNSPECIFIED) => Ipv6Addr::LOCALHOST.into(),
+            ip => ip,
+        };
+        Some((format!("socket:[{inode}]").into(), SocketAddr::new(ip, u16::from_str_radix(port, 16).ok()?)))
+    };
+    let tables = ["tcp", "tcp6"]
+        .map(|name| fs::read_to_string(format!("/proc/thread-self/net/{name}")).unwrap_or_default());
+    tables.iter().flat_map(|table| table.lines()).filter_map(listener).collect()
+}
+
+/// Returns the memory that this host can still give to processes.
+#[must_use]
+pub fn available_bytes() -> Option<u64> {
+    let info = fs::read_to_string("/proc/meminfo").ok()?;
+    let line = info.lines().find_map(|line| line.strip_prefix("MemAvailable:"))?;
+    line.split_whitespace().next()?.parse::<u64>().ok()?.checked_mul(1024)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_process_behind_a_port_is_found_whatever_the_hint_says() {
+        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let port = listener.local_addr().unwrap().port();
+        let own = Process::listening(port, Some(1)).unwrap();
+        assert!(own.addresses().contains(&listener.local_addr().unwrap()) && own.runs());
+        assert_eq!(own.account().unwrap().uid, Account::own().uid);
+        assert!(!Process { started: own.started + 1, ..own }.runs());
+    }
+}

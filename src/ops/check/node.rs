@@ -1,0 +1,105 @@
+//! Checks what the preflight of an upgrade checks on this node: its roles, and a start of both releases.
+
+use segue_agent::preflight;
+use segue_config::Config;
+use segue_core::{PeerName, Release};
+use segue_hosts::helper::{Event, Request, Task};
+use segue_store::{control::Store, upkeep::Readiness};
+
+use super::findings::Findings;
+use crate::{Error, Servers};
+
+const NO_ACTION: &str = "nothing, unless that is not what you want";
+
+pub async fn check(
+    config: &Config,
+    servers: &Servers,
+    to: Option<&Release>,
+    findings: &mut Findings,
+) -> Result<(), Error> {
+    let (node, Some(driver), Some(upgrade)) = (&*config.node.id, (servers.driver)(config)?, &config.upgrade)
+    else {
+        return Ok(());
+    };
+    // A server that doesn't answer has been reported.
+    let Ok(own) = driver.status().await else { return Ok(()) };
+    if let Some(upkeep) = driver.setup().upkeep() {
+        let (shard, master) = shard(config, &*driver).await;
+        let is_chained = own
+            .follows
+            .and_then(|source| config.peer_at(&source))
+            .is_some_and(|source| Some(&source.id) != master.as_ref());
+        match upkeep
+            .readiness(&preflight::roles(
+                config,
+                shard.iter(),
+                master.as_ref().filter(|_| !is_chained),
+                to,
+                false,
+            ))
+            .await
+        {
+            Ok(Readiness { notes, obstacles }) => {
+                notes.iter().for_each(|note| findings.note("roles", node, note, NO_ACTION));
+                obstacles.iter().for_each(|it| findings.failed("roles", node, &it.problem, &it.remedy));
+                if obstacles.is_empty() {
+                    findings.ok(
+                        "roles",
+                        node,
+                        "the server can replicate from every node, and replace its master",
+                    );
+                }
+            }
+            Err(_) if findings.failures() > 0 => {}
+            Err(error) => findings.failed("roles", node, error, "correct that before the upgrade"),
+        }
+    }
+    let Some(host) = &upgrade.host else {
+        if let Some(to) = to {
+            findings.note(
+                "start",
+                node,
+                format_args!("{to} was not tried, because hooks install it"),
+                "the hook check_start tries it in the preflight",
+            );
+        }
+        return Ok(());
+    };
+    let report = |event| {
+        if let Event::Note(note) = event {
+            findings.note("start", node, note, NO_ACTION);
+        }
+    };
+    let problem =
+        Request::outside_upgrade(Task::Check, to.map(ToString::to_string)).send(host, report).await.err();
+    let fine = match to {
+        Some(to) => format!("{to} and the running build are available, and start with the server's settings"),
+        None => {
+            "the running build starts with the server's settings; add --to RELEASE to try another".to_owned()
+        }
+    };
+    findings.result("start", node, problem, &fine, "correct that before the upgrade");
+    Ok(())
+}
+
+/// Returns the nodes that replicate the same data as this one, and their master.
+async fn shard(config: &Config, driver: &dyn Store) -> (Vec<PeerName>, Option<PeerName>) {
+    let own = config.node.store.iter().map(|store| (config.node.id.clone(), store.clone()));
+    let nodes: Vec<_> =
+        own.chain(config.peers.iter().map(|peer| (peer.id.clone(), peer.store.clone()))).collect();
+    if let Some(cluster) = driver.cluster() {
+        let mut shards = cluster.shards(&nodes).await.unwrap_or_default().into_iter();
+        if let Some(shard) =
+            shards.find(|it| it.master == config.node.id || it.replicas.contains(&config.node.id))
+        {
+            return (shard.replicas, Some(shard.master));
+        }
+    }
+    let mut master = None;
+    for (node, store) in &nodes {
+        if master.is_none() && driver.status_of(store).await.is_ok_and(|status| status.is_master) {
+            master = Some(node.clone());
+        }
+    }
+    (nodes.into_iter().map(|(node, _)| node).collect(), master)
+}

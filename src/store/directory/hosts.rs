@@ -1,0 +1,57 @@
+//! The addresses of host names, cached so that polls and new links rarely wait for a resolver.
+
+use std::{
+    collections::HashMap,
+    net::IpAddr,
+    time::{Duration, Instant},
+};
+
+use parking_lot::Mutex;
+use tokio::{net::lookup_host, task::JoinSet, time::timeout};
+
+/// Time for which a lookup counts.
+const AGE_MAX: Duration = Duration::from_secs(10);
+/// Time limit of a lookup, well below that of a poll. After a failure, the previous addresses stay.
+const LOOKUP_TIME_MAX: Duration = Duration::from_millis(300);
+/// Number of names at which the cache starts over.
+const NAMES_MAX: usize = 4096;
+
+#[derive(Default)]
+pub struct Hosts(Mutex<HashMap<String, (Instant, Vec<IpAddr>)>>);
+
+impl Hosts {
+    pub async fn resolve(&self, hosts: Vec<String>) {
+        let mut lookups = JoinSet::new();
+        for host in hosts.into_iter().filter(|host| host.parse::<IpAddr>().is_err()) {
+            if self.0.lock().get(&host).is_none_or(|(at, _)| at.elapsed() >= AGE_MAX) {
+                lookups.spawn(async move {
+                    let found = timeout(LOOKUP_TIME_MAX, lookup_host((host.clone(), 0))).await;
+                    (host, found.ok().and_then(Result::ok))
+                });
+            }
+        }
+        for (host, found) in lookups.join_all().await {
+            let addresses = match found {
+                Some(found) => found.map(|address| address.ip().to_canonical()).collect(),
+                None => self.addresses(&host),
+            };
+            let mut cache = self.0.lock();
+            if cache.len() >= NAMES_MAX {
+                cache.clear();
+            }
+            cache.insert(host, (Instant::now(), addresses));
+        }
+    }
+
+    /// Returns the addresses of an IP address or of a name that was resolved.
+    pub fn addresses(&self, host: &str) -> Vec<IpAddr> {
+        match host.parse::<IpAddr>() {
+            Ok(ip) => vec![ip.to_canonical()],
+            Err(_) => self.0.lock().get(host).map(|(_, addresses)| addresses.clone()).unwrap_or_default(),
+        }
+    }
+
+    pub fn is_at(&self, host: &str, ip: IpAddr) -> bool {
+        self.addresses(host).contains(&ip.to_canonical())
+    }
+}

@@ -1,0 +1,122 @@
+//! The parts of a transaction that exist from format level 9 on: deadlines that follow progress, and the shape of the cluster
+//! that the upgrade preserves.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use segue_core::PeerName;
+use serde::{Deserialize, Serialize};
+
+use super::{
+    index::Index,
+    roles::TIMERS,
+    schedule::NextStep,
+    steps::{Action, ActionId, Timestamp},
+    transaction::Transaction,
+};
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Options {
+    /// True if `step_time_max` counts from the last progress instead of the start of a step.
+    pub steps_follow_progress: bool,
+    /// The same for `gate_time_max`.
+    pub gates_follow_progress: bool,
+    /// Nodes that get the master role back at the end of the upgrade, and of its rollback.
+    pub return_to: BTreeSet<PeerName>,
+    /// Masters that own no keys, and are restarted in their role.
+    pub empty_masters: BTreeSet<PeerName>,
+    /// Replicas that replicate from another replica, each with that one.
+    pub sources: BTreeMap<PeerName, PeerName>,
+    /// Estimated time for which each node is away.
+    pub absences_ms: BTreeMap<PeerName, u64>,
+    /// Progress of returning the roles in the current direction.
+    pub returning: Option<Returning>,
+    /// Number of the last step that was done before the rollback began.
+    pub turned_after: u64,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Returning {
+    /// Nodes that have not had their turn.
+    left: BTreeSet<PeerName>,
+    /// End of the wait for those nodes to be in sync, or for the replicas to follow the last move.
+    until: Option<Timestamp>,
+}
+
+impl Transaction {
+    #[must_use]
+    pub fn options(&self) -> Option<&Options> {
+        self.options.as_deref()
+    }
+
+    /// Returns whether a node, if it is a master, keeps that role while it is restarted.
+    #[must_use]
+    pub fn keeps_role(&self, node: &PeerName) -> bool {
+        self.strategy.master_restart.is_some()
+            || self.options().is_some_and(|it| it.empty_masters.contains(node))
+    }
+
+    /// Returns the replica that a node replicated from when the upgrade began.
+    #[must_use]
+    pub fn source_of(&self, node: &PeerName) -> Option<&PeerName> {
+        self.options()?.sources.get(node).filter(|_| !self.topology.is_master(node))
+    }
+
+    /// Returns the node that this one replicates from, or the node itself if it is the master.
+    #[must_use]
+    pub fn upstream_of(&self, node: &PeerName) -> Option<&PeerName> {
+        let master = self.topology.master_of(node)?;
+        Some(self.source_of(node).unwrap_or(master))
+    }
+
+    /// Records that an action has advanced, and restarts its time limit unless the operator has fixed that.
+    pub(super) fn progress(&mut self, id: ActionId, text: String, now: Timestamp) {
+        let pending = self.pending.iter_mut().find(|it| it.action.id == id && it.action.deadline > now);
+        let (Some(pending), Some(options)) = (pending, &self.options) else { return };
+        let (follows_progress, time_max) = match pending.action.step.is_gate() {
+            true => (options.gates_follow_progress, self.strategy.gate_time_max),
+            false => (options.steps_follow_progress, self.strategy.step_time_max),
+        };
+        // Clients wait for a master that is restarted in its role.
+        let is_awaited =
+            self.strategy.master_restart.is_some() && self.topology.is_master(&pending.action.node);
+        if follows_progress && !is_awaited {
+            pending.action.deadline = pending.action.deadline.max(now.after(time_max));
+        }
+        pending.waits_for = Some(text);
+    }
+
+    /// Returns the time until which [`Self::return_roles`] waits.
+    pub(super) fn returns_until(&self) -> Option<Timestamp> {
+        self.options()?.returning.as_ref()?.until
+    }
+
+    /// Moves the master roles back to [`Options::return_to`], one at a time, and returns true once that is over. Each node gets one
+    /// attempt, because the cluster is healthy either way.
+    pub(super) fn return_roles(&mut self, index: &Index, now: Timestamp, actions: &mut Vec<Action>) -> bool {
+        let Self { options: Some(options), topology, pending, strategy, .. } = self else { return true };
+        if !pending.is_empty() {
+            return false;
+        }
+        let left = || options.return_to.iter().filter(|node| !topology.is_master(node)).cloned().collect();
+        let Returning { left, until } = match &mut options.returning {
+            Some(returning) => returning,
+            None if options.return_to.iter().all(|node| topology.is_master(node)) => return true,
+            none => none.insert(Returning { left: left(), until: None }),
+        };
+        left.retain(|node| !topology.is_master(node));
+        let ready = left.iter().find_map(|node| {
+            let master = topology.master_of(node).filter(|master| topology.answers(master))?;
+            topology.elect(index.shard_of(node, topology), |other| other == node, |_| false)?;
+            Some((master.clone(), node.clone()))
+        });
+        let Some((master, node)) = ready else {
+            let wait = if left.is_empty() { TIMERS.grace } else { strategy.gate_time_max };
+            return *until.get_or_insert(now.after(wait)) <= now;
+        };
+        left.remove(&node);
+        *until = None;
+        self.schedule(master, NextStep::move_to(node), now, actions);
+        false
+    }
+}

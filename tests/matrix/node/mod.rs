@@ -1,0 +1,304 @@
+//! `[upgrade.host]` on setups as people run them: what a node has survives, what can't is refused first, and nothing stays behind.
+
+mod reader;
+
+use std::{fs, net::SocketAddr, path::Path};
+
+use anyhow::{Context, Result, ensure};
+use segue_lab::{
+    child::wait_for,
+    cluster::{BUS_OFFSET, form_shards},
+    inited::{Node, Site},
+    stores::Store,
+};
+
+use crate::cluster::SYNC_TIME_MAX;
+
+const NO_DELAY: &str = "repl-diskless-sync-delay 0\n";
+
+fn site(releases: &[&str], count: usize, lines: &str) -> Result<Site> {
+    let site = Site::new(Path::new(env!("CARGO_BIN_EXE_segue")), releases, count)?;
+    site.nodes.iter().try_for_each(|node| node.configure(&format!("{NO_DELAY}{lines}")))?;
+    Ok(site)
+}
+
+fn trio(releases: &[&str], lines: &str) -> Result<Site> {
+    let site = site(releases, 3, lines)?;
+    site.replicate()?;
+    site.start(releases[0], &[])?;
+    Ok(site)
+}
+
+fn assert_all_run(site: &Site, release: &str) -> Result<()> {
+    let (found, expected) = (site.releases()?, Store::want(release)?.name());
+    ensure!(found.iter().all(|own| *own == expected), "not all run {expected}: {found:?}");
+    Ok(())
+}
+
+fn assert_fails_with(result: Result<String>, parts: &[&str]) -> Result<()> {
+    let said =
+        format!("{:#}", result.err().with_context(|| format!("nothing is refused; expected {parts:?}"))?);
+    ensure!(parts.iter().all(|part| said.contains(part)), "{parts:?} are not all in: {said}");
+    Ok(())
+}
+
+/// Checks the values of settings on every node.
+fn assert_settings(site: &Site, expected: &[(&str, &str)]) -> Result<()> {
+    for settings in site.nodes.iter().map(Node::settings) {
+        let settings = settings?;
+        expected.iter().try_for_each(|(name, value)| {
+            ensure!(
+                settings.get(*name).is_some_and(|own| own == value),
+                "{name} is {:?} and not {value}",
+                settings.get(*name)
+            );
+            Ok(())
+        })?;
+    }
+    Ok(())
+}
+
+#[test]
+fn settings_users_and_data_survive_wherever_they_come_from() -> Result<()> {
+    let mut site = site(
+        &["redis-6.2", "redis-8.0"],
+        3,
+        "include common/1.conf\nDBFILENAME 'cache a.rdb'\naclfile users.acl\n",
+    )?;
+    site.replicate()?;
+    for (number, node) in site.nodes.iter_mut().enumerate() {
+        fs::create_dir(node.dir.join("common"))?;
+        fs::write(
+            node.dir.join("common/1.conf"),
+            "AppendOnly yes\r\nappendfilename cache.aof\r\nsave \"\"\r\ngopher-enabled no\r\n",
+        )?;
+        fs::write(
+            node.dir.join("users.acl"),
+            "user default on >secret ~* +@all\nuser app on >a ~app:* +@all\n",
+        )?;
+        node.configure(if number > 0 { "masterauth secret\n" } else { "" })?;
+        node.password = Some("secret");
+    }
+    site.start("redis-6.2", &["--maxmemory", "200mb"])?;
+    for node in &site.nodes {
+        node.ask::<()>("CONFIG SET maxmemory-policy allkeys-lru")?;
+        node.ask::<()>("ACL SETUSER unsaved on >b ~* +get")?;
+    }
+    site.nodes[0].ask::<()>("HSET app:1 a 1")?;
+    site.init(&[], "")?;
+    let expected = [
+        ("maxmemory", "209715200"),
+        ("maxmemory-policy", "allkeys-lru"),
+        ("appendonly", "yes"),
+        ("save", ""),
+        ("repl-diskless-sync", "no"),
+    ];
+    let check = |site: &Site, release: &str| {
+        assert_all_run(site, release)?;
+        assert_settings(site, &expected)?;
+        for node in &site.nodes {
+            let users: Vec<String> = node.ask("ACL LIST")?;
+            ensure!(users.len() == 3 && users[0].contains("~app:* &* +@all"), "{users:?}");
+            ensure!(node.ask::<u8>("HGET app:1 a")? == 1);
+        }
+        Ok(())
+    };
+    let checked = site.segue(0, "check --live --to redis-8.0")?;
+    for part in
+        ["masterauth", "maxmemory, maxmemory-policy", "repl-diskless-sync", "gopher-enabled", "unsaved"]
+    {
+        ensure!(checked.contains(part), "the check does not mention {part}: {checked}");
+    }
+    let full_syncs = || site.nodes.iter().map(Node::full_syncs).sum::<usize>();
+    let before = full_syncs();
+    site.upgrade("start --to redis-8.0")?;
+    check(&site, "redis-8.0")?;
+    ensure!(full_syncs() == before, "a node needed a full sync on the way up");
+    for node in &site.nodes {
+        node.ask::<()>("CONFIG REWRITE")?;
+        node.ask::<()>("ACL SAVE")?;
+    }
+    site.upgrade("rollback")?;
+    check(&site, "redis-6.2")?;
+
+    site.upgrade("start --to redis-8.0")?;
+    site.upgrade("finalize")?;
+    let masters = site.masters();
+    let mut order: Vec<_> = (0..site.nodes.len()).collect();
+    order.sort_by_key(|node| masters.contains(node));
+    order.iter().try_for_each(|node| site.segue(*node, "leave --full-sync").map(drop))?;
+    site.sidecars.clear();
+    site.nodes.iter().try_for_each(Node::stop)?;
+    site.start("redis-8.0", &[])?;
+    check(&site, "redis-8.0")?;
+    ensure!(site.masters() == masters, "the roles have changed in the restart");
+    for node in &site.nodes {
+        let text = fs::read_to_string(node.file())?;
+        ensure!(
+            !text.to_lowercase().contains("segue") && !node.dir.join("aside").exists(),
+            "something is left: {text}"
+        );
+    }
+    Ok(())
+}
+
+#[test]
+fn what_would_fail_later_is_refused_before_a_server_is_stopped() -> Result<()> {
+    let mut site = trio(&["redis-6.2", "redis-8.0"], "")?;
+    site.init(&[], "")?;
+    let (master, replica) = (&site.nodes[0], &site.nodes[1]);
+    let runs = || site.nodes.iter().map(|node| node.log().matches("is starting").count()).sum::<usize>();
+    let before = runs();
+    master.ask::<()>("ACL SETUSER app on >a ~* +@all")?;
+    master.ask::<()>("CONFIG SET appendonly yes")?;
+    replica.ask::<()>("CONFIG SET maxmemory 1000")?;
+    let parts = ["ACL SETUSER app", "CONFIG SET appendonly yes", "CONFIG SET maxmemory 0"];
+    assert_fails_with(site.segue(1, "check --live"), &parts)?;
+    assert_fails_with(site.upgrade("start --to redis-8.0"), &parts[..2])?;
+    master.ask::<()>("ACL DELUSER app")?;
+    master.ask::<()>("CONFIG SET appendonly no")?;
+    replica.ask::<()>("CONFIG SET maxmemory 0")?;
+
+    assert_fails_with(
+        site.upgrade("start --to valkey-8.1"),
+        &["there is no binary of valkey-8.1", "valkey-8.1/server"],
+    )?;
+    replica.configure("hz fast\n")?;
+    assert_fails_with(
+        site.upgrade("start --to redis-8.0"),
+        &["does not start with", "server.conf", "at line 9 >>> 'hz fast'"],
+    )?;
+    ensure!(runs() == before, "a server was restarted");
+    Ok(())
+}
+
+#[test]
+fn a_rollback_restores_the_exact_build_the_files_the_chain_and_the_master() -> Result<()> {
+    let mut site = site(&["redis-8.0.2", "redis-8.0"], 4, "# A comment.\nrename-command CONFIG \"\"\n")?;
+    for (node, source) in [(1, 0), (2, 0), (3, 2)] {
+        site.nodes[node].configure(&format!("replicaof 127.0.0.1 {}\n", site.nodes[source].port))?;
+    }
+    site.start("redis-8.0.2", &[])?;
+    site.init(&[], "return_master = true")?;
+    let sources = || {
+        site.nodes
+            .iter()
+            .map(|node| Ok(node.info()?.get("master_port").map(str::to_owned)))
+            .collect::<Result<Vec<_>>>()
+    };
+    let files = || {
+        let without_role = |text: String| {
+            text.lines().filter(|line| !line.starts_with("replicaof")).collect::<Vec<_>>().join("\n")
+        };
+        site.nodes
+            .iter()
+            .map(|node| Ok(without_role(fs::read_to_string(node.file())?)))
+            .collect::<Result<Vec<_>>>()
+    };
+    let before = (sources()?, files()?);
+    // The sidecars report whom their servers follow within a second.
+    let knows_chain = |status: serde_json::Value| {
+        status["nodes"].as_array().into_iter().flatten().filter(|node| node["follows"].is_string()).count()
+            == 3
+    };
+    wait_for(SYNC_TIME_MAX, || Ok(knows_chain(site.status()?).then_some(())))?
+        .context("the chain is not reported")?;
+    for (command, release) in [("start --to redis-8.0.6", "redis-8.0"), ("rollback", "redis-8.0.2")] {
+        site.upgrade(command)?;
+        assert_all_run(&site, release)?;
+        ensure!(
+            (sources()?, files()?) == before,
+            "after {command}: {:?} {:?}, and before {before:?}",
+            sources()?,
+            files()?
+        );
+    }
+    Ok(())
+}
+
+#[test]
+fn a_failed_start_is_explained_by_the_log_of_the_server() -> Result<()> {
+    let mut site = trio(&["redis-7.0", "valkey-8.1"], "")?;
+    let damage = r#"install=["sh","-c","case {release} in valkey*) for d in $0/s*; do grep -qx 'port {store_port}' $d/server.conf && echo junk >$d/dump.rdb; done ;; *) rm -f $0/s*/dump.rdb ;; esac; true","ROOT"]"#;
+    let root = site.nodes[0].dir.parent().context("no directory")?.display().to_string();
+    site.init(&["--hook", &damage.replace("ROOT", &root)], "attempts_max = 1\non_failure = \"rollback\"")?;
+    assert_fails_with(
+        site.upgrade("start --to valkey-8.1"),
+        &["exited while it started", "its log ends with", "loading"],
+    )?;
+    assert_all_run(&site, "redis-7.0")
+}
+
+#[test]
+fn settings_that_a_hook_loses_are_restored_or_hold_the_gate() -> Result<()> {
+    let mut site = site(&["redis-7.0", "redis-8.0"], 3, "")?;
+    site.replicate()?;
+    site.start("redis-7.0", &["--maxmemory", "200mb", "--databases", "20"])?;
+    let start = format!(
+        r#"start=["sh","-c","exec $0 $(grep -lx 'port {{store_port}}' $1/s*/server.conf) --replicaof {{master_host}} {{master_port}}",{:?},{:?}]"#,
+        Store::want("redis-8.0")?.server,
+        site.nodes[0].dir.parent().context("no directory")?
+    );
+    site.init(&["--hook", &start, "--hook", "set_aside=true"], "gate_time_max = \"8s\"")?;
+    assert_fails_with(
+        site.upgrade("start --to redis-8.0"),
+        &["restored maxmemory", "the restart has changed databases"],
+    )?;
+    assert_settings(&site, &[("maxmemory", "209715200")])
+}
+
+#[test]
+fn a_cluster_with_zones_and_an_empty_master_goes_to_valkey_9_1_and_back() -> Result<()> {
+    let mut site = site(
+        &["valkey-8.1", "valkey-9.1"],
+        5,
+        "Cluster-Enabled yes\ncluster-config-file own.nodes\navailability-zone a\n",
+    )?;
+    site.start("valkey-8.1", &[])?;
+    let member = |node: &Node| {
+        Ok((node.connect()?, SocketAddr::from(([127, 0, 0, 1], node.port)), node.port + BUS_OFFSET))
+    };
+    form_shards(site.nodes[..4].iter().map(member).collect::<Result<_>>()?, 2)?;
+    site.nodes[4].ask::<()>(&format!("CLUSTER MEET 127.0.0.1 {}", site.nodes[0].port))?;
+    let is_known = |node: &Node| {
+        node.ask::<String>("CLUSTER NODES")
+            .is_ok_and(|nodes| nodes.matches("master").count() == 3 && nodes.lines().count() == 5)
+    };
+    wait_for(SYNC_TIME_MAX, || Ok(site.nodes.iter().all(is_known).then_some(())))?
+        .context("the empty master does not join")?;
+    site.await_links()?;
+    site.init(&[], "")?;
+    wait_for(SYNC_TIME_MAX, || Ok(site.segue(4, "check --live").ok()))?
+        .context("the cluster does not settle")?;
+    for (command, release) in [("start --to valkey-9.1", "valkey-9.1"), ("rollback", "valkey-8.1")] {
+        site.upgrade(command)?;
+        assert_all_run(&site, release)?;
+    }
+    ensure!(site.masters().len() == 3 && site.masters().contains(&4));
+    Ok(())
+}
+
+/// Each save takes about 25 s, and the limit of a step is the default.
+#[test]
+fn a_slow_save_shows_its_progress_and_moves_its_deadline() -> Result<()> {
+    let mut site = trio(&["redis-7.0", "redis-8.0"], "rdbcompression no\n")?;
+    let fill = "for i = 1, 250 do redis.call('set', i, string.rep('x', 50000)) end";
+    redis::cmd("EVAL").arg(fill).arg(0).exec(&mut site.nodes[0].connect()?)?;
+    site.init(&["--hook", "save_snapshot=true"], "")?;
+    site.nodes.iter().try_for_each(|node| {
+        node.ask::<()>("SAVE").and_then(|()| node.ask::<()>("CONFIG SET rdb-key-save-delay 100000"))
+    })?;
+    site.segue(0, "upgrade start --to redis-8.0")?;
+    let saving = wait_for(SYNC_TIME_MAX, || {
+        let pending = site.status()?["transaction"]["pending"][0].clone();
+        Ok(pending["waits_for"]
+            .as_str()
+            .is_some_and(|why| why.starts_with("saving: ") && why.contains(" %), about "))
+            .then_some(pending))
+    })?;
+    let saving = saving.context("the status shows no progress")?;
+    let time_ms =
+        saving["deadline_ms"].as_u64().zip(saving["asked_at_ms"].as_u64()).map(|(end, start)| end - start);
+    ensure!(time_ms > Some(300_000), "the deadline has not moved: {saving}");
+    Ok(())
+}
