@@ -1,0 +1,237 @@
+//! Upgrades three nodes with millions of keys under writes, rolls them back, and compares each absence with a plain restart.
+
+use std::{
+    fs,
+    net::SocketAddr,
+    path::PathBuf,
+    sync::atomic::{AtomicBool, Ordering::Relaxed},
+    thread,
+    time::{Duration, Instant},
+};
+
+use anyhow::{Context, Result, anyhow, ensure};
+use clap::Parser;
+use segue_lab::{
+    acked_writes::Writers,
+    build,
+    inited::{Node, Site},
+};
+
+const POLL_PERIOD: Duration = Duration::from_millis(20);
+const STATUS_PERIOD: Duration = Duration::from_millis(500);
+const BATCH_KEYS: u64 = 50_000;
+
+#[derive(Parser)]
+struct Arguments {
+    #[arg(long, default_value_t = 5_000_000)]
+    keys: u64,
+    #[arg(long, default_value = "redis-6.2")]
+    from: String,
+    #[arg(long, default_value = "redis-8.0")]
+    to: String,
+    /// Acknowledged writes per second. Another client adds 1 MB/s, which overruns the default backlog in a second.
+    #[arg(long, default_value_t = 500)]
+    writes: u32,
+    /// The binary to measure, instead of the one built from this tree.
+    #[arg(long)]
+    segue: Option<PathBuf>,
+}
+
+/// What was seen during one command.
+struct Observed {
+    /// The longest time for which each node was down, loading, or without its master.
+    absences: Vec<Duration>,
+    /// The estimated and the real time that was left once the first node was done.
+    left: Option<(Duration, Duration)>,
+    full_syncs: usize,
+}
+
+fn main() -> Result<()> {
+    let Arguments { keys, from, to, writes, segue } = Arguments::parse();
+    let mut site =
+        Site::new(&std::path::absolute(segue.map_or_else(build::sidecar, Ok)?)?, &[&from, &to], 3)?;
+    site.nodes[0].start(&from, &[])?;
+    let fill = "for i = ARGV[1], ARGV[2] do if i % 5 > 0 then redis.call('set', 'key:' .. i, redis.sha1hex(i)) \
+                else redis.call('hset', 'key:' .. i, 'id', i, 'name', 'someone', 'token', redis.sha1hex(i)) end end";
+    for first in (0..keys).step_by(BATCH_KEYS.try_into()?) {
+        redis::cmd("EVAL")
+            .arg(fill)
+            .arg(0)
+            .arg(first)
+            .arg(keys.min(first + BATCH_KEYS) - 1)
+            .exec(&mut site.nodes[0].connect()?)?;
+    }
+    site.replicate()?;
+    site.nodes[1..].iter().try_for_each(|node| node.start(&from, &[]))?;
+    site.await_links()?;
+    site.init(&[], "")?;
+    let writers = Writers::start(
+        site.nodes.iter().map(|node| SocketAddr::from(([127, 0, 0, 1], node.port))).collect(),
+        writes,
+    );
+    let is_over = AtomicBool::new(false);
+    thread::scope(|scope| {
+        scope.spawn(|| write_bulk(&site, &is_over));
+        let measured = measure(&site, &from, &to);
+        is_over.store(true, Relaxed);
+        measured
+    })?;
+    let history = writers.stop()?;
+    let lost = history.lost(site.nodes[*site.masters().first().context("no master")?].port)?;
+    ensure!(lost.is_empty(), "{} acknowledged writes are lost", lost.len());
+    let peak_kib = |pid: u32| {
+        let status = fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
+        status
+            .lines()
+            .find_map(|line| line.strip_prefix("VmHWM:"))?
+            .split_whitespace()
+            .next()?
+            .parse::<u64>()
+            .ok()
+    };
+    let peak = site.sidecars.iter().filter_map(|sidecar| peak_kib(sidecar.pid())).max().unwrap_or_default();
+    println!(
+        "{} writes, none lost; largest sidecar: {} MiB (target: under 64)",
+        history.writes.len(),
+        peak >> 10
+    );
+    Ok(())
+}
+
+fn measure(site: &Site, from: &str, to: &str) -> Result<()> {
+    let node = &site.nodes[2];
+    let source = node.info()?.get("master_port").context("no master")?.to_owned();
+    let stop = || {
+        let began = Instant::now();
+        node.stop().map(|()| began.elapsed())
+    };
+    let start = |release: &str| {
+        let began = Instant::now();
+        node.start(release, &["--replicaof", "127.0.0.1", &source])?;
+        let time = began.elapsed();
+        site.await_links().map(|()| time)
+    };
+    // Releases differ in how fast they save and load, so a plain restart stops one and starts the other.
+    let (old_stop, old_start) = (stop()?, start(from)?);
+    let (up, back) = (stop()? + start(to)?, stop()? + old_start);
+    println!(
+        "plain restart, until the data is loaded: {up:.1?} up, {back:.1?} back, {:.1?} within {from}",
+        old_stop + old_start
+    );
+    fs::remove_file(node.dir.join("dump.rdb"))?;
+    start(from)?;
+    site.await_sync()?;
+    let plan: serde_json::Value =
+        serde_json::from_str(&site.segue(0, &format!("upgrade plan --to {to} --json"))?)?;
+    println!("planned absences in ms: {}", plan["absences_ms"]);
+    for (command, plain) in [(&*format!("start --to {to}"), up), ("rollback", back)] {
+        let Observed { absences, left, full_syncs } = observe(site, command)?;
+        let ratios: Vec<_> =
+            absences.iter().map(|absence| format!("{:.2}", absence.div_duration_f64(plain))).collect();
+        println!(
+            "{command}: {full_syncs} full syncs; absences {absences:.1?}, or {} times a plain restart",
+            ratios.join(", ")
+        );
+        if let Some((estimated, real)) = left {
+            println!(
+                "  after the first node, {estimated:.1?} were estimated and {real:.1?} left: {:.2}",
+                estimated.div_duration_f64(real)
+            );
+        }
+    }
+    site.upgrade(&format!("start --to {to}"))?;
+    let checked = full_sync(site)?;
+    site.upgrade("finalize")?;
+    let plain = full_sync(site)?;
+    println!(
+        "full sync between upgraded nodes: {checked:.1?}; after finalize: {plain:.1?}; ratio {:.2}",
+        checked.div_duration_f64(plain)
+    );
+    Ok(())
+}
+
+/// Restarts a replica without its data, and returns the median time from its start until its link is up.
+fn full_sync(site: &Site) -> Result<Duration> {
+    let node = site
+        .nodes
+        .iter()
+        .find(|node| node.info().is_ok_and(|info| info.is_link_up()))
+        .context("no replica")?;
+    let release = site.releases()?.remove(0);
+    let once = |_| {
+        site.await_links()?;
+        redis::cmd("CONFIG").arg(&["SET", "save", ""]).exec(&mut node.connect()?)?;
+        node.stop()?;
+        fs::remove_file(node.dir.join("dump.rdb"))?;
+        node.start(&release, &[])?;
+        let began = Instant::now();
+        site.await_links()?;
+        Ok(began.elapsed())
+    };
+    let mut times = (0..3).map(once).collect::<Result<Vec<_>>>()?;
+    times.sort();
+    Ok(times[1])
+}
+
+fn observe(site: &Site, command: &str) -> Result<Observed> {
+    site.await_links()?;
+    let full_syncs = || site.nodes.iter().map(Node::full_syncs).sum::<usize>();
+    let (before, old, is_over) = (full_syncs(), site.releases()?, &AtomicBool::new(false));
+    thread::scope(|scope| {
+        let probes: Vec<_> =
+            site.nodes.iter().map(|node| scope.spawn(move || longest_absence(node, is_over))).collect();
+        let estimate = scope.spawn(|| first_estimate(site, &old, is_over));
+        let (ended, ended_at) = (site.upgrade(command), Instant::now());
+        is_over.store(true, Relaxed);
+        ended?;
+        let panicked = |_| anyhow!("a thread panicked");
+        Ok(Observed {
+            absences: probes
+                .into_iter()
+                .map(|probe| probe.join().map_err(panicked))
+                .collect::<Result<_>>()?,
+            left: estimate.join().map_err(panicked)?.map(|(left, at)| (left, ended_at - at)),
+            full_syncs: full_syncs() - before,
+        })
+    })
+}
+
+fn longest_absence(node: &Node, is_over: &AtomicBool) -> Duration {
+    let (mut longest, mut seen_at) = (Duration::ZERO, Instant::now());
+    while !is_over.load(Relaxed) {
+        if node.info().is_ok_and(|info| {
+            info.get("loading") == Some("0") && (info.get("role") == Some("master") || info.is_link_up())
+        }) {
+            longest = longest.max(std::mem::replace(&mut seen_at, Instant::now()).elapsed());
+        }
+        thread::sleep(POLL_PERIOD);
+    }
+    longest.max(seen_at.elapsed())
+}
+
+/// Returns the time left that the status shows once one node is done, and when that was.
+fn first_estimate(site: &Site, old: &[String], is_over: &AtomicBool) -> Option<(Duration, Instant)> {
+    while !is_over.load(Relaxed) {
+        let status = site.status().ok()?;
+        let is_done = |node: &serde_json::Value| {
+            node["part"]["heading"].is_null()
+                && node["release"].as_str().is_some_and(|release| !old[0].starts_with(release))
+        };
+        if status["nodes"].as_array()?.iter().any(is_done) {
+            return Some((Duration::from_millis(status["transaction"]["left_ms"].as_u64()?), Instant::now()));
+        }
+        thread::sleep(STATUS_PERIOD);
+    }
+    None
+}
+
+/// Writes about 1 MB/s to whichever server is master.
+fn write_bulk(site: &Site, is_over: &AtomicBool) {
+    let (value, mut master) = ("x".repeat(50_000), 0);
+    while !is_over.load(Relaxed) {
+        if site.nodes[master].ask::<()>(&format!("SET bulk {value}")).is_err() {
+            master = (master + 1) % site.nodes.len();
+        }
+        thread::sleep(Duration::from_millis(50));
+    }
+}
