@@ -49,6 +49,8 @@ pub enum Seen {
     StoppedWithoutMaster,
     /// A server was promoted while another one could still have received an earlier promotion.
     PromotedUnfenced,
+    /// A server was elected although another one had all of its data and more.
+    ElectedBehind,
 }
 
 impl Seen {
@@ -252,6 +254,9 @@ impl World {
         if self.servers.len() == 2 && self.ledger.common(self.ledger.shards[shard].kept, data) != data {
             self.forgive(at, data);
         }
+        let is_ahead = |it: &Server| it.data != data && self.ledger.common(it.data, data) == data;
+        let is_behind = self.servers.iter().any(|it| it.is_running && is_ahead(it));
+        self.seen.extend(is_behind.then_some(Seen::ElectedBehind));
         let is_unfenced = |server: &Server| server.is_running && server.fenced_at + FENCED_FOR < sent_at;
         self.seen.extend(
             self.servers

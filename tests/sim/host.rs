@@ -55,8 +55,8 @@ impl World {
                 server.files = None;
             }
             ("set_aside", _) => {
-                (server.files, server.data, server.saved) = (None, Data::EMPTY, Data::EMPTY);
-                server.history = self.ledger.new_history();
+                (server.files, server.data, server.history) = (None, Data::EMPTY, self.ledger.new_history());
+                server.save();
             }
             ("install", release) => {
                 server.installed = if release == "redis-8.0" { Generation::New } else { Generation::Old };

@@ -129,6 +129,19 @@ fn the_writes_of_a_stray_master_do_not_win_an_election() {
 }
 
 #[test]
+fn servers_with_snapshots_from_before_a_switchover_do_not_outvote_the_newest() {
+    let setup = faults! {
+        At(Announce) => Nothing Actor, 0;
+        After(300) => KillServer Node(1), 1;
+        After(0) => KillServer Node(2), 1;
+    };
+    assert_never(
+        &run(&Setup { is_durable: false, saves_often: false, ..setup }, Seen::Elected),
+        Seen::ElectedBehind,
+    );
+}
+
+#[test]
 fn the_old_master_keeps_running_while_the_new_one_is_down() {
     // The proposals record the release, the pause and the end of the step.
     let setup = faults! {

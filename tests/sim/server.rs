@@ -52,9 +52,11 @@ pub struct Server {
     pub configured: Role,
     pub is_linked: bool,
     pub history: u32,
+    /// The offset at which this process went over to its history without a full sync.
+    pub branch_offset: Option<u64>,
     pub data: Data,
-    /// The data in the last snapshot.
-    pub saved: Data,
+    /// The data in the last snapshot, and their history.
+    pub saved: (Data, u32),
     /// True for a master that a config file or a manager's failover has left beside the real one. Its writes don't count.
     pub is_stray: bool,
     pub role_since: Ms,
@@ -78,8 +80,9 @@ impl Server {
             configured: role,
             is_linked: true,
             history: 0,
+            branch_offset: None,
             data: Data::EMPTY,
-            saved: Data::EMPTY,
+            saved: (Data::EMPTY, 0),
             is_stray: false,
             role_since: 0,
         }
@@ -95,6 +98,14 @@ impl Server {
 
     pub fn is_writable(&self, now: Ms) -> bool {
         self.is_master() && self.answers(now) && self.paused_until <= now
+    }
+
+    pub const fn save(&mut self) {
+        self.saved = (self.data, self.history);
+    }
+
+    const fn branch(&mut self, history: u32) {
+        (self.history, self.branch_offset) = (history, Some(self.data.offset));
     }
 
     pub fn close_sessions(&mut self) {
@@ -141,7 +152,7 @@ impl World {
             return;
         }
         if role == Role::Master {
-            self.servers[at].history = self.ledger.new_history();
+            self.servers[at].branch(self.ledger.new_history());
         }
         let server = &mut self.servers[at];
         (server.role, server.role_since, server.is_linked, server.is_stray) = (role, self.now, false, false);
@@ -206,7 +217,9 @@ impl World {
                     self.forgive(at, data);
                 }
                 if is_replaced {
-                    self.servers[at].saved = data;
+                    (self.servers[at].saved, self.servers[at].branch_offset) = ((data, history), None);
+                } else if self.servers[at].history != history {
+                    self.servers[at].branch(history);
                 }
                 (self.servers[at].data, self.servers[at].history) = (data, history);
             }
@@ -216,8 +229,8 @@ impl World {
             if self.servers[at].is_writable(self.now) {
                 self.write(at);
             }
-            if self.servers[at].is_running && self.rng.u8(..16) == 0 {
-                self.servers[at].saved = self.servers[at].data;
+            if self.servers[at].is_running && self.rng.u8(..16) == 0 && self.setup.saves_often {
+                self.servers[at].save();
             }
         }
     }
@@ -225,7 +238,8 @@ impl World {
     pub fn stop(&mut self, at: usize) {
         let server = &mut self.servers[at];
         (server.is_running, server.is_crashed, server.is_linked) = (false, false, false);
-        (server.paused_until, server.frozen_until, server.saved) = (0, 0, server.data);
+        (server.paused_until, server.frozen_until, server.branch_offset) = (0, 0, None);
+        server.save();
         server.close_sessions();
     }
 
@@ -234,7 +248,7 @@ impl World {
             return;
         }
         if !self.setup.is_durable {
-            self.servers[at].data = self.servers[at].saved;
+            (self.servers[at].data, self.servers[at].history) = self.servers[at].saved;
             if self.rng.bool() {
                 (self.servers[at].data, self.servers[at].history) = (Data::EMPTY, self.ledger.new_history());
             }
@@ -267,6 +281,7 @@ impl World {
         if server.is_stray {
             self.seen.insert(Seen::StrayMaster);
         } else if role == Role::Master && !self.setup.is_durable {
+            self.servers[at].branch(self.ledger.new_history());
             self.forgive(at, self.servers[at].data);
         }
     }

@@ -33,6 +33,8 @@ pub struct Setup {
     pub failover_time_max: Ms,
     /// True if a crash loses no write.
     pub is_durable: bool,
+    /// False if servers save a snapshot only when they stop or sync.
+    pub saves_often: bool,
     /// False for servers that can't pause their writes.
     pub can_hold: bool,
     pub rolls_back: bool,
@@ -52,6 +54,7 @@ impl Setup {
             down_after: None,
             failover_time_max: 1500,
             is_durable: true,
+            saves_often: true,
             can_hold: true,
             rolls_back: false,
             is_troubled: false,
@@ -81,6 +84,7 @@ impl Setup {
             down_after: is_watched.then(|| rng.choice([3000, 5000, 30_000]).unwrap()),
             failover_time_max: if seed.is_multiple_of(4) { 8000 } else { 1500 },
             is_durable: rng.u8(..3) > 0,
+            saves_often: seed % 4 != 1,
             can_hold: rng.u8(..4) > 0,
             rolls_back: rng.u8(..8) == 0,
             is_troubled,

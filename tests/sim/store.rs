@@ -282,6 +282,11 @@ impl Store for Handle {
         self.query(server, Operation::Read, |world| world.status(server)).await
     }
 
+    async fn branch_offset(&self, store: Option<&StoreAddress>) -> Option<u64> {
+        let server = store.map_or(self.node, |store| at_port(store.port()));
+        self.query(server, Operation::Read, |world| world.servers[server].branch_offset).await.ok()?
+    }
+
     async fn follow(&self, master: &StoreAddress) -> Result<Option<Demoted>, DriverError> {
         self.connect(self.node).await?.follow(master).await
     }
