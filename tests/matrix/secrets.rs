@@ -85,6 +85,8 @@ fn use_link(lab: &Lab) -> Result<()> {
     command!("AUTH", "segue", SIDECAR).exec(&mut client)?;
     ensure!(command!("AUTH", "segue", OTHER).exec(&mut client).is_err(), "a wrong password is accepted");
     command!("ACL", "SETUSER", "app", "on", format!(">{USER}"), "+@all", "~*").exec(&mut client)?;
+    // The preflight refuses a user that only the master has.
+    command!("ACL", "DELUSER", "app").exec(&mut client)?;
     command!("CONFIG", "SET", "requirepass", SETTING).exec(&mut client)?;
     command!("CONFIG", "SET", "requirepass", "").exec(&mut client)?;
     let mut master = client::connect(lab.stores[0].port)?;
