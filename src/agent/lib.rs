@@ -79,6 +79,7 @@ use segue_upgrade::{
     roles::{TIMERS, View},
     state::{Entry, EntryResponse, State},
     steps::{Action, Timestamp},
+    transaction::Transaction,
 };
 use tokio::{
     sync::{Mutex, Notify, watch},
@@ -288,6 +289,11 @@ impl Agent {
     /// Returns the address from which this node's store replicates while a peer is master.
     fn dial(&self, node: &PeerName) -> Option<StoreAddress> {
         self.config().dial(node)
+    }
+
+    /// Returns the address from which this node's server is meant to replicate.
+    fn upstream(&self, transaction: &Transaction) -> Option<StoreAddress> {
+        self.dial(transaction.upstream_of(&self.node)?)
     }
 }
 

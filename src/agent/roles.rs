@@ -266,8 +266,7 @@ impl Agent {
             Manager { master: node.or_else(|| node_at(&config, master.as_ref()?)), epoch, is_busy }
         });
         let servers = answers.iter().map(|(node, it)| (node.clone(), it.as_ref().map(|it| server(node, it))));
-        let dial = transaction.upstream_of(&self.node).and_then(|source| config.dial(source));
-        let routes = [dial, verdict.and_then(|verdict| verdict.master)];
+        let routes = [self.upstream(&transaction), verdict.and_then(|verdict| verdict.master)];
         Some(View {
             node: self.node.clone(),
             servers: servers.collect(),

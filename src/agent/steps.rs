@@ -53,7 +53,6 @@ pub struct StepRun<'a> {
     has_settings: bool,
     /// Number of polls in a row that the store didn't answer.
     failed_polls: u32,
-
     /// Number of tries that have paused writes without moving the master's role.
     pub vain_pauses: u32,
 }
@@ -68,7 +67,6 @@ impl<'a> StepRun<'a> {
             stopped_run: None,
             has_settings: false,
             failed_polls: 0,
-
             vain_pauses: 0,
         }
     }
@@ -233,7 +231,7 @@ impl Agent {
         if own.loading {
             return Err(StepError::NotYet(Cause::Loading));
         }
-        let dial = context.transaction.upstream_of(&self.node).and_then(|source| self.dial(source));
+        let dial = self.upstream(&context.transaction);
         let is_direct =
             context.transaction.topology.has_shards() || own.follows.is_none() || own.follows == dial;
         if own.is_master || !own.link_up || !is_direct && context.driver.managers().known().is_empty() {
@@ -448,10 +446,7 @@ impl Agent {
             transaction: transaction.id,
             to: Some(transaction.to.to_string()),
             is_rollback: generation == Generation::Old,
-            master: transaction
-                .upstream_of(&self.node)
-                .and_then(|source| self.dial(source))
-                .map(|dial| dial.to_string()),
+            master: self.upstream(transaction).map(|dial| dial.to_string()),
         };
         let limit = self.hook_limit(context, run.action);
         let report = |event| match event {
@@ -497,7 +492,7 @@ impl Agent {
         if let Some(value) = self.config().own_value(placeholder) {
             return value;
         }
-        let dial = transaction.upstream_of(&self.node).and_then(|source| self.dial(source));
+        let dial = self.upstream(transaction);
         let master = |part: fn(&StoreAddress) -> String| dial.as_ref().map_or_else(String::new, part);
         match placeholder {
             Placeholder::Release => self.exact_release(context, generation).to_string(),

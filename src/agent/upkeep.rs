@@ -48,7 +48,7 @@ impl WriteRate {
 pub async fn run(agent: Arc<Agent>) {
     let Some(upkeep) = agent.upkeep() else { return };
     let (mut states, mut rate) = (agent.consensus.state(), WriteRate::default());
-    let (mut persisted, mut failed_at) = (None, None);
+    let (mut persisted, mut completed, mut failed_at) = (None, None, None);
     while !matches!(agent.clock.timeout(PERIOD, states.changed()).await, Some(Err(_))) {
         let (state, Some(report)) = (agent.state(), agent.own_report.borrow().clone()) else { continue };
         rate.sample(&report, agent.clock.now());
@@ -59,13 +59,13 @@ pub async fn run(agent: Arc<Agent>) {
         else {
             continue;
         };
+        if completed == Some(transaction.id) {
+            continue;
+        }
         if let Err(error) = agent.size_backlog(upkeep, transaction, store.is_master, rate.bytes_per_s).await
             && let Some(unsaid) = agent.log_allowed("backlog")
         {
             tracing::warn!(%error, unsaid, "cannot resize the replication backlog; a restarted replica may need a full sync");
-        }
-        if matches!(transaction.phase, Phase::Failed { .. }) {
-            OldStore::remove(&agent.config().state.dir, transaction.id);
         }
         // While nodes are upgraded, a promoted server that restarts had better come back as a replica than as a master with old data.
         let is_due = match transaction.phase {
@@ -73,6 +73,11 @@ pub async fn run(agent: Arc<Agent>) {
                 has_host(&agent.config())
             }
             Phase::Done | Phase::RolledBack { .. } => true,
+            Phase::Failed { .. } => {
+                OldStore::remove(&agent.config().state.dir, transaction.id);
+                completed = Some(transaction.id);
+                false
+            }
             _ => false,
         };
         let is_settled = !transaction.is_moving_master()
@@ -80,17 +85,14 @@ pub async fn run(agent: Arc<Agent>) {
             && (store.is_master || store.link_up)
             && (transaction.phase.is_over()
                 || store.is_master == transaction.topology.is_master(&agent.node));
-        let role = Some((
-            transaction.id,
-            transaction.phase.label(),
-            (!transaction.phase.is_over()).then(|| report.follows.clone()),
-        ));
+        let role = Some((transaction.id, transaction.phase.label(), report.follows.clone()));
         if is_due
             && is_settled
             && persisted != role
             && failed_at.is_none_or(|at| agent.clock.since(at) >= RETRY_PERIOD)
         {
             match agent.persist_role(transaction, transaction.phase.is_over()).await {
+                Ok(()) if transaction.phase.is_over() => completed = Some(transaction.id),
                 Ok(()) => persisted = role,
                 Err(error) => {
                     tracing::warn!(error, "the server may come back in another role when it restarts");

@@ -520,14 +520,10 @@ pub(super) fn plan_notes(plan: &PlanStatus, apart: &str) -> String {
             "sentinels run on the hosts of {apart}: one of these nodes is upgraded at a time, so that the others keep their majority\n\n"
         );
     }
-    if let Some(longest) = plan.absences_ms.values().max() {
+    if !plan.absences_ms.is_empty() {
         let time = |ms: &u64| seconds(ms.div_ceil(1000));
         let each = plan.absences_ms.iter().map(|(node, ms)| format!("{} {}", escape_control(node), time(ms)));
-        let each = match plan.absences_ms.len() {
-            ..=segue_upgrade::topology::SMALL_NODES_MAX => each.collect::<Vec<_>>().join(", "),
-            _ => format!("up to {} per node", time(longest)),
-        };
-        text += &format!("expected absence, from the data size: {each}\n\n");
+        text += &format!("expected absence, from the data size: {}\n\n", each.collect::<Vec<_>>().join(", "));
     }
     if !plan.modules.is_empty() {
         text += &format!(
