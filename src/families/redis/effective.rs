@@ -1,14 +1,18 @@
 //! The settings, users and modules that a server really has, in a form that can be compared between releases.
 
-use std::collections::{BTreeMap, HashMap};
+use std::{
+    collections::{BTreeMap, HashMap},
+    path::Path,
+};
 
 use redis::{Value, from_redis_value};
+use segue_hosts::process::Process;
 use segue_redis::releases::settings::portable_name;
 use segue_store::upkeep::Settings;
 
 use crate::{
     connection::{Connection, StoreError},
-    files::Word,
+    files::{ConfigFiles, Word},
     settings::without_hold,
 };
 
@@ -105,6 +109,23 @@ pub async fn read_settings(server: &mut Connection, config: &[u8]) -> Result<(Se
             .insert("appendonly".to_owned(), if info.is_set("aof_enabled") { "yes" } else { "no" }.into());
     }
     Ok((settings, false))
+}
+
+/// Returns the name of a server's `CONFIG` command. A new name is found only in a config file that this process may read.
+pub async fn config_command(server: &mut Connection) -> Result<Word, StoreError> {
+    if answered(server.setting("hz").await)?.is_some() {
+        return Ok("CONFIG".into());
+    }
+    let info = server.info().await?;
+    let main = Path::new(info.get("config_file").unwrap_or_default());
+    let process = info.get("process_id").and_then(|pid| Process::of(pid.parse().ok()?));
+    let dir = process.and_then(|process| process.link("cwd")).unwrap_or_else(|| "/".into());
+    Ok(ConfigFiles::locate(main, &dir).map_or_else(|_| "CONFIG".into(), |(files, _)| files.config_command()))
+}
+
+/// Changes a setting of a server whose `CONFIG` command has this name.
+pub async fn set(server: &mut Connection, config: &[u8], name: &str, value: &[u8]) -> Result<(), StoreError> {
+    server.ask(redis::Cmd::new().arg(config).arg("SET").arg(name).arg(value)).await
 }
 
 /// Returns `None` for a command that is unknown, disabled or forbidden.

@@ -217,6 +217,33 @@ fn a_rollback_restores_the_exact_build_the_files_the_chain_and_the_master() -> R
 }
 
 #[test]
+fn a_renamed_config_command_still_settles_the_login_and_the_backlog() -> Result<()> {
+    let lines = "rename-command config hidden\nrequirepass secret\nrepl-backlog-size 16kb\n";
+    let mut site = site(&["redis-7.0", "redis-8.0"], 3, lines)?;
+    site.replicate()?;
+    for (number, node) in site.nodes.iter_mut().enumerate() {
+        node.configure(if number > 0 { "masterauth secret\n" } else { "" })?;
+        node.password = Some("secret");
+    }
+    site.start("redis-7.0", &[])?;
+    site.init(&[], "")?;
+    site.await_sync()?;
+    site.segue(0, "upgrade start --to redis-8.0")?;
+    let (master, write) = (&site.nodes[0], format!("SET key {}", "x".repeat(1000)));
+    let backlog =
+        |node: &Node| node.ask::<(String, u64)>("hidden GET repl-backlog-size").map(|(_, bytes)| bytes);
+    let is_enlarged = || Ok((master.ask::<()>(&write).is_ok() && backlog(master)? > 16 << 10).then_some(()));
+    wait_for(SYNC_TIME_MAX, is_enlarged)?.context("the backlog keeps its size")?;
+    wait_for(SYNC_TIME_MAX, || Ok((site.status()?["transaction"]["phase"] == "upgraded").then_some(())))?
+        .context("the upgrade does not finish")?;
+    site.upgrade("finalize")?;
+    assert_all_run(&site, "redis-8.0")?;
+    let is_restored = |node: &Node| backlog(node).is_ok_and(|bytes| bytes == 16 << 10);
+    wait_for(SYNC_TIME_MAX, || Ok(site.nodes.iter().all(is_restored).then_some(())))?
+        .context("a backlog stays enlarged")
+}
+
+#[test]
 fn a_failed_start_is_explained_by_the_log_of_the_server() -> Result<()> {
     let mut site = trio(&["redis-7.0", "valkey-8.1"], "")?;
     let damage = r#"install=["sh","-c","case {release} in valkey*) for d in $0/s*; do grep -qx 'port {store_port}' $d/server.conf && echo junk >$d/dump.rdb; done ;; *) rm -f $0/s*/dump.rdb ;; esac; true","ROOT"]"#;

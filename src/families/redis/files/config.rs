@@ -101,6 +101,21 @@ impl ConfigFiles {
         exact.or_else(|| readable.next()).map_or_else(|| read(dir), Ok)
     }
 
+    /// Returns the file that an option specifies, if any.
+    #[must_use]
+    pub fn path(&self, name: &str) -> Option<PathBuf> {
+        self.value(name).filter(|file| !file.is_empty()).map(|file| self.dir.join(path_of(&file)))
+    }
+
+    /// Returns the name that the files give to `CONFIG`. A disabled command keeps its name, which the server then refuses.
+    #[must_use]
+    pub fn config_command(&self) -> Word {
+        let renamed =
+            self.directives().find(|line| line.name == "rename-command" && line.keyword(1) == "config");
+        let name = renamed.and_then(|line| line.words.get(2).cloned());
+        name.filter(|name| !name.is_empty()).unwrap_or_else(|| "CONFIG".into())
+    }
+
     fn read_as(main: &Path, cwd: &Path, is_acl: bool) -> Result<Self> {
         let mut files =
             Self { files: Vec::new(), order: Vec::new(), is_acl, dir: cwd.to_owned(), edits: Vec::new() };

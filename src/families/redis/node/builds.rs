@@ -94,7 +94,8 @@ pub fn renamed(name: &str, product: &str) -> String {
     PRODUCTS.iter().fold(name.to_owned(), |name, other| name.replace(other, product))
 }
 
-fn number(release: &Release) -> String {
+/// Returns the release without its product, such as `8.0`.
+pub fn number(release: &Release) -> String {
     release.to_string().rsplit('-').next().unwrap_or_default().to_owned()
 }
 

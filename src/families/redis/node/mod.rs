@@ -244,9 +244,9 @@ impl Node<'_> {
         server.write(&files)?;
         let (account, nodes) = (&server.service.account, server.dir.join(&record.data.nodes));
         if let Ok(text) = account.run(|| Ok(fs::read_to_string(&nodes)?))
-            && fit_nodes(&text, level) != text
+            && let Some(fitted) = Some(fit_nodes(&text, level)).filter(|fitted| *fitted != text)
         {
-            account.replace(&nodes, fit_nodes(&text, level).as_bytes(), false)?;
+            account.replace(&nodes, fitted.as_bytes(), false)?;
         }
         let (data, uses_snapshot) = (&record.data, self.may_start_from_snapshot(&record));
         if let Fitted::Empty(why) =

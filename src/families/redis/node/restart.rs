@@ -20,7 +20,7 @@ use segue_store::upkeep::{Activity, Work};
 use super::{Node, Record, builds::Build, server::Server};
 use crate::{
     connection::{Connection, StoreError},
-    effective::SAVE_AT_EXIT,
+    effective::{SAVE_AT_EXIT, set},
     files::{DataFiles, verify_snapshot, written_bytes},
 };
 
@@ -73,15 +73,6 @@ pub async fn keep_snapshot(
     account.run(|| link().with_context(|| format!("cannot link {} to {}", saved.display(), kept.display())))
 }
 
-async fn config_set(
-    server: &mut Connection,
-    command: &[u8],
-    name: &str,
-    value: &str,
-) -> Result<(), StoreError> {
-    server.ask(redis::Cmd::new().arg(command).arg("SET").arg(name).arg(value)).await
-}
-
 impl Node<'_> {
     pub(super) async fn snapshot(&self) -> Result<()> {
         let (record, mut running) = (self.record()?, self.observe().await?);
@@ -119,7 +110,7 @@ impl Node<'_> {
                 .await
             && save.is_empty()
         {
-            let _full_sync = config_set(&mut connection, command, "save", SAVE_AT_EXIT).await;
+            let _full_sync = set(&mut connection, command, "save", SAVE_AT_EXIT.as_bytes()).await;
         }
         server.service.request_stop(process)?;
         let (mut asked_at, mut requests) = (Instant::now(), 1);
@@ -221,7 +212,7 @@ impl Node<'_> {
         if let Some(command) =
             record.config_command.as_ref().filter(|_| may_be_off && !info.is_set("aof_enabled"))
         {
-            config_set(&mut server, command, "appendonly", "yes").await?;
+            set(&mut server, command, "appendonly", b"yes").await?;
         }
         Ok(true)
     }

@@ -29,8 +29,8 @@ use super::{
 };
 use crate::{
     connection::Connection,
-    effective::read_settings,
-    files::{ConfigFiles, DataFiles, Fitted, path_of, verify_snapshot},
+    effective::{config_command, read_settings},
+    files::{ConfigFiles, DataFiles, Fitted, verify_snapshot},
 };
 
 /// Runs the hook with this name. `connect` returns the login to a server, and looks for its files in a directory if it gets one.
@@ -146,13 +146,10 @@ async fn check_start(release: &str, config: &str, mut build: Build, account: &Ac
     };
     let files = account.run(|| {
         let config = read(&own(&config))?;
-        let acl = config
-            .value("aclfile")
-            .filter(|file| !file.is_empty())
-            .map(|file| own(&config.dir.join(path_of(&file))));
+        let acl = config.path("aclfile").map(|file| own(&file));
         Ok(ServerFiles { acl: acl.as_deref().map(ConfigFiles::read_acl).transpose()?, config })
     })?;
-    release.rsplit('-').next().unwrap_or_default().clone_into(&mut build.version);
+    build.version = builds::number(&release.parse()?);
     trial(&build, &files, &[], account, &Reporter::plain()).await.map(drop)
 }
 
@@ -163,9 +160,7 @@ fn select_files(release: &str, from: &str, master: Option<StoreAddress>, config:
     };
     let is_switch = release_of(config).as_deref().unwrap_or(from) != release;
     if is_switch {
-        let files = read(config)?;
-        let acl =
-            files.value("aclfile").filter(|file| !file.is_empty()).map(|file| files.dir.join(path_of(&file)));
+        let acl = read(config)?.path("aclfile");
         for file in [config].into_iter().chain(acl.as_deref()).filter(|file| file.exists()) {
             if release != from {
                 copy(file, &suffixed(file, from))?;
@@ -205,7 +200,8 @@ fn set_aside(release: &Release, dir: &Path) -> Result<()> {
 
 async fn save(release: &str, options: &ConnectOptions, dir: &str, check: Option<&str>) -> Result<()> {
     let (mut server, reporter, own) = (Connection::open(options).await?, Reporter::plain(), Account::own());
-    let data = DataFiles::of(&read_settings(&mut server, b"CONFIG").await?.0);
+    let config = config_command(&mut server).await?;
+    let data = DataFiles::of(&read_settings(&mut server, &config).await?.0);
     keep_snapshot(&mut server, &data, dir.as_ref(), &own, &reporter).await?;
     let kept = Path::new(dir).join(data.backup());
     let checked = match check {
@@ -223,8 +219,7 @@ fn packages_of(release: &Release, package: &str) -> Result<Packages> {
         package.starts_with(release.store()),
         "{release} is not in {package}: use [upgrade.host] to change the product"
     );
-    let number = release.to_string().rsplit('-').next().unwrap_or_default().to_owned();
-    Packages::owning(&Path::new("/usr/bin").join(package))?.available(str::to_owned, &number)
+    Packages::owning(&Path::new("/usr/bin").join(package))?.available(str::to_owned, &builds::number(release))
 }
 
 fn install(release: &Release, package: &str) -> Result<()> {

@@ -178,7 +178,7 @@ impl Running {
             format!("no process of this user listens on port {port}: run the sidecar on the server's host, as the server's user")
         })?;
         let (mut server, config) = Server::describe(process, port, &info)?;
-        let mut effective = Effective::read(&mut connection, &config_command(&config)).await?;
+        let mut effective = Effective::read(&mut connection, &config.config_command()).await?;
         if !effective.has_config && config.value("tls-port").is_none() {
             effective.settings.insert("port".to_owned(), port.to_string().into());
         }
@@ -227,7 +227,7 @@ impl Running {
     }
 
     pub fn config_command(&self) -> Option<Word> {
-        self.effective.has_config.then(|| config_command(&self.files.config))
+        self.effective.has_config.then(|| self.files.config.config_command())
     }
 
     /// Estimates the size of the next snapshot.
@@ -288,14 +288,4 @@ impl Running {
         }
         found
     }
-}
-
-/// Returns the name that the files give to `CONFIG`. A disabled command keeps its name, which the server then refuses.
-fn config_command(files: &ConfigFiles) -> Word {
-    let renamed =
-        files.directives().find(|line| line.name == "rename-command" && line.keyword(1) == "config");
-    renamed
-        .and_then(|line| line.words.get(2).cloned())
-        .filter(|name| !name.is_empty())
-        .unwrap_or_else(|| "CONFIG".into())
 }

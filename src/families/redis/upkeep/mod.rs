@@ -21,7 +21,7 @@ use serde::{Deserialize, Serialize};
 use crate::{
     RedisDriver,
     connection::{Connection, StoreError, connect, not_yet},
-    effective::{differences, read_settings},
+    effective::{self, config_command, differences, read_settings},
     files::{ConfigFiles, path_of, written_bytes},
     info::Info,
     node::log_tail,
@@ -77,13 +77,18 @@ impl RedisDriver {
 }
 
 async fn set(server: &mut Connection, name: &str, value: &[u8]) -> Result<(), StoreError> {
-    server.ask(redis::cmd("CONFIG").arg("SET").arg(name).arg(value)).await
+    let config = config_command(server).await?;
+    effective::set(server, &config, name, value).await
 }
 
 #[async_trait]
 impl Upkeep for RedisDriver {
     async fn settings(&self) -> Result<Settings, DriverError> {
-        let mut settings = self.on_own(async |mut own| read_settings(&mut own, b"CONFIG").await).await?.0;
+        let read = async |mut own: Connection| {
+            let config = config_command(&mut own).await?;
+            read_settings(&mut own, &config).await
+        };
+        let mut settings = self.on_own(read).await?.0;
         settings
             .extend(self.unsaved().backlog_bytes.map(|bytes| (BACKLOG.to_owned(), bytes.to_string().into())));
         Ok(settings)

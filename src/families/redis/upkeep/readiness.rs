@@ -13,7 +13,7 @@ use super::set;
 use crate::{
     RedisDriver, acl,
     connection::{Connection, StoreError, connect, not_yet},
-    effective::{Effective, is_ignored},
+    effective::{Effective, config_command, is_ignored},
     info::Info,
 };
 
@@ -30,9 +30,10 @@ impl Described {
     async fn read(options: &ConnectOptions) -> Result<Self, DriverError> {
         let mut server = connect(options).await?;
         let read = async {
+            let config = config_command(&mut server).await?;
             Ok::<_, StoreError>(Self {
                 info: server.info().await?,
-                effective: Effective::read(&mut server, b"CONFIG").await?,
+                effective: Effective::read(&mut server, &config).await?,
             })
         };
         read.await.map_err(not_yet(options))
