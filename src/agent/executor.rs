@@ -85,7 +85,7 @@ impl Agent {
             {
                 Some(tried) => tried,
                 None if !reserve.is_zero() => {
-                    (Outcome::Failed("the store did not answer in time".to_owned()), None)
+                    (Outcome::Failed("the server did not answer in time".to_owned()), None)
                 }
                 None => {
                     tracing::warn!(action = %action.id, step, "upgrade step interrupted at its deadline");

@@ -174,7 +174,7 @@ impl Agent {
         let output = config.hide_secrets(&output.join("\n"));
         let failure = ended.as_ref().err().map(|cause| config.hide_secrets(&cause.to_string()));
         match &failure {
-            None => tracing::info!(output, "this node's store is master, and the hook master_moved has run"),
+            None => tracing::info!(output, "this node's server is master, and the master_moved hook has run"),
             Some(why) => tracing::error!(why, output, "the hook master_moved failed, and will be retried"),
         }
         self.new_master.end(failure, self.clock.now());

@@ -119,7 +119,7 @@ impl RoleLoop<'_> {
             tracing::error!(
                 master = &**master,
                 writes,
-                "this node's store was a second master; it now replicates \
+                "this node's server was a second master; it now replicates \
                 from the agreed one, and the writes that it accepted as a master are lost"
             );
         }

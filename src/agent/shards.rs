@@ -119,7 +119,7 @@ pub fn adopt_roles(topology: &mut Topology, reports: &[ReceivedReport], before: 
 pub fn check_placed(topology: &Topology, remedy: &str) -> Result<(), String> {
     let outside = topology.members.iter().find(|(_, member)| member.shard.is_none());
     let Some((node, _)) = outside.filter(|_| topology.has_shards()) else { return Ok(()) };
-    Err(format!("{node} belongs to no shard of the cluster: start its store, and {remedy}"))
+    Err(format!("{node} belongs to no shard of the cluster: start its server, and {remedy}"))
 }
 
 impl Agent {

@@ -273,7 +273,7 @@ async fn permit(control: Control<'_>) -> Result<(), StepError> {
 }
 
 fn not_wanted() -> StepError {
-    StepError::not_yet("the upgrade no longer wants this store to give up the master's role")
+    StepError::not_yet("the upgrade no longer needs this switchover")
 }
 
 fn left_to_sidecars() -> StepError {

@@ -42,7 +42,7 @@ pub fn text(plan: &Plan, out: &Path) -> String {
     let headers = ["NODE", "STORE", "RELEASE", "ROLE"].map(|header| (header, Align::Left));
     let mut text = table(headers, &rows) + "\n";
     text.extend(notes(plan).iter().map(|note| format!("note: {note}\n")));
-    text += &format!("{} has a folder for each sidecar, with its config and keys.\n", out.display());
+    text += &format!("{} has a directory for each sidecar, with its config and keys.\n", out.display());
     let config = plan.nodes.first().map(|first| first.folder.join(CONFIG_FILE)).unwrap_or_default();
     let on_node = |command: &str| vec![format!("segue {command} --config {}", config.display())];
     let steps = [

@@ -150,7 +150,7 @@ fn missing_right(command: &[&str], error: &RedisError) -> Option<String> {
     let name = command.first()?.to_lowercase();
     if text.to_lowercase().contains("unknown command") {
         // Every use of `CONFIG` has a fallback.
-        return (name != "config").then(|| format!("{name} (renamed or disabled in the store's config)"));
+        return (name != "config").then(|| format!("{name} (renamed or disabled in the server's config)"));
     }
     if error.code() != Some("NOPERM") {
         return None;

@@ -33,7 +33,7 @@ impl Lab {
         let times = counted("s")?;
         ensure!(times == 1.0, "the sidecar counts {times} second masters, expected 1");
         ensure!(
-            self.nodes[node].sidecar.log_text().contains("this node's store was a second master"),
+            self.nodes[node].sidecar.log_text().contains("this node's server was a second master"),
             "the sidecar's log does not name the second master"
         );
         counted("_writes")

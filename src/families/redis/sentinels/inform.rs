@@ -114,7 +114,7 @@ pub async fn check_way(
     let Some(refused) = refused else {
         return direct.map(|()| None).map_err(|why| {
             StepError::Failed(Cause::Family(Code::ManagerRights, format!(
-                "the only sentinel of \"{name}\" would lead clients to the old master when its role moves, because the sidecar \
+                "the only Sentinel of \"{name}\" would lead clients to the old master when its role moves, because the sidecar \
                  can't send it PUBLISH ({why}): if it has a password, set sentinel_password_file in [node], or start a second \
                  Sentinel"
             )))
@@ -126,13 +126,13 @@ pub async fn check_way(
     let remedy = format!("run ACL SETUSER {user} +publish{channel} on {}", options.address);
     match direct {
         Ok(()) => Ok(Some(format!(
-            "the sentinels of \"{name}\" can't be informed of a new master through the server ({refused}), so they learn of it \
+            "the Sentinels of \"{name}\" can't be informed of a new master through the server ({refused}), so they learn of it \
              only after writes have resumed: {remedy}"
         ))),
         Err(why) => Err(StepError::Failed(Cause::Family(
             Code::ManagerRights,
             format!(
-                "the sentinels of \"{name}\" would lead clients to the old master when its role moves: they can't be told \
+                "the Sentinels of \"{name}\" would lead clients to the old master when its role moves: they can't be told \
              ({refused}), and none answers ({why}): {remedy}; or, if they have a password, set sentinel_password_file in \
              [node]"
             ),
@@ -180,7 +180,7 @@ pub async fn confirm(
                 None => "none is heard".to_owned(),
             };
             return Err(format!(
-                "the sentinels of \"{name}\" do not know the new master yet ({}): if this lasts and {address} is the only \
+                "the Sentinels of \"{name}\" do not know the new master yet ({}): if this lasts and {address} is the only \
                  master, point each Sentinel at it with SENTINEL REMOVE and SENTINEL MONITOR",
                 outcome.err().unwrap_or(why)
             ));

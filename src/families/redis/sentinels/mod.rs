@@ -210,7 +210,7 @@ fn lately() -> Option<Instant> {
 fn not_heard(silent: &ReceivedHello) -> String {
     let Hello { sentinel, group, .. } = &silent.hello;
     format!(
-        "the sentinel at {sentinel} of \"{group}\" is not heard, which sends a message every 2 s: start it; if it was removed on \
+        "the Sentinel at {sentinel} of \"{group}\" is not heard, which sends a message every 2 s: start it; if it was removed on \
          purpose, restart this node's sidecar, or wait 10 minutes until it is forgotten"
     )
 }
@@ -271,7 +271,7 @@ mod tests {
         let stopped_at = Instant::now();
         watch.remember(of("a"), true, false);
         let silent = watch.silent(Some(stopped_at)).unwrap();
-        assert!(silent.starts_with("the sentinel at sentinel-b:26379 of \"cache\" is not heard"), "{silent}");
+        assert!(silent.starts_with("the Sentinel at sentinel-b:26379 of \"cache\" is not heard"), "{silent}");
         let told = of("b").with_master(&"10.0.0.2:6379".parse().unwrap(), 3);
         watch.remember(told.parse().unwrap(), false, false);
         assert_eq!(watch.silent(Some(stopped_at)), Some(silent), "a sidecar spoke in its name");
@@ -301,7 +301,7 @@ mod tests {
         watch.remember(of("b"), true, true);
         let needed = watch.needed().unwrap();
         assert!(
-            watch.are_on_own_host() && needed.starts_with("the sentinel at sentinel-a:26379"),
+            watch.are_on_own_host() && needed.starts_with("the Sentinel at sentinel-a:26379"),
             "{needed}"
         );
         watch.remember(of("a"), true, false);

@@ -106,7 +106,7 @@ impl View {
     fn alias(&self, known: &str) -> String {
         let Hello { sentinel, group, .. } = &self.hello;
         format!(
-            "the sentinel at {sentinel} knows {known}, and would make it a replica of itself after a switchover: run \
+            "the Sentinel at {sentinel} knows {known}, and would make it a replica of itself after a switchover: run \
              SENTINEL RESET {group} on each Sentinel, one at a time"
         )
     }
@@ -165,7 +165,7 @@ pub async fn check_at_rest(group: &SentinelGroup, own: &ConnectOptions) -> Resul
     };
     let may_reset = !views.iter().any(is_discovering);
     if let Some(view) = views.iter().find(|view| view.master.has_flag("failover_in_progress")) {
-        return Err(format!("the sentinel at {} has not finished its failover", view.hello.sentinel));
+        return Err(format!("the Sentinel at {} has not finished its failover", view.hello.sentinel));
     }
     for mut view in views {
         let is_own = info.is_master() && info.get("run_id") == Some(view.master.field("runid"));
@@ -174,7 +174,7 @@ pub async fn check_at_rest(group: &SentinelGroup, own: &ConnectOptions) -> Resul
         if is_own && may_reset && view.sentinel.ask::<u64>(&query("RESET", group)).await.is_ok() {
             tracing::warn!(alias, "this sidecar has reset a Sentinel");
             return Err(format!(
-                "the sentinel at {} knew a stale address, and was reset",
+                "the Sentinel at {} knew a stale address, and was reset",
                 view.hello.sentinel
             ));
         }

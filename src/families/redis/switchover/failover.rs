@@ -38,7 +38,7 @@ impl StorePair<'_> {
         if !is_possible(&own, &secondary, &self.switchover.dial) || !self.control.still_wanted().await {
             return Ok(false);
         }
-        tracing::info!("the store's writes can't be paused; its role is moved by FAILOVER instead");
+        tracing::info!("the server's writes can't be paused; its role is moved by FAILOVER instead");
         let started = Instant::now();
         let has_moved = self.fail_over(started + self.switchover.pause_time_max).await;
         self.control.writes_paused(started.elapsed());
@@ -89,7 +89,7 @@ pub async fn end_failover(own: &mut Connection, options: &ConnectOptions) -> Dri
             Some(IN_HANDSHAKE) if Instant::now() >= until => {
                 return match own.ask::<()>(redis::cmd("FAILOVER").arg("ABORT")).await {
                     Ok(()) => not_yet(
-                        "it is master again: its FAILOVER was aborted, because the secondary did not answer",
+                        "it is master again: its FAILOVER was aborted, because the replica did not answer",
                     ),
                     Err(error) => {
                         not_yet(&format!("its FAILOVER does not end, and can't be aborted: {error}"))

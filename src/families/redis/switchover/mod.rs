@@ -181,7 +181,7 @@ impl Pair for StorePair<'_> {
         if self.has_everything(&ReplicationPoint::between(&before.into(), &after.into())).await? {
             return Ok(());
         }
-        Err(StepError::not_yet("it accepted a write after the secondary had caught up"))
+        Err(StepError::not_yet("it accepted a write after the replica had caught up"))
     }
 
     async fn hold(&mut self) -> Result<bool, StepError> {
@@ -190,7 +190,7 @@ impl Pair for StorePair<'_> {
             // This changes nothing, and shows before the commit whether the promotion would be refused.
             false => match self.secondary.info().await?.follows() {
                 Some(master) => replicaof(&master),
-                None => return Err(StepError::not_yet("somebody has promoted the secondary meanwhile")),
+                None => return Err(StepError::not_yet("somebody has promoted the replica meanwhile")),
             },
         };
         self.secondary.connection.ask::<()>(&command).await.map_err(not_yet(&self.secondary.options))?;

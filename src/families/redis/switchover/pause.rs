@@ -264,7 +264,7 @@ impl StorePair<'_> {
             WriteBlock::begin(&driver.tools, &mut own.connection, &own.options, switchover.pause_time_max);
         block.await.unwrap_or_else(|error| {
             tracing::info!(store = %own.options.address, %error,
-                "the store can't be made to refuse writes; all its clients are paused instead");
+                "the server can't be made to refuse writes; all its clients are paused instead");
             None
         })
     }
@@ -289,7 +289,7 @@ impl StorePair<'_> {
             tokio::time::sleep(POLL_PERIOD).await;
         }
         Err(not_yet(&self.secondary.options)(
-            "the secondary did not catch up while its master's writes were paused; if this repeats, raise pause_time_max or \
+            "the replica did not catch up while its master's writes were paused; if this repeats, raise pause_time_max or \
              wait until clients write less",
         ))
     }

@@ -106,7 +106,7 @@ impl Session for RedisSession<'_> {
             return Ok(None);
         }
         if info.is_set("loading") {
-            return Err(not_yet(&self.options)("the store is loading its data"));
+            return Err(not_yet(&self.options)("the server is loading its data"));
         }
         self.driver.foreign_orders.count_own();
         // The commands are counted after the demotion, so that no write is missed.
