@@ -107,7 +107,7 @@ impl View {
         let Hello { sentinel, group, .. } = &self.hello;
         format!(
             "the Sentinel at {sentinel} knows {known}, and would make it a replica of itself after a switchover: run \
-             SENTINEL RESET {group} on each Sentinel, one at a time"
+             SENTINEL RESET {group} on each Sentinel, one at a time; a restart does not help, because sentinel.conf keeps the address"
         )
     }
 }
