@@ -148,8 +148,9 @@ impl RoleLoop<'_> {
         }
         agent.check_lease(view.at)?;
         session.release().await?;
-        // `Outage` misses the time in which the mesh had no leader, and the polls during this promotion.
-        let pause = before.serving().next().is_none().then(|| self.memory.lasted(agent.clock.uptime()));
+        // `Outage` misses the time in which the mesh had no leader, and the polls during this promotion. A master that is
+        // recorded as held may have been released long ago.
+        let pause = before.masters().next().is_none().then(|| self.memory.lasted(agent.clock.uptime()));
         tracing::warn!(master = &**master, "this sidecar has made a server the master");
         agent.role_report.lock().has_ended_ring = transaction.phase.is_over() && *master == agent.node;
         agent.check_lease(view.at)?;

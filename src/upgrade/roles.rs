@@ -409,7 +409,7 @@ impl View {
         self.server(node).is_some_and(|server| server.is_master)
     }
 
-    pub(super) fn masters(&self) -> impl Iterator<Item = &PeerName> {
+    pub fn masters(&self) -> impl Iterator<Item = &PeerName> {
         self.servers.keys().filter(|node| self.is_master(node))
     }
 
