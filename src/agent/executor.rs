@@ -85,7 +85,9 @@ impl Agent {
             {
                 Some(tried) => tried,
                 None if !reserve.is_zero() => {
-                    (Outcome::Failed("the server did not answer in time".to_owned()), None)
+                    let serves = self.clock.timeout(reserve / 2, self.serves_for_good(&action)).await;
+                    let outcome = if serves == Some(true) { Outcome::NotYet } else { Outcome::Failed };
+                    (outcome("the server did not answer in time".to_owned()), None)
                 }
                 None => {
                     tracing::warn!(action = %action.id, step, "upgrade step interrupted at its deadline");

@@ -248,6 +248,7 @@ impl Agent {
         let fresh = reports.into_iter().flatten().filter(|it| it.is_fresh);
         let mut sources: BTreeMap<_, _> = fresh.map(|it| (it.node, it.report.follows)).collect();
         let own = answers.get(&self.node).and_then(Option::as_ref);
+        own.inspect(|own| self.switchovers.observe(own));
         sources.insert(self.node.clone(), own.and_then(|own| self.followed_node(own)));
         let server = |node: &PeerName, status: &StoreStatus| Server {
             is_master: status.is_master,
@@ -275,8 +276,7 @@ impl Agent {
             manager,
             is_fenced: self.is_fenced(&transaction),
             is_routed: own.is_some_and(|own| own.follows.is_some() && routes.contains(&own.follows)),
-            successor_before_restart: own
-                .and_then(|it| self.switchovers.successor(&transaction, &self.node, it)),
+            possible_successor: own.and_then(|it| self.switchovers.successor(&transaction, &self.node, it)),
             pause_time_max: config.upgrade.as_ref().map_or(Duration::ZERO, |upgrade| upgrade.pause_time_max),
             transaction,
             at,

@@ -51,13 +51,24 @@ impl SwitchoverRecord {
         Ok(())
     }
 
-    /// Returns the node that may have taken the role from `own`, if this node's store is a master that was restarted since the switchover began. A
-    /// master that was not restarted has rightly taken the role back, and no other node has it then.
+    /// Deletes the record if the server has restarted as a replica. It is master again only by a later decision.
+    pub fn observe(&self, own: &StoreStatus) {
+        let is_void =
+            |record: &mut Record| !own.is_master && own.run_id.is_some() && own.run_id != record.run_id;
+        if self.newest.lock().take_if(is_void).is_some()
+            && let Err(error) = atomic_file::remove(&self.dir.join(FILE))
+        {
+            tracing::warn!(%error, file = FILE, "cannot delete the record of the last switchover");
+        }
+    }
+
+    /// Returns the node that may have taken the role from `own`, if this node's server has been demoted or restarted since the
+    /// switchover began. A master that was not restarted has rightly taken the role back, and no other node has it then.
     pub fn successor(&self, running: &Transaction, own: &PeerName, now: &StoreStatus) -> Option<PeerName> {
         let Record { transaction, moves, to, run_id } = self.newest.lock().clone()?;
         let is_valid = (transaction, moves) == (running.id, running.topology.master_moves);
         let is_restarted = now.run_id.is_none() || now.run_id != run_id;
-        (is_valid && running.topology.is_master(own) && now.is_master && is_restarted).then_some(to)
+        (is_valid && running.topology.is_master(own) && (!now.is_master || is_restarted)).then_some(to)
     }
 }
 
@@ -80,7 +91,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_restarted_store_may_have_lost_the_role() {
+    fn only_a_demoted_or_restarted_server_may_have_lost_the_role() {
         let (folder, running, own) = (tempfile::tempdir().unwrap(), running(), "n1".into());
         let switchovers = SwitchoverRecord::open(folder.path());
         let target = |record: &SwitchoverRecord, own_status: &StoreStatus| {
@@ -91,9 +102,24 @@ mod tests {
         assert_eq!(target(&switchovers, &status(Some("a"), true)), None);
         let switchovers = SwitchoverRecord::open(folder.path());
         assert_eq!(target(&switchovers, &status(Some("b"), true)), Some("n2".into()));
-        assert_eq!(target(&switchovers, &status(Some("b"), false)), None);
+        assert_eq!(target(&switchovers, &status(Some("a"), false)), Some("n2".into()));
         // A store that reports no run ID may have been restarted.
         assert_eq!(target(&switchovers, &status(None, true)), Some("n2".into()));
+    }
+
+    #[test]
+    fn a_server_that_was_promoted_after_its_restart_keeps_the_role() {
+        let (folder, running, own) = (tempfile::tempdir().unwrap(), running(), "n1".into());
+        SwitchoverRecord::open(folder.path())
+            .record(&running, &"n2".into(), &status(Some("a"), true))
+            .unwrap();
+        for (replica_run, successor) in
+            [(Some("a"), Some("n2".into())), (None, Some("n2".into())), (Some("b"), None)]
+        {
+            SwitchoverRecord::open(folder.path()).observe(&status(replica_run, false));
+            let switchovers = SwitchoverRecord::open(folder.path());
+            assert_eq!(switchovers.successor(&running, &own, &status(Some("b"), true)), successor);
+        }
     }
 
     #[test]

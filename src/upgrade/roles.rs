@@ -52,8 +52,8 @@ pub struct View {
     pub is_fenced: bool,
     /// True if this node's server replicates from the configured address of its upstream node, or from the manager's choice.
     pub is_routed: bool,
-    /// The successor of an unfenced switchover, if this node's server has restarted as a master since that began.
-    pub successor_before_restart: Option<PeerName>,
+    /// The successor of an unfenced switchover, if this node's server has been demoted or restarted since that began.
+    pub possible_successor: Option<PeerName>,
     pub pause_time_max: Duration,
     /// The host's uptime when the first server was queried.
     pub at: Duration,
@@ -194,7 +194,7 @@ fn diagnose(view: &View, memory: &Memory) -> Finding {
     }
     let named = view.named().filter(|named| *named != agreed);
     let has_rival = named.is_some() || view.masters().any(|node| node != agreed);
-    let may_have_moved = view.successor_before_restart.is_some();
+    let may_have_moved = view.possible_successor.is_some();
     if !view.is_complete && (!view.is_serving(agreed) || has_rival || may_have_moved) {
         return (Situation::Unclear, None);
     }
@@ -224,7 +224,7 @@ fn with_master(view: &View, memory: &Memory, agreed: &PeerName) -> Finding {
     if !is_behind && named.is_some_and(|named| view.server(named).is_none()) {
         return (Situation::ManagerBusy, None);
     }
-    if let Some(successor) = view.successor_before_restart.as_ref().filter(|node| view.is_master(node)) {
+    if let Some(successor) = view.possible_successor.as_ref().filter(|node| view.is_master(node)) {
         return (Situation::TwoMasters, follow(successor));
     }
     let is_successor = view.successor() == Some(&view.node);
@@ -360,7 +360,12 @@ fn elect(view: &View, agreed: &PeerName, kind: fn(Option<PeerName>) -> Situation
         return (kind(Some(missing.clone())), None);
     }
     let candidates: Vec<_> = view.servers.keys().filter_map(|node| Some((node, loaded(node)?))).collect();
-    let action = newest(&candidates, view.decided().unwrap_or(agreed)).and_then(|newest| {
+    // An unfenced switchover points the old master at the successor before it promotes that. Only the old master's sidecar
+    // knows, and it can tell the others only while the transaction runs.
+    let source =
+        view.server(agreed).filter(|_| !transaction.phase.is_over()).and_then(|it| it.follows.as_ref());
+    let moved_to = view.possible_successor.as_ref().filter(|successor| source == Some(successor));
+    let action = newest(&candidates, view.decided().or(moved_to).unwrap_or(agreed)).and_then(|newest| {
         // Older sidecars expect a server to be promoted by its own sidecar, or by that of the manager's master.
         if view.is_fenced || view.node == *view.named().unwrap_or(newest) {
             view.may_promote(newest).then(|| Action::Promote(newest.clone()))

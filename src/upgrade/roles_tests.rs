@@ -91,7 +91,7 @@ impl Sidecar {
             is_complete: true,
             manager: self.manager.clone(),
             is_fenced: true,
-            successor_before_restart: None,
+            possible_successor: None,
             pause_time_max: 5 * SECOND,
             at: self.now,
         };

@@ -243,7 +243,7 @@ impl World {
         let (shard, before) = (self.servers[at].shard, self.ledger.master(self.servers[at].shard));
         if self.sentinels.as_ref().is_some_and(|sentinels| sentinels.has_promoted(before))
             && before != at
-            && self.servers[before].is_master()
+            && self.servers[before].role == Role::Master
             && self.has_raced(sent_at)
         {
             self.servers[at].is_stray = true;

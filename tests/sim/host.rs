@@ -85,7 +85,13 @@ impl Environment for Handle {
             let (mut world, node) = (self.lock(), self.node);
             world.operate(Operation::Hook, node, node);
             let time = world.rng.u64(10..300);
-            world.after(time, move |world| _ = done.send(world.run_hook(node, &arguments)));
+            world.after(time, move |world| {
+                let is_start = arguments[0] == "start";
+                // A one-way master that comes up after its sidecar has given up is taken back like one that never did.
+                if done.send(world.run_hook(node, &arguments)) == Err(true) && is_start {
+                    world.servers[node].files = None;
+                }
+            });
         }
         (
             Vec::new(),

@@ -32,6 +32,13 @@ const SEEDS_ALL: u64 = 200_000;
 const FAILURES_MAX: usize = 10;
 
 #[test]
+fn seeds_with_rare_combinations_of_faults_end_well() {
+    for seed in [38_404, 57_144, 156_753, 159_717, 176_793, 195_941] {
+        assert_eq!(Runner::new().run(Setup::random(seed)).err(), None, "{seed}");
+    }
+}
+
+#[test]
 fn every_seed_ends_well() {
     if let Some(seed) = tier::seed().unwrap() {
         let log = tracing_subscriber::fmt().without_time().with_target(false).with_ansi(false);
