@@ -177,6 +177,29 @@ fn a_replica_of_unknown_release_is_refused() -> Result<()> {
 }
 
 #[test]
+fn an_unlisted_replica_gets_the_login_of_the_node() -> Result<()> {
+    let start =
+        |release| Server::start(&Store::want(release)?, Options::new().arguments(&["--masterauth", "pw"]));
+    let (master, replica, port) = (start("redis-8.0")?, start("redis-6.0")?, port::free()?);
+    let (mut writer, mut reader) = (master.client()?, replica.client()?);
+    for server in [&mut writer, &mut reader] {
+        redis::cmd("CONFIG").arg(&["SET", "requirepass", "pw"]).exec(server)?;
+        redis::cmd("AUTH").arg("pw").exec(server)?;
+    }
+    let password = tempfile::NamedTempFile::new()?;
+    std::fs::write(&password, "pw")?;
+    let config = Config::node("n1", master.address()).lines(format!("password_file = {:?}", password.path()));
+    let sidecar = config.link(port, "store").start()?;
+    redis::cmd("SET").arg("key").arg(1).exec(&mut writer)?;
+    redis::cmd("REPLICAOF").arg("127.0.0.1").arg(port).exec(&mut reader)?;
+    wait_for(SYNC_TIME_MAX, || {
+        Ok(redis::cmd("GET").arg("key").query::<Option<u8>>(&mut reader).ok().flatten())
+    })?
+    .with_context(|| sidecar.log_text())?;
+    Ok(())
+}
+
+#[test]
 fn a_client_on_a_link_port_is_served_without_a_change() -> Result<()> {
     let cluster = Plan::new("redis-8.0", "redis-6.0").start()?;
     let mut through = client::connect(cluster.link_port)?;

@@ -62,12 +62,11 @@ impl Probe for RedisProbe {
             asked.cmd(name).arg(arguments);
         });
         let identified = async {
-            let text = |error: StoreError| error.to_string();
-            let mut connection = Connection::open(options).await.map_err(text)?;
-            let answers: Vec<RedisResult<Value>> = connection.ask_all(&asked).await.map_err(text)?;
+            let mut connection = Connection::open(options).await?;
+            let answers: Vec<RedisResult<Value>> = connection.ask_all(&asked).await?;
             let mut answers = answers.into_iter();
-            let info: String = next(&mut answers).map_err(|error| error.to_string())?;
-            let version = Info::from(info).version().ok_or("it names no version")?;
+            let info: String = next(&mut answers)?;
+            let version = Info::from(info).version().ok_or(StoreError::Unnamed)?;
             let replies: HashMap<_, _> =
                 questions.into_iter().zip(answers.map(|answer| reply(answer.ok()?))).collect();
             let mut capabilities = Capabilities::default();
@@ -88,13 +87,12 @@ impl Probe for RedisProbe {
                 }
                 capabilities = capabilities.with(name, fact);
             }
-            Ok((version, capabilities))
+            Ok::<_, StoreError>((version, capabilities))
         };
-        let identified = match tokio::time::timeout(*limit, identified).await {
-            Ok(identified) => identified,
-            Err(_) => Err(format!("no answer within {limit:?}")),
-        };
-        identified.map_err(|error| DriverError::NotYet(format!("{address} did not answer INFO: {error}")))
+        within(*limit, identified).await.map_err(|error| {
+            let kind = if error.is_no_login() { DriverError::NoLogin } else { DriverError::NotYet };
+            kind(format!("{address} did not answer INFO: {error}"))
+        })
     }
 
     async fn command_names(
