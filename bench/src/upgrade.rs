@@ -19,6 +19,8 @@ use segue_lab::{
 
 const POLL_PERIOD: Duration = Duration::from_millis(20);
 const STATUS_PERIOD: Duration = Duration::from_millis(500);
+/// Number of plain restarts and full syncs whose median counts.
+const REPEATS: usize = 3;
 const BATCH_KEYS: u64 = 50_000;
 
 #[derive(Parser)]
@@ -112,14 +114,17 @@ fn measure(site: &Site, from: &str, to: &str) -> Result<()> {
         site.await_links().map(|()| time)
     };
     // Releases differ in how fast they save and load, so a plain restart stops one and starts the other.
-    let (old_stop, old_start) = (stop()?, start(from)?);
-    let (up, back) = (stop()? + start(to)?, stop()? + old_start);
-    println!(
-        "plain restart, until the data is loaded: {up:.1?} up, {back:.1?} back, {:.1?} within {from}",
-        old_stop + old_start
-    );
-    fs::remove_file(node.dir.join("dump.rdb"))?;
-    start(from)?;
+    let (snapshot, old_snapshot) = (node.dir.join("dump.rdb"), node.dir.join("old.rdb"));
+    let there_and_back = |_| {
+        let old_stop = stop()?;
+        fs::hard_link(&snapshot, &old_snapshot)?;
+        let (up, new_stop) = (old_stop + start(to)?, stop()?);
+        fs::rename(&old_snapshot, &snapshot)?;
+        Ok((up, new_stop + start(from)?))
+    };
+    let (ups, backs): (Vec<_>, Vec<_>) = (0..REPEATS).map(there_and_back).collect::<Result<_>>()?;
+    println!("plain restarts, until the data is loaded: {ups:.1?} up, {backs:.1?} back");
+    let (up, back) = (median(ups), median(backs));
     site.await_sync()?;
     let plan: serde_json::Value =
         serde_json::from_str(&site.segue(0, &format!("upgrade plan --to {to} --json"))?)?;
@@ -168,9 +173,14 @@ fn full_sync(site: &Site) -> Result<Duration> {
         site.await_links()?;
         Ok(began.elapsed())
     };
-    let mut times = (0..3).map(once).collect::<Result<Vec<_>>>()?;
+    let times = (0..REPEATS).map(once).collect::<Result<Vec<_>>>()?;
+    println!("full syncs: {times:.1?}");
+    Ok(median(times))
+}
+
+fn median(mut times: Vec<Duration>) -> Duration {
     times.sort();
-    Ok(times[1])
+    times[times.len() / 2]
 }
 
 fn observe(site: &Site, command: &str) -> Result<Observed> {
