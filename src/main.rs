@@ -74,6 +74,11 @@ fn dispatch(command: Command) -> Result<(), Failure> {
         Command::Upgrade(args) => wait(cli::upgrade::run(&args, env::var("USER").ok(), terminal())),
         Command::Intercept(args) => cli::intercept::run(&args, &known),
         Command::Convert(args) => wait(cli::convert::run(&args)),
+        Command::Prepare(args) => wait(cli::container::prepare(&args, &variable)),
+        Command::Inject(args) => cli::container::inject::run(&args),
+        Command::Ready(args) => wait(cli::container::ready(&args, &known, &variable)),
+        Command::HandOver(args) => wait(cli::container::hand_over(&args, &known, &variable)),
+        Command::SetUpPod(args) => cli::container::set_up_pod(&args, &own_program()?),
         Command::Verdicts(args) => verdicts(&args),
         Command::Protocol(args) => cli::protocol::run(&args),
         Command::Sample(args) => cli::sample::run(&args),
@@ -83,6 +88,11 @@ fn dispatch(command: Command) -> Result<(), Failure> {
         Command::Hook(args) => wait(cli::host::hook(&args, |name| env::var(name).ok())),
         Command::SendLater(args) => wait(cli::send_later::run(&args)),
     }
+}
+
+/// Returns an environment variable, unless it is empty.
+fn variable(name: &str) -> Option<String> {
+    env::var(name).ok().filter(|value| !value.is_empty())
 }
 
 fn terminal() -> Terminal {
@@ -106,9 +116,13 @@ fn verdicts(args: &VerdictsArgs) -> Result<(), Failure> {
 }
 
 fn run(args: RunArgs, known: &[KnownProtocol<'_>]) -> Result<(), Failure> {
-    let config_file = args.config.config;
+    let config_file = match args.lacks_config(variable("KUBERNETES_SERVICE_HOST").is_some())? {
+        true => args.pod.write_config(&variable)?,
+        false => args.config.config,
+    };
     let config = Config::load(&config_file, known)?;
     let set_log_level = log_to_stderr(&config.log);
+    args.pod.start_front(&config, &config_file)?;
     let family = registry::family(&config.node.protocol)
         .ok_or_else(|| Failure::failed("[node] protocol is not a protocol that this Segue knows"))?;
     let passed = inherit::from_service_manager(ListenFd::from_env()).map_err(|error| {

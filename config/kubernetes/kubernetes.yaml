@@ -1,15 +1,8 @@
-# Three pods with Redis, each with Segue as a sidecar. Change the release of the stores by their image: Kubernetes then replaces one
-# pod after the other, and the way back is the same.
+# Three Redis servers with Sentinel and volumes, for trying Segue without a chart. Nothing here refers to Segue: docs/kubernetes.md
+# shows how it is added. Clients query the Sentinels at redis:26379 for the master "main".
 #
-#   kubectl apply -f kubernetes.yaml
-#   kubectl set image statefulset/redis store=redis:8.0
-#
-# The store of each pod follows the address 127.0.0.1:7400 of its sidecar, which leads to the master, wherever that is, and
-# translates for a store that is older. Clients use the service `redis-master`. Before the master's pod stops, another store takes over;
-# that needs Redis 6.2 or newer. `image: segue` stands for an image with the program; Debian's is enough as a base.
-#
-# The data are lost with the pod and come back from the master. With volumes that stay, a store may find the files of a newer
-# release: let set-aside.sh move them away before it starts.
+#   kubectl set image statefulset/redis '*=redis:8.0'
+#   kubectl rollout undo statefulset/redis
 apiVersion: v1
 kind: Secret
 metadata:
@@ -20,85 +13,37 @@ stringData:
 apiVersion: v1
 kind: ConfigMap
 metadata:
-  name: segue
+  name: redis
 data:
-  redis-0.toml: |
-    [node]
-    id = "redis-0"
-    protocol = "redis"
-    store = "127.0.0.1:6379"
-    password_file = "/run/secrets/redis/password"
-    [[peer]]
-    id = "redis-1"
-    store = "redis-1.redis:6379"
-    password_file = "/run/secrets/redis/password"
-    [[peer]]
-    id = "redis-2"
-    store = "redis-2.redis:6379"
-    password_file = "/run/secrets/redis/password"
-    [[link]]
-    listen = "0.0.0.0:7400"
-    to = "master"
-    [metrics]
-    listen = "0.0.0.0:9464"
-    [state]
-    dir = "/var/lib/segue"
-  redis-1.toml: |
-    [node]
-    id = "redis-1"
-    protocol = "redis"
-    store = "127.0.0.1:6379"
-    password_file = "/run/secrets/redis/password"
-    [[peer]]
-    id = "redis-0"
-    store = "redis-0.redis:6379"
-    password_file = "/run/secrets/redis/password"
-    [[peer]]
-    id = "redis-2"
-    store = "redis-2.redis:6379"
-    password_file = "/run/secrets/redis/password"
-    [[link]]
-    listen = "0.0.0.0:7400"
-    to = "master"
-    [metrics]
-    listen = "0.0.0.0:9464"
-    [state]
-    dir = "/var/lib/segue"
-  redis-2.toml: |
-    [node]
-    id = "redis-2"
-    protocol = "redis"
-    store = "127.0.0.1:6379"
-    password_file = "/run/secrets/redis/password"
-    [[peer]]
-    id = "redis-0"
-    store = "redis-0.redis:6379"
-    password_file = "/run/secrets/redis/password"
-    [[peer]]
-    id = "redis-1"
-    store = "redis-1.redis:6379"
-    password_file = "/run/secrets/redis/password"
-    [[link]]
-    listen = "0.0.0.0:7400"
-    to = "master"
-    [metrics]
-    listen = "0.0.0.0:9464"
-    [state]
-    dir = "/var/lib/segue"
   start: |
-    # The first pod starts as the master, unless there is one.
-    export REDISCLI_AUTH="$PASSWORD"
-    if [ "$POD" != redis-0 ] || [ "$(redis-cli -h 127.0.0.1 -p 7400 ping)" = PONG ]; then
-        set -- --replicaof 127.0.0.1 7400
+    domain=redis.$NAMESPACE.svc.cluster.local
+    own=$(hostname).$domain
+    tls=
+
+    # Another pod's Sentinel knows the master. In a cold start, this pod's own file does.
+    master=
+    for pod in redis-0 redis-1 redis-2; do
+        [ "$pod.$domain" = "$own" ] || [ -n "$master" ] ||
+            master=$(timeout 2 redis-cli $tls -h "$pod.$domain" -p 26379 sentinel get-master-addr-by-name main | head -n 1)
+    done 2>/dev/null
+    [ -n "$master" ] || [ ! -e sentinel.conf ] || master=$(awk '$2 == "monitor" { print $4 }' sentinel.conf)
+    master=${master:-redis-0.$domain}
+
+    if [ "$1" = server ]; then
+        set -- --appendonly yes --requirepass "$REDIS_PASSWORD" --masterauth "$REDIS_PASSWORD" --replica-announce-ip "$own"
+        [ "$master" = "$own" ] || set -- "$@" --replicaof "$master" 6379
+        exec redis-server "$@"
     fi
-    exec redis-server --requirepass "$PASSWORD" --masterauth "$PASSWORD" "$@"
-  stop: |
-    # Moves the master's role away, without losing a write.
-    export REDISCLI_AUTH="$PASSWORD"
-    is_master() { [ "$(redis-cli role | head -n 1)" = master ]; }
-    if is_master && redis-cli failover; then
-        while is_master; do sleep 0.1; done
-    fi
+    cat >sentinel.conf <<END
+    sentinel myid $(hostname | sha1sum | cut -c 1-40)
+    sentinel resolve-hostnames yes
+    sentinel announce-hostnames yes
+    sentinel announce-ip $own
+    sentinel monitor main $master 6379 2
+    sentinel auth-pass main "$(printf %s "$REDIS_PASSWORD" | sed 's/["\\]/\\&/g')"
+    sentinel down-after-milliseconds main 10000
+    END
+    exec redis-server sentinel.conf --sentinel
 ---
 apiVersion: v1
 kind: Service
@@ -106,25 +51,12 @@ metadata:
   name: redis
 spec:
   clusterIP: None
-  # The stores find each other before they are ready.
+  # The servers find each other before they are ready.
   publishNotReadyAddresses: true
-  selector:
-    app: redis
+  selector: {app: redis}
   ports:
-    - name: store
-      port: 6379
----
-apiVersion: v1
-kind: Service
-metadata:
-  name: redis-master
-spec:
-  selector:
-    app: redis
-  ports:
-    - name: master
-      port: 6379
-      targetPort: 7400
+    - {name: redis, port: 6379}
+    - {name: sentinel, port: 26379}
 ---
 apiVersion: apps/v1
 kind: StatefulSet
@@ -134,80 +66,43 @@ spec:
   serviceName: redis
   replicas: 3
   selector:
-    matchLabels:
-      app: redis
+    matchLabels: {app: redis}
   template:
     metadata:
-      labels:
-        app: redis
-      annotations:
-        prometheus.io/scrape: "true"
-        prometheus.io/port: "9464"
+      labels: {app: redis}
     spec:
-      terminationGracePeriodSeconds: 60
-      initContainers:
-        # With this policy, an init container is a sidecar: it starts before the store and ends after it.
-        - name: segue
-          restartPolicy: Always
-          image: segue
-          command: [segue, run, --config, /etc/segue/$(POD).toml]
-          env:
-            - name: POD
-              valueFrom:
-                fieldRef:
-                  fieldPath: metadata.name
-            # Without these, glibc keeps the freed memory of large commands for later.
-            - name: MALLOC_MMAP_THRESHOLD_
-              value: "1048576"
-            - name: MALLOC_TRIM_THRESHOLD_
-              value: "4194304"
-          startupProbe:
-            httpGet:
-              path: /readyz
-              port: 9464
-            periodSeconds: 1
-          volumeMounts:
-            - name: config
-              mountPath: /etc/segue
-            - name: password
-              mountPath: /run/secrets/redis
-            - name: state
-              mountPath: /var/lib/segue
+      securityContext:
+        runAsUser: 999
+        runAsNonRoot: true
+        fsGroup: 999
+        seccompProfile: {type: RuntimeDefault}
       containers:
-        - name: store
-          image: redis:7.2
-          command: [sh, -eu, /etc/segue/start]
-          env:
-            - name: POD
-              valueFrom:
-                fieldRef:
-                  fieldPath: metadata.name
-            - name: PASSWORD
-              valueFrom:
-                secretKeyRef:
-                  name: redis
-                  key: password
-          lifecycle:
-            preStop:
-              exec:
-                command: [sh, -eu, /etc/segue/stop]
-          # The next pod is replaced once this store has the master's data.
-          readinessProbe:
-            exec:
-              command:
-                - sh
-                - -c
-                - REDISCLI_AUTH="$PASSWORD" redis-cli role | grep -Eqx 'master|connected'
-            periodSeconds: 2
-          volumeMounts:
-            - name: config
-              mountPath: /etc/segue
+        - name: redis
+          image: redis:7.0
+          command: [sh, -eu, /scripts/start, server]
+          workingDir: /data
+          ports: [{containerPort: 6379}]
+          readinessProbe: {tcpSocket: {port: 6379}, periodSeconds: 2}
+          env: &env
+            - {name: NAMESPACE, valueFrom: {fieldRef: {fieldPath: metadata.namespace}}}
+            - {name: REDIS_PASSWORD, valueFrom: {secretKeyRef: {name: redis, key: password}}}
+          securityContext: &security
+            allowPrivilegeEscalation: false
+            capabilities: {drop: [ALL]}
+          volumeMounts: &mounts
+            - {name: data, mountPath: /data}
+            - {name: scripts, mountPath: /scripts}
+        - name: sentinel
+          image: redis:7.0
+          command: [sh, -eu, /scripts/start, sentinel]
+          workingDir: /data
+          ports: [{containerPort: 26379}]
+          readinessProbe: {tcpSocket: {port: 26379}, periodSeconds: 2}
+          env: *env
+          securityContext: *security
+          volumeMounts: *mounts
       volumes:
-        - name: config
-          configMap:
-            name: segue
-        - name: password
-          secret:
-            secretName: redis
-        - name: state
-          emptyDir: {}
+        - {name: scripts, configMap: {name: redis}}
+  volumeClaimTemplates:
+    - metadata: {name: data}
+      spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}

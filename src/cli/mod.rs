@@ -14,6 +14,7 @@
 //! | [`intercept`] | `segue intercept`: rules that redirect connections to the sidecar |
 //! | [`rehearse`] | `segue rehearse`: shows what an older release would hold |
 //! | [`convert`] | `segue convert`: translates an RDB file or an AOF |
+//! | [`container`] | `segue prepare`, `inject`, `ready` and `hand-over`: servers in containers |
 //! | [`protocol`] | `segue protocol`: descriptions of protocols |
 //! | [`manual`] | `segue completions` and `segue man` |
 //! | [`verdicts`] | `segue verdicts`: the differences between releases |
@@ -38,6 +39,7 @@ mod terminal;
 
 pub mod audit;
 pub mod check;
+pub mod container;
 pub mod convert;
 pub mod host;
 pub mod init;
@@ -102,6 +104,8 @@ Examples:
   segue rehearse --to redis-6.0 --scratch …      show what redis-6.0 would hold of this node's data
   segue upgrade start --to redis-8.0 --watch     upgrade the whole cluster, node by node
   segue convert --to redis-6.0 dump.rdb old.rdb  make a snapshot readable for redis-6.0
+  segue prepare /data -- valkey-server           convert the data files if needed, then start the server
+  segue inject --image IMAGE                     make rollbacks safe in Kubernetes
   segue verdicts redis --to redis-6.0            list what redis-6.0 can receive from each release
 
 Exit codes: 0 done; 1 failed or refused; 2 wrong command line or config file. With --wait, segue upgrade has more.";
@@ -132,6 +136,14 @@ pub enum Command {
     Intercept(intercept::InterceptArgs),
     /// Rewrite an RDB file or an AOF so that an older release can load it.
     Convert(ConvertArgs),
+    /// Make a data directory fit the server that is about to start, then start it.
+    Prepare(container::PrepareArgs),
+    /// Print what adds Segue to the Redis and Valkey pods of a Kubernetes cluster.
+    Inject(container::inject::InjectArgs),
+    /// Fail while the server is a replica that is not in sync although its master answers.
+    Ready(container::ReadyArgs),
+    /// Move the master role to a replica without losing a write.
+    HandOver(container::HandOverArgs),
     /// Compare releases: what passes unchanged, what is rewritten, and what can be lost.
     Verdicts(VerdictsArgs),
     /// Check a description of a protocol, and show what it does.
@@ -151,6 +163,9 @@ pub enum Command {
     /// Carry out one step of an upgrade on this host. The sidecar runs this, directly or through segue-host.socket.
     #[command(hide = true)]
     Host(ConfigArgs),
+    /// Copy this binary into a pod's volume, and install the pod's rules.
+    #[command(hide = true)]
+    SetUpPod(container::SetUpPodArgs),
     /// Carry out one of the sample hooks.
     #[command(hide = true)]
     Hook(host::HookArgs),
@@ -201,6 +216,26 @@ pub struct RunArgs {
     /// Replace the running sidecar with the same [state] dir: take over its listening sockets, and let it exit.
     #[arg(long)]
     pub takeover: bool,
+    #[command(flatten)]
+    pub pod: container::server::PodArgs,
+}
+
+impl RunArgs {
+    /// Returns whether the config is to be derived from the flags and the environment.
+    ///
+    /// # Errors
+    /// There are both such flags and `--config`.
+    pub fn lacks_config(&self, is_in_pod: bool) -> Result<bool, Failure> {
+        let (has_flags, is_default) =
+            (self.pod != Default::default(), self.config.config == Path::new(SYSTEM_CONFIG));
+        if has_flags && !is_default {
+            return Err(segue_ops::Error::invalid(
+                "--config can't be combined with the options for a sidecar without one",
+            )
+            .into());
+        }
+        Ok(has_flags || is_in_pod && is_default && !self.config.config.exists())
+    }
 }
 
 #[derive(Clone, Debug, Args)]

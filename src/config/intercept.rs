@@ -14,6 +14,8 @@ pub use crate::legacy::intercept::*;
 
 /// Mark of every connection that the sidecar opens. The next number marks packets that are to be delivered to it.
 pub const MARK_DEFAULT: u32 = 0x6d;
+/// Group ID by which the rules of a pod recognize the sidecar.
+pub const POD_GROUP: u32 = 15002;
 pub const INBOUND_LISTEN_PORT_DEFAULT: u16 = 15001;
 pub const OUTBOUND_LISTEN_PORT_DEFAULT: u16 = 15002;
 
@@ -41,12 +43,18 @@ pub struct Intercept {
     pub exclude: Vec<Cidr>,
     pub ipv4: bool,
     pub ipv6: bool,
-    /// Packet mark, at least 1. The next number is used, too.
+    /// Packet mark. The next number is used, too. With 0, somebody else installs rules that exempt the sidecar, as in a pod.
     pub mark: u32,
     pub on_failure: FailMode,
 }
 
 impl Intercept {
+    /// Returns the mark of the sidecar's own connections, if it manages the rules.
+    #[must_use]
+    pub const fn own_mark(&self) -> Option<u32> {
+        if self.mark == 0 { None } else { Some(self.mark) }
+    }
+
     /// Returns the mark of packets that the kernel must deliver to the sidecar, whatever their destination is.
     #[must_use]
     pub const fn delivery_mark(&self) -> u32 {
@@ -213,7 +221,7 @@ pub(super) fn read(mut section: Section<'_>, problems: &mut Problems) -> RawInte
         ],
         // The largest number is excluded, because the one after it is used, too.
         mark: section
-            .integer("mark", "a packet mark", 1..=u64::from(u32::MAX) - 1, problems)
+            .integer("mark", "a packet mark", 0..=u64::from(u32::MAX) - 1, problems)
             .and_then(|mark| u32::try_from(mark).ok())
             .unwrap_or(MARK_DEFAULT),
         on_failure: section
@@ -259,7 +267,8 @@ pub(super) fn check(
     if raw.bus {
         inbound_bus_ports.extend(node.and_then(&bus_port));
         if !outbound_ports.is_empty() {
-            outbound_bus_ports = of_peers(&bus_port);
+            outbound_bus_ports =
+                if peers.is_empty() { inbound_bus_ports.clone() } else { of_peers(&bus_port) };
         }
         let clash = |ports: &[u16], bus_ports: &[u16]| ports.iter().any(|port| bus_ports.contains(port));
         if clash(&inbound_ports, &inbound_bus_ports) || clash(&outbound_ports, &outbound_bus_ports) {
@@ -288,7 +297,10 @@ pub(super) fn check(
         (None, Some(cgroup)) => Some(StoreProcess::Cgroup(cgroup.clone())),
         (None, None) => None,
     };
-    if store.is_none() && !outbound_ports.is_empty() {
+    if raw.mark == 0 && mode == Some(InterceptMode::Tproxy) {
+        wrong("mark", "tproxy needs a mark; choose one above 0");
+    }
+    if store.is_none() && !outbound_ports.is_empty() && raw.mark != 0 {
         wrong(
             "store_user",
             "missing; expected the user that the store runs as, or store_cgroup; set outbound_ports = [] if the \

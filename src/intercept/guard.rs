@@ -60,7 +60,7 @@ pub fn start_guarded(
     file: &Path,
     repairs: IntCounter,
 ) -> Result<Option<RunLock>, InterceptError> {
-    if config.intercept.is_none() {
+    if Plan::of(config).is_none() {
         return Ok(None);
     }
     let run_lock = RunLock::acquire(&config.state.dir)?;

@@ -6,6 +6,7 @@
 //! | `nft` | converts a plan to the ruleset for `nft` and the arguments for `ip` |
 //! | `cgroup` | finds out whether the store's cgroup exists |
 //! | [`apply`] | installs a plan with `nft` and `ip`, and removes it |
+//! | [`pod`] | the fixed rules of a pod |
 //! | [`guard`] | removes the rules when the sidecar is gone |
 //! | [`watch`] | puts rules back that somebody else has removed |
 //! | `standby` | a second table, which intercepts connections until then |
@@ -23,6 +24,7 @@ mod standby;
 pub mod apply;
 pub mod guard;
 pub mod plan;
+pub mod pod;
 pub mod verify;
 pub mod watch;
 

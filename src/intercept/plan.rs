@@ -64,10 +64,10 @@ pub enum Match {
 }
 
 impl Plan {
-    /// Returns the plan for a config, or `None` if it has no `[intercept]`.
+    /// Returns the plan for a config, or `None` if the sidecar manages no rules.
     #[must_use]
     pub fn of(config: &Config) -> Option<Self> {
-        let intercept = config.intercept.as_ref()?;
+        let intercept = config.intercept.as_ref().filter(|intercept| intercept.own_mark().is_some())?;
         let families: Vec<Family> = [(Family::Ipv4, intercept.ipv4), (Family::Ipv6, intercept.ipv6)]
             .into_iter()
             .filter_map(|(family, wanted)| wanted.then_some(family))

@@ -134,7 +134,7 @@ impl ListenerKind {
         let config = context.config();
         let directory = &*context.directory;
         let intercept = config.intercept.as_ref();
-        let mark = intercept.map(|intercept| intercept.mark);
+        let mark = intercept.and_then(Intercept::own_mark);
         match self {
             Self::Configured(link) => {
                 let link = &match &link.to {

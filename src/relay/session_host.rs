@@ -255,7 +255,13 @@ impl SessionHost {
                 [replica, (own, own_known)]
             }
             LinkTarget::Peer(peer) => {
-                let (own_known, known) = tokio::join!(directory.own_release(), directory.release(peer));
+                let known = async {
+                    match peer.parse() {
+                        Ok(unlisted) => directory.release_of_peer(unlisted).await,
+                        Err(_) => directory.release(peer).await,
+                    }
+                };
+                let (own_known, known) = tokio::join!(directory.own_release(), known);
                 [(own, own_known), (peer.clone(), known)]
             }
         }
@@ -291,7 +297,7 @@ impl SessionHost {
                 let announced = SocketAddr::new(ip, port);
                 let name: PeerName = announced.to_string().into();
                 let known = match is_accepted {
-                    true => directory.release_of_replica(announced).await,
+                    true => directory.release_of_peer(announced).await,
                     false => self.context.links.known_dialer(&name),
                 };
                 (name, known)

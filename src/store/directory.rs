@@ -5,7 +5,7 @@
 //! older one. A known one counts before the config, because an upgrade changes it while the config stays.
 
 use std::{
-    collections::{HashMap, HashSet},
+    collections::{HashMap, HashSet, VecDeque},
     net::{IpAddr, SocketAddr},
     path::PathBuf,
     sync::Arc,
@@ -28,6 +28,8 @@ mod hosts;
 
 /// Largest answer of a store that the config does not name, in bytes. The largest that is asked for is a value of 1 MiB.
 const UNNAMED_BYTES_MAX: u64 = 4 << 20;
+/// Number of unlisted peers for which it is remembered that they need a login. Others are probed again when they connect.
+const SHARED_LOGINS_MAX: usize = 1024;
 /// Time for which it counts whether a store keeps strangers out.
 const TRUST_AGE_MAX: Duration = Duration::from_secs(1);
 
@@ -105,6 +107,8 @@ pub struct NodeDirectory {
     /// What is known of the configured stores, for each address family of the dialers.
     trust: Mutex<HashMap<(PeerName, bool), Trust>>,
     hosts: Hosts,
+    /// Unlisted peers that need this node's login, most recent first.
+    shared_logins: Mutex<VecDeque<StoreAddress>>,
 }
 
 /// When a store was last asked whether it keeps strangers out, and its answer.
@@ -160,6 +164,7 @@ impl NodeDirectory {
             unreachable: RwLock::default(),
             trust: Mutex::default(),
             hosts: Hosts::default(),
+            shared_logins: Mutex::default(),
         }
     }
 
@@ -260,17 +265,34 @@ impl NodeDirectory {
             .map(|peer| peer.name.clone())
     }
 
-    /// Same as [`Self::release_at`] for a replica that this node's store has accepted, with this node's login if it needs one.
-    pub async fn release_of_replica(&self, address: SocketAddr) -> Option<ResolvedRelease> {
-        let own = self.nodes.load().own.as_ref().and_then(|own| own.credentials.clone());
+    /// Same as [`Self::release_at`] for a server that replicates from this node's, or that this node's has dialled. If it wants a
+    /// login, it gets this node's from now on.
+    pub async fn release_of_peer(&self, address: SocketAddr) -> Option<ResolvedRelease> {
         let (store, tls) = (address.into(), self.uses_tls(&address.to_string().into(), address.port()));
-        let mut login = None;
-        if let (Some(probe), Some(own)) = (&self.probe, &own)
-            && let Err(DriverError::NoLogin(_)) = probe.identify(&self.options(&store, None, tls).await).await
-        {
-            login = Some(own);
+        if let Some(probe) = self.probe.as_ref().filter(|_| self.own_login().is_some()) {
+            match probe.identify(&self.options(&store, None, tls).await).await {
+                Err(DriverError::NoLogin(_)) => self.share_login(&store),
+                Ok(_) => self.shared_logins.lock().retain(|known| *known != store),
+                Err(_) => {}
+            }
         }
-        self.ask_release(&store, login, tls).await.known(&*self.protocol)
+        self.release_at(address).await
+    }
+
+    /// Uses this node's login for a server that the config does not list.
+    pub fn share_login(&self, store: &StoreAddress) {
+        let mut known = self.shared_logins.lock();
+        known.retain(|known| known != store);
+        known.truncate(SHARED_LOGINS_MAX - 1);
+        known.push_front(store.clone());
+    }
+
+    fn own_login(&self) -> Option<Credentials> {
+        self.nodes.load().own.as_ref()?.credentials.clone()
+    }
+
+    fn shared_login(&self, store: &StoreAddress) -> Option<Credentials> {
+        self.own_login().filter(|_| self.shared_logins.lock().contains(store))
     }
 
     /// Asks this node's store for its release.
@@ -310,9 +332,13 @@ impl NodeDirectory {
     /// Asks a store that the config does not name for its release, at the address that it announced.
     pub async fn release_at(&self, address: SocketAddr) -> Option<ResolvedRelease> {
         let name = address.to_string().into();
-        self.ask_release(&address.into(), None, self.uses_tls(&name, address.port()))
-            .await
-            .known(&*self.protocol)
+        self.ask_release(
+            &address.into(),
+            self.shared_login(&address.into()).as_ref(),
+            self.uses_tls(&name, address.port()),
+        )
+        .await
+        .known(&*self.protocol)
     }
 
     /// Remembers the release of a configured node.
@@ -488,7 +514,10 @@ impl NodeDirectory {
             None => {
                 let tls = self.uses_tls(&store.to_string().into(), store.port());
                 let bytes_max = Some(UNNAMED_BYTES_MAX);
-                ConnectOptions { bytes_max, ..self.options(store, None, tls).await }
+                ConnectOptions {
+                    bytes_max,
+                    ..self.options(store, self.shared_login(store).as_ref(), tls).await
+                }
             }
         }
     }
@@ -542,7 +571,7 @@ impl Nodes {
         Self {
             own,
             peers: peers.collect(),
-            mark: intercept.map(|intercept| intercept.mark),
+            mark: intercept.and_then(segue_config::Intercept::own_mark),
             plain_ports: config.tls.as_ref().map(|_| plain_ports()),
             probe_timeout: config.limits.probe_timeout,
         }

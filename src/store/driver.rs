@@ -374,4 +374,9 @@ pub trait SwitchoverControl: Send + Sync {
     fn corrects_bus(&self) -> bool {
         false
     }
+
+    /// Returns whether only the replica's acknowledgements can show how far it is, because no sidecar here reports that.
+    fn relies_on_acknowledgements(&self) -> bool {
+        false
+    }
 }

@@ -10,20 +10,24 @@ use crate::cargo::cargo;
 
 /// Builds the optimized sidecar and returns its path.
 pub fn sidecar() -> Result<PathBuf> {
-    build(&["--release"])
+    build("build", &["--release"])
 }
 
 /// Builds the sidecar that the tests use and returns its path.
 pub fn test_sidecar() -> Result<PathBuf> {
     // Selecting an example enables the features of the tests, so nothing is compiled a second time.
-    build(&["--example", "demo"])
+    build("build", &["--example", "demo"])
 }
 
-fn build(options: &[&str]) -> Result<PathBuf> {
+/// Builds a sidecar that needs no libraries and returns its path. Only the binary itself is compiled differently.
+pub fn static_sidecar(options: &[&str]) -> Result<PathBuf> {
+    build("rustc", &[options, &["--", "-C", "target-feature=+crt-static"]].concat())
+}
+
+fn build(subcommand: &str, options: &[&str]) -> Result<PathBuf> {
     let output = cargo()
-        .args(["build", "--bin", "segue"])
+        .args([subcommand, "--bin", "segue", "--message-format=json-render-diagnostics"])
         .args(options)
-        .arg("--message-format=json-render-diagnostics")
         .stderr(Stdio::inherit())
         .output()
         .context("cannot run cargo")?;

@@ -133,7 +133,10 @@ impl Programs {
     }
 
     /// Calls `unpack` with a folder for downloads and one for the programs, unless it has succeeded before.
-    fn unpack_once(folder: &Path, unpack: impl FnOnce(&Path, &Path) -> Result<()>) -> Result<Self> {
+    pub(crate) fn unpack_once(
+        folder: &Path,
+        unpack: impl FnOnce(&Path, &Path) -> Result<()>,
+    ) -> Result<Self> {
         let (root, complete) = (folder.join("root"), folder.join(COMPLETE));
         if complete.is_file() {
             return Ok(Self { root });

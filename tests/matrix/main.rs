@@ -10,6 +10,7 @@ mod capabilities;
 mod chains;
 mod check;
 mod cluster;
+mod container;
 mod convert;
 mod crashes;
 mod demo;

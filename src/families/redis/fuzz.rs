@@ -2,12 +2,13 @@
 
 use super::{
     cluster::{View, unserved},
+    container::{ServerCommand, inject, writer},
     files::{join, split},
     info::Info,
     sentinels::Hello,
 };
 
-/// Reads a store's answer as each of those that are texts, and as a line of a config file.
+/// Reads a store's answer as each of those that are texts, and as a line of a config file, a command and a manifest.
 pub fn fuzz_answer(text: &str) {
     let info = Info::from(text.to_owned());
     drop((info.status(), info.replicas(), info.databases(), info.calls(), unserved(&info)));
@@ -16,6 +17,12 @@ pub fn fuzz_answer(text: &str) {
     {
         assert_eq!(split(&join(&words)), Some(words));
     }
+    let words: Vec<_> = text.split('\0').map(Into::into).collect();
+    // Only words that specify no file, so that nothing is read.
+    if !text.contains(['/', '.']) {
+        drop(ServerCommand::parse(&words, "/nowhere".as_ref()));
+    }
+    drop((writer::in_head(text.as_bytes()), inject::filter(text, "segue", false)));
     let view = View::parse(text);
     drop((view.myself(), view.masters()));
     if let Ok(hello) = text.parse::<Hello>() {

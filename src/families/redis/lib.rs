@@ -7,6 +7,7 @@ mod bounded;
 mod cluster;
 mod compare;
 mod connection;
+pub mod container;
 pub mod convert;
 mod describe;
 mod driver;

@@ -95,3 +95,14 @@ async fn a_peer_is_recognized_by_its_name_and_by_its_address() {
         assert_eq!(directory.as_configured(seen.parse().unwrap()).await.to_string(), configured);
     }
 }
+
+#[test]
+fn only_the_most_recent_unlisted_peers_keep_the_login() {
+    let directory = NodeDirectory::new(&config(TEXT), Arc::new(Redis), None, no_tls());
+    let peer = |number: usize| format!("db{number}:6379").parse::<StoreAddress>().unwrap();
+    (0..SHARED_LOGINS_MAX).for_each(|number| directory.share_login(&peer(number)));
+    assert!(directory.shared_logins.lock().contains(&peer(0)));
+    directory.share_login(&peer(SHARED_LOGINS_MAX));
+    let known = directory.shared_logins.lock();
+    assert_eq!((known.len(), known.back()), (SHARED_LOGINS_MAX, Some(&peer(1))));
+}

@@ -130,14 +130,19 @@ fn run(mut arguments: Arguments) -> Result<ExitCode> {
         doc_tests.arg("--").args(quick_names);
         runner.tally.watch(doc_tests)?;
     }
-    let idle = if *all { vec![(2, suites.paired), (1, suites.alone)] } else { Vec::new() };
+    let idle = if is_default_tier { Vec::new() } else { vec![(2, suites.paired), (1, suites.alone)] };
     let measuring: Vec<_> = idle.iter().flat_map(|(_, parts)| parts.clone()).collect();
     runner.test(&slow, &slow_names, &measuring, tier)?;
     for (threads, parts) in idle {
         let mut tests = runner.list(&slow, &slow_names)?;
         tests.retain(|test| parts.iter().any(|part| test.contains(part)));
         runner.threads = threads.to_string();
-        runner.test(if tests.is_empty() { &[] } else { &slow }, &tests, &[], "idle")?;
+        runner.test(
+            if tests.is_empty() { &[] } else { &slow },
+            &tests,
+            &[],
+            if *all { "idle" } else { tier },
+        )?;
     }
 
     let Tally { passed, failed, has_error, .. } = runner.tally;
@@ -162,6 +167,7 @@ fn fetch(all: bool) -> Result<Vec<(&'static str, String)>> {
     let mut needs = vec![
         ("netns", netns::prepare()),
         ("own::a_store_is_known_by_its_cgroup", netns::cgroups().map(drop)),
+        ("kubernetes::", netns::cgroups().map(drop)),
         ("kaitai", kaitai::fetch()),
         ("monitoring::", Programs::prometheus().map(drop)),
         ("page::a", installed("chromium").and(installed("chromedriver"))),

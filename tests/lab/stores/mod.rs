@@ -9,7 +9,7 @@
 
 mod apt;
 mod catalogue;
-mod conda;
+pub(crate) mod conda;
 mod fetch;
 mod layout;
 mod name;
@@ -26,8 +26,8 @@ pub use apt::Apt;
 pub use catalogue::{CATALOGUE, Entry, Source, all_names, newest};
 pub use layout::{Store, module_libraries};
 pub use name::{Family, StoreName, Version, Wanted};
-pub(crate) use step::run_retried;
 pub use step::{STEP_TIME_MAX, STEP_TRIES_MAX, remove_folder};
+pub(crate) use step::{run, run_retried};
 pub(crate) use wheel::{PIP_SUITE, Pip, Wheel};
 
 use crate::progress::Progress;

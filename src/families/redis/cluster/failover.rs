@@ -7,13 +7,14 @@
 
 use std::time::{Duration, Instant};
 
+use segue_config::StoreAddress;
 use segue_core::StreamPosition;
 use segue_store::driver::{ConnectOptions, DriverError, SwitchoverControl};
 
 use super::{
     super::{
         connection::{Connection, connect, not_yet},
-        info::Info,
+        info::{Info, ReplicaLine},
     },
     client, read_view,
 };
@@ -103,7 +104,9 @@ impl Pair<'_> {
 
     /// Returns whether a replica that counts differently can't find out by itself when it has everything, and the sidecar can.
     fn must_hold_writes(&self, own: &Info) -> Result<bool, DriverError> {
-        if self.control.corrects_bus() || self.control.secondary_position().is_none() {
+        let can_tell =
+            self.control.secondary_position().is_some() || self.control.relies_on_acknowledgements();
+        if self.control.corrects_bus() || !can_tell {
             return Ok(false);
         }
         if own.can_pause_writes_only() {
@@ -170,7 +173,9 @@ impl Pair<'_> {
                 let why = format!("it did not receive the latest writes within {RECEIPT_TIME_MAX:?}");
                 return Err(self.wait(&why));
             }
-            if has_everything(&replica, &own, position) {
+            if has_everything(&replica, &own, position)
+                || position.is_none() && has_acknowledged(&own, &self.replica_options.address)
+            {
                 return Ok(());
             }
             tokio::time::sleep(LOOK_PERIOD).await;
@@ -222,6 +227,17 @@ fn has_everything(replica: &Info, master: &Info, position: Option<StreamPosition
     position.is_some_and(|position| {
         master.offset() == Some(position.master) && replica.offset() >= Some(position.replica)
     })
+}
+
+/// Returns whether a replica has acknowledged all that its master has sent. If the master lists it under another address, all
+/// replicas must have.
+fn has_acknowledged(master: &Info, replica: &StoreAddress) -> bool {
+    let mut lines = master.replicas();
+    let is_at = |line: &ReplicaLine| line.ip == replica.host() && line.port == replica.port();
+    if lines.iter().any(is_at) {
+        lines.retain(is_at);
+    }
+    !lines.is_empty() && lines.iter().all(|line| line.online && Some(line.offset) >= master.offset())
 }
 
 #[cfg(test)]

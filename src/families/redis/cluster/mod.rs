@@ -32,6 +32,7 @@ use segue_store::{
 use tokio::time::timeout;
 
 use super::connection::{Connection, connect, not_yet};
+pub use failover::fail_over;
 use health::Answer;
 pub use view::{View, unserved};
 
@@ -163,6 +164,17 @@ impl RedisCluster {
         self.ids.lock().insert(store.clone(), id.clone());
         view.node(&id).map(|node| node.id.clone())
     }
+}
+
+/// Returns the addresses of a master's replicas.
+pub async fn own_replicas(master: &ConnectOptions) -> Vec<StoreAddress> {
+    let Ok(view) = read_view(master).await else { return Vec::new() };
+    let id = view.myself().map(|own| &own.id);
+    view.nodes
+        .iter()
+        .filter(|node| id.is_some() && node.follows.as_ref() == id)
+        .filter_map(|node| node.address.clone())
+        .collect()
 }
 
 async fn read_view(options: &ConnectOptions) -> Result<View, DriverError> {

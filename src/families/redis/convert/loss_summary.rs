@@ -7,6 +7,8 @@ use serde_json::{Value, json};
 
 /// Number of losses of each kind that are named.
 const NAMED_MAX: usize = 3;
+/// Number of losses of each kind that are listed for somebody who has to decide about them.
+const LISTED_MAX: usize = 20;
 
 /// Losses by kind, with the names of the first few. The number of kinds limits its size.
 #[derive(Debug, Default)]
@@ -24,7 +26,7 @@ impl LossSummary {
     pub(super) fn add(&mut self, loss: &Loss) {
         let kind = self.0.entry(loss.kind).or_insert(Kind { grade: loss.grade, count: 0, names: Vec::new() });
         kind.count = kind.count.saturating_add(1);
-        if kind.names.len() < NAMED_MAX {
+        if kind.names.len() < LISTED_MAX {
             let name = match loss.key_text() {
                 Some(key) => format!("\"{key}\" in database {}", loss.db),
                 None => loss.what.clone(),
@@ -35,11 +37,24 @@ impl LossSummary {
         }
     }
 
+    /// Describes each kind of lost data, with its keys.
+    pub fn of_data(&self) -> impl Iterator<Item = String> {
+        let data = self.0.iter().filter(|(_, kind)| kind.grade == Grade::Data);
+        data.map(|(name, kind)| format!("{} × {name}: {}", kind.count, kind.list(LISTED_MAX)))
+    }
+
     pub fn to_json(&self) -> Value {
         let kinds = self.0.iter().map(|(kind, Kind { grade, count, names })| {
-            json!({ "kind": kind, "grade": grade.label(), "count": count, "names": names })
+            json!({ "kind": kind, "grade": grade.label(), "count": count, "names": names[..names.len().min(NAMED_MAX)] })
         });
         kinds.collect()
+    }
+}
+
+impl Kind {
+    fn list(&self, count_max: usize) -> String {
+        let names = &self.names[..self.names.len().min(count_max)];
+        names.join(", ") + if self.count > names.len() as u64 { ", …" } else { "" }
     }
 }
 
@@ -49,9 +64,8 @@ impl fmt::Display for LossSummary {
             return writeln!(f, "nothing was left out");
         }
         writeln!(f, "left out:")?;
-        for (name, Kind { grade, count, names }) in &self.0 {
-            let more = if *count > names.len() as u64 { ", …" } else { "" };
-            writeln!(f, "  {count} × {name} ({}): {}{more}", grade.label(), names.join(", "))?;
+        for (name, kind) in &self.0 {
+            writeln!(f, "  {} × {name} ({}): {}", kind.count, kind.grade.label(), kind.list(NAMED_MAX))?;
         }
         Ok(())
     }
@@ -64,6 +78,15 @@ mod tests {
     fn loss(kind: &'static str, key: Option<&str>) -> Loss {
         let key = key.map(|key| key.as_bytes().to_vec());
         Loss { kind, grade: Grade::Data, what: "a field".to_owned(), key, db: 1 }
+    }
+
+    #[test]
+    fn lost_keys_are_listed_up_to_their_limit() {
+        let mut summary = LossSummary::default();
+        summary.add(&Loss { grade: Grade::Bookkeeping, ..loss("aux", None) });
+        (0..=LISTED_MAX).for_each(|key| summary.add(&loss("array", Some(&key.to_string()))));
+        let listed: Vec<_> = summary.of_data().collect();
+        assert!(matches!(&*listed, [only] if only.ends_with("\"19\" in database 1, …")), "{listed:?}");
     }
 
     #[test]

@@ -193,7 +193,12 @@ impl Sink {
 }
 
 /// Gives a file the permissions of another, and its owner if this process is allowed to.
-fn copy_permissions(file: &File, model: &Metadata, path: &Path, progress: &Progress) -> Result<(), Error> {
+pub(crate) fn copy_permissions(
+    file: &File,
+    model: &Metadata,
+    path: &Path,
+    progress: &Progress,
+) -> Result<(), Error> {
     let current = file.metadata().map_err(Error::failed)?;
     let same_owner = (current.uid(), current.gid()) == (model.uid(), model.gid());
     if !same_owner && fchown(file, Some(model.uid()), Some(model.gid())).is_err() {

@@ -47,8 +47,8 @@ pub struct Report {
     /// Bytes behind the end of an RDB file, which were left out.
     pub ignored_bytes: u64,
     pub highest_database: u64,
-    /// A part differs from its original.
-    changed: bool,
+    /// True if a part differs from its original.
+    pub changed: bool,
     /// True if OUT is an exact copy of IN.
     pub copied: bool,
 }

@@ -30,8 +30,8 @@ const REPORT_BYTES: u64 = 8 << 20;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DataFiles {
     pub snapshot: PathBuf,
-    append_file: PathBuf,
-    append_dir: PathBuf,
+    pub append_file: PathBuf,
+    pub append_dir: PathBuf,
     pub nodes: PathBuf,
     /// True if the server starts from its append-only files.
     pub appends: bool,
@@ -60,6 +60,38 @@ impl DataFiles {
         }
     }
 
+    /// Returns the names in `settings`, which may be incomplete. Where they have none and the default is missing, the newest file of
+    /// that kind counts.
+    #[must_use]
+    pub fn found_in(dir: &Path, settings: &Settings) -> Self {
+        let entries = |dir: &Path| fs::read_dir(dir).into_iter().flatten().flatten();
+        let newest = |dir: &Path, extension: &str| {
+            let is_wanted = |name: &str| name.ends_with(extension) && !name.starts_with("temp-");
+            let files = entries(dir).filter(|file| is_wanted(&file.file_name().to_string_lossy()));
+            files
+                .max_by_key(|file| file.metadata().and_then(|it| it.modified()).ok())
+                .map(|file| PathBuf::from(file.file_name()))
+        };
+        let mut files = Self::of(settings);
+        if !settings.contains_key("dbfilename") && !dir.join(&files.snapshot).exists() {
+            files.snapshot = newest(dir, ".rdb").unwrap_or(files.snapshot);
+        }
+        if !settings.contains_key("appenddirname") && !dir.join(&files.append_dir).exists() {
+            let is_log = |entry: &fs::DirEntry| {
+                !entry.file_name().to_string_lossy().starts_with('.')
+                    && newest(&entry.path(), ".manifest").is_some()
+            };
+            files.append_dir =
+                entries(dir).find(is_log).map_or(files.append_dir, |entry| entry.file_name().into());
+        }
+        if !settings.contains_key("appendfilename") && files.append_only(dir).is_empty() {
+            let of_manifest =
+                newest(&dir.join(&files.append_dir), ".manifest").map(|name| name.with_extension(""));
+            files.append_file = of_manifest.or_else(|| newest(dir, ".aof")).unwrap_or(files.append_file);
+        }
+        files
+    }
+
     /// Returns the name of the snapshot that is kept from before the upgrade. Several servers may share a directory.
     #[must_use]
     pub fn backup(&self) -> PathBuf {
@@ -84,7 +116,9 @@ impl DataFiles {
         all
     }
 
-    fn append_only(&self, dir: &Path) -> Vec<PathBuf> {
+    /// Returns the append-only files that exist, in either layout.
+    #[must_use]
+    pub fn append_only(&self, dir: &Path) -> Vec<PathBuf> {
         let start = format!("{}.", self.append_file.to_string_lossy());
         let parts = fs::read_dir(dir.join(&self.append_dir))
             .into_iter()

@@ -39,7 +39,7 @@ use segue_store::{driver::ConnectOptions, upkeep::Settings};
 use serde::{Deserialize, Serialize};
 
 use crate::files::{DataFiles, Fitted, LineEdit, fit_nodes};
-use builds::Build;
+pub(crate) use builds::Build;
 use carry::Changes;
 pub(crate) use server::log_tail;
 use server::{Running, Server};

@@ -42,7 +42,7 @@ impl SentinelWatch {
     }
 
     /// Listens while `task` runs, because a command such as `segue check` has no other task that does.
-    async fn listen_during<T>(&self, task: impl Future<Output = T>, options: &ConnectOptions) -> T {
+    pub async fn listen_during<T>(&self, task: impl Future<Output = T>, options: &ConnectOptions) -> T {
         let listen = async {
             // Without the right to listen, `task` hears nobody and says so.
             drop(self.listen(options).await);

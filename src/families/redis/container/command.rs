@@ -1,0 +1,223 @@
+//! Reads a server's settings from the command and the environment of its container.
+
+use std::{
+    ffi::OsString,
+    os::unix::ffi::OsStrExt,
+    path::{Path, PathBuf},
+};
+
+use segue_config::{Secret, StoreAddress};
+use segue_ops::Error;
+use segue_redis::releases::settings::portable_name;
+use segue_store::upkeep::Settings;
+
+use crate::files::{ConfigFiles, Word, path_of};
+
+/// Names of the server's binary. The forks come first, because their images also have a link named after Redis.
+pub(super) const PROGRAMS: [&str; 3] = ["valkey-server", "redict-server", "redis-server"];
+const PORT_DEFAULT: u16 = 6379;
+/// Variables that hold the password, in the order in which they are tried. Each may name a file instead, with `_FILE`.
+const PASSWORDS: [&str; 4] = ["REDIS_PASSWORD", "VALKEY_PASSWORD", "AUTH", "REDISCLI_AUTH"];
+
+/// Function that returns an environment variable, unless it is empty.
+pub type Environment<'a> = &'a dyn Fn(&str) -> Option<String>;
+
+/// The parts of a command that concern the server. A start script hides them all.
+#[derive(Debug, Default)]
+pub struct ServerCommand {
+    pub(super) program: Option<PathBuf>,
+    pub(super) config: Option<ConfigFiles>,
+    /// The last value of each option, in the config files or on the command line.
+    pub(super) settings: Settings,
+}
+
+/// The address, login and TLS files by which the sidecar reaches its server.
+#[derive(Debug, PartialEq, Eq)]
+pub struct Access {
+    pub address: StoreAddress,
+    pub password: Option<Secret>,
+    pub sentinel_password: Option<Secret>,
+    /// The keys of a `[tls]` table, if the port uses TLS.
+    pub tls: Option<[(&'static str, String); 4]>,
+}
+
+impl ServerCommand {
+    /// Parses the server's own command, one that an entrypoint script precedes, or just the arguments for such a script. Config
+    /// files that can't be read are skipped, because the server reports them.
+    #[must_use]
+    pub fn parse(command: &[OsString], cwd: &Path) -> Self {
+        let words: Vec<&[u8]> = command.iter().map(|word| word.as_bytes()).collect();
+        let is_program = |word: &&[u8]| PROGRAMS.iter().any(|name| path_of(word).ends_with(name));
+        let is_argument = |word: &&[u8]| word.starts_with(b"--") || word.ends_with(b".conf");
+        let program = words.iter().position(is_program);
+        let first = program.map(|at| at + 1).or_else(|| words.iter().position(is_argument));
+        let mut arguments = words[first.unwrap_or(words.len())..].iter().peekable();
+
+        let mut parsed = Self { program: program.map(|at| path_of(words[at]).to_owned()), ..Self::default() };
+        if let Some(file) = arguments.next_if(|word| !word.starts_with(b"--")) {
+            parsed.config = parsed.include(file, cwd);
+        }
+        while let Some(option) = arguments.next() {
+            // Compose files often have an option and its value in one word.
+            let mut words: Vec<Word> = option.splitn(2, |byte| *byte == b' ').map(Word::from).collect();
+            words.extend(
+                std::iter::from_fn(|| arguments.next_if(|word| !word.starts_with(b"--")))
+                    .map(|it| it.to_vec()),
+            );
+            let name = portable_name(String::from_utf8_lossy(&words.remove(0)).trim_start_matches('-'));
+            match &*name {
+                "include" => drop(parsed.include(&words.concat(), cwd)),
+                _ => drop(parsed.settings.insert(name, words.join(&b' '))),
+            }
+        }
+        parsed
+    }
+
+    fn include(&mut self, file: &[u8], cwd: &Path) -> Option<ConfigFiles> {
+        let files = ConfigFiles::read(path_of(file), cwd).ok()?;
+        self.settings
+            .extend(files.directives().map(|line| (line.name.clone(), line.arguments().join(&b' '))));
+        Some(files)
+    }
+
+    pub(super) fn text(&self, name: &str) -> Option<String> {
+        self.settings
+            .get(name)
+            .filter(|value| !value.is_empty())
+            .map(|it| String::from_utf8_lossy(it).into_owned())
+    }
+
+    /// Returns how to reach the server. `address` and `password_file` override the command, which overrides the environment.
+    ///
+    /// # Errors
+    /// A password file can't be read, or a file for TLS is unknown.
+    pub fn access(
+        &self,
+        address: Option<StoreAddress>,
+        password_file: Option<&Path>,
+        environment: Environment<'_>,
+    ) -> Result<Access, Error> {
+        let variable =
+            |name: &str| ["REDIS", "VALKEY"].iter().find_map(|it| environment(&format!("{it}_{name}")));
+        let setting = |option: &str, name: &str| self.text(option).or_else(|| variable(name));
+        // Kubernetes sets REDIS_PORT to a URL if a service is called redis.
+        let port = |text: Option<String>| text?.parse::<u16>().ok().filter(|port| *port != 0);
+        let plain_port = port(setting("port", "PORT")).unwrap_or(PORT_DEFAULT);
+        let tls_port = port(self.text("tls-port")).or_else(|| {
+            let is_enabled =
+                variable("TLS_ENABLED").is_some_and(|value| ["yes", "true", "1"].contains(&&*value));
+            is_enabled.then(|| port(variable("TLS_PORT")).unwrap_or(PORT_DEFAULT))
+        });
+        let replicates_plainly = self.text("tls-port").is_some()
+            && self.text("port").is_none_or(|port| port != "0")
+            && self.text("tls-replication").is_none_or(|value| !value.eq_ignore_ascii_case("yes"));
+        let own_port = tls_port.filter(|_| !replicates_plainly).unwrap_or(plain_port);
+        let address =
+            address.unwrap_or_else(|| std::net::SocketAddr::from(([127, 0, 0, 1], own_port)).into());
+
+        let file = |option: &str, name: &str| {
+            let unknown = || {
+                Error::invalid(format_args!(
+                    "the server uses TLS, but its {option} is unknown: set REDIS_{name}"
+                ))
+            };
+            setting(option, name).ok_or_else(unknown)
+        };
+        let tls = || {
+            Ok::<_, Error>([
+                ("certificate_file", file("tls-cert-file", "TLS_CERT_FILE")?),
+                ("key_file", file("tls-key-file", "TLS_KEY_FILE")?),
+                ("ca_file", file("tls-ca-cert-file", "TLS_CA_FILE")?),
+                (
+                    "auth_clients",
+                    setting("tls-auth-clients", "TLS_AUTH_CLIENTS")
+                        .map_or("yes".into(), |it| it.to_lowercase()),
+                ),
+            ])
+        };
+        let password = match password_file {
+            Some(file) => Some(read_secret(file)?),
+            None => secret(&["SEGUE_PASSWORD"], environment)?,
+        };
+        let password = match password.or_else(|| self.text("requirepass").map(Secret::new)) {
+            None => secret(&PASSWORDS, environment)?,
+            password => password,
+        };
+        Ok(Access {
+            tls: (tls_port == Some(address.port())).then(tls).transpose()?,
+            sentinel_password: secret(&["SEGUE_SENTINEL_PASSWORD", "SENTINELAUTH"], environment)?
+                .or_else(|| password.clone()),
+            address,
+            password,
+        })
+    }
+}
+
+/// Returns the value of the first of these variables that is set, or the content of the file that its `_FILE` form specifies.
+fn secret(names: &[&str], environment: Environment<'_>) -> Result<Option<Secret>, Error> {
+    let read = |name: &&str| match environment(&format!("{name}_FILE")) {
+        Some(file) => Some(read_secret(file.as_ref())),
+        None => environment(name).map(|text| Ok(Secret::new(text))),
+    };
+    names.iter().find_map(read).transpose()
+}
+
+fn read_secret(file: &Path) -> Result<Secret, Error> {
+    Secret::from_file(file)
+        .map_err(|why| Error::invalid(format_args!("cannot read the password in {}: {why}", file.display())))
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    fn parse(words: &[&str], cwd: &Path) -> ServerCommand {
+        ServerCommand::parse(&words.iter().map(OsString::from).collect::<Vec<_>>(), cwd)
+    }
+
+    fn access(words: &[&str], variables: &[(&str, &str)]) -> Result<Access, Error> {
+        let environment = |name: &str| variables.iter().find(|it| it.0 == name).map(|it| it.1.to_owned());
+        parse(words, "/".as_ref()).access(None, None, &environment)
+    }
+
+    #[test]
+    fn the_command_line_overrides_the_config_file_behind_any_entrypoint() {
+        let dir = tempfile::tempdir().unwrap();
+        std::fs::write(dir.path().join("a.conf"), "DBFILENAME 'my data.rdb'\r\nport 1\r\n").unwrap();
+        for start in
+            [&["/usr/bin/valkey-server"][..], &["tini", "--", "redis-server"], &["entrypoint.sh"], &[]]
+        {
+            let command =
+                parse(&[start, &["a.conf", "--port", "2", "--appendonly yes"]].concat(), dir.path());
+            let values = ["dbfilename", "port", "appendonly"].map(|name| command.text(name).unwrap());
+            assert_eq!(values, ["my data.rdb", "2", "yes"], "{start:?}");
+        }
+        assert!(parse(&["sh", "-c", "exec redis-server --port 2"], dir.path()).settings.is_empty());
+    }
+
+    #[test]
+    fn the_variables_of_the_charts_supply_what_a_start_script_hides() {
+        let plain = access(&["start.sh"], &[("REDIS_PORT", "tcp://10.0.0.1:7000"), ("AUTH", "a")]).unwrap();
+        assert_eq!((plain.address.port(), plain.tls), (6379, None));
+        assert_eq!(plain.password.unwrap().reveal(), "a");
+        let own = access(&["--requirepass", "b"], &[("AUTH", "a")]).unwrap();
+        assert_eq!(own.sentinel_password.unwrap().reveal(), "b");
+
+        let mut tls =
+            vec![("VALKEY_TLS_ENABLED", "yes"), ("VALKEY_TLS_CERT_FILE", "c"), ("VALKEY_TLS_KEY_FILE", "k")];
+        assert!(access(&[], &tls).unwrap_err().to_string().ends_with("set REDIS_TLS_CA_FILE"));
+        tls.push(("VALKEY_TLS_CA_FILE", "a"));
+        assert_eq!(access(&[], &tls).unwrap().tls.unwrap().map(|it| it.1), ["c", "k", "a", "yes"]);
+        assert_eq!(access(&["--tls-port", "7000"], &tls).unwrap().tls, None, "replicas use the plain port");
+    }
+
+    proptest! {
+        #[test]
+        fn an_option_keeps_its_value_whatever_precedes_it(before in prop::collection::vec("(--)?[a-z -]{0,6}", 0..5), value in "[a-z]\\PC{0,9}") {
+            let words: Vec<&str> = ["redis-server"].into_iter().chain(before.iter().map(|it| &**it)).chain(["--requirepass", &value]).collect();
+            prop_assert_eq!(parse(&words, "/nowhere".as_ref()).text("requirepass"), Some(value.clone()));
+        }
+    }
+}

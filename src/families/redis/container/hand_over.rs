@@ -1,0 +1,287 @@
+//! `segue hand-over`: moves the master role away from a server, without a mesh.
+//!
+//! The commands and their order are those of an upgrade's switchover. There is no agreed state, so there is no commit point:
+//! `docs/switchover.md` lists what that means.
+
+use std::time::Duration;
+
+use async_trait::async_trait;
+use parking_lot::Mutex;
+use segue_base::boot_time;
+use segue_config::{Credentials, StoreAddress};
+use segue_ops::{Error, Event, Progress};
+use segue_store::{
+    cause::StepError,
+    control::Store,
+    directory::DriverOptions,
+    driver::{ConnectOptions, Switchover, SwitchoverControl},
+    switchover::{Fencing, parking_address},
+};
+use tokio::time::Instant;
+
+use super::ready::read;
+use crate::{RedisDriver, cluster, connection::same_address, info::Info};
+
+/// Time for which an observation of the Sentinels justifies a command.
+const LEASE: Duration = Duration::from_secs(2);
+/// Longest pause of writes in one attempt.
+const PAUSE_TIME_MAX: Duration = Duration::from_secs(3);
+const RETRY_PAUSE: Duration = Duration::from_millis(500);
+
+/// Options of `segue hand-over`; its help describes them.
+pub struct Options {
+    pub to: Option<StoreAddress>,
+    pub time_max: Duration,
+    pub sentinel_login: Option<Credentials>,
+}
+
+pub enum Outcome {
+    Moved {
+        to: StoreAddress,
+        pause: Duration,
+    },
+    /// There was nothing to do, for this reason.
+    Skipped(&'static str),
+}
+
+/// Hands the master role to a replica that is in sync, and redirects the other replicas and the Sentinels.
+///
+/// # Errors
+/// The role has not moved in time, or clients don't reach the new master yet.
+pub async fn run(driver: DriverOptions, options: &Options, progress: &Progress) -> Result<Outcome, Error> {
+    let driver = RedisDriver::new(driver);
+    driver.sentinels.set_login(options.sentinel_login.as_ref());
+    let own = driver.directory.own_options().await.map_err(Error::failed)?;
+    let info = read(&own).await.map_err(|error| Error::failed(format_args!("{}: {error}", own.address)))?;
+    let is_interrupted =
+        info.follows() == Some(parking_address()) || options.to.is_some() && info.follows() == options.to;
+    if !info.is_master() && !is_interrupted {
+        return Ok(Outcome::Skipped("the server is not a master"));
+    }
+    let hand_over = HandOver { driver: &driver, own: &own, options, progress, state: Mutex::default() };
+    driver.sentinels.listen_during(hand_over.run(&info), &own).await
+}
+
+struct HandOver<'a> {
+    driver: &'a RedisDriver,
+    own: &'a ConnectOptions,
+    options: &'a Options,
+    progress: &'a Progress,
+    state: Mutex<State>,
+}
+
+#[derive(Default)]
+struct State {
+    successor: Option<StoreAddress>,
+    /// The start of the lease, as the host's uptime.
+    observed_at: Option<Duration>,
+    longest_pause: Duration,
+    has_paused: bool,
+}
+
+impl HandOver<'_> {
+    async fn run(&self, info: &Info) -> Result<Outcome, Error> {
+        let until = Instant::now() + self.options.time_max;
+        if self.options.to.is_none() && !info.is_of_cluster() && !self.has_sentinels().await? {
+            return Ok(Outcome::Skipped(
+                "no Sentinel would direct clients to a new master; to move the role anyway, use --to",
+            ));
+        }
+        let mut replicas = self.replicas(info).await;
+        if self.options.to.is_none() && info.is_master() && info.replicas().is_empty() {
+            return Ok(Outcome::Skipped("the master has no replica"));
+        }
+        let mut reported = String::new();
+        loop {
+            let error = match self.attempt(info, &mut replicas).await {
+                Ok(to) => return Ok(Outcome::Moved { to, pause: self.state.lock().longest_pause }),
+                Err(error) => error,
+            };
+            let why = error.to_string();
+            if matches!(error, StepError::Failed(_)) || Instant::now() + RETRY_PAUSE >= until {
+                return Err(Error::failed(why));
+            }
+            if why != reported {
+                (self.progress)(Event::Step(format!("waiting: {why}")));
+            }
+            reported = why;
+            tokio::time::sleep(RETRY_PAUSE).await;
+        }
+    }
+
+    async fn has_sentinels(&self) -> Result<bool, Error> {
+        let mut server = crate::connection::connect(self.own).await.map_err(Error::failed)?;
+        self.driver.sentinels.await_hellos(&mut server, self.own).await.map_err(Error::failed)?;
+        Ok(!self.driver.sentinels.groups().is_empty())
+    }
+
+    async fn attempt(
+        &self,
+        before: &Info,
+        replicas: &mut Vec<(StoreAddress, Info)>,
+    ) -> Result<StoreAddress, StepError> {
+        let Self { driver, own, .. } = self;
+        // A retry keeps its target once writes were paused for it, because it may have been promoted.
+        if !self.state.lock().has_paused {
+            let info = read(own).await.map_err(crate::connection::not_yet(own))?;
+            if info.is_master() {
+                *replicas = self.replicas(&info).await;
+            } else if info.follows() == Some(parking_address()) {
+                driver.promote().await?;
+                return Err(StepError::not_yet("an interrupted hand-over was undone"));
+            }
+            self.state.lock().successor = self.options.to.clone().or_else(|| successor(replicas));
+        }
+        let to = self.state.lock().successor.clone();
+        let to = to.ok_or_else(|| StepError::not_yet("no replica that may become master is in sync"))?;
+        driver.directory.share_login(&to);
+        if before.is_of_cluster() {
+            cluster::fail_over([own, &self.options_of(&to)], self).await?;
+            return Ok(to);
+        }
+        let switchover = Switchover { to: to.clone(), dial: to.clone(), pause_time_max: PAUSE_TIME_MAX };
+        let (moved, ()) = {
+            let is_over = Mutex::new(false);
+            let moving = async {
+                let moved = driver.switch_over(&switchover, self).await;
+                *is_over.lock() = true;
+                moved
+            };
+            tokio::join!(moving, self.redirect_replicas(replicas, &to, &is_over))
+        };
+        moved?.notes.into_iter().for_each(|note| (self.progress)(Event::Warning(note)));
+        Ok(to)
+    }
+
+    /// Points the other replicas at the successor as soon as it is master. Sentinel would take minutes, and `min-replicas-to-write`
+    /// may be waiting for them.
+    async fn redirect_replicas(
+        &self,
+        replicas: &[(StoreAddress, Info)],
+        to: &StoreAddress,
+        is_over: &Mutex<bool>,
+    ) {
+        loop {
+            let is_last = *is_over.lock();
+            if self.state.lock().has_paused
+                && read(&self.options_of(to)).await.is_ok_and(|info| info.is_master())
+            {
+                break;
+            } else if is_last {
+                return;
+            }
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+        for (address, _) in replicas {
+            if same_address(address, to).await || !self.may_act().await {
+                continue;
+            }
+            self.driver.directory.share_login(address);
+            if let Err(error) = async { self.driver.open(Some(address)).await?.follow(to).await }.await {
+                (self.progress)(Event::Warning(format!(
+                    "a replica still replicates from the old master: {error}"
+                )));
+            }
+        }
+    }
+
+    /// Returns the replicas that answer.
+    async fn replicas(&self, master: &Info) -> Vec<(StoreAddress, Info)> {
+        let addresses = match master.is_of_cluster() {
+            true => cluster::own_replicas(self.own).await,
+            false => master
+                .replicas()
+                .iter()
+                .filter_map(|it| StoreAddress::from_parts(&it.ip, &it.port.to_string()))
+                .collect(),
+        };
+        let query = async |address: StoreAddress| {
+            let info = read(&self.options_of(&address)).await.ok()?;
+            (!info.is_master()).then_some((address, info))
+        };
+        futures_util::future::join_all(addresses.into_iter().map(query)).await.into_iter().flatten().collect()
+    }
+
+    fn options_of(&self, address: &StoreAddress) -> ConnectOptions {
+        ConnectOptions { address: address.clone(), ..self.own.clone() }
+    }
+}
+
+/// Chooses by priority, as Sentinel does, and then the replica that started last. In a rollout, that one has been replaced already,
+/// so the role moves only once.
+fn successor(replicas: &[(StoreAddress, Info)]) -> Option<StoreAddress> {
+    let eligible =
+        replicas.iter().filter(|(_, info)| info.status().is_some_and(|it| it.link_up && !it.is_reserve));
+    let best =
+        eligible.min_by_key(|(_, info)| (info.number("slave_priority"), info.number("uptime_in_seconds")));
+    best.map(|(address, _)| address.clone())
+}
+
+#[async_trait]
+impl SwitchoverControl for HandOver<'_> {
+    async fn still_wanted(&self) -> bool {
+        self.may_act().await
+    }
+
+    /// Renews the lease unless the Sentinels are failing over, or have chosen a third server.
+    async fn may_act(&self) -> bool {
+        let is_fresh = |at: Duration| boot_time::now().saturating_sub(at) < LEASE;
+        let (observed_at, successor) = {
+            let state = self.state.lock();
+            (state.observed_at, state.successor.clone())
+        };
+        if observed_at.is_some_and(is_fresh) {
+            return true;
+        }
+        let now = boot_time::now();
+        let is_undisputed = match (self.driver.verdict(LEASE / 4).await, successor) {
+            (None, _) => true,
+            (Some(verdict), _) if verdict.is_busy => false,
+            (Some(verdict), Some(successor)) => {
+                let own_run = read(self.own).await.ok().and_then(|info| info.status()?.run_id);
+                let is_own = verdict.is_own || verdict.run_id.is_some() && verdict.run_id == own_run;
+                match &verdict.master {
+                    Some(master) if !is_own => same_address(master, &successor).await,
+                    _ => is_own,
+                }
+            }
+            (Some(_), None) => false,
+        };
+        self.state.lock().observed_at = is_undisputed.then_some(now);
+        is_undisputed && is_fresh(now)
+    }
+
+    fn writes_paused(&self, time: Duration) {
+        let mut state = self.state.lock();
+        (state.longest_pause, state.has_paused) = (state.longest_pause.max(time), true);
+    }
+
+    fn relies_on_acknowledgements(&self) -> bool {
+        true
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_successor_is_the_newest_replica_of_the_best_priority_that_is_in_sync() {
+        let replica = |port: u16, link: &str, priority: u32, uptime: u32| {
+            let text = format!(
+                "redis_version:7.0.15\nrole:slave\nmaster_replid:a\nslave_repl_offset:1\nmaster_link_status:{link}\n\
+                 slave_priority:{priority}\nuptime_in_seconds:{uptime}\n"
+            );
+            (format!("db:{port}").parse().unwrap(), Info::from(text))
+        };
+        let all = [
+            replica(1, "down", 9, 1),
+            replica(2, "up", 0, 1),
+            replica(3, "up", 99, 1),
+            replica(4, "up", 9, 8),
+            replica(5, "up", 9, 5),
+        ];
+        assert_eq!(successor(&all).map(|it| it.port()), Some(5));
+        assert_eq!(successor(&all[..2]), None);
+    }
+}

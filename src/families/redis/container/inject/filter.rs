@@ -1,0 +1,207 @@
+//! Applies the patch to a stream of manifests. Documents without a server pass through byte for byte.
+
+use segue_ops::Error;
+use serde_json::Value;
+
+use super::{
+    Add, BINARY, NAME, Term,
+    input::{Pod, items},
+    patch,
+};
+
+/// Returns the manifests with Segue in each pod of a server, and the number of those. An earlier injection is replaced.
+///
+/// # Errors
+/// A document is not YAML.
+pub fn filter(manifests: &str, image: &str, is_front: bool) -> Result<(String, usize), Error> {
+    let (patch, mut output, mut count) = (patch(image), String::new(), 0);
+    for (line, document) in documents(manifests.trim_start_matches('\u{feff}')) {
+        let invalid =
+            |error| Error::invalid(format_args!("the document at line {line} is not valid YAML: {error}"));
+        // Kubernetes reads YAML 1.1, in which file modes such as 0755 are octal.
+        let mut options = serde_saphyr::Options::default();
+        options.legacy_octal_numbers = true;
+        let original: Value = serde_saphyr::from_str_with_options(document, options).map_err(invalid)?;
+        let mut changed = original.clone();
+        count += inject(&mut changed, &patch, is_front);
+        if changed == original {
+            output += document;
+        } else {
+            output +=
+                &format!("{}{}", if document.starts_with("---") { "---\n" } else { "" }, to_yaml(&changed)?);
+        }
+    }
+    Ok((output, count))
+}
+
+pub(super) fn to_yaml(value: &Value) -> Result<String, Error> {
+    serde_saphyr::to_string(value).map_err(Error::failed)
+}
+
+/// Splits a stream before each `---`, and returns each document with the number of its first line.
+fn documents(stream: &str) -> Vec<(usize, &str)> {
+    let (mut starts, mut offset) = (vec![(1, 0)], 0);
+    for (index, line) in stream.split_inclusive('\n').enumerate() {
+        let is_marker =
+            line.strip_prefix("---").is_some_and(|rest| rest.chars().next().is_none_or(char::is_whitespace));
+        starts.extend((is_marker && offset > 0).then_some((index + 1, offset)));
+        offset += line.len();
+    }
+    let ends = starts.iter().skip(1).map(|(_, start)| *start).chain([stream.len()]);
+    starts.iter().zip(ends).map(|((line, start), end)| (*line, &stream[*start..end])).collect()
+}
+
+fn inject(resource: &mut Value, patch: &[Add], is_front: bool) -> usize {
+    let path = match resource["kind"].as_str().unwrap_or_default() {
+        "Pod" => "",
+        "StatefulSet" | "Deployment" | "DaemonSet" | "ReplicaSet" => "/spec/template",
+        _ => {
+            let listed = resource.get_mut("items").and_then(Value::as_array_mut).into_iter().flatten();
+            return listed.map(|item| inject(item, patch, is_front)).sum();
+        }
+    };
+    let Some(target) = resource.pointer_mut(path) else { return 0 };
+    remove_injection(target);
+    let original = target.clone();
+    let Some(pod) = Pod::of(&original, is_front) else { return 0 };
+    for Add { path, value, .. } in
+        patch.iter().filter(|add| add.condition.is_none_or(|it| pod.value(it) == true))
+    {
+        let path = format!("/spec{}", path.value(&pod).as_str().unwrap_or_default());
+        let (parent, key) = path.rsplit_once('/').unwrap_or_default();
+        match (target.pointer_mut(parent), key.parse()) {
+            (Some(Value::Array(list)), Ok(index)) if index <= list.len() => {
+                list.insert(index, value.value(&pod))
+            }
+            (Some(Value::Object(fields)), _) => drop(fields.insert(key.to_owned(), value.value(&pod))),
+            _ => {}
+        }
+    }
+    1
+}
+
+fn remove_injection(pod: &mut Value) {
+    let remove = |owner: &mut Value, field: &str| {
+        let is_own =
+            |name: &str| name == NAME || ["segue-init", "segue-prepare", "segue-state"].contains(&name);
+        if let Some(Value::Array(list)) = owner.get_mut(field) {
+            list.retain(|item| !item["name"].as_str().is_some_and(is_own));
+        }
+    };
+    let is_injected = items(&pod["spec"]["initContainers"]).iter().any(|it| it["name"] == "segue-init");
+    let Some(spec) = pod.get_mut("spec").filter(|_| is_injected) else { return };
+    remove(spec, "initContainers");
+    remove(spec, "volumes");
+    for container in spec.get_mut("containers").and_then(Value::as_array_mut).into_iter().flatten() {
+        remove(container, "volumeMounts");
+        let hook = items(&container["lifecycle"]["preStop"]["exec"]["command"]).to_vec();
+        if hook.first().is_some_and(|program| program == BINARY) {
+            let own: Vec<_> = hook.into_iter().skip_while(|word| word != "--").skip(1).collect();
+            if own.is_empty() {
+                container["lifecycle"].as_object_mut().map(|hooks| hooks.remove("preStop"));
+            } else {
+                container["lifecycle"]["preStop"]["exec"]["command"] = own.into();
+            }
+        }
+    }
+}
+
+impl Term {
+    fn value(&self, pod: &Pod<'_>) -> Value {
+        match self {
+            Self::Literal(value) => value.clone(),
+            Self::Input(input) => pod.value(*input),
+            Self::List(items) => items.iter().map(|item| item.value(pod)).collect(),
+            Self::Object(fields) => fields
+                .iter()
+                .map(|(key, term)| (*key, term.value(pod)))
+                .filter(|it| !it.1.is_null())
+                .collect(),
+            Self::Join(parts) => {
+                let parts: Vec<_> = parts.iter().map(|part| part.value(pod)).collect();
+                let text = parts.iter().map(Value::as_str).collect::<Option<String>>();
+                text.map_or_else(|| parts.iter().flat_map(items).cloned().collect(), Value::from)
+            }
+            Self::If(input, choices) => choices[usize::from(pod.value(*input) != true)].value(pod),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+    use serde_json::json;
+
+    use super::*;
+
+    const SERVICE: &str = "# comment\r\nkind: Service\r\nspec: {ports: [{port: 6379}]}\r\n";
+    const SET: &str = "---
+kind: StatefulSet
+spec:
+  template:
+    metadata: {annotations: {on: 'yes', mode: '0755'}}
+    spec:
+      volumes: [{name: scripts, configMap: {defaultMode: 0755}}]
+      containers:
+        - {name: proxy, image: example.org/redis/haproxy, ports: [{containerPort: 6379}]}
+        - name: server
+          image: example.org/valkey:8
+          ports: [{containerPort: 6379}]
+          volumeMounts: [{name: scripts, mountPath: /scripts}, {name: claim, mountPath: /srv/db}]
+          lifecycle: {preStop: {exec: {command: [sh, -c, 'exit 0']}}}
+";
+
+    fn injected(manifests: &str) -> String {
+        filter(manifests, "segue:1", false).unwrap().0
+    }
+
+    fn spec(manifest: &str) -> Value {
+        serde_saphyr::from_str::<Value>(&injected(manifest)).unwrap()["spec"]["template"]["spec"].take()
+    }
+
+    #[test]
+    fn the_server_keeps_its_hook_and_its_values_keep_their_meaning() {
+        let spec = spec(SET);
+        assert_eq!(spec["volumes"][0]["configMap"]["defaultMode"], 0o755);
+        assert!(spec["containers"][0]["lifecycle"].is_null());
+        let hook = items(&spec["containers"][1]["lifecycle"]["preStop"]["exec"]["command"]);
+        assert!(hook[1] == "hand-over" && hook.ends_with(items(&json!(["--", "sh", "-c", "exit 0"]))));
+        assert_eq!(spec["initContainers"][1]["command"][2], "/srv/db");
+        let output = injected(SET);
+        assert!(output.contains("\"on\": \"yes\"") && output.contains("mode: \"0755\""), "{output}");
+    }
+
+    #[test]
+    fn a_second_run_changes_only_what_has_changed() {
+        let once = injected(&[SERVICE, SET, "---\n", SERVICE].concat());
+        assert!(once.starts_with(SERVICE) && once.ends_with(SERVICE));
+        assert_eq!(injected(&once), once);
+        let (start, end) = once.split_once("valkey:8").unwrap();
+        assert_eq!(injected(&[start, "valkey:9", end].concat()), once.replace("valkey:8", "valkey:9"));
+    }
+
+    #[test]
+    fn annotations_and_operators_turn_parts_off() {
+        let with = |metadata: &str| spec(&SET.replace("{annotations: {on: 'yes', mode: '0755'}}", metadata));
+        assert!(with("{annotations: {segue/inject: 'false'}}")["initContainers"].is_null());
+        let operated = with(
+            "{labels: {app.kubernetes.io/managed-by: redis-operator}, annotations: {segue/mode: front}}",
+        );
+        assert_eq!(operated["containers"][1]["lifecycle"]["preStop"]["exec"]["command"][0], "sh");
+        assert!(!operated.to_string().contains("NET_ADMIN"));
+    }
+
+    #[test]
+    fn invalid_yaml_is_reported_with_its_place() {
+        let error = filter(&[SERVICE, "---\na: [\n"].concat(), "segue:1", false).unwrap_err().to_string();
+        assert!(error.starts_with("the document at line 4 "), "{error}");
+    }
+
+    proptest! {
+        #[test]
+        fn any_text_in_a_pod_survives(text in "(\\PC|[\n\t ]|---|0[0-9]+|yes|null|~){0,12}") {
+            let manifest = SET.replace("name: server", &format!("name: server\n          args: [{}]", json!(text)));
+            prop_assert_eq!(&spec(&manifest)["containers"][1]["args"][0], &json!(text));
+        }
+    }
+}

@@ -1,0 +1,152 @@
+//! `segue inject`: adds Segue to the pods of servers.
+//!
+//! The change is described once, as a JSON patch with [`Input`]s from the pod. [`policy`] renders that in CEL for the API
+//! server, and [`filter`] applies it to manifests.
+
+mod filter;
+mod input;
+mod policy;
+
+pub use filter::filter;
+pub use policy::policy;
+use serde_json::{Value, json};
+
+use input::Input;
+
+/// Directory in the pod with the binary and the sidecar's state. Segue's containers and volumes have names that start alike.
+const HOME: &str = "/segue";
+const NAME: &str = "segue";
+const BINARY: &str = "/segue/segue";
+const STATE: &str = "/segue/state";
+const CONFIG: &str = "/segue/state/segue.toml";
+
+/// A JSON value that may depend on the pod.
+#[derive(Clone)]
+enum Term {
+    Literal(Value),
+    Input(Input),
+    List(Vec<Term>),
+    Object(Vec<(&'static str, Term)>),
+    /// Lists or strings, concatenated.
+    Join(Vec<Term>),
+    /// The first term if the input is true, and otherwise the second.
+    If(Input, Box<[Term; 2]>),
+}
+
+impl From<Input> for Term {
+    fn from(input: Input) -> Self {
+        Self::Input(input)
+    }
+}
+
+impl From<Value> for Term {
+    fn from(value: Value) -> Self {
+        Self::Literal(value)
+    }
+}
+
+impl From<&str> for Term {
+    fn from(text: &str) -> Self {
+        Self::Literal(text.into())
+    }
+}
+
+macro_rules! list {
+    ($($item:expr),* $(,)?) => { Term::List(vec![$($item.into()),*]) };
+}
+macro_rules! join {
+    ($($part:expr),* $(,)?) => { Term::Join(vec![$($part.into()),*]) };
+}
+macro_rules! object {
+    ($($key:literal: $value:expr),* $(,)?) => { Term::Object(vec![$(($key, $value.into())),*]) };
+}
+
+fn choose(input: Input, then: impl Into<Term>, otherwise: impl Into<Term>) -> Term {
+    Term::If(input, Box::new([then.into(), otherwise.into()]))
+}
+
+/// An `add` operation of a JSON patch, with a path below the pod's `spec`.
+struct Add {
+    condition: Option<Input>,
+    path: Term,
+    value: Term,
+}
+
+/// Returns the changes to a pod. Segue's containers follow the pod's own init containers, which may write the server's config.
+/// All but the first run the server's image, and have its user, volumes and environment.
+fn patch(image: &str) -> Vec<Add> {
+    use Input::*;
+    let mounts = json!([{ "name": NAME, "mountPath": HOME }, { "name": "segue-state", "mountPath": STATE }]);
+    let from_pod = |name: &str, path: &str| json!({ "name": name, "valueFrom": { "fieldRef": { "apiVersion": "v1", "fieldPath": path } } });
+    let variables = json!([
+        from_pod("SEGUE_POD", "metadata.name"),
+        from_pod("SEGUE_POD_IP", "status.podIP"),
+        from_pod("SEGUE_LOSS", "metadata.annotations['segue/loss']"),
+    ]);
+    let like_server = |own: Term| {
+        let shared = object! {
+            "image": Image, "imagePullPolicy": PullPolicy, "workingDir": WorkingDir, "securityContext": Security,
+            "env": join![Env, variables.clone()], "envFrom": EnvFrom, "volumeMounts": join![Mounts, mounts.clone()],
+            "terminationMessagePolicy": "FallbackToLogsOnError",
+        };
+        match (own, shared) {
+            (Term::Object(own), Term::Object(shared)) => Term::Object([own, shared].concat()),
+            (own, _) => own,
+        }
+    };
+    let security = |user: u32, capabilities: &[&str]| {
+        json!({
+            "runAsUser": user, "runAsNonRoot": user != 0, "allowPrivilegeEscalation": false, "readOnlyRootFilesystem": true,
+            "capabilities": { "drop": ["ALL"], "add": capabilities }, "seccompProfile": { "type": "RuntimeDefault" },
+        })
+    };
+    let init = object! {
+        "name": "segue-init", "image": image, "resources": Resources, "volumeMounts": list![mounts[0].clone()],
+        "command": join![list!["segue", "set-up-pod", HOME], choose(IsFront, list![], list!["--intercept", Port])],
+        "securityContext": choose(IsFront, security(65534, &[]), security(0, &["NET_ADMIN"])),
+        "terminationMessagePolicy": "FallbackToLogsOnError",
+    };
+    let prepare = like_server(object! {
+        "name": "segue-prepare", "resources": Resources,
+        "command": join![list![BINARY, "prepare", DataDir, "--only", "--"], Command],
+    });
+    let ready = [BINARY, "ready", "--config", CONFIG, "--reason-file", "/dev/termination-log"];
+    let sidecar = like_server(object! {
+        "name": NAME, "restartPolicy": "Always",
+        "command": join![
+            list![BINARY, "run", "--state-dir", STATE, "--store", join!["127.0.0.1:", Port]],
+            choose(IsFront, list!["--front", "$(SEGUE_POD_IP)"], list![]),
+            list!["--"],
+            Command,
+        ],
+        "ports": json!([{ "name": "segue-metrics", "containerPort": 9464 }]),
+        "resources": object! { "requests": json!({ "cpu": "10m", "memory": "32Mi" }), "limits": Limits },
+        "readinessProbe": json!({ "exec": { "command": ready }, "periodSeconds": 3, "timeoutSeconds": 15 }),
+    });
+    let hand_over =
+        join![list![BINARY, "hand-over", "--config", CONFIG, "--log", "/proc/1/fd/1", "--"], PreStop];
+    // The password is in the state directory.
+    let volumes = json!([{ "name": NAME, "emptyDir": {} }, { "name": "segue-state", "emptyDir": { "medium": "Memory" } }]);
+
+    let add = |condition, path: Term, value: Term| Add { condition, path, value };
+    let next = |rest: &str| join!["/initContainers/", InitCount, rest];
+    let server = |rest: &str| join!["/containers/", Index, rest];
+    vec![
+        add(None, "/volumes".into(), join![Volumes, volumes]),
+        add(None, "/initContainers".into(), join![InitContainers, list![sidecar]]),
+        add(
+            Some(Intercepts),
+            next("/securityContext/runAsGroup"),
+            json!(segue_config::intercept::POD_GROUP).into(),
+        ),
+        add(Some(HasData), next(""), prepare),
+        add(None, next(""), init),
+        add(None, server("/volumeMounts"), join![Mounts, mounts]),
+        add(Some(HandsOver), server("/lifecycle"), Lifecycle.into()),
+        add(
+            Some(HandsOver),
+            server("/lifecycle/preStop"),
+            object! { "exec": object! { "command": hand_over } },
+        ),
+    ]
+}

@@ -1,0 +1,86 @@
+//! Renders the patch as a MutatingAdmissionPolicy.
+
+use segue_ops::Error;
+use serde_json::{Value, json};
+
+use super::{Add, NAME, Term, filter::to_yaml, input, patch};
+
+/// Returns the policy and its binding to the namespaces with the label `segue=enabled`.
+///
+/// # Errors
+/// They can't be written as YAML.
+pub fn policy(image: &str, is_front: bool, api_version: &str) -> Result<String, Error> {
+    let operations: Vec<_> = patch(image).iter().map(Add::cel).collect();
+    let variables = input::cel_variables(is_front)
+        .map(|(name, expression)| json!({ "name": name, "expression": expression }));
+    let resource = |kind: &str, spec: Value| {
+        let version = format!("admissionregistration.k8s.io/{api_version}");
+        to_yaml(&json!({ "apiVersion": version, "kind": kind, "metadata": { "name": NAME }, "spec": spec }))
+    };
+    let pods =
+        json!({ "apiGroups": [""], "apiVersions": ["v1"], "operations": ["CREATE"], "resources": ["pods"] });
+    let policy = json!({
+        "matchConstraints": { "resourceRules": [pods] },
+        "matchConditions": [
+            { "name": "has-a-server", "expression": input::cel_is_wanted() },
+            { "name": "lacks-segue", "expression": format!("!object.spec.?volumes.orValue([]).exists(v, v.name == '{NAME}')") },
+        ],
+        // A pod that starts without Segue may lose its data.
+        "failurePolicy": "Fail",
+        "reinvocationPolicy": "Never",
+        "variables": variables,
+        "mutations": [{ "patchType": "JSONPatch", "jsonPatch": { "expression": operations.join(" +\n") } }],
+    });
+    let binding = json!({ "policyName": NAME, "matchResources": { "namespaceSelector": { "matchLabels": { NAME: "enabled" } } } });
+    Ok([resource("MutatingAdmissionPolicy", policy)?, resource("MutatingAdmissionPolicyBinding", binding)?]
+        .join("---\n"))
+}
+
+impl Add {
+    fn cel(&self) -> String {
+        let operation = format!(
+            "[JSONPatch{{op: 'add', path: '/spec' + {}, value: {}}}]",
+            self.path.cel(),
+            self.value.cel()
+        );
+        match self.condition {
+            Some(condition) => format!("(({}) ? {operation} : [])", condition.cel()),
+            None => operation,
+        }
+    }
+}
+
+impl Term {
+    fn cel(&self) -> String {
+        match self {
+            Self::Literal(value) => literal(value),
+            Self::Input(input) => input.cel(),
+            Self::List(items) => list(items.iter().map(Self::cel)),
+            Self::Object(fields) => map(fields.iter().map(|(key, value)| (*key, value.cel()))),
+            Self::Join(parts) => format!("({})", parts.iter().map(Self::cel).collect::<Vec<_>>().join(" + ")),
+            Self::If(input, choices) => {
+                format!("(({}) ? {} : {})", input.cel(), choices[0].cel(), choices[1].cel())
+            }
+        }
+    }
+}
+
+fn literal(value: &Value) -> String {
+    match value {
+        Value::Array(items) => list(items.iter().map(literal)),
+        Value::Object(fields) => map(fields.iter().map(|(key, value)| (&**key, literal(value)))),
+        scalar => scalar.to_string(),
+    }
+}
+
+/// Writes a list. The API server accepts only literals whose elements have one type, so each is made dynamic.
+fn list(items: impl Iterator<Item = String>) -> String {
+    format!("[{}]", items.map(|item| format!("dyn({item})")).collect::<Vec<_>>().join(", "))
+}
+
+fn map<'a>(fields: impl Iterator<Item = (&'a str, String)>) -> String {
+    format!(
+        "{{{}}}",
+        fields.map(|(key, value)| format!("'{key}': dyn({value})")).collect::<Vec<_>>().join(", ")
+    )
+}

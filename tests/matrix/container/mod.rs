@@ -1,0 +1,64 @@
+//! The commands for containers, with real servers but without Kubernetes.
+
+mod prepare;
+
+use std::process::Command;
+
+use anyhow::{Context, Result, ensure};
+use segue_lab::{
+    child::wait_for,
+    command,
+    server::{Options, SYNC_TIME_MAX, Server},
+    stores::Store,
+};
+
+fn start(release: &str) -> Result<Server> {
+    Server::start(&Store::want(release)?, Options::new().arguments(&["--repl-diskless-sync-delay", "0"]))
+}
+
+/// Runs a command for a server, and returns whether it succeeded, with its output.
+fn segue(command: &str, server: &Server, more: &[&str]) -> Result<(bool, String)> {
+    let output = Command::new(env!("CARGO_BIN_EXE_segue"))
+        .args([command, "--store", &server.address()])
+        .args(more)
+        .output()?;
+    Ok((output.status.success(), String::from_utf8([output.stderr, output.stdout].concat())?))
+}
+
+#[test]
+fn a_replica_is_ready_once_it_is_in_sync_or_nobody_can_supply_it() -> Result<()> {
+    let (mut master, equal, older) = (start("redis-8.0")?, start("redis-8.0")?, start("redis-7.0")?);
+    [&equal, &older].iter().try_for_each(|replica| replica.replicate_from(master.port()))?;
+    equal.await_link_up()?;
+    ensure!(segue("ready", &master, &[])?.0 && segue("ready", &equal, &[])?.0);
+    let (is_ready, reason) = segue("ready", &older, &[])?;
+    ensure!(
+        !is_ready && (reason.contains("is not in sync with its master") || reason.contains("loading")),
+        "{reason}"
+    );
+    master.stop()?;
+    wait_for(SYNC_TIME_MAX, || Ok(segue("ready", &older, &[])?.0.then_some(())))?
+        .context("a cold start would hang")
+}
+
+#[test]
+fn the_role_moves_by_hand_and_the_other_replica_goes_with_it() -> Result<()> {
+    let [master, successor, other] = [start("redis-7.0")?, start("redis-7.0")?, start("redis-7.0")?];
+    for replica in [&successor, &other] {
+        replica.replicate_from(master.port()).and_then(|()| replica.await_link_up())?;
+    }
+    command!("SET", "key", 1).exec(&mut master.client()?)?;
+    let (is_done, output) = segue("hand-over", &master, &["--", "echo", "own hook"])?;
+    ensure!(is_done && output.contains("no Sentinel") && output.ends_with("own hook\n"), "{output}");
+    ensure!(master.info("replication")?.get("role") == Some("master"));
+
+    for _repeated in 0..2 {
+        let (is_done, output) = segue("hand-over", &master, &["--to", &successor.address()])?;
+        ensure!(is_done && output.contains("is master"), "{output}");
+    }
+    ensure!(command!("INCR", "key").query::<u64>(&mut successor.client()?)? == 2);
+    for replica in [&master, &other] {
+        ensure!(replica.info("replication")?.number("master_port")? == u64::from(successor.port()));
+    }
+    Ok(())
+}

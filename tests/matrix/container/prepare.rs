@@ -1,0 +1,208 @@
+//! `segue prepare` on the files of real servers.
+
+use std::{
+    collections::BTreeMap,
+    fs,
+    path::{Path, PathBuf},
+    process::{Command, Stdio},
+    time::Duration,
+};
+
+use anyhow::{Context, Result, ensure};
+use redis::Connection;
+use segue_lab::{
+    child::{ChildProcess, wait_for},
+    client, command, port,
+    server::START_TIME_MAX,
+    stores::Store,
+};
+use tempfile::TempDir;
+
+const APPENDS: [&str; 4] = ["--appendonly", "yes", "--save", ""];
+
+/// A volume, on which containers run one after the other.
+struct Volume(TempDir);
+
+impl Volume {
+    fn new() -> Result<Self> {
+        Ok(Self(tempfile::tempdir()?))
+    }
+
+    fn segue(&self) -> Command {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_segue"));
+        command.arg("prepare").arg(self.0.path()).current_dir(self.0.path()).stdout(Stdio::null());
+        command
+    }
+
+    /// Prepares as an init container does, and returns whether that succeeded, with the messages.
+    fn prepare(&self, release: &str, flags: &[&str]) -> Result<(bool, String)> {
+        let output = self.segue().arg("--program").arg(Store::want(release)?.server).args(flags).output()?;
+        Ok((output.status.success(), String::from_utf8(output.stderr)?))
+    }
+
+    /// Runs a server, behind Segue or not, until `work` is done.
+    fn run<T>(
+        &self,
+        release: &str,
+        has_segue: bool,
+        options: &[&str],
+        work: impl FnOnce(&mut Connection) -> redis::RedisResult<T>,
+    ) -> Result<T> {
+        let (server, port) = (Store::want(release)?.server, port::free()?);
+        let mut command = if has_segue { self.segue() } else { Command::new(&server) };
+        command.args(has_segue.then_some([Path::new("--"), &server]).into_iter().flatten());
+        command.args(["--bind", "127.0.0.1", "--port", &port.to_string()]).args(options);
+        let mut process = ChildProcess::spawn(command.current_dir(self.0.path()).stdout(Stdio::null()))?;
+        let connect = || {
+            ensure!(process.exited()?.is_none(), "{release} has exited");
+            Ok(client::connect(port)
+                .ok()
+                .and_then(|mut it| command!("DBSIZE").exec(&mut it).is_ok().then_some(it)))
+        };
+        let result = work(&mut wait_for(START_TIME_MAX, connect)?.context("no answer")?)?;
+        process.terminate()?;
+        Ok(result)
+    }
+
+    /// Adds a member to a set, and returns the size of the set.
+    fn add(&self, release: &str, has_segue: bool, options: &[&str]) -> Result<u64> {
+        self.run(release, has_segue, options, |server| {
+            command!("SADD", "members", format!("m{}", fastrand::u64(..))).exec(server)?;
+            command!("SCARD", "members").query(server)
+        })
+    }
+
+    fn files(&self) -> BTreeMap<PathBuf, Vec<u8>> {
+        fn read(path: PathBuf) -> Vec<(PathBuf, Vec<u8>)> {
+            match fs::read_dir(&path) {
+                Ok(entries) => entries.flatten().flat_map(|entry| read(entry.path())).collect(),
+                Err(_) => vec![(path.clone(), fs::read(path).unwrap_or_default())],
+            }
+        }
+        read(self.0.path().to_owned()).into_iter().collect()
+    }
+}
+
+#[test]
+fn a_volume_follows_its_container_through_any_sequence_of_releases() -> Result<()> {
+    let names = [
+        "--dbfilename",
+        "my data.rdb",
+        "--appendfilename",
+        "log.aof",
+        "--appendonly",
+        "yes",
+        "--save",
+        "60",
+        "1",
+    ];
+    for options in [&["--save", "60", "1"][..], &APPENDS, &names] {
+        let volume = Volume::new()?;
+        volume.add("redis-8.0", false, options)?;
+        let releases = [
+            "valkey-8.1",
+            "valkey-9.1",
+            "redis-7.4",
+            "redis-7.0",
+            "redis-6.2",
+            "redis-6.2",
+            "redis-8.0",
+            "redis-6.0",
+        ];
+        for (release, expected) in releases.into_iter().zip(2..) {
+            ensure!(volume.add(release, true, options)? == expected, "{release} with {options:?}");
+        }
+    }
+    Ok(())
+}
+
+#[test]
+fn files_are_found_without_settings_and_converted_once() -> Result<()> {
+    let (volume, options) =
+        (Volume::new()?, ["--dbfilename", "a.rdb", "--appenddirname", "logs", "--appendonly", "yes"]);
+    volume.add("redis-8.0", false, &options)?;
+    let before = volume.files();
+    ensure!(volume.prepare("redis-8.0", &[])? == (true, String::new()));
+    let (is_done, messages) = volume.prepare("redis-7.0", &[])?;
+    ensure!(is_done && messages.contains("a.rdb") && messages.contains("logs"), "{messages}");
+    for (path, content) in before {
+        let kept = volume.0.path().join("segue-originals-1").join(path.strip_prefix(volume.0.path())?);
+        ensure!(fs::read(kept)? == content);
+    }
+    ensure!(volume.prepare("redis-7.0", &[])? == (true, String::new()));
+    ensure!(volume.add("redis-7.0", false, &options)? == 2);
+    ensure!(volume.prepare("redis-7.0", &[])? == (true, String::new()));
+    Ok(())
+}
+
+#[test]
+fn a_loss_is_refused_until_it_is_accepted_even_behind_an_older_base() -> Result<()> {
+    let volume = Volume::new()?;
+    volume.add("redis-7.0", false, &APPENDS)?;
+    volume.run("redis-8.0", false, &APPENDS, |server| {
+        ["one", "two"]
+            .into_iter()
+            .try_for_each(|key| command!("HSETEX", key, "EX", 9999, "FIELDS", 1, "f", "v").exec(server))
+    })?;
+    let before = volume.files();
+    let (is_done, messages) = volume.prepare("redis-7.0", &[])?;
+    ensure!(
+        !is_done && ["\"one\"", "\"two\"", "SEGUE_LOSS=degrade"].iter().all(|it| messages.contains(it)),
+        "{messages}"
+    );
+    ensure!(volume.files() == before);
+    ensure!(volume.prepare("redis-7.0", &["--loss", "degrade"])?.0);
+    ensure!(
+        volume.run("redis-7.0", true, &APPENDS, |server| command!("HGET", "two", "f")
+            .query::<String>(server))?
+            == "v"
+    );
+    Ok(())
+}
+
+#[test]
+fn a_server_never_starts_empty() -> Result<()> {
+    let volume = Volume::new()?;
+    volume.add("redis-8.0", false, &[])?;
+    let (snapshot, before) = (volume.0.path().join("dump.rdb"), volume.files());
+    fs::write(&snapshot, &before[&snapshot][..100])?;
+    let (is_done, messages) = volume.prepare("redis-7.0", &[])?;
+    ensure!(!is_done && messages.contains("dump.rdb") && volume.files().len() == 1, "{messages}");
+    fs::write(&snapshot, &before[&snapshot])?;
+    ensure!(volume.add("redis-7.0", true, &APPENDS)? == 2, "a server that appends ignores the snapshot");
+    fs::write(volume.0.path().join("appendonly.aof"), "*1\r\n$4\r\nPING\r\n")?;
+    ensure!(volume.prepare("redis-6.2", &[])?.1.contains("has both appendonly.aof and appendonlydir"));
+    Ok(())
+}
+
+#[test]
+fn a_kill_at_any_point_loses_nothing() -> Result<()> {
+    let (volume, options) = (Volume::new()?, ["--appendonly", "yes", "--enable-debug-command", "yes"]);
+    volume.run("redis-8.0", false, &options, |server| {
+        command!("DEBUG", "POPULATE", 50_000)
+            .exec(server)
+            .and_then(|()| command!("BGREWRITEAOF").exec(server))?;
+        while command!("INFO").query::<String>(server)?.contains("aof_rewrite_in_progress:1") {
+            std::thread::sleep(Duration::from_millis(10));
+        }
+        Ok(())
+    })?;
+    let program = Store::want("redis-7.0")?.server;
+    for delay_ms in 0.. {
+        let mut process =
+            ChildProcess::spawn(volume.segue().arg("--program").arg(&program).stderr(Stdio::null()))?;
+        std::thread::sleep(Duration::from_millis(delay_ms * 2));
+        let status = process.kill()?;
+        ensure!(status.code().is_none_or(|code| code == 0), "{:?}", volume.prepare("redis-7.0", &[]));
+        if status.success() {
+            break;
+        }
+    }
+    for options in [&options[..2], &[]] {
+        ensure!(
+            volume.run("redis-7.0", false, options, |server| command!("DBSIZE").query::<u64>(server))?
+                == 50_000
+        );
+    }
+    Ok(())
+}
