@@ -24,7 +24,7 @@ use segue_upgrade::{
     topology::{NodeView, Role, Topology},
 };
 
-use super::{Agent, managers, shards};
+use super::{Agent, leader, shards};
 
 // The simulation runs the leader's rounds without an agent.
 pub use super::{
@@ -136,7 +136,7 @@ impl UpgradeControl for Agent {
         // The level rises when an upgrade starts, if all members know it.
         let members = self.members(&state);
         if state.format >= format::MANAGERS || state.too_old_for(format::MANAGERS, &members).is_none() {
-            managers::place(&mut topology, &self.idle_reports(), None);
+            leader::mark_manager_hosts(&mut topology, &self.idle_reports(), None);
         }
         Ok(topology)
     }

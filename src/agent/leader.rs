@@ -18,7 +18,7 @@ use segue_upgrade::{
 };
 
 use super::{
-    Agent, PERIOD, managers,
+    Agent, PERIOD,
     report::{IDLE_PERIOD, NodeReport, REPORT_AGE_MAX, ReceivedReport, StoreReport},
     shards,
 };
@@ -131,7 +131,7 @@ impl Observer {
         let mut topology = topology(reports, state, round.lag_bytes_max, round.at);
         shards::place(&mut topology, round.shards, Some(&running.topology));
         if state.format >= format::MANAGERS {
-            managers::place(&mut topology, reports, Some(&running.topology));
+            mark_manager_hosts(&mut topology, reports, Some(&running.topology));
         }
         shards::adopt_roles(&mut topology, reports, &running.topology, round.is_settled);
 
@@ -234,6 +234,15 @@ pub fn topology(reports: &[ReceivedReport], state: &State, lag_bytes_max: u64, n
         topology.master_moves = running.topology.master_moves;
     }
     topology
+}
+
+/// Marks the nodes that host a part of a manager. Those marked `before` stay so, because a part that is being upgraded is silent.
+pub fn mark_manager_hosts(topology: &mut Topology, reports: &[ReceivedReport], before: Option<&Topology>) {
+    let hosts = reports.iter().filter(|it| it.report.store.as_ref().is_some_and(|store| store.hosts_manager));
+    let hosts: BTreeSet<_> = hosts.map(|received| &received.node).collect();
+    for (name, member) in &mut topology.members {
+        member.hosts_manager = hosts.contains(name) || before.is_some_and(|it| it.hosts_manager(name));
+    }
 }
 
 /// Returns whether two topologies differ in anything that the plan depends on. Offsets change all the time.
@@ -363,6 +372,15 @@ mod tests {
         let entry = observation(&state, observed);
         assert_eq!(state.apply(entry), EntryResponse::Done);
         assert_eq!(state.running().unwrap().topology.rollback_only, BTreeMap::from([("n2".into(), 1)]));
+    }
+
+    #[test]
+    fn the_host_of_a_manager_is_marked_by_its_own_report_and_stays_marked() {
+        let (mut heard, mut next) = (Topology::of_nodes(3), Topology::of_nodes(3));
+        mark_manager_hosts(&mut heard, &changed(|_, n2| store(n2).hosts_manager = true), None);
+        assert_eq!(heard, Topology::of_nodes(3).with_managers_on(&["n2"]));
+        mark_manager_hosts(&mut next, &changed(|n1, _| store(n1).hosts_manager = true), Some(&heard));
+        assert_eq!(next, Topology::of_nodes(3).with_managers_on(&["n1", "n2"]));
     }
 
     #[test]

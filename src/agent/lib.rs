@@ -41,7 +41,6 @@ pub mod gates;
 mod leader;
 mod legacy;
 pub mod loss_counter;
-mod managers;
 mod master_moved;
 pub mod metrics;
 mod old_store;
