@@ -6,11 +6,7 @@
 use std::time::Duration;
 
 use segue_core::PeerName;
-use segue_store::{
-    cause::{Cause, StepError},
-    driver::StoreStatus,
-};
-use segue_upgrade::roles::TIMERS;
+use segue_store::cause::{Cause, StepError};
 
 use super::{
     Agent,
@@ -24,17 +20,14 @@ const WAIT_MAX: Duration = Duration::from_secs(5);
 impl Agent {
     /// Waits for a server that has crashed while the agreed master is a replica, because it may have replaced that one.
     pub(super) async fn await_return(&self, context: &StepContext) -> Result<(), StepError> {
-        let Some(master) = context.transaction.topology.master_of(&self.node) else { return Ok(()) };
-        match self.probe(context, master).await {
+        let master = context.transaction.topology.master_of(&self.node);
+        let Some(master) = master.filter(|master| **master != self.node) else { return Ok(()) };
+        match self.probe(&*context.driver, master).await {
             Some(status) if !status.is_master => Err(StepError::not_yet(format!(
                 "the server is down and may have the latest writes, because {master} is no longer master"
             ))),
             _ => Ok(()),
         }
-    }
-
-    async fn probe(&self, context: &StepContext, node: &PeerName) -> Option<StoreStatus> {
-        self.clock.timeout(TIMERS.probe, context.driver.status_of(&self.store_of(node)?)).await?.ok()
     }
 
     /// Waits until this node's master serves, and the replicas that stay up receive the stream directly from it.
@@ -47,7 +40,7 @@ impl Agent {
         let topology = &transaction.topology;
         let master = topology.master_of(&self.node).filter(|_| transaction.strategy.master_restart.is_none());
         let Some(master) = master.filter(|master| self.store_of(master).is_some()) else { return Ok(()) };
-        let status = self.probe(context, master).await;
+        let status = self.probe(&*context.driver, master).await;
         // Without a master, this server may have the only copy of the latest writes, and is about to be promoted.
         let status = status.filter(|status| status.is_master && !transaction.is_held(master));
         let status = status.ok_or_else(|| StepError::NotYet(Cause::NodeSilent(master.clone())))?;

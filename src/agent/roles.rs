@@ -214,18 +214,12 @@ impl Agent {
                 state.nodes.values().filter(|node| node.store.is_some()).map(|node| &node.node).collect()
             }
         };
-        let query = async |node: &PeerName| {
-            let status = match self.store_of(node) {
-                Some(store) => self.clock.timeout(TIMERS.probe, driver.status_of(&store)).await,
-                None if *node == self.node => self.clock.timeout(TIMERS.probe, driver.status()).await,
-                // The node has left the cluster.
-                None => return None,
-            };
-            Some((node.clone(), status.and_then(Result::ok)))
-        };
+        // A node without a server has left the cluster.
+        let nodes = nodes.into_iter().filter(|node| **node == self.node || self.store_of(node).is_some());
+        let query = async |node: &PeerName| (node.clone(), self.probe(driver, node).await);
         let verdict = OptionFuture::from(driver.fencing().map(|fencing| fencing.verdict(TIMERS.probe)));
-        let (servers, verdict) = join(join_all(nodes.into_iter().map(&query)), verdict).await;
-        let answers = (servers.into_iter().flatten().collect(), verdict.unwrap_or_else(|| heard(driver)));
+        let (servers, verdict) = join(join_all(nodes.map(&query)), verdict).await;
+        let answers = (servers.into_iter().collect(), verdict.unwrap_or_else(|| heard(driver)));
         let mut view = self.view(&state, at, answers, only.is_none()).ok_or_else(outdated)?;
         // Only an election among different histories needs to know how they are related.
         let histories: BTreeSet<_> = view.servers.values().flatten().map(|it| &it.history).collect();
@@ -238,6 +232,13 @@ impl Agent {
             join_all(view.servers.iter_mut().map(&ask)).await;
         }
         Ok(view)
+    }
+
+    /// Returns the status of a node's server, unless that is silent.
+    pub(super) async fn probe(&self, driver: &dyn Store, node: &PeerName) -> Option<StoreStatus> {
+        let store = self.store_of(node);
+        let status = store.as_ref().map_or_else(|| driver.status(), |store| driver.status_of(store));
+        self.clock.timeout(TIMERS.probe, status).await?.ok()
     }
 
     /// Translates addresses into nodes. `state` and `at` are from before the queries. Returns `None` before the first upgrade.

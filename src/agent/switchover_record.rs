@@ -74,67 +74,38 @@ impl SwitchoverRecord {
 
 #[cfg(test)]
 mod tests {
-    use segue_upgrade::{steps::Timestamp, strategy::UpgradeStrategy, topology::Topology};
+    use segue_upgrade::{steps::Timestamp, topology::Topology};
 
     use super::*;
 
-    fn running() -> Transaction {
-        let releases = ("redis-6.0".parse().unwrap(), "redis-8.0".parse().unwrap());
-        Transaction::begin(7, releases, UpgradeStrategy::default(), Topology::of_nodes(2), Timestamp(0))
-            .unwrap()
-            .0
-    }
-
     fn status(run_id: Option<&str>, is_master: bool) -> StoreStatus {
-        let run_id = run_id.map(str::to_owned);
-        StoreStatus { is_master, link_up: !is_master, run_id, ..StoreStatus::linked("6.0.16") }
+        StoreStatus { is_master, run_id: run_id.map(str::to_owned), ..StoreStatus::linked("6.0.16") }
     }
 
     #[test]
-    fn only_a_demoted_or_restarted_server_may_have_lost_the_role() {
-        let (folder, running, own) = (tempfile::tempdir().unwrap(), running(), "n1".into());
-        let switchovers = SwitchoverRecord::open(folder.path());
-        let target = |record: &SwitchoverRecord, own_status: &StoreStatus| {
-            record.successor(&running, &own, own_status)
+    fn the_successor_may_have_the_role_until_something_else_is_decided() {
+        let releases = ("redis-6.0".parse().unwrap(), "redis-8.0".parse().unwrap());
+        let begun = Transaction::begin(7, releases, Default::default(), Topology::of_nodes(2), Timestamp(0));
+        let (folder, running) = (tempfile::tempdir().unwrap(), begun.unwrap().0);
+        let open = || SwitchoverRecord::open(folder.path());
+        let has_successor = |running: &_, node: &str, run, is_master| {
+            open().observe(&status(run, is_master));
+            open().successor(running, &node.into(), &status(run, is_master)) == Some("n2".into())
         };
-        assert_eq!(target(&switchovers, &status(Some("b"), true)), None);
-        switchovers.record(&running, &"n2".into(), &status(Some("a"), true)).unwrap();
-        assert_eq!(target(&switchovers, &status(Some("a"), true)), None);
-        let switchovers = SwitchoverRecord::open(folder.path());
-        assert_eq!(target(&switchovers, &status(Some("b"), true)), Some("n2".into()));
-        assert_eq!(target(&switchovers, &status(Some("a"), false)), Some("n2".into()));
-        // A store that reports no run ID may have been restarted.
-        assert_eq!(target(&switchovers, &status(None, true)), Some("n2".into()));
-    }
-
-    #[test]
-    fn a_server_that_was_promoted_after_its_restart_keeps_the_role() {
-        let (folder, running, own) = (tempfile::tempdir().unwrap(), running(), "n1".into());
-        SwitchoverRecord::open(folder.path())
-            .record(&running, &"n2".into(), &status(Some("a"), true))
-            .unwrap();
-        for (replica_run, successor) in
-            [(Some("a"), Some("n2".into())), (None, Some("n2".into())), (Some("b"), None)]
-        {
-            SwitchoverRecord::open(folder.path()).observe(&status(replica_run, false));
-            let switchovers = SwitchoverRecord::open(folder.path());
-            assert_eq!(switchovers.successor(&running, &own, &status(Some("b"), true)), successor);
+        assert!(!has_successor(&running, "n1", Some("b"), true), "there is no record");
+        open().record(&running, &"n2".into(), &status(Some("a"), true)).unwrap();
+        assert!(!has_successor(&running, "n1", Some("a"), true), "it has taken the role back");
+        // A server without a run ID may have restarted.
+        for (run, is_master) in [(Some("a"), false), (None, false), (None, true), (Some("b"), true)] {
+            assert!(has_successor(&running, "n1", run, is_master), "{run:?} {is_master}");
         }
-    }
-
-    #[test]
-    fn a_record_is_void_once_the_role_has_moved() {
-        let (folder, mut running, own) = (tempfile::tempdir().unwrap(), running(), "n1".into());
-        let switchovers = SwitchoverRecord::open(folder.path());
-        switchovers.record(&running, &"n2".into(), &status(Some("a"), true)).unwrap();
-        let target = |running: &_, own: &_| switchovers.successor(running, own, &status(None, true));
-        assert_eq!(target(&running, &own), Some("n2".into()));
-        running.topology.master_moves += 1;
-        assert_eq!(target(&running, &own), None);
-        running.topology.master_moves -= 1;
-        assert_eq!(target(&running, &"n2".into()), None);
-        running.id += 1;
-        assert_eq!(target(&running, &own), None);
+        let (mut moved, mut next) = (running.clone(), running.clone());
+        (moved.topology.master_moves, next.id) = (1, 8);
+        for (transaction, node) in [(&moved, "n1"), (&next, "n1"), (&running, "n2")] {
+            assert!(!has_successor(transaction, node, None, true));
+        }
+        assert!(!has_successor(&running, "n1", Some("b"), false), "it has restarted as a replica");
+        assert!(!has_successor(&running, "n1", Some("b"), true), "it was promoted after that");
     }
 
     #[test]

@@ -199,12 +199,8 @@ fn an_operators_choice_is_adopted_but_not_a_master_that_may_have_restarted() {
 #[test]
 fn the_server_with_the_newest_data_is_elected_once_all_answer() {
     let outcome = |servers| Sidecar::of(2, 3).outcome(servers);
-    for (servers, newest) in
-        [("2h70 1h70 1h70", 1), ("2h70 1h70 1h80", 3), ("2x0 1h90 1h80", 2), ("2h7 1h7 1x9", 1)]
-    {
-        assert_eq!(outcome(servers), (NoMaster(None), Some((Promote(n(newest)), 5))), "{servers}");
-    }
-    for (servers, newest) in [("2h40 1h50 1b90", 3), ("2h40 1h51 1b90", 2)] {
+    let unrelated = [("2h70 1h70 1h70", 1), ("2h70 1h70 1h80", 3), ("2x0 1h90 1h80", 2), ("2h7 1h7 1x9", 1)];
+    for (servers, newest) in unrelated.into_iter().chain([("2h40 1h50 1b90", 3), ("2h40 1h51 1b90", 2)]) {
         assert_eq!(outcome(servers), (NoMaster(None), Some((Promote(n(newest)), 5))), "{servers}");
     }
     assert_eq!(outcome("- 1 1"), (MasterSilent, None), "its host may be starting");
