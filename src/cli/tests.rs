@@ -97,10 +97,18 @@ fn a_wrong_command_line_exits_with_2() {
     }
 }
 
-/// A command without an answer runs until it is stopped, or writes a script or files for other programs.
+/// A command without an answer runs until it is stopped, is a container's entrypoint, hook or probe, or writes for other programs.
 #[test]
 fn every_command_with_an_answer_gives_it_as_json() {
-    const WITHOUT_ANSWER: [&str; 3] = ["segue run", "segue intercept guard", "segue completions"];
+    const WITHOUT_ANSWER: [&str; 7] = [
+        "segue run",
+        "segue intercept guard",
+        "segue prepare",
+        "segue inject",
+        "segue ready",
+        "segue hand-over",
+        "segue completions",
+    ];
     fn without_json(command: &clap::Command, name: &str, found: &mut Vec<String>) {
         if !command.has_subcommands() && !command.get_arguments().any(|each| each.get_long() == Some("json"))
         {
