@@ -125,8 +125,9 @@ impl UpgradeControl for Agent {
         if status.leader.is_none() {
             return Err("the mesh has no leader: no majority of the sidecars answers".to_owned());
         }
+        let reports = self.idle_reports();
         let mut topology = if status.leads {
-            self.observed_topology(&state)
+            leader::topology(&reports, &state, self.lag_bytes_max(), self.now())
         } else {
             registered_topology(&state, &status, self.clock.time_of_day())
         };
@@ -136,7 +137,7 @@ impl UpgradeControl for Agent {
         // The level rises when an upgrade starts, if all members know it.
         let members = self.members(&state);
         if state.format >= format::MANAGERS || state.too_old_for(format::MANAGERS, &members).is_none() {
-            leader::mark_manager_hosts(&mut topology, &self.idle_reports(), None);
+            leader::mark_manager_hosts(&mut topology, &reports, None);
         }
         Ok(topology)
     }

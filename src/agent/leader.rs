@@ -98,11 +98,6 @@ impl Agent {
             status.members.iter().filter(|member| member.reachable).map(|member| &member.name).collect();
         self.reports(|node| if connected.contains(node) { IDLE_REPORT_AGE_MAX } else { REPORT_AGE_MAX })
     }
-
-    /// Returns the topology while no transaction runs.
-    pub(super) fn observed_topology(&self, state: &State) -> Topology {
-        topology(&self.idle_reports(), state, self.lag_bytes_max(), self.now())
-    }
 }
 
 /// Facts that the leader has collected for one round.

@@ -34,20 +34,18 @@ const RETRY_PERIOD: Duration = Duration::from_secs(10);
 /// Time for which a rollback waits for the hook before it stops a store. The hook can be tried twice in it.
 const ROLLBACK_WAIT_MAX: Duration = Duration::from_secs(20);
 
-/// Reason for which clients may still be led to the old master while the hook runs, or is about to.
-const NOT_ENDED: &str = "the hook master_moved has not ended yet";
-
-/// The newest promotion of this node's store for which the hook has ended, in memory and in the state folder.
+/// The newest promotion of this node's store, in memory and in the state folder.
 pub struct NewMasterRecord {
     dir: Arc<Path>,
     /// Held while the hook runs, so that it runs once for each promotion.
-    newest: Arc<Mutex<Option<Promotion>>>,
-    /// The promotion for which the hook has begun, and has not succeeded.
-    pending: parking_lot::Mutex<Option<Pending>>,
+    turn: Arc<Mutex<()>>,
+    newest: parking_lot::Mutex<Option<Promotion>>,
+    failure: parking_lot::Mutex<Option<Failure>>,
 }
 
+/// The last failure of the hook. Its reason stays known while the hook is repeated.
 #[derive(Clone)]
-struct Pending {
+struct Failure {
     replication_id: String,
     why: String,
     due_at: Instant,
@@ -55,7 +53,7 @@ struct Pending {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 struct Promotion {
-    /// Replication ID of this node's store as a master. Each promotion begins a new one.
+    /// Replication ID of this node's store as a master. Each promotion begins a new one. Absent until the hook has succeeded.
     replication_id: Option<String>,
     /// The master that the store followed last.
     follows: Option<String>,
@@ -67,40 +65,40 @@ impl NewMasterRecord {
         let advice = "it is not known whether the hook master_moved has run for the last promotion: check that clients are led \
                       to the master";
         let newest = atomic_file::read_json_or_log(&dir.join(FILE), advice);
-        Self { dir: dir.into(), newest: Arc::new(Mutex::new(newest)), pending: None.into() }
+        Self { dir: dir.into(), turn: Arc::default(), newest: newest.into(), failure: None.into() }
     }
 
-    /// Returns whether the hook is due for this promotion. While it is repeated, the reason of its last failure stays known.
-    fn begin(&self, id: &str, now: Instant) -> bool {
-        let mut pending = self.pending.lock();
-        pending.take_if(|pending| pending.replication_id != id);
-        let first = || Pending { replication_id: id.to_owned(), why: NOT_ENDED.to_owned(), due_at: now };
-        pending.get_or_insert_with(first).due_at <= now
+    fn failure_of(&self, replication_id: &str) -> Option<Failure> {
+        self.failure.lock().clone().filter(|failure| failure.replication_id == replication_id)
     }
 
-    fn end(&self, failure: Option<String>, now: Instant) {
-        let mut pending = self.pending.lock();
-        let why = failure.map(|why| format!("the hook master_moved failed: {why}"));
-        *pending = pending.take().zip(why).map(|(it, why)| Pending { why, due_at: now + RETRY_PERIOD, ..it });
+    fn is_due(&self, replication_id: &str, now: Instant) -> bool {
+        self.failure_of(replication_id).is_none_or(|failure| failure.due_at <= now)
+    }
+
+    /// Notes why the hook has failed, or else returns true.
+    fn end(&self, replication_id: String, why: Option<String>, now: Instant) -> bool {
+        let mut failure = self.failure.lock();
+        *failure = why.map(|why| Failure { replication_id, why, due_at: now + RETRY_PERIOD });
+        failure.is_none()
     }
 
     /// Returns why the hook has not succeeded since this node's store became master, if it has not.
     pub fn obstacle(&self, own: &StoreStatus) -> Option<String> {
-        let pending = self.pending.lock().clone().filter(|it| it.replication_id == own.replication_id);
-        // Whoever holds the lock is about to note what is known of this promotion.
-        let newest = self.newest.try_lock().ok().and_then(|newest| newest.clone());
-        let unbegun = newest.filter(|it| it.replication_id.is_none()).map(|_| NOT_ENDED.to_owned());
-        pending.map(|pending| pending.why).or(unbegun).filter(|_| own.is_master)
+        self.newest.lock().as_ref().filter(|newest| own.is_master && newest.replication_id.is_none())?;
+        let failed = self.failure_of(&own.replication_id).map(|failure| format!("failed: {}", failure.why));
+        Some(format!("the hook master_moved {}", failed.as_deref().unwrap_or("has not ended yet")))
     }
 
-    /// Updates the record, and writes its file in the background. The lock is held until then, which keeps the updates in order.
-    fn save(&self, mut newest: OwnedMutexGuard<Option<Promotion>>, new: Promotion) {
-        if newest.replace(new) == *newest {
+    /// Updates the record, and writes its file in the background. The turn lasts until then, which keeps the updates in order.
+    fn save(&self, turn: OwnedMutexGuard<()>, new: Promotion) {
+        if self.newest.lock().replace(new.clone()).as_ref() == Some(&new) {
             return;
         }
         let dir = self.dir.clone();
         tokio::task::spawn_blocking(move || {
-            if let Err(error) = atomic_file::write_json(&dir, &dir.join(FILE), &*newest) {
+            let _turn = turn;
+            if let Err(error) = atomic_file::write_json(&dir, &dir.join(FILE), &new) {
                 tracing::error!(%error, "cannot save that the hook master_moved has run; it runs again after a restart");
             }
         });
@@ -125,12 +123,13 @@ impl RoleListener for Agent {
     async fn promoted(&self, known_as: Option<StoreAddress>) {
         let Some(driver) = self.driver.as_ref().filter(|_| self.is_interested()) else { return };
         let Ok(own) = driver.status().await else { return };
-        let (record, newest) = (&self.new_master, self.new_master.newest.clone().lock_owned().await);
+        let (record, turn) = (&self.new_master, self.new_master.turn.clone().lock_owned().await);
         if !own.is_master {
             let follows = own.follows.map(|source| source.to_string());
-            return record.save(newest, Promotion { replication_id: None, follows });
+            return record.save(turn, Promotion { replication_id: None, follows });
         }
         let (state, replication_id) = (self.state(), own.replication_id);
+        let newest = record.newest.lock().clone();
         let held_in = state.transaction.as_ref().filter(|it| it.is_held(&self.node) && known_as.is_none());
         let is_new = match newest.as_ref().map(|newest| &newest.replication_id) {
             // The switchover can still be undone. Its notice comes only after the commit.
@@ -141,20 +140,31 @@ impl RoleListener for Agent {
             // A master also changes its ID by itself, such as for its first replica.
             Some(Some(last)) => *last != replication_id && driver.has_followed_since(last).await,
         };
-        let follows = newest.as_ref().and_then(|newest| newest.follows.clone());
-        let is_due = is_new && record.begin(&replication_id, self.clock.now());
-        if !is_new || is_due && self.run_master_moved(follows.as_deref(), known_as).await {
-            record.save(newest, Promotion { replication_id: Some(replication_id), follows });
+        let follows = newest.and_then(|newest| newest.follows);
+        if is_new {
+            *record.newest.lock() = Some(Promotion { replication_id: None, follows: follows.clone() });
+            if !record.is_due(&replication_id, self.clock.now()) {
+                return;
+            }
+            let why = self.run_master_moved(follows.as_deref(), known_as).await;
+            if !record.end(replication_id.clone(), why, self.clock.now()) {
+                return;
+            }
         }
+        record.save(turn, Promotion { replication_id: Some(replication_id), follows });
     }
 }
 
 impl Agent {
-    /// Returns whether the hook has succeeded.
-    async fn run_master_moved(&self, followed: Option<&str>, known_as: Option<StoreAddress>) -> bool {
+    /// Returns why the hook has failed, if it has.
+    async fn run_master_moved(
+        &self,
+        followed: Option<&str>,
+        known_as: Option<StoreAddress>,
+    ) -> Option<String> {
         let config = self.config();
-        let Some(hooks) = config.upgrade.as_ref().map(|upgrade| &upgrade.hooks) else { return false };
-        let Some(hook) = &hooks.master_moved else { return false };
+        let hooks = &config.upgrade.as_ref()?.hooks;
+        let hook = hooks.master_moved.as_ref()?;
         let followed = followed.and_then(|followed| followed.parse::<StoreAddress>().ok());
         // The old master is named by its own address, not by that of a link to it.
         let old = followed.map(|it| config.peer_at(&it).map_or(it, |peer| peer.store.clone()));
@@ -177,8 +187,7 @@ impl Agent {
             None => tracing::info!(output, "this node's server is master, and the master_moved hook has run"),
             Some(why) => tracing::error!(why, output, "the hook master_moved failed, and will be retried"),
         }
-        self.new_master.end(failure, self.clock.now());
-        ended.is_ok()
+        failure
     }
 
     /// Waits until the hook has succeeded on the node of the master, because clients may be led to this node's store until then.
@@ -189,14 +198,11 @@ impl Agent {
         run: &mut StepRun<'_>,
     ) -> Result<(), StepError> {
         let Some(why) = self.master_hook_obstacle(context).await else { return Ok(()) };
-        let step_time_max = context.transaction.strategy.step_time_max;
-        let waited = self.time_waited(run.action, context);
-        let is_rollback = matches!(context.transaction.phase, Phase::RollingBack { .. });
-        if is_rollback && waited >= ROLLBACK_WAIT_MAX.min(step_time_max / 2) {
-            run.output.push(format!("the rollback goes on, although {why}"));
-            return Ok(());
+        if !matches!(context.transaction.phase, Phase::RollingBack { .. }) {
+            return Err(StepError::NotYet(why));
         }
-        Err(StepError::NotYet(why))
+        let time_max = ROLLBACK_WAIT_MAX.min(context.transaction.strategy.step_time_max / 2);
+        self.delay_stop(why, time_max, context, run)
     }
 
     /// Returns the same for the master that this node's store follows, by the reports of its sidecar.
@@ -231,10 +237,9 @@ mod tests {
     fn a_failed_hook_is_repeated_after_a_while_and_at_once_for_another_promotion() {
         let folder = tempfile::tempdir().unwrap();
         let (record, now) = (NewMasterRecord::open(folder.path()), Instant::now());
-        assert!(record.begin("a", now) && record.begin("a", now));
-        record.end(Some("no route".to_owned()), now);
-        assert!(!record.begin("a", now) && record.begin("a", now + RETRY_PERIOD));
-        assert!(record.begin("b", now));
+        assert!(record.is_due("a", now) && !record.end("a".to_owned(), Some("no route".to_owned()), now));
+        assert!(!record.is_due("a", now) && record.is_due("a", now + RETRY_PERIOD));
+        assert!(record.is_due("b", now));
     }
 
     #[test]
@@ -248,18 +253,14 @@ mod tests {
         let save = |replication_id: Option<&str>| {
             let promotion =
                 Promotion { replication_id: replication_id.map(str::to_owned), ..Promotion::default() };
-            *record.newest.try_lock().unwrap() = Some(promotion);
+            *record.newest.lock() = Some(promotion);
         };
         assert_eq!(obstacle("a", true), None, "clients found the master before the sidecar came");
         save(None);
         assert_eq!(obstacle("a", false), None);
-        assert_eq!(obstacle("a", true).as_deref(), Some(NOT_ENDED));
-        record.begin("a", Instant::now());
-        assert_eq!(obstacle("a", true).as_deref(), Some(NOT_ENDED));
-        record.end(Some("no route".to_owned()), Instant::now());
-        record.begin("a", Instant::now());
+        record.end("a".to_owned(), Some("no route".to_owned()), Instant::now());
         assert_eq!(obstacle("a", true).as_deref(), Some("the hook master_moved failed: no route"));
-        record.end(None, Instant::now());
+        assert_eq!(obstacle("b", true).as_deref(), Some("the hook master_moved has not ended yet"));
         save(Some("a"));
         assert_eq!(obstacle("a", true), None);
     }
@@ -274,14 +275,14 @@ mod tests {
         ] {
             std::fs::write(&file, stored).unwrap();
             let record = NewMasterRecord::open(folder.path());
-            let promotion = record.newest.lock().await.take().unwrap();
+            let promotion = record.newest.lock().take().unwrap();
             assert_eq!(
                 (promotion.replication_id.as_deref(), promotion.follows.as_deref()),
                 (replication_id, follows)
             );
             std::fs::remove_file(&file).unwrap();
-            record.save(record.newest.clone().lock_owned().await, promotion);
-            let _written = record.newest.lock().await;
+            record.save(record.turn.clone().lock_owned().await, promotion);
+            let _written = record.turn.lock().await;
             assert_eq!(std::fs::read_to_string(&file).unwrap(), stored);
         }
     }

@@ -69,7 +69,7 @@ pub async fn report_loop(agent: Arc<Agent>) {
 
         if let (Some(driver), Some(store)) = (&agent.driver, &report.store) {
             let refuses_writes = store.is_master && agent.refuses_writes(&**driver).await;
-            let shard = agent.shards.number_of(&agent.node);
+            let shard = agent.shards.of(&agent.node).map(|(number, _)| number);
             agent.metrics.observe_store(store, refuses_writes, shard, &driver.managers().known());
         }
         let _woken = agent.clock.timeout(PERIOD, agent.poll_now.notified()).await;
@@ -210,7 +210,8 @@ impl Agent {
             servers.insert(peer.id.clone(), master.clone());
         }
         let own = self.clock.timeout(TIMERS.probe, driver.status()).await;
-        servers.insert(self.node.clone(), own.clone().and_then(Result::ok));
+        let answer = own.clone().and_then(Result::ok);
+        servers.insert(self.node.clone(), answer.inspect(|own| self.switchovers.observe(own)));
         self.polls.send_replace(self.view(state, at, (servers, roles::heard(driver)), false));
         match own {
             None => {
@@ -249,7 +250,7 @@ impl Agent {
         };
         match state.running() {
             Some(running) => running.topology.master_of(&self.node).cloned(),
-            None => self.shards.master_of(&self.node).or_else(registered),
+            None => self.shards.of(&self.node).map(|(_, master)| master).or_else(registered),
         }
     }
 

@@ -249,7 +249,6 @@ impl Agent {
         let fresh = reports.into_iter().flatten().filter(|it| it.is_fresh);
         let mut sources: BTreeMap<_, _> = fresh.map(|it| (it.node, it.report.follows)).collect();
         let own = answers.get(&self.node).and_then(Option::as_ref);
-        own.inspect(|own| self.switchovers.observe(own));
         sources.insert(self.node.clone(), own.and_then(|own| self.followed_node(own)));
         let server = |node: &PeerName, status: &StoreStatus| Server {
             is_master: status.is_master,

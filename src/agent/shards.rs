@@ -42,37 +42,27 @@ impl KnownShards {
         self.0.load_full()
     }
 
-    /// Returns the number of the node's shard, from 1 on in the order of the key ranges.
-    pub fn number_of(&self, node: &PeerName) -> Option<u32> {
-        position(&self.0.load(), node).and_then(|at| u32::try_from(at + 1).ok())
-    }
-
-    pub fn master_of(&self, node: &PeerName) -> Option<PeerName> {
+    /// Returns the number of the node's shard, from 1 on in the order of the key ranges, and its master.
+    pub fn of(&self, node: &PeerName) -> Option<(u32, PeerName)> {
         let shards = self.0.load();
-        position(&shards, node).and_then(|at| shards.get(at)).map(|shard| shard.master.clone())
+        let mut numbered = (1..).zip(shards.iter());
+        let (number, shard) = numbered.find(|(_, it)| it.master == *node || it.replicas.contains(node))?;
+        Some((number, shard.master.clone()))
     }
-}
-
-fn position(shards: &[Shard], node: &PeerName) -> Option<usize> {
-    shards.iter().position(|shard| shard.master == *node || shard.replicas.contains(node))
 }
 
 /// Puts each node into its shard. During a transaction, a shard keeps the number that its master had `before`.
 pub fn place(topology: &mut Topology, shards: &[Shard], before: Option<&Topology>) {
-    if before.is_some_and(|before| !before.has_shards()) {
-        return;
-    }
-    let mut positions = BTreeMap::new();
-    for (at, shard) in shards.iter().enumerate() {
+    let mut places = BTreeMap::new();
+    for (number, shard) in (1..).zip(shards) {
         for node in shard.replicas.iter().chain([&shard.master]) {
-            positions.entry(node).or_insert(at);
+            places.entry(node).or_insert((number, &shard.master));
         }
     }
     for (name, member) in &mut topology.members {
-        let at = positions.get(name).copied();
-        let master = at.and_then(|at| shards.get(at)).map(|shard| &shard.master);
+        let (number, master) = places.get(name).copied().unzip();
         member.shard = match before {
-            None => at.and_then(|at| u32::try_from(at + 1).ok()),
+            None => number,
             Some(before) => master.and_then(|it| before.shard_of(it)).or_else(|| before.shard_of(name)),
         };
     }

@@ -135,7 +135,7 @@ impl Agent {
                 self.check_lease(observed_at)?;
             }
             Err(_) if !run.hook_done && self.is_early(run.action, context) => {
-                self.await_return(context).await?
+                self.await_master(context).await?;
             }
             // An error is expected where the store is down already.
             Ok(_) | Err(_) => {}
@@ -519,8 +519,25 @@ impl Agent {
     }
 
     /// Returns the time since an action that is no gate was requested.
-    pub(super) fn time_waited(&self, action: &Action, context: &StepContext) -> Duration {
+    fn time_waited(&self, action: &Action, context: &StepContext) -> Duration {
         context.transaction.strategy.step_time_max.saturating_sub(self.time_left(action).unwrap_or_default())
+    }
+
+    /// Delays a stop until the step has taken `time_max`. Then the journal notes that the stop went on regardless.
+    pub(super) fn delay_stop(
+        &self,
+        why: Cause,
+        time_max: Duration,
+        context: &StepContext,
+        run: &mut StepRun<'_>,
+    ) -> Result<(), StepError> {
+        if self.time_waited(run.action, context) < time_max {
+            return Err(StepError::NotYet(why));
+        }
+        let line = format!("stopping the server although {why}");
+        run.output.retain(|earlier| *earlier != line);
+        run.output.push(line);
+        Ok(())
     }
 
     /// Returns whether at least half of an action's time is left.

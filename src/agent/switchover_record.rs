@@ -87,25 +87,28 @@ mod tests {
         let releases = ("redis-6.0".parse().unwrap(), "redis-8.0".parse().unwrap());
         let begun = Transaction::begin(7, releases, Default::default(), Topology::of_nodes(2), Timestamp(0));
         let (folder, running) = (tempfile::tempdir().unwrap(), begun.unwrap().0);
-        let open = || SwitchoverRecord::open(folder.path());
-        let has_successor = |running: &_, node: &str, run, is_master| {
-            open().observe(&status(run, is_master));
-            open().successor(running, &node.into(), &status(run, is_master)) == Some("n2".into())
+        let (record, n2) = (SwitchoverRecord::open(folder.path()), Some(PeerName::from("n2")));
+        let successor = |running: &_, node: &str, run, is_master| {
+            let (node, own) = (node.into(), status(run, is_master));
+            record.observe(&own);
+            let found = record.successor(running, &node, &own);
+            assert_eq!(SwitchoverRecord::open(folder.path()).successor(running, &node, &own), found);
+            found
         };
-        assert!(!has_successor(&running, "n1", Some("b"), true), "there is no record");
-        open().record(&running, &"n2".into(), &status(Some("a"), true)).unwrap();
-        assert!(!has_successor(&running, "n1", Some("a"), true), "it has taken the role back");
+        assert_eq!(successor(&running, "n1", Some("b"), true), None, "there is no record");
+        record.record(&running, &"n2".into(), &status(Some("a"), true)).unwrap();
+        assert_eq!(successor(&running, "n1", Some("a"), true), None, "it has taken the role back");
         // A server without a run ID may have restarted.
         for (run, is_master) in [(Some("a"), false), (None, false), (None, true), (Some("b"), true)] {
-            assert!(has_successor(&running, "n1", run, is_master), "{run:?} {is_master}");
+            assert_eq!(successor(&running, "n1", run, is_master), n2, "{run:?} {is_master}");
         }
         let (mut moved, mut next) = (running.clone(), running.clone());
         (moved.topology.master_moves, next.id) = (1, 8);
         for (transaction, node) in [(&moved, "n1"), (&next, "n1"), (&running, "n2")] {
-            assert!(!has_successor(transaction, node, None, true));
+            assert_eq!(successor(transaction, node, None, true), None);
         }
-        assert!(!has_successor(&running, "n1", Some("b"), false), "it has restarted as a replica");
-        assert!(!has_successor(&running, "n1", Some("b"), true), "it was promoted after that");
+        assert_eq!(successor(&running, "n1", Some("b"), false), None, "it has restarted as a replica");
+        assert_eq!(successor(&running, "n1", Some("b"), true), None, "it was promoted after that");
     }
 
     #[test]

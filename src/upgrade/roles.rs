@@ -250,21 +250,16 @@ fn with_master(view: &View, memory: &Memory, agreed: &PeerName) -> Finding {
         true => !(view.has_begun() || is_busy && view.named().is_some()),
         false => view.node != *agreed && !view.is_routed && (!is_successor || view.is_fenced),
     };
-    match named {
+    if is_misdirected && view.own().is_some() {
+        let is_master = view.is_master(&view.node);
+        let source =
+            view.transaction.source_of(&view.node).filter(|_| !is_master && !view.is_held(&view.node));
         // The manager may have promoted it before the hold took effect. Its next hello would show that.
-        _ if is_misdirected && is_busy && view.is_master(&view.node) => {
-            (Situation::Misdirected, Some((Action::Follow(agreed.clone()), TIMERS.grace)))
-        }
-        _ if is_misdirected && view.own().is_some() => {
-            let is_replica = !view.is_master(&view.node) && !view.is_held(&view.node);
-            let source = view.transaction.source_of(&view.node).filter(|_| is_replica);
-            (Situation::Misdirected, follow(source.unwrap_or(agreed)))
-        }
-        Some(_) if !is_busy && (view.is_fenced || view.node == *agreed) => {
-            (Situation::ManagerBehind, promote(TIMERS.grace))
-        }
-        _ => (Situation::Steady, None),
+        let wait = if is_master && is_busy { TIMERS.grace } else { Duration::ZERO };
+        return (Situation::Misdirected, Some((Action::Follow(source.unwrap_or(agreed).clone()), wait)));
     }
+    let may_inform = named.is_some() && !is_busy && (view.is_fenced || view.node == *agreed);
+    if may_inform { (Situation::ManagerBehind, promote(TIMERS.grace)) } else { (Situation::Steady, None) }
 }
 
 /// Diagnoses a cluster whose agreed master is a replica or silent.
@@ -289,18 +284,18 @@ fn without_master(view: &View, memory: &Memory, agreed: &PeerName) -> Finding {
     };
     let source = view.serving().find(is_source);
     let mut serving = view.serving().filter(|node| source.is_none_or(|source| source == *node));
+    // A silent master may serve behind a partition. Only the other server's own sidecar knows that it was promoted.
+    let is_promoted =
+        |node: &PeerName| !view.is_fenced || *node == view.node && memory.origin == Origin::Promoted;
     match (serving.next(), serving.next(), master) {
         (Some(_), Some(_), _) => (Situation::TwoMasters, None),
-        (Some(only), None, Some(_)) => view.adopt(Situation::Replaced, only, TIMERS.adoption),
-        // The agreed master may serve behind a partition. Only the other server's own sidecar knows that it was promoted.
-        (Some(only), None, None)
-            if !transaction.topology.answers(agreed)
-                && (!view.is_fenced || *only == view.node && memory.origin == Origin::Promoted) =>
+        (Some(only), ..)
+            if master.is_some() || !transaction.topology.answers(agreed) && is_promoted(only) =>
         {
             view.adopt(Situation::Replaced, only, TIMERS.adoption)
         }
         (.., None) => (Situation::MasterSilent, None),
-        (None, _, Some(master)) => {
+        (.., Some(master)) => {
             let is_committed =
                 transaction.authority().is_some_and(|it| it.held.get(agreed) == Some(&master.run));
             let may_restore = view.is_fenced || view.node == *agreed;
@@ -323,7 +318,8 @@ fn without_master(view: &View, memory: &Memory, agreed: &PeerName) -> Finding {
 fn after_upgrade(view: &View, memory: &Memory, last_master: &PeerName) -> Finding {
     let is_recent = memory.is_in_aftercare(view.at);
     let own = view.own().filter(|own| !own.is_master && (is_recent || !own.is_linked));
-    if own.and_then(|own| own.follows.as_ref()).is_none_or(|source| view.is_master(source)) {
+    let source = own.and_then(|own| own.follows.as_ref());
+    if source.is_none_or(|source| view.is_master(source)) {
         return (Situation::Steady, None);
     } else if !view.is_complete {
         return (Situation::Unclear, None);
@@ -331,11 +327,7 @@ fn after_upgrade(view: &View, memory: &Memory, last_master: &PeerName) -> Findin
     let mut masters = view.masters();
     match (masters.next(), masters.next()) {
         _ if view.is_busy() => (Situation::ManagerBusy, None),
-        (Some(_), None)
-            if own.and_then(|own| own.follows.as_ref()) == view.transaction.source_of(&view.node) =>
-        {
-            (Situation::Steady, None)
-        }
+        (Some(_), None) if source == view.transaction.source_of(&view.node) => (Situation::Steady, None),
         (Some(only), None) if is_recent && view.named().is_none_or(|named| named == only) => {
             (Situation::Misdirected, follow(only))
         }

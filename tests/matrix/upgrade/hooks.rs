@@ -226,6 +226,6 @@ fn a_rollback_goes_on_although_the_hook_master_moved_fails() -> Result<()> {
         ensure!(lab.stores[number].version()?.starts_with("6.0."), "{node} is not on 6.0");
     }
     let journal = status["journal"].to_string();
-    ensure!(journal.contains("the rollback goes on, although clients may not find"), "{journal}");
+    ensure!(journal.contains("stopping the server although clients may not find"), "{journal}");
     lab.await_in_sync().map(drop)
 }
