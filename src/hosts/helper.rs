@@ -11,7 +11,7 @@ use std::{
         Arc,
         atomic::{AtomicBool, Ordering::Relaxed},
     },
-    time::Duration,
+    time::{Duration, Instant},
 };
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
@@ -26,8 +26,9 @@ use tokio::{
 
 /// Size up to which a request is read.
 const REQUEST_BYTES_MAX: u64 = 64 << 10;
-/// Time between two checks of a condition that a step waits for.
-const POLL_PERIOD: Duration = Duration::from_millis(20);
+/// Shortest and longest time between two checks of a condition that a step waits for.
+const POLL_PERIOD_MIN: Duration = Duration::from_millis(20);
+const POLL_PERIOD_MAX: Duration = Duration::from_millis(500);
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Request {
@@ -139,9 +140,14 @@ impl Request {
 pub struct Reporter {
     send: fn(&Event),
     is_abandoned: Arc<AtomicBool>,
+    began_at: Instant,
 }
 
 impl Reporter {
+    fn new(send: fn(&Event)) -> Self {
+        Self { send, is_abandoned: Arc::default(), began_at: Instant::now() }
+    }
+
     /// Returns a reporter that prints notes as text, for a hook.
     #[must_use]
     pub fn plain() -> Self {
@@ -150,7 +156,7 @@ impl Reporter {
                 let _closed = writeln!(io::stdout(), "{note}");
             }
         };
-        Self { send, is_abandoned: Arc::default() }
+        Self::new(send)
     }
 
     /// Reads the request from standard input, and detaches this process from the sidecar, whose session and capabilities a
@@ -161,7 +167,7 @@ impl Reporter {
         let send = |event: &Event| {
             drop(writeln!(io::stdout(), "{}", serde_json::to_string(event).unwrap_or_default()))
         };
-        let (reporter, mut line) = (Self { send, is_abandoned: Arc::default() }, String::new());
+        let (reporter, mut line) = (Self::new(send), String::new());
         let read = io::stdin().lock().take(REQUEST_BYTES_MAX).read_line(&mut line);
         let is_abandoned = reporter.is_abandoned.clone();
         std::thread::spawn(move || {
@@ -184,12 +190,13 @@ impl Reporter {
         (self.send)(&result.map_or_else(|error| Event::Failed(format!("{error:#}")), |()| Event::Done));
     }
 
-    /// Waits a moment between two checks of a condition.
+    /// Waits between two checks of a condition, for a hundredth of the time so far. The checks compete with the server for the
+    /// processor.
     ///
     /// # Errors
     /// The sidecar has abandoned the step.
     pub async fn pause(&self) -> Result<()> {
-        tokio::time::sleep(POLL_PERIOD).await;
+        tokio::time::sleep((self.began_at.elapsed() / 100).clamp(POLL_PERIOD_MIN, POLL_PERIOD_MAX)).await;
         self.check()
     }
 

@@ -166,7 +166,7 @@ impl Node<'_> {
             server.service.adopt_limits();
             launch = Some(server.service.launch(&build.program, &[&server.config], &more, &server.cwd)?);
         }
-        let mut is_ready = false;
+        let (mut is_ready, mut process) = (false, None::<Process>);
         loop {
             match launch.as_ref().map(Launch::state).transpose()? {
                 Some(LaunchState::Exited) => {
@@ -187,8 +187,10 @@ impl Node<'_> {
                     && Some(file) != server.log.as_deref()
                     && !file.ends_with(&record.data.nodes)
             };
-            let read =
-                Process::listening(server.service.port, None).and_then(|process| process.position(is_data));
+            // Finding it reads the sockets and open files of the whole host.
+            process =
+                process.filter(|it| it.runs()).or_else(|| Process::listening(server.service.port, None));
+            let read = process.and_then(|process| process.position(is_data));
             self.reporter.activity(read.map(|(done_bytes, total)| Activity {
                 work: Work::Loading,
                 done_bytes,
