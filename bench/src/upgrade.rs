@@ -1,7 +1,7 @@
 //! Upgrades three nodes with millions of keys under writes, rolls them back, and compares each absence with a plain restart.
 
 use std::{
-    fs,
+    fs, io,
     net::SocketAddr,
     path::PathBuf,
     sync::atomic::{AtomicBool, Ordering::Relaxed},
@@ -39,10 +39,24 @@ struct Arguments {
     segue: Option<PathBuf>,
 }
 
+/// The parts of the time for which a node did not serve.
+#[derive(Clone, Copy, Debug, Default)]
+struct Absence {
+    /// Includes the save at its exit.
+    down: Duration,
+    loading: Duration,
+    unlinked: Duration,
+}
+
+impl Absence {
+    fn total(self) -> Duration {
+        self.down + self.loading + self.unlinked
+    }
+}
+
 /// What was seen during one command.
 struct Observed {
-    /// The longest time for which each node was down, loading, or without its master.
-    absences: Vec<Duration>,
+    absences: Vec<Absence>,
     /// The estimated and the real time that was left once the first node was done.
     left: Option<(Duration, Duration)>,
     full_syncs: usize,
@@ -71,13 +85,7 @@ fn main() -> Result<()> {
         site.nodes.iter().map(|node| SocketAddr::from(([127, 0, 0, 1], node.port))).collect(),
         writes,
     );
-    let is_over = AtomicBool::new(false);
-    thread::scope(|scope| {
-        scope.spawn(|| write_bulk(&site, &is_over));
-        let measured = measure(&site, &from, &to);
-        is_over.store(true, Relaxed);
-        measured
-    })?;
+    during(|is_over| write_bulk(&site, is_over), || measure(&site, &from, &to))?;
     let history = writers.stop()?;
     let lost = history.lost(site.nodes[*site.masters().first().context("no master")?].port)?;
     ensure!(lost.is_empty(), "{} acknowledged writes are lost", lost.len());
@@ -103,27 +111,22 @@ fn main() -> Result<()> {
 fn measure(site: &Site, from: &str, to: &str) -> Result<()> {
     let node = &site.nodes[2];
     let source = node.info()?.get("master_port").context("no master")?.to_owned();
-    let stop = || {
-        let began = Instant::now();
-        node.stop().map(|()| began.elapsed())
-    };
-    let start = |release: &str| {
-        let began = Instant::now();
-        node.start(release, &["--replicaof", "127.0.0.1", &source])?;
-        let time = began.elapsed();
-        site.await_links().map(|()| time)
-    };
     // Releases differ in how fast they save and load, so a plain restart stops one and starts the other.
+    let restart = |release: &str, change_files: &dyn Fn() -> io::Result<()>| {
+        let (absences, ()) = watch(site, || {
+            node.stop()?;
+            change_files()?;
+            node.start(release, &["--replicaof", "127.0.0.1", &source])
+        })?;
+        println!("plain restart into {release}: {:.1?}", absences[2]);
+        site.await_links().map(|()| absences[2].total())
+    };
     let (snapshot, old_snapshot) = (node.dir.join("dump.rdb"), node.dir.join("old.rdb"));
     let there_and_back = |_| {
-        let old_stop = stop()?;
-        fs::hard_link(&snapshot, &old_snapshot)?;
-        let (up, new_stop) = (old_stop + start(to)?, stop()?);
-        fs::rename(&old_snapshot, &snapshot)?;
-        Ok((up, new_stop + start(from)?))
+        let up = restart(to, &|| fs::hard_link(&snapshot, &old_snapshot))?;
+        Ok((up, restart(from, &|| fs::rename(&old_snapshot, &snapshot))?))
     };
     let (ups, backs): (Vec<_>, Vec<_>) = (0..REPEATS).map(there_and_back).collect::<Result<_>>()?;
-    println!("plain restarts, until the data is loaded: {ups:.1?} up, {backs:.1?} back");
     let (up, back) = (median(ups), median(backs));
     site.await_sync()?;
     let plan: serde_json::Value =
@@ -131,12 +134,10 @@ fn measure(site: &Site, from: &str, to: &str) -> Result<()> {
     println!("planned absences in ms: {}", plan["absences_ms"]);
     for (command, plain) in [(&*format!("start --to {to}"), up), ("rollback", back)] {
         let Observed { absences, left, full_syncs } = observe(site, command)?;
-        let ratios: Vec<_> =
-            absences.iter().map(|absence| format!("{:.2}", absence.div_duration_f64(plain))).collect();
-        println!(
-            "{command}: {full_syncs} full syncs; absences {absences:.1?}, or {} times a plain restart",
-            ratios.join(", ")
-        );
+        println!("{command}: {full_syncs} full syncs");
+        for absence in absences {
+            println!("  {:.2} times {plain:.1?}: {absence:.1?}", absence.total().div_duration_f64(plain));
+        }
         if let Some((estimated, real)) = left {
             println!(
                 "  after the first node, {estimated:.1?} were estimated and {real:.1?} left: {:.2}",
@@ -186,37 +187,58 @@ fn median(mut times: Vec<Duration>) -> Duration {
 fn observe(site: &Site, command: &str) -> Result<Observed> {
     site.await_links()?;
     let full_syncs = || site.nodes.iter().map(Node::full_syncs).sum::<usize>();
-    let (before, old, is_over) = (full_syncs(), site.releases()?, &AtomicBool::new(false));
+    let (before, old) = (full_syncs(), site.releases()?);
+    let (absences, left) = watch(site, || {
+        let (estimate, ended_at) = during(
+            |is_over| first_estimate(site, &old, is_over),
+            || site.upgrade(command).map(|_| Instant::now()),
+        )?;
+        Ok(estimate.map(|(left, at)| (left, ended_at - at)))
+    })?;
+    Ok(Observed { absences, left, full_syncs: full_syncs() - before })
+}
+
+/// Runs `beside` in another thread, and tells it when `work` is over.
+fn during<B: Send, T>(
+    beside: impl FnOnce(&AtomicBool) -> B + Send,
+    work: impl FnOnce() -> Result<T>,
+) -> Result<(B, T)> {
+    let is_over = AtomicBool::new(false);
     thread::scope(|scope| {
-        let probes: Vec<_> =
-            site.nodes.iter().map(|node| scope.spawn(move || longest_absence(node, is_over))).collect();
-        let estimate = scope.spawn(|| first_estimate(site, &old, is_over));
-        let (ended, ended_at) = (site.upgrade(command), Instant::now());
+        let (beside, done) = (scope.spawn(|| beside(&is_over)), work());
         is_over.store(true, Relaxed);
-        ended?;
-        let panicked = |_| anyhow!("a thread panicked");
-        Ok(Observed {
-            absences: probes
-                .into_iter()
-                .map(|probe| probe.join().map_err(panicked))
-                .collect::<Result<_>>()?,
-            left: estimate.join().map_err(panicked)?.map(|(left, at)| (left, ended_at - at)),
-            full_syncs: full_syncs() - before,
-        })
+        Ok((beside.join().map_err(|_| anyhow!("a thread panicked"))?, done?))
     })
 }
 
-fn longest_absence(node: &Node, is_over: &AtomicBool) -> Duration {
-    let (mut longest, mut seen_at) = (Duration::ZERO, Instant::now());
+/// Returns the longest absence of each node during `work`.
+fn watch<T>(site: &Site, work: impl FnOnce() -> Result<T>) -> Result<(Vec<Absence>, T)> {
+    let probe_all = |is_over: &AtomicBool| {
+        thread::scope(|scope| {
+            let probes: Vec<_> =
+                site.nodes.iter().map(|node| scope.spawn(move || longest_absence(node, is_over))).collect();
+            probes.into_iter().flat_map(thread::ScopedJoinHandle::join).collect()
+        })
+    };
+    during(probe_all, work)
+}
+
+fn longest_absence(node: &Node, is_over: &AtomicBool) -> Absence {
+    let (mut longest, mut current, mut seen_at) = (Absence::default(), Absence::default(), Instant::now());
     while !is_over.load(Relaxed) {
-        if node.info().is_ok_and(|info| {
-            info.get("loading") == Some("0") && (info.get("role") == Some("master") || info.is_link_up())
-        }) {
-            longest = longest.max(std::mem::replace(&mut seen_at, Instant::now()).elapsed());
+        let (part, is_back) = match node.info() {
+            Err(_) => (&mut current.down, false),
+            Ok(info) if info.get("loading") != Some("0") => (&mut current.loading, false),
+            Ok(info) => (&mut current.unlinked, info.get("role") == Some("master") || info.is_link_up()),
+        };
+        *part += std::mem::replace(&mut seen_at, Instant::now()).elapsed();
+        longest = std::cmp::max_by_key(longest, current, |absence| absence.total());
+        if is_back {
+            current = Absence::default();
         }
         thread::sleep(POLL_PERIOD);
     }
-    longest.max(seen_at.elapsed())
+    longest
 }
 
 /// Returns the time left that the status shows once one node is done, and when that was.
