@@ -16,7 +16,7 @@ use segue_lab::{
     command,
     kubernetes::{IMAGE, Kubernetes},
 };
-use serde_json::Value;
+use serde_json::{Value, json};
 use set::{EXAMPLE, PASSWORD, Set, Shape};
 
 const PAUSE_MAX: Duration = Duration::from_secs(2);
@@ -165,6 +165,36 @@ fn killing_a_container_in_a_mixed_set_loses_nothing() -> Result<()> {
         Ok(())
     };
     both(|| kills("intercept", Shape::Sentinel), || kills("front", Shape::Restricted))
+}
+
+/// The master is fixed, so its files are the only copy that counts.
+#[test]
+fn killing_prepare_in_a_conversion_loses_nothing() -> Result<()> {
+    const KEYS: u64 = 1_000_000;
+    let cluster = cluster()?;
+    let mut set = Set::install(&cluster, "killed", Shape::FixedMaster, "redis:8.0", true)?;
+    for first in (0..KEYS).step_by(50_000) {
+        let fill = "for i = ARGV[1], ARGV[1] + 49999 do redis.call('sadd', 'set:' .. i, 'a', 'b') end";
+        cluster.enter(|| set.client.query::<()>(&command!("EVAL", fill, 0, first)))?;
+    }
+    let kill_once =
+        "until [ -d /data/.segue-staging ]; do sleep 0.02; done; killall -KILL segue; exec sleep 9999";
+    let killer = json!({
+        "name": "killer", "image": "redis:7.0", "restartPolicy": "Always", "command": ["sh", "-c", kill_once],
+        "volumeMounts": [{ "name": "data", "mountPath": "/data" }],
+    });
+    let older = json!({ "name": "redis", "image": "redis:7.0" });
+    let pod = json!({ "shareProcessNamespace": true, "initContainers": [killer], "containers": [older] });
+    let patch = json!({ "spec": { "template": { "spec": pod } } }).to_string();
+    let (lost, _) = set.under_writes(|set| {
+        cluster.kubectl_with("-n killed patch statefulset/redis --patch-file /dev/stdin", &patch)?;
+        set.await_rollout("redis:7.0")
+    })?;
+    let restarts = r#"jsonpath={.status.initContainerStatuses[?(@.name=="segue-prepare")].restartCount}"#;
+    ensure!(set.kubectl(&format!("get pod redis-0 -o {restarts}"))? == "1", "not killed\n{}", set.describe());
+    let keys: u64 = cluster.enter(|| set.client.query(&command!("DBSIZE")))?;
+    ensure!(lost == 0 && keys > KEYS, "{lost} writes were lost, {keys} keys are left\n{}", set.describe());
+    Ok(())
 }
 
 #[test]
