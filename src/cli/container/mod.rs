@@ -70,13 +70,20 @@ pub struct PrepareArgs {
     pub command: Vec<OsString>,
 }
 
+/// The server that a command works on.
 #[derive(Clone, Debug, Args)]
-pub struct ReadyArgs {
+pub struct TargetArgs {
     /// Config file of the sidecar, instead of the flags and the environment.
     #[arg(long, value_name = "FILE", conflicts_with = "ServerArgs")]
     pub config: Option<PathBuf>,
     #[command(flatten)]
     pub server: ServerArgs,
+}
+
+#[derive(Clone, Debug, Args)]
+pub struct ReadyArgs {
+    #[command(flatten)]
+    pub target: TargetArgs,
     /// Also write the reason to this file, and empty it once the server is ready.
     #[arg(long, value_name = "FILE")]
     pub reason_file: Option<PathBuf>,
@@ -90,11 +97,8 @@ Examples:
 
 A replica, or a master that has no replica, is left as it is.")]
 pub struct HandOverArgs {
-    /// Config file of the sidecar, instead of the flags and the environment.
-    #[arg(long, value_name = "FILE", conflicts_with = "ServerArgs")]
-    pub config: Option<PathBuf>,
     #[command(flatten)]
-    pub server: ServerArgs,
+    pub target: TargetArgs,
     /// Replica that becomes master [default: the one with the best priority that started last].
     #[arg(long, value_name = "HOST:PORT")]
     pub to: Option<StoreAddress>,
@@ -191,9 +195,9 @@ pub async fn ready(
     known: &[KnownProtocol<'_>],
     environment: Environment<'_>,
 ) -> Result<(), Failure> {
-    let (config, directory, _state) = load(args.config.as_deref(), &args.server, known, environment)?;
+    let (config, directory, _state) = load(&args.target, known, environment)?;
     let mut checked = ready::check(&directory.own_options().await.map_err(Failure::failed)?).await;
-    if let (Err(reason), Some(file)) = (&mut checked, &args.config) {
+    if let (Err(reason), Some(file)) = (&mut checked, &args.target.config) {
         let status =
             client::get(&client::Sidecar::of_config(Config::admin_client(file)?), "/v1/status").await;
         match status.and_then(client::typed::<Status>) {
@@ -237,7 +241,7 @@ pub async fn hand_over(
         shown(event);
     });
     let moved = async {
-        let (config, directory, _state) = load(args.config.as_deref(), &args.server, known, environment)?;
+        let (config, directory, _state) = load(&args.target, known, environment)?;
         let driver = DriverOptions {
             directory: Arc::new(directory),
             state_dir: config.state.dir,
@@ -266,8 +270,7 @@ pub async fn hand_over(
 
 /// Returns the config in a file, or else one that lives in a temporary directory.
 fn load(
-    file: Option<&Path>,
-    server: &ServerArgs,
+    TargetArgs { config: file, server }: &TargetArgs,
     known: &[KnownProtocol<'_>],
     environment: Environment<'_>,
 ) -> Result<(Config, NodeDirectory, Option<tempfile::TempDir>), Failure> {

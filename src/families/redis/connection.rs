@@ -49,6 +49,14 @@ impl StoreError {
     pub fn is_no_login(&self) -> bool {
         matches!(self, Self::Redis(error) if error.code() == Some("NOAUTH"))
     }
+
+    /// Returns true if the login is missing, wrong or lacks a right.
+    pub fn is_refused_login(&self) -> bool {
+        let Self::Redis(error) = self else { return matches!(self, Self::Login(_)) };
+        self.is_no_login()
+            || error.kind() == redis::ErrorKind::AuthenticationFailed
+            || error.code() == Some("NOPERM")
+    }
 }
 
 /// A connection that closes when it is dropped, even while a command is under way.

@@ -54,11 +54,11 @@ async fn take_address(server: &mut Connection, listener: &mut impl Listener) -> 
     }
     // An older server would also connect to its master from loopback, and the bus of a cluster would be unreachable.
     if !info.is_since(7, 0) || info.is_of_cluster() {
-        return Err("without NET_ADMIN, that needs 7.0 or later outside a cluster".to_owned());
+        return Err("front mode needs 7.0 or later, and doesn't support Redis Cluster".to_owned());
     }
     // A master would list its replicas at 127.0.0.1, where Sentinel finds the master itself.
     if server.announced("replica-announce-ip").await.is_none() {
-        return Err("without NET_ADMIN, every server must set replica-announce-ip".to_owned());
+        return Err("in front mode, every server must set replica-announce-ip".to_owned());
     }
     let bind = |addresses: &str| redis::cmd("CONFIG").arg(&["SET", "bind", addresses]).take();
     server.ask::<()>(&bind(LOOPBACK)).await.map_err(failed)?;

@@ -18,7 +18,7 @@ const MASTER_WAIT: Duration = Duration::from_secs(15);
 /// # Errors
 /// The reason, for an operator.
 pub async fn check(own: &ConnectOptions) -> Result<(), String> {
-    let info = read(own).await.map_err(|error| match is_refused_login(&error) {
+    let info = read(own).await.map_err(|error| match error.is_refused_login() {
         true => format!("the server refuses the login ({error}): set SEGUE_PASSWORD in its container"),
         false => format!("the server at {} does not answer: {error}", own.address),
     })?;
@@ -30,7 +30,7 @@ pub async fn check(own: &ConnectOptions) -> Result<(), String> {
         |info: &Info| info.version().map(|it| format!(" ({} {})", it.store, it.version)).unwrap_or_default();
     let master = match read(&ConnectOptions { address: address.clone(), ..own.clone() }).await {
         Ok(master) if serves(&master) => version(&master),
-        Err(error) if is_refused_login(&error) => String::new(),
+        Err(error) if error.is_refused_login() => String::new(),
         _ if info.number("uptime_in_seconds") < MASTER_WAIT.as_secs() => {
             return Err(format!("the replica is waiting for its master {address}"));
         }
@@ -42,16 +42,6 @@ pub async fn check(own: &ConnectOptions) -> Result<(), String> {
 /// Returns whether a server can supply a replica: it is a master, or has its master's data.
 fn serves(info: &Info) -> bool {
     info.status().is_some_and(|status| status.is_master || status.link_up)
-}
-
-fn is_refused_login(error: &StoreError) -> bool {
-    match error {
-        StoreError::Redis(error) => {
-            error.kind() == redis::ErrorKind::AuthenticationFailed
-                || matches!(error.code(), Some("NOAUTH" | "NOPERM"))
-        }
-        error => matches!(error, StoreError::Login(_)),
-    }
 }
 
 pub(super) async fn read(options: &ConnectOptions) -> Result<Info, StoreError> {

@@ -4,7 +4,7 @@ use segue_ops::Error;
 use serde_json::Value;
 
 use super::{
-    Add, BINARY, NAME, Term,
+    Add, BINARY, INIT, NAME, PREPARE, STATE_VOLUME, Term,
     input::{Pod, items},
     patch,
 };
@@ -41,7 +41,8 @@ pub(super) fn to_yaml(value: &Value) -> Result<String, Error> {
 /// Splits a stream before each `---`, and returns each document with the number of its first line.
 fn documents(stream: &str) -> Vec<(usize, &str)> {
     let (mut starts, mut offset) = (vec![(1, 0)], 0);
-    for (index, line) in stream.split_inclusive('\n').enumerate() {
+    let line_end = if stream.contains('\n') { '\n' } else { '\r' };
+    for (index, line) in stream.split_inclusive(line_end).enumerate() {
         let is_marker =
             line.strip_prefix("---").is_some_and(|rest| rest.chars().next().is_none_or(char::is_whitespace));
         starts.extend((is_marker && offset > 0).then_some((index + 1, offset)));
@@ -82,13 +83,12 @@ fn inject(resource: &mut Value, patch: &[Add], is_front: bool) -> usize {
 
 fn remove_injection(pod: &mut Value) {
     let remove = |owner: &mut Value, field: &str| {
-        let is_own =
-            |name: &str| name == NAME || ["segue-init", "segue-prepare", "segue-state"].contains(&name);
+        let is_own = |name: &str| [NAME, INIT, PREPARE, STATE_VOLUME].contains(&name);
         if let Some(Value::Array(list)) = owner.get_mut(field) {
             list.retain(|item| !item["name"].as_str().is_some_and(is_own));
         }
     };
-    let is_injected = items(&pod["spec"]["initContainers"]).iter().any(|it| it["name"] == "segue-init");
+    let is_injected = items(&pod["spec"]["initContainers"]).iter().any(|it| it["name"] == INIT);
     let Some(spec) = pod.get_mut("spec").filter(|_| is_injected) else { return };
     remove(spec, "initContainers");
     remove(spec, "volumes");
@@ -178,6 +178,14 @@ spec:
         assert_eq!(injected(&once), once);
         let (start, end) = once.split_once("valkey:8").unwrap();
         assert_eq!(injected(&[start, "valkey:9", end].concat()), once.replace("valkey:8", "valkey:9"));
+    }
+
+    #[test]
+    fn line_ends_make_no_difference() {
+        let stream = [SET, SET].concat();
+        for line_end in ["\r\n", "\r"] {
+            assert_eq!(injected(&stream.replace('\n', line_end)), injected(&stream));
+        }
     }
 
     #[test]

@@ -13,9 +13,13 @@ use serde_json::{Value, json};
 
 use input::Input;
 
-/// Directory in the pod with the binary and the sidecar's state. Segue's containers and volumes have names that start alike.
-const HOME: &str = "/segue";
+/// Names of the added containers and volumes. The sidecar and the binary's volume share the first.
 const NAME: &str = "segue";
+const INIT: &str = "segue-init";
+const PREPARE: &str = "segue-prepare";
+const STATE_VOLUME: &str = "segue-state";
+/// Directory in the pod with the binary and the sidecar's state.
+const HOME: &str = "/segue";
 const BINARY: &str = "/segue/segue";
 const STATE: &str = "/segue/state";
 const CONFIG: &str = "/segue/state/segue.toml";
@@ -76,7 +80,7 @@ struct Add {
 /// All but the first run the server's image, and have its user, volumes and environment.
 fn patch(image: &str) -> Vec<Add> {
     use Input::*;
-    let mounts = json!([{ "name": NAME, "mountPath": HOME }, { "name": "segue-state", "mountPath": STATE }]);
+    let mounts = json!([{ "name": NAME, "mountPath": HOME }, { "name": STATE_VOLUME, "mountPath": STATE }]);
     let from_pod = |name: &str, path: &str| json!({ "name": name, "valueFrom": { "fieldRef": { "apiVersion": "v1", "fieldPath": path } } });
     let variables = json!([
         from_pod("SEGUE_POD", "metadata.name"),
@@ -101,13 +105,13 @@ fn patch(image: &str) -> Vec<Add> {
         })
     };
     let init = object! {
-        "name": "segue-init", "image": image, "resources": Resources, "volumeMounts": list![mounts[0].clone()],
+        "name": INIT, "image": image, "resources": Resources, "volumeMounts": list![mounts[0].clone()],
         "command": join![list!["segue", "set-up-pod", HOME], choose(IsFront, list![], list!["--intercept", Port])],
         "securityContext": choose(IsFront, security(65534, &[]), security(0, &["NET_ADMIN"])),
         "terminationMessagePolicy": "FallbackToLogsOnError",
     };
     let prepare = like_server(object! {
-        "name": "segue-prepare", "resources": Resources,
+        "name": PREPARE, "resources": Resources,
         "command": join![list![BINARY, "prepare", DataDir, "--only", "--"], Command],
     });
     let ready = [BINARY, "ready", "--config", CONFIG, "--reason-file", "/dev/termination-log"];
@@ -126,7 +130,7 @@ fn patch(image: &str) -> Vec<Add> {
     let hand_over =
         join![list![BINARY, "hand-over", "--config", CONFIG, "--log", "/proc/1/fd/1", "--"], PreStop];
     // The password is in the state directory.
-    let volumes = json!([{ "name": NAME, "emptyDir": {} }, { "name": "segue-state", "emptyDir": { "medium": "Memory" } }]);
+    let volumes = json!([{ "name": NAME, "emptyDir": {} }, { "name": STATE_VOLUME, "emptyDir": { "medium": "Memory" } }]);
 
     let add = |condition, path: Term, value: Term| Add { condition, path, value };
     let next = |rest: &str| join!["/initContainers/", InitCount, rest];
