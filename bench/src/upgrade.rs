@@ -19,7 +19,7 @@ use segue_lab::{
 
 const POLL_PERIOD: Duration = Duration::from_millis(20);
 const STATUS_PERIOD: Duration = Duration::from_millis(500);
-/// Number of plain restarts and full syncs whose median counts.
+/// Number of rounds, and of full syncs. A single save or load varies by more than Segue adds to it.
 const REPEATS: usize = 3;
 const BATCH_KEYS: u64 = 50_000;
 
@@ -109,39 +109,45 @@ fn main() -> Result<()> {
 }
 
 fn measure(site: &Site, from: &str, to: &str) -> Result<()> {
-    let node = &site.nodes[2];
-    let source = node.info()?.get("master_port").context("no master")?.to_owned();
-    // Releases differ in how fast they save and load, so a plain restart stops one and starts the other.
-    let restart = |release: &str, change_files: &dyn Fn() -> io::Result<()>| {
-        let (absences, ()) = watch(site, || {
-            node.stop()?;
-            change_files()?;
-            node.start(release, &["--replicaof", "127.0.0.1", &source])
-        })?;
-        println!("plain restart into {release}: {:.1?}", absences[2]);
-        site.await_links().map(|()| absences[2].total())
-    };
-    let (snapshot, old_snapshot) = (node.dir.join("dump.rdb"), node.dir.join("old.rdb"));
-    let there_and_back = |_| {
-        let up = restart(to, &|| fs::hard_link(&snapshot, &old_snapshot))?;
-        Ok((up, restart(from, &|| fs::rename(&old_snapshot, &snapshot))?))
-    };
-    let (ups, backs): (Vec<_>, Vec<_>) = (0..REPEATS).map(there_and_back).collect::<Result<_>>()?;
-    let (up, back) = (median(ups), median(backs));
-    site.await_sync()?;
-    let plan: serde_json::Value =
-        serde_json::from_str(&site.segue(0, &format!("upgrade plan --to {to} --json"))?)?;
-    println!("planned absences in ms: {}", plan["absences_ms"]);
-    for (command, plain) in [(&*format!("start --to {to}"), up), ("rollback", back)] {
-        let Observed { absences, left, full_syncs } = observe(site, command)?;
-        println!("{command}: {full_syncs} full syncs");
-        for absence in absences {
-            println!("  {:.2} times {plain:.1?}: {absence:.1?}", absence.total().div_duration_f64(plain));
+    let commands = [&*format!("start --to {to}"), "rollback"];
+    // For each command and node: the absences in an upgrade, and in a plain restart.
+    let mut times = commands.map(|_| vec![[const { Vec::new() }; 2]; site.nodes.len()]);
+    for round in 1..=REPEATS {
+        println!("round {round}");
+        // Only a replica can be restarted by hand without an outage, so each round has another master.
+        let (old, master) = (*site.masters().first().context("no master")?, round % site.nodes.len());
+        if old != master {
+            site.segue(old, &format!("hand-over --to 127.0.0.1:{}", site.nodes[master].port))?;
+            site.await_links()?;
         }
-        if let Some((estimated, real)) = left {
+        for at in (0..site.nodes.len()).filter(|at| *at != master) {
+            for (times, absence) in times.iter_mut().zip(restart_by_hand(site, at, from, to)?) {
+                println!("  plain restart of n{}: {absence:.1?}", at + 1);
+                times[at][1].push(absence.total());
+            }
+        }
+        site.await_sync()?;
+        for (times, command) in times.iter_mut().zip(commands) {
+            let Observed { absences, left, full_syncs } = observe(site, command)?;
+            println!("  {command}: {full_syncs} full syncs");
+            for (at, absence) in absences.into_iter().enumerate() {
+                println!("    n{}: {absence:.1?}", at + 1);
+                times[at][0].push(absence.total());
+            }
+            let (estimated, real) = left.context("the status had no estimate after the first node")?;
+            let ratio = estimated.div_duration_f64(real);
             println!(
-                "  after the first node, {estimated:.1?} were estimated and {real:.1?} left: {:.2}",
-                estimated.div_duration_f64(real)
+                "    after the first node, {estimated:.1?} were estimated and {real:.1?} left: {ratio:.2}"
+            );
+        }
+    }
+    let mean = |times: &Vec<Duration>| times.iter().sum::<Duration>().as_secs_f64() / times.len() as f64;
+    for (times, command) in times.iter().zip(commands) {
+        for (at, [absence, plain]) in times.iter().map(|times| times.each_ref().map(mean)).enumerate() {
+            let ratio = absence / plain;
+            println!(
+                "{command}: n{} was absent for {ratio:.2} times its plain restart of {plain:.1} s",
+                at + 1
             );
         }
     }
@@ -154,6 +160,23 @@ fn measure(site: &Site, from: &str, to: &str) -> Result<()> {
         checked.div_duration_f64(plain)
     );
     Ok(())
+}
+
+/// Restarts a replica into the new release and back. Releases differ in how fast they save and load.
+fn restart_by_hand(site: &Site, at: usize, from: &str, to: &str) -> Result<[Absence; 2]> {
+    let node = &site.nodes[at];
+    let source = node.info()?.get("master_port").context("no master")?.to_owned();
+    let restart = |release: &str, change_files: &dyn Fn() -> io::Result<()>| {
+        let (absences, ()) = watch(site, || {
+            node.stop()?;
+            change_files()?;
+            node.start(release, &["--replicaof", "127.0.0.1", &source])
+        })?;
+        site.await_links().map(|()| absences[at])
+    };
+    let (snapshot, old_snapshot) = (node.dir.join("dump.rdb"), node.dir.join("old.rdb"));
+    let up = restart(to, &|| fs::hard_link(&snapshot, &old_snapshot))?;
+    Ok([up, restart(from, &|| fs::rename(&old_snapshot, &snapshot))?])
 }
 
 /// Restarts a replica without its data, and returns the median time from its start until its link is up.
