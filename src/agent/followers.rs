@@ -6,10 +6,7 @@
 use std::time::Duration;
 
 use segue_core::PeerName;
-use segue_store::{
-    cause::{Cause, StepError},
-    driver::StoreStatus,
-};
+use segue_store::cause::{Cause, StepError};
 
 use super::{
     Agent,
@@ -21,41 +18,44 @@ use super::{
 const WAIT_MAX: Duration = Duration::from_secs(5);
 
 impl Agent {
-    /// Waits until this node's master serves, and returns it. Until then this node's server may have the only copy of the latest
-    /// writes, even if it has crashed.
-    pub(super) async fn await_master<'a>(
-        &self,
-        StepContext { transaction, driver, .. }: &'a StepContext,
-    ) -> Result<Option<(&'a PeerName, StoreStatus)>, StepError> {
-        let master = transaction.topology.master_of(&self.node).filter(|it| self.store_of(it).is_some());
-        let Some(master) = master.filter(|_| transaction.strategy.master_restart.is_none()) else {
-            return Ok(None);
-        };
-        match self.probe(&**driver, master).await {
-            Some(status) if status.is_master && !transaction.is_held(master) => Ok(Some((master, status))),
-            _ => Err(StepError::NotYet(Cause::NodeSilent(master.clone()))),
+    /// Waits for a server that has crashed while the agreed master is a replica, because it may have replaced that one.
+    pub(super) async fn await_return(&self, context: &StepContext) -> Result<(), StepError> {
+        let master = context.transaction.topology.master_of(&self.node);
+        let Some(master) = master.filter(|master| **master != self.node) else { return Ok(()) };
+        match self.probe(&*context.driver, master).await {
+            Some(status) if !status.is_master => Err(StepError::not_yet(format!(
+                "the server is down and may have the latest writes, because {master} is no longer master"
+            ))),
+            _ => Ok(()),
         }
     }
 
-    /// Waits until the replicas that stay up receive the stream directly from this node's master.
+    /// Waits until this node's master serves, and the replicas that stay up receive the stream directly from it.
     pub(super) async fn await_followers(
         &self,
         context: &StepContext,
         run: &mut StepRun<'_>,
     ) -> Result<(), StepError> {
-        let Some((master, status)) = self.await_master(context).await? else { return Ok(()) };
-        let (transaction, topology) = (&context.transaction, &context.transaction.topology);
+        let StepContext { transaction, .. } = context;
+        let topology = &transaction.topology;
+        let master = topology.master_of(&self.node).filter(|_| transaction.strategy.master_restart.is_none());
+        let Some(master) = master.filter(|master| self.store_of(master).is_some()) else { return Ok(()) };
+        let status = self.probe(&*context.driver, master).await;
+        // Without a master, this server may have the only copy of the latest writes, and is about to be promoted.
+        let status = status.filter(|status| status.is_master && !transaction.is_held(master));
+        let status = status.ok_or_else(|| StepError::NotYet(Cause::NodeSilent(master.clone())))?;
         // The other replicas of the shard that stay up during this batch, whether or not they are in sync.
         let is_direct = |name: &PeerName| transaction.upstream_of(name) == Some(master);
         let stays =
             |name: &PeerName| !topology.is_master(name) && !transaction.is_changing(name) && is_direct(name);
         let shard = topology.members.iter().filter(|(_, it)| it.shard == topology.shard_of(&self.node));
         let staying = shard.filter(|(name, member)| member.reachable && stays(name)).count();
+        let Some(followers) = status.followers.filter(|_| staying > 0) else { return Ok(()) };
         // The master's count doesn't distinguish this server from the others, so it is expected too.
         let expected = staying + usize::from(is_direct(&self.node));
-        let Some(followers) = status.followers.filter(|it| staying > 0 && *it < expected) else {
+        if followers >= expected {
             return Ok(());
-        };
+        }
         let why = format!("only {followers} of {expected} replicas receive the stream of {master}");
         self.delay_stop(Cause::Other(why), WAIT_MAX.min(transaction.strategy.step_time_max / 4), context, run)
     }

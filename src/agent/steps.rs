@@ -135,7 +135,7 @@ impl Agent {
                 self.check_lease(observed_at)?;
             }
             Err(_) if !run.hook_done && self.is_early(run.action, context) => {
-                self.await_master(context).await?;
+                self.await_return(context).await?
             }
             // An error is expected where the store is down already.
             Ok(_) | Err(_) => {}
