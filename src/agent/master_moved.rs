@@ -258,6 +258,7 @@ mod tests {
         assert_eq!(obstacle("a", true), None, "clients found the master before the sidecar came");
         save(None);
         assert_eq!(obstacle("a", false), None);
+        assert_eq!(obstacle("a", true).as_deref(), Some("the hook master_moved has not ended yet"));
         record.end("a".to_owned(), Some("no route".to_owned()), Instant::now());
         assert_eq!(obstacle("a", true).as_deref(), Some("the hook master_moved failed: no route"));
         assert_eq!(obstacle("b", true).as_deref(), Some("the hook master_moved has not ended yet"));

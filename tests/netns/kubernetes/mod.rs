@@ -193,7 +193,12 @@ fn killing_prepare_in_a_conversion_loses_nothing() -> Result<()> {
     let restarts = r#"jsonpath={.status.initContainerStatuses[?(@.name=="segue-prepare")].restartCount}"#;
     ensure!(set.kubectl(&format!("get pod redis-0 -o {restarts}"))? == "1", "not killed\n{}", set.describe());
     let keys: u64 = cluster.enter(|| set.client.query(&command!("DBSIZE")))?;
-    ensure!(lost == 0 && keys > KEYS, "{lost} writes were lost, {keys} keys are left\n{}", set.describe());
+    let written = u64::try_from(set.client.written)?;
+    ensure!(
+        lost == 0 && keys > KEYS + written,
+        "{lost} writes were lost, {keys} keys are left\n{}",
+        set.describe()
+    );
     Ok(())
 }
 
