@@ -3,6 +3,7 @@
 use std::{
     fs, io,
     net::SocketAddr,
+    panic::resume_unwind,
     path::PathBuf,
     sync::atomic::{AtomicBool, Ordering::Relaxed},
     thread,
@@ -52,6 +53,13 @@ impl Absence {
     fn total(self) -> Duration {
         self.down + self.loading + self.unlinked
     }
+}
+
+/// The absences of one node in one direction.
+#[derive(Clone, Default)]
+struct Samples {
+    with_segue: Vec<Duration>,
+    plain: Vec<Duration>,
 }
 
 /// What was seen during one command.
@@ -110,8 +118,7 @@ fn main() -> Result<()> {
 
 fn measure(site: &Site, from: &str, to: &str) -> Result<()> {
     let commands = [&*format!("start --to {to}"), "rollback"];
-    // For each command and node: the absences in an upgrade, and in a plain restart.
-    let mut times = commands.map(|_| vec![[const { Vec::new() }; 2]; site.nodes.len()]);
+    let mut times = commands.map(|_| vec![Samples::default(); site.nodes.len()]);
     for round in 1..=REPEATS {
         println!("round {round}");
         // Only a replica can be restarted by hand without an outage, so each round has another master.
@@ -123,7 +130,7 @@ fn measure(site: &Site, from: &str, to: &str) -> Result<()> {
         for at in (0..site.nodes.len()).filter(|at| *at != master) {
             for (times, absence) in times.iter_mut().zip(restart_by_hand(site, at, from, to)?) {
                 println!("  plain restart of n{}: {absence:.1?}", at + 1);
-                times[at][1].push(absence.total());
+                times[at].plain.push(absence.total());
             }
         }
         site.await_sync()?;
@@ -132,7 +139,7 @@ fn measure(site: &Site, from: &str, to: &str) -> Result<()> {
             println!("  {command}: {full_syncs} full syncs");
             for (at, absence) in absences.into_iter().enumerate() {
                 println!("    n{}: {absence:.1?}", at + 1);
-                times[at][0].push(absence.total());
+                times[at].with_segue.push(absence.total());
             }
             let (estimated, real) = left.context("the status had no estimate after the first node")?;
             let ratio = estimated.div_duration_f64(real);
@@ -143,8 +150,9 @@ fn measure(site: &Site, from: &str, to: &str) -> Result<()> {
     }
     let mean = |times: &Vec<Duration>| times.iter().sum::<Duration>().as_secs_f64() / times.len() as f64;
     for (times, command) in times.iter().zip(commands) {
-        for (at, [absence, plain]) in times.iter().map(|times| times.each_ref().map(mean)).enumerate() {
-            let ratio = absence / plain;
+        for (at, samples) in times.iter().enumerate() {
+            let plain = mean(&samples.plain);
+            let ratio = mean(&samples.with_segue) / plain;
             println!(
                 "{command}: n{} was absent for {ratio:.2} times its plain restart of {plain:.1} s",
                 at + 1
@@ -240,7 +248,10 @@ fn watch<T>(site: &Site, work: impl FnOnce() -> Result<T>) -> Result<(Vec<Absenc
         thread::scope(|scope| {
             let probes: Vec<_> =
                 site.nodes.iter().map(|node| scope.spawn(move || longest_absence(node, is_over))).collect();
-            probes.into_iter().flat_map(thread::ScopedJoinHandle::join).collect()
+            probes
+                .into_iter()
+                .map(|probe| probe.join().unwrap_or_else(|panic| resume_unwind(panic)))
+                .collect()
         })
     };
     during(probe_all, work)
