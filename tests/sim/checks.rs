@@ -47,6 +47,8 @@ pub enum Seen {
     RaceWithManager,
     /// A master has failed between the last check and the stop of a replica.
     StoppedWithoutMaster,
+    /// A server that had crashed was stopped for good while no other one was master.
+    StoppedCrashedWithoutMaster,
     /// A server was promoted while another one could still have received an earlier promotion.
     PromotedUnfenced,
     /// A server was elected although another one had all of its data and more.
@@ -353,6 +355,7 @@ impl World {
             self.seen.insert(Seen::Restarted);
         } else if !self.servers.iter().any(Server::is_master) {
             self.seen.insert(Seen::StoppedWithoutMaster);
+            self.seen.extend(self.servers[at].is_crashed.then_some(Seen::StoppedCrashedWithoutMaster));
         }
     }
 

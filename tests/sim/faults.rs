@@ -3,6 +3,7 @@
 use std::collections::VecDeque;
 
 use fastrand::Rng;
+use segue_upgrade::transaction::Phase;
 
 use crate::{
     server::{Command, Role},
@@ -51,6 +52,8 @@ pub enum Trigger {
     At(Operation),
     /// The operation with this number, counted from the previous fault or else from the first pause of writes.
     Nth(u32),
+    /// All nodes run the new release.
+    Soak,
     /// Any sidecar has learned that the upgrade is over.
     End,
 }
@@ -192,12 +195,13 @@ impl World {
     }
 
     pub fn tick_faults(&mut self) {
-        let Some(is_over) = self.transaction().map(|transaction| transaction.phase.is_over()) else {
+        let Some(phase) = self.transaction().map(|transaction| &transaction.phase) else {
             return self.faults.armed_at = self.now;
         };
         let is_due = match self.faults.left.front().map(|fault| fault.trigger) {
             Some(Trigger::After(time)) => self.now >= self.faults.armed_at + time,
-            Some(Trigger::End) => is_over,
+            Some(Trigger::Soak) => matches!(phase, Phase::Soaking { .. }),
+            Some(Trigger::End) => phase.is_over(),
             _ => false,
         };
         if is_due {
@@ -267,7 +271,8 @@ impl World {
         let is_idle = self.transaction().is_some_and(|transaction| {
             !transaction.is_changing(&self.names[to]) && !transaction.is_moving_master()
         });
-        let is_allowed = self.sentinels.is_none() && self.setup.strategy.master_restart.is_none();
+        let may_restart = self.setup.is_troubled && self.setup.strategy.master_restart.is_some();
+        let is_allowed = self.sentinels.is_none() && !may_restart;
         if to < self.servers.len()
             && is_idle
             && is_allowed

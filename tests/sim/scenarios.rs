@@ -1,5 +1,9 @@
 //! Failures that have happened with real servers, each under several interleavings.
 
+use std::time::Duration;
+
+use segue_upgrade::strategy::{MasterRestart, UpgradeStrategy};
+
 use crate::{
     checks::Seen,
     faults::{Fault, Kind::*, Operation::*, Trigger::*, Victim::*},
@@ -82,10 +86,7 @@ fn a_stray_master_is_not_adopted_while_the_real_one_is_cut_off() {
 fn a_new_master_that_restarts_as_a_replica_is_replaced_by_the_newest() {
     for is_durable in [true, false] {
         let setup = faults! { At(Announce) => Nothing Actor, 0; After(8000) => Reboot Master, 2; };
-        let strategy = segue_upgrade::strategy::UpgradeStrategy {
-            soak: std::time::Duration::from_secs(30),
-            ..setup.strategy.clone()
-        };
+        let strategy = UpgradeStrategy { soak: Duration::from_secs(30), ..setup.strategy.clone() };
         run(&Setup { is_durable, strategy, ..setup }, Seen::Elected);
     }
 }
@@ -157,4 +158,16 @@ fn the_old_master_keeps_running_while_the_new_one_is_down() {
 fn an_election_waits_until_every_server_is_fenced() {
     let setup = faults! { End => Reboot Master, 2; At(Open) => FreezeServer Node(2), 2; };
     assert_never(&run(&setup, Seen::ElectedAfterEnd), Seen::PromotedUnfenced);
+}
+
+#[test]
+fn a_rollback_waits_for_a_crashed_server_that_an_operator_has_promoted() {
+    let in_place = MasterRestart { time_max: Duration::from_secs(60), is_one_way: false };
+    for master_restart in [None, Some(in_place)] {
+        let setup = faults! { Soak => ManualMove Master, 0; After(2000) => KillServer Master, 8; };
+        let strategy =
+            UpgradeStrategy { soak: Duration::from_secs(3), master_restart, ..setup.strategy.clone() };
+        let outcomes = run(&Setup { rolls_back: true, strategy, ..setup }, Seen::RolledBack);
+        assert_never(&outcomes, Seen::StoppedCrashedWithoutMaster);
+    }
 }
