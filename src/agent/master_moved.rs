@@ -40,15 +40,6 @@ pub struct NewMasterRecord {
     /// Held while the hook runs, so that it runs once for each promotion.
     turn: Arc<Mutex<()>>,
     newest: parking_lot::Mutex<Option<Promotion>>,
-    failure: parking_lot::Mutex<Option<Failure>>,
-}
-
-/// The last failure of the hook. Its reason stays known while the hook is repeated.
-#[derive(Clone)]
-struct Failure {
-    replication_id: String,
-    why: String,
-    due_at: Instant,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -57,6 +48,9 @@ struct Promotion {
     replication_id: Option<String>,
     /// The master that the store followed last.
     follows: Option<String>,
+    /// Why and when the hook last failed for this promotion.
+    #[serde(skip)]
+    failure: Option<(String, Instant)>,
 }
 
 impl NewMasterRecord {
@@ -65,28 +59,13 @@ impl NewMasterRecord {
         let advice = "it is not known whether the hook master_moved has run for the last promotion: check that clients are led \
                       to the master";
         let newest = atomic_file::read_json_or_log(&dir.join(FILE), advice);
-        Self { dir: dir.into(), turn: Arc::default(), newest: newest.into(), failure: None.into() }
-    }
-
-    fn failure_of(&self, replication_id: &str) -> Option<Failure> {
-        self.failure.lock().clone().filter(|failure| failure.replication_id == replication_id)
-    }
-
-    fn is_due(&self, replication_id: &str, now: Instant) -> bool {
-        self.failure_of(replication_id).is_none_or(|failure| failure.due_at <= now)
-    }
-
-    /// Notes why the hook has failed, or else returns true.
-    fn end(&self, replication_id: String, why: Option<String>, now: Instant) -> bool {
-        let mut failure = self.failure.lock();
-        *failure = why.map(|why| Failure { replication_id, why, due_at: now + RETRY_PERIOD });
-        failure.is_none()
+        Self { dir: dir.into(), turn: Arc::default(), newest: newest.into() }
     }
 
     /// Returns why the hook has not succeeded since this node's store became master, if it has not.
     pub fn obstacle(&self, own: &StoreStatus) -> Option<String> {
-        self.newest.lock().as_ref().filter(|newest| own.is_master && newest.replication_id.is_none())?;
-        let failed = self.failure_of(&own.replication_id).map(|failure| format!("failed: {}", failure.why));
+        let pending = self.newest.lock().clone().filter(|it| own.is_master && it.replication_id.is_none())?;
+        let failed = pending.failure.map(|(why, _)| format!("failed: {why}"));
         Some(format!("the hook master_moved {}", failed.as_deref().unwrap_or("has not ended yet")))
     }
 
@@ -126,7 +105,7 @@ impl RoleListener for Agent {
         let (record, turn) = (&self.new_master, self.new_master.turn.clone().lock_owned().await);
         if !own.is_master {
             let follows = own.follows.map(|source| source.to_string());
-            return record.save(turn, Promotion { replication_id: None, follows });
+            return record.save(turn, Promotion { follows, ..Promotion::default() });
         }
         let (state, replication_id) = (self.state(), own.replication_id);
         let newest = record.newest.lock().clone();
@@ -140,18 +119,18 @@ impl RoleListener for Agent {
             // A master also changes its ID by itself, such as for its first replica.
             Some(Some(last)) => *last != replication_id && driver.has_followed_since(last).await,
         };
-        let follows = newest.and_then(|newest| newest.follows);
-        if is_new {
-            *record.newest.lock() = Some(Promotion { replication_id: None, follows: follows.clone() });
-            if !record.is_due(&replication_id, self.clock.now()) {
-                return;
-            }
-            let why = self.run_master_moved(follows.as_deref(), known_as).await;
-            if !record.end(replication_id.clone(), why, self.clock.now()) {
+        let Promotion { follows, failure, .. } = newest.unwrap_or_default();
+        let pending = |failure| Some(Promotion { replication_id: None, follows: follows.clone(), failure });
+        if failure.as_ref().is_some_and(|(_, at)| self.clock.since(*at) < RETRY_PERIOD) {
+            return;
+        } else if is_new {
+            *record.newest.lock() = pending(failure);
+            if let Some(why) = self.run_master_moved(follows.as_deref(), known_as).await {
+                *record.newest.lock() = pending(Some((why, self.clock.now())));
                 return;
             }
         }
-        record.save(turn, Promotion { replication_id: Some(replication_id), follows });
+        record.save(turn, Promotion { replication_id: Some(replication_id), follows, failure: None });
     }
 }
 
@@ -234,36 +213,24 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_failed_hook_is_repeated_after_a_while_and_at_once_for_another_promotion() {
-        let folder = tempfile::tempdir().unwrap();
-        let (record, now) = (NewMasterRecord::open(folder.path()), Instant::now());
-        assert!(record.is_due("a", now) && !record.end("a".to_owned(), Some("no route".to_owned()), now));
-        assert!(!record.is_due("a", now) && record.is_due("a", now + RETRY_PERIOD));
-        assert!(record.is_due("b", now));
-    }
-
-    #[test]
     fn a_new_master_has_an_obstacle_until_the_hook_has_succeeded() {
         let folder = tempfile::tempdir().unwrap();
         let record = NewMasterRecord::open(folder.path());
-        let obstacle = |replication_id: &str, is_master| {
-            let replication_id = replication_id.to_owned();
-            record.obstacle(&StoreStatus { is_master, replication_id, ..StoreStatus::linked("8.0.6") })
+        let obstacle =
+            |is_master| record.obstacle(&StoreStatus { is_master, ..StoreStatus::linked("8.0.6") });
+        let set = |replication_id: Option<&str>, why: Option<&str>| {
+            let failure = why.map(|why| (why.to_owned(), Instant::now()));
+            let replication_id = replication_id.map(str::to_owned);
+            *record.newest.lock() = Some(Promotion { replication_id, follows: None, failure });
         };
-        let save = |replication_id: Option<&str>| {
-            let promotion =
-                Promotion { replication_id: replication_id.map(str::to_owned), ..Promotion::default() };
-            *record.newest.lock() = Some(promotion);
-        };
-        assert_eq!(obstacle("a", true), None, "clients found the master before the sidecar came");
-        save(None);
-        assert_eq!(obstacle("a", false), None);
-        assert_eq!(obstacle("a", true).as_deref(), Some("the hook master_moved has not ended yet"));
-        record.end("a".to_owned(), Some("no route".to_owned()), Instant::now());
-        assert_eq!(obstacle("a", true).as_deref(), Some("the hook master_moved failed: no route"));
-        assert_eq!(obstacle("b", true).as_deref(), Some("the hook master_moved has not ended yet"));
-        save(Some("a"));
-        assert_eq!(obstacle("a", true), None);
+        assert_eq!(obstacle(true), None, "clients found the master before the sidecar came");
+        set(None, None);
+        assert_eq!(obstacle(false), None);
+        assert_eq!(obstacle(true).as_deref(), Some("the hook master_moved has not ended yet"));
+        set(None, Some("no route"));
+        assert_eq!(obstacle(true).as_deref(), Some("the hook master_moved failed: no route"));
+        set(Some("a"), None);
+        assert_eq!(obstacle(true), None);
     }
 
     #[tokio::test]

@@ -1,6 +1,6 @@
 //! Hooks and settings that are wrong: the operator can read the reason, and the node is restored if it was touched.
 
-use std::time::Duration;
+use std::{fs, time::Duration};
 
 use anyhow::{Context, Result, ensure};
 use segue_lab::{child::wait_for, client};
@@ -13,7 +13,7 @@ const ORDERS_TIME_MAX: Duration = Duration::from_secs(120);
 
 /// Shell command of the hook `master_moved`. It runs the file of this name in the sidecar's folder.
 const MASTER_MOVED: &str = r#"master_moved = ["sh", "-c", ". ./master_moved"]"#;
-const LEADS_NOBODY: &str = "echo 'no balancer answers' >&2; exit 1";
+const LEADS_NOBODY: &str = "date +%s >>failed-at; echo 'no balancer answers' >&2; exit 1";
 const LEADS_NOBODY_WHY: &str =
     "the hook master_moved failed: sh ended with exit status: 1: no balancer answers";
 
@@ -206,6 +206,12 @@ fn the_old_master_is_stopped_once_the_hook_master_moved_succeeds() -> Result<()>
     lab.command(0, &["pause"])?;
     lab.command(0, &["resume"])?;
     ensure!(lab.stores[0].version()?.starts_with("6.0."), "the store of the old master was stopped");
+    let failed_at = lab.nodes[lab.master()?].sidecar.folder().join("failed-at");
+    let pause_s = wait_for(SYNC_TIME_MAX, || {
+        let times: Vec<u64> = fs::read_to_string(&failed_at)?.lines().flat_map(str::parse).collect();
+        Ok(times.get(1).map(|second| second - times[0]))
+    })?;
+    ensure!(pause_s >= Some(10), "the hook is retried every 10 s, not after {pause_s:?}");
     for number in 0..NODES.len() {
         lab.override_hook(number, "master_moved", "exit 0")?;
     }
