@@ -10,6 +10,8 @@ use std::{
 
 use anyhow::{Context, Result, anyhow};
 use rustix::{
+    fs::{Access, access},
+    io::Errno,
     process::{Gid, Uid, geteuid},
     thread::{set_thread_groups, set_thread_res_gid, set_thread_res_uid},
 };
@@ -70,12 +72,41 @@ impl Account {
     /// # Errors
     /// The file can't be written.
     pub fn replace(&self, file: &Path, content: &[u8], is_trusted: bool) -> Result<()> {
+        self.write(file, is_trusted, |real| replace(real, content))
+    }
+
+    /// Checks that [`Self::replace`] has the permissions it needs, without changing anything.
+    ///
+    /// # Errors
+    /// Neither the file nor its directory can be written.
+    pub fn check_replace(&self, file: &Path, is_trusted: bool) -> Result<()> {
+        self.write(file, is_trusted, |real| match access(real, Access::WRITE_OK) {
+            Err(Errno::ACCESS) => Ok(access(real.parent().unwrap_or(real), Access::WRITE_OK)?),
+            other => Ok(other?),
+        })
+    }
+
+    /// Checks that this user may append to a file.
+    ///
+    /// # Errors
+    /// It is read-only.
+    pub fn check_append(&self, file: &Path) -> Result<()> {
+        self.write(file, false, |real| Ok(access(real, Access::WRITE_OK)?))
+    }
+
+    /// Calls `write` with the real path of a file, as the user who is to write it.
+    fn write(
+        &self,
+        file: &Path,
+        is_trusted: bool,
+        write: impl FnOnce(&Path) -> io::Result<()> + Send,
+    ) -> Result<()> {
         let is_roots =
             |path: &Path| fs::metadata(path).is_ok_and(|it| it.uid() == 0 && it.mode() & 0o022 == 0);
         let real = fs::canonicalize(file).unwrap_or_else(|_| file.to_owned());
         let written = match is_trusted && file.ancestors().chain(real.ancestors()).all(is_roots) {
-            true => replace(&real, content).map_err(Into::into),
-            false => self.run(|| Ok(replace(&real, content)?)),
+            true => write(&real).map_err(Into::into),
+            false => self.run(|| Ok(write(&real)?)),
         };
         written
             .with_context(|| format!("cannot write {} as {}", file.display(), accounts::user_name(self.uid)))

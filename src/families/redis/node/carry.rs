@@ -132,6 +132,9 @@ impl Node<'_> {
                     problems.join(", ")
                 );
             }
+            let hooks = &self.upgrade.hooks;
+            let written = if hooks.set_aside.is_built_in() { edited } else { files.clone() };
+            server.check_write(written, hooks.start.is_built_in() && !running.info.is_of_cluster())?;
             let is_default =
                 |(name, value): &(String, Word)| saved.settings.get(name).is_none_or(|saved| saved == value);
             let (defaults, others): (Settings, Settings) =

@@ -6,11 +6,12 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, anyhow, ensure};
+use segue_base::accounts::user_name;
 use segue_config::{Credentials, StoreAddress};
 use segue_hosts::{command::tail, helper::Reporter, process::Process, service::Service};
 use segue_redis::releases::settings::portable_name;
-use segue_store::driver::ConnectOptions;
+use segue_store::{driver::ConnectOptions, switchover::parking_address};
 use serde::{Deserialize, Serialize};
 
 use super::builds::{Build, renamed};
@@ -117,13 +118,39 @@ impl Server {
     }
 
     pub fn write(&self, files: &ServerFiles) -> Result<()> {
+        let account = &self.service.account;
+        self.changed(files)
+            .try_for_each(|(path, content, is_trusted)| account.replace(path, &content, is_trusted))
+    }
+
+    /// Checks that [`Self::write`] will succeed, with `sets_role` for either role. Also checks the log, because a running server
+    /// ignores that it can't open it, and a starting one exits.
+    pub fn check_write(&self, mut files: ServerFiles, sets_role: bool) -> Result<()> {
+        if sets_role {
+            files.config.set_role(None);
+            files.config.set_role(Some(&parking_address()));
+        }
+        let account = &self.service.account;
+        let explain = |checked: Result<()>, path: &Path, need: &str| {
+            let user = user_name(account.uid);
+            checked.map_err(|error| {
+                anyhow!("{error:#}; {need}, so run chown {user} {0} && chmod u+w {0}", path.display())
+            })
+        };
+        for (path, _, is_trusted) in self.changed(&files) {
+            explain(account.check_replace(path, is_trusted), path, "an upgrade has to edit it")?;
+        }
+        let log = self.log.as_deref().filter(|log| log.is_file());
+        log.map_or(Ok(()), |log| explain(account.check_append(log), log, "the server would not start again"))
+    }
+
+    /// Returns each edited file with its content, and whether root may write it.
+    fn changed<'a>(&self, files: &'a ServerFiles) -> impl Iterator<Item = (&'a Path, Vec<u8>, bool)> {
         // The edits of an include only disable or respell its lines, but those of an ACL file come from the server.
         let config = files.config.contents().map(|file| (file, self.is_trusted));
-        let mut all =
-            config.chain(files.acl.iter().flat_map(ConfigFiles::contents).map(|file| (file, false)));
-        all.try_for_each(|((path, content, is_changed), is_trusted)| match is_changed {
-            true => self.service.account.replace(path, &content, is_trusted),
-            false => Ok(()),
+        let all = config.chain(files.acl.iter().flat_map(ConfigFiles::contents).map(|file| (file, false)));
+        all.filter_map(|((path, content, is_changed), is_trusted)| {
+            is_changed.then_some((path, content, is_trusted))
         })
     }
 
@@ -287,5 +314,49 @@ impl Running {
             }
         }
         found
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::fs::PermissionsExt;
+
+    use super::*;
+
+    #[test]
+    fn a_read_only_file_is_refused_only_if_it_has_to_be_written() {
+        const NOBODY: u32 = 65_534;
+        let root = tempfile::tempdir().unwrap();
+        let dir = root.path();
+        let chmod =
+            |name: &str, mode| fs::set_permissions(dir.join(name), PermissionsExt::from_mode(mode)).unwrap();
+        let main = format!("dir {}\ninclude shared.conf\ninclude role.conf\nlogfile log\n", dir.display());
+        for (name, text) in
+            [("a.conf", &*main), ("shared.conf", "hz 5"), ("role.conf", "slaveof db 1"), ("log", "")]
+        {
+            fs::write(dir.join(name), text).unwrap();
+            chmod(name, 0o444);
+        }
+        let info = format!("redis_version:7.0.15\nconfig_file:{}/a.conf", dir.display()).into();
+        let (mut server, config) =
+            Server::describe(Process::of(rustix::process::getpid().as_raw_pid()).unwrap(), 1, &info).unwrap();
+        (server.service.account.uid, server.log) = (NOBODY, Some(dir.join("log")));
+        let files = ServerFiles { config, acl: None };
+        let refusal =
+            |sets_role| server.check_write(files.clone(), sets_role).err().map(|error| error.to_string());
+        chmod("", 0o555);
+        for (name, sets_role) in [("log", false), ("a.conf", true), ("role.conf", true)] {
+            let remedy = format!("chmod u+w {}", dir.join(name).display());
+            assert!(
+                refusal(sets_role).is_some_and(|why| why.ends_with(&remedy)),
+                "{name}: {:?}",
+                refusal(sets_role)
+            );
+            chmod(name, 0o666);
+        }
+        assert_eq!(refusal(true), None);
+        chmod("a.conf", 0o444);
+        chmod("", 0o777);
+        assert_eq!(refusal(true), None, "a file in a writable directory is replaced");
     }
 }
