@@ -14,7 +14,7 @@ use crate::{
 /// Time after which hooks no longer fail and the operator no longer interferes, so that the upgrade must end.
 pub const TROUBLE_ENDS_AT: Ms = 40_000;
 
-/// Something that a sidecar does. A fault strikes after a read, or while a command or proposal is under way.
+/// An operation of a sidecar. A fault strikes after a read, or while a command or proposal is under way.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Operation {
     Read,
@@ -52,7 +52,7 @@ pub enum Trigger {
     At(Operation),
     /// The operation with this number, counted from the previous fault or else from the first pause of writes.
     Nth(u32),
-    /// All nodes run the new release.
+    /// The last node runs the new release.
     Soak,
     /// Any sidecar has learned that the upgrade is over.
     End,

@@ -1,4 +1,4 @@
-//! Those who replace a master without Segue: Sentinel, and the nodes of a cluster with shards.
+//! Managers that replace a master without Segue: Sentinel, and the nodes of a cluster with shards.
 
 use std::time::{Duration, Instant};
 

@@ -44,7 +44,7 @@ pub struct World {
     events: BTreeMap<(Ms, u64), Event>,
     scheduled: u64,
     pub names: Vec<PeerName>,
-    /// One for each node. Witnesses come last and have no server.
+    /// Indexed by node. Witnesses come last and have no server.
     pub sidecars: Vec<Sidecar>,
     pub servers: Vec<Server>,
     /// Time until which packets from one node to another are dropped.
