@@ -177,8 +177,8 @@ impl Store for RedisDriver {
             notes.push(format!(
                 "{}: the sidecar's user lacks {}, so clients may wait longer when the master's role moves: {}",
                 options.address,
-                missing.join(" "),
-                survey::grant(&options, &missing)
+                survey::listed(&missing),
+                survey::remedy(&options, &missing)
             ));
         }
         Ok(notes)

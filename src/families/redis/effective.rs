@@ -120,7 +120,7 @@ pub async fn config_command(server: &mut Connection) -> Result<Word, StoreError>
     let main = Path::new(info.get("config_file").unwrap_or_default());
     let process = info.get("process_id").and_then(|pid| Process::of(pid.parse().ok()?));
     let dir = process.and_then(|process| process.link("cwd")).unwrap_or_else(|| "/".into());
-    Ok(ConfigFiles::locate(main, &dir).map_or_else(|_| "CONFIG".into(), |(files, _)| files.config_command()))
+    Ok(ConfigFiles::locate(main, &dir).map_or_else(|_| "CONFIG".into(), |(files, _)| files.command("CONFIG")))
 }
 
 /// Changes a setting of a server whose `CONFIG` command has this name.

@@ -2,7 +2,10 @@
 //!
 //! Rights are checked by commands in a transaction that is never executed: a store checks them when it queues a command.
 
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::{
+    fmt::{self, Display, Formatter},
+    time::{SystemTime, UNIX_EPOCH},
+};
 
 use redis::{RedisError, RedisResult, Value};
 use segue_store::driver::{ConnectOptions, DriverError, Survey};
@@ -20,17 +23,20 @@ const NAME: &str = "segue-check";
 const PAUSE: &[&str] = &["CLIENT", "PAUSE", "no-time"];
 const UNPAUSE: &[&str] = &["CLIENT", "UNPAUSE"];
 
-/// Commands that a sidecar sends to every store during an upgrade.
-const COMMANDS: &[&[&str]] = &[
-    &["COMMAND", "INFO", "get"],
+/// Commands without which no role can change, outside a cluster.
+const ROLE_COMMANDS: &[&[&str]] = &[
     &["REPLICAOF", NAME, "no-port"],
     &["CLIENT", "SETNAME", NAME],
     &["CLIENT", "ID"],
     &["CLIENT", "LIST"],
     &["CLIENT", "KILL", "ID", "no-id"],
-    PAUSE,
-    &["CONFIG", "GET", "replica-announce-port"],
 ];
+/// The same in a cluster.
+const CLUSTER_ROLE_COMMANDS: &[&[&str]] =
+    &[&["CLUSTER", "REPLICATE", NAME], &["CLUSTER", "FAILOVER", "no-option"]];
+/// Other commands that a sidecar sends to every store during an upgrade.
+const COMMANDS: &[&[&str]] =
+    &[PAUSE, &["COMMAND", "INFO", "get"], &["CONFIG", "GET", "replica-announce-port"]];
 /// The same from Redis 6.2 on, and for the forks.
 const NEWER_COMMANDS: &[&[&str]] = &[UNPAUSE, &["FAILOVER", NAME]];
 /// Commands that compare keys.
@@ -61,17 +67,29 @@ const SENTINEL_COMMANDS: &[&[&str]] = &[
     &["PSUBSCRIBE", sentinels::CHANNEL],
     &["PUBLISH", sentinels::CHANNEL, ""],
 ];
-/// Commands that control a node of a cluster, and read from a replica there.
-const CLUSTER_COMMANDS: &[&[&str]] = &[
-    &["CLUSTER", "INFO"],
-    &["CLUSTER", "NODES"],
-    &["CLUSTER", "MYID"],
-    &["CLUSTER", "REPLICATE", NAME],
-    &["CLUSTER", "FAILOVER", "no-option"],
-    &["READONLY"],
-];
+/// Commands that query a node of a cluster, and read from a replica there.
+const CLUSTER_COMMANDS: &[&[&str]] =
+    &[&["CLUSTER", "INFO"], &["CLUSTER", "NODES"], &["CLUSTER", "MYID"], &["READONLY"]];
 /// Commands whose subcommands have rights of their own.
 const CONTAINERS: [&str; 5] = ["CLIENT", "COMMAND", "CONFIG", "MEMORY", "PUBSUB"];
+
+/// The reason why the sidecar can't use a command.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Missing {
+    /// A rule for `ACL SETUSER`.
+    Right(String),
+    /// A command that the server has renamed or disabled.
+    Command(String),
+}
+
+impl Display for Missing {
+    fn fmt(&self, out: &mut Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Right(right) => out.write_str(right),
+            Self::Command(name) => write!(out, "{name} (renamed or disabled in the server's config)"),
+        }
+    }
+}
 
 /// Examines a store. With `compares_keys`, the rights to do that count as needed.
 pub async fn survey(options: &ConnectOptions, compares_keys: bool) -> Result<Survey, DriverError> {
@@ -80,7 +98,7 @@ pub async fn survey(options: &ConnectOptions, compares_keys: bool) -> Result<Sur
     let info = store.info().await.map_err(&failed)?;
     let clock_ahead_ms = clock_ahead_ms(&mut store).await;
     let sentinels = sentinels::count(&mut store).await.ok();
-    let mut commands = COMMANDS.to_vec();
+    let mut commands = [ROLE_COMMANDS, COMMANDS].concat();
     if info.can_pause_writes_only() {
         commands.extend(NEWER_COMMANDS);
     } else {
@@ -90,13 +108,14 @@ pub async fn survey(options: &ConnectOptions, compares_keys: bool) -> Result<Sur
         commands.extend(SENTINEL_COMMANDS);
     }
     if info.is_of_cluster() {
-        commands.extend(CLUSTER_COMMANDS);
+        commands.extend([CLUSTER_COMMANDS, CLUSTER_ROLE_COMMANDS].concat());
     }
     if compares_keys {
         commands.extend(READING_COMMANDS);
     }
-    let missing_rights = missing_rights(store, &commands).await.map_err(failed)?;
-    let grant = grant(options, &missing_rights);
+    let missing = missing_rights(store, &commands).await.map_err(failed)?;
+    let (missing_rights, grant) =
+        (missing.iter().map(ToString::to_string).collect(), remedy(options, &missing));
     Ok(Survey { missing_rights, grant, sentinels, clock_ahead_ms })
 }
 
@@ -104,10 +123,51 @@ pub async fn survey(options: &ConnectOptions, compares_keys: bool) -> Result<Sur
 pub async fn missing_to_hold_writes(
     options: &ConnectOptions,
     info: &Info,
-) -> Result<Vec<String>, StoreError> {
+) -> Result<Vec<Missing>, StoreError> {
     let mut commands = vec![PAUSE];
     commands.extend(if info.can_pause_writes_only() { &[UNPAUSE] } else { OLDER_COMMANDS });
     missing_rights(Connection::open(options).await?, &commands).await
+}
+
+/// Returns what the sidecar lacks to change the server's role.
+pub async fn missing_to_change_roles(
+    options: &ConnectOptions,
+    info: &Info,
+) -> Result<Vec<Missing>, StoreError> {
+    missing_to_run(options, if info.is_of_cluster() { CLUSTER_ROLE_COMMANDS } else { ROLE_COMMANDS }).await
+}
+
+/// Returns what the sidecar lacks to run these commands. Without a transaction to try them in, nothing is known to be missing.
+pub async fn missing_to_run(
+    options: &ConnectOptions,
+    commands: &[&[&str]],
+) -> Result<Vec<Missing>, StoreError> {
+    let mut store = Connection::open(options).await?;
+    match missing_for_transactions(&mut store).await?.is_empty() {
+        true => missing_rights(store, commands).await,
+        false => Ok(Vec::new()),
+    }
+}
+
+pub fn listed(missing: &[Missing]) -> String {
+    missing.iter().map(ToString::to_string).collect::<Vec<_>>().join(" ")
+}
+
+/// Returns what an operator does about missing rights and commands.
+pub fn remedy(options: &ConnectOptions, missing: &[Missing]) -> String {
+    let (mut rights, mut names) = (Vec::new(), Vec::new());
+    for missing in missing {
+        match missing {
+            Missing::Right(right) => rights.push(right.clone()),
+            Missing::Command(name) => names.push(name.to_uppercase()),
+        }
+    }
+    let restore = format!("remove rename-command for {} and restart the server", names.join(", "));
+    match (names.is_empty(), rights.is_empty()) {
+        (true, _) => grant(options, &rights),
+        (false, true) => restore,
+        (false, false) => format!("{restore}; {}", grant(options, &rights)),
+    }
 }
 
 /// Returns the command by which an operator grants these rights.
@@ -116,17 +176,18 @@ pub fn grant(options: &ConnectOptions, rights: &[String]) -> String {
     format!("ACL SETUSER {} {}", login.unwrap_or("default"), rights.join(" "))
 }
 
-/// Returns what the user may not do, as `ACL SETUSER` grants it. Takes the connection, because its end discards the
-/// transaction.
-pub async fn missing_rights(mut store: Connection, commands: &[&[&str]]) -> Result<Vec<String>, StoreError> {
+async fn missing_for_transactions(store: &mut Connection) -> Result<Vec<Missing>, StoreError> {
     let mut empty = redis::pipe();
     empty.ignore_errors().cmd("MULTI").cmd("EXEC");
     let answers: Vec<RedisResult<Value>> = store.ask_all(&empty).await?;
-    let mut missing = Vec::new();
-    for (command, answer) in ["MULTI", "EXEC"].iter().zip(answers) {
-        missing.extend(answer.err().and_then(|error| missing_right(&[command], &error)));
-    }
-    if missing.iter().any(|right| right == "+multi") {
+    let refused = ["MULTI", "EXEC"].into_iter().zip(answers);
+    Ok(refused.filter_map(|(command, answer)| missing_right(&[command], &answer.err()?)).collect())
+}
+
+/// Returns what the user may not do. Takes the connection, because its end discards the transaction.
+pub async fn missing_rights(mut store: Connection, commands: &[&[&str]]) -> Result<Vec<Missing>, StoreError> {
+    let mut missing = missing_for_transactions(&mut store).await?;
+    if missing.contains(&Missing::Right("+multi".to_owned())) {
         return Ok(missing);
     }
     // The commands are sent only once the store has confirmed that it queues them.
@@ -145,27 +206,23 @@ pub async fn missing_rights(mut store: Connection, commands: &[&[&str]]) -> Resu
 }
 
 /// Returns the right that the store misses when it refuses a command. Other errors say nothing about rights.
-fn missing_right(command: &[&str], error: &RedisError) -> Option<String> {
+fn missing_right(command: &[&str], error: &RedisError) -> Option<Missing> {
     let text = error.to_string();
     let name = command.first()?.to_lowercase();
     if text.to_lowercase().contains("unknown command") {
         // Every use of `CONFIG` has a fallback.
-        return (name != "config").then(|| format!("{name} (renamed or disabled in the server's config)"));
+        return (name != "config").then_some(Missing::Command(name));
     }
     if error.code() != Some("NOPERM") {
         return None;
     }
-    if text.contains("access") && text.contains("channel") {
-        return Some(format!("&{}", sentinels::CHANNEL));
-    }
-    if text.contains("access") {
-        return Some("~*".to_owned());
-    }
     let subcommand = command.get(1).filter(|_| CONTAINERS.contains(&name.to_uppercase().as_str()));
-    Some(match subcommand {
+    Some(Missing::Right(match subcommand {
+        _ if text.contains("access") && text.contains("channel") => format!("&{}", sentinels::CHANNEL),
+        _ if text.contains("access") => "~*".to_owned(),
         Some(subcommand) => format!("+{name}|{}", subcommand.to_lowercase()),
         None => format!("+{name}"),
-    })
+    }))
 }
 
 /// Returns how far the clock of the store's host is ahead of the one of this host.

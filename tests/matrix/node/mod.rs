@@ -159,6 +159,13 @@ fn what_would_fail_later_is_refused_before_a_server_is_stopped() -> Result<()> {
     master.ask::<()>("CONFIG SET appendonly no")?;
     replica.ask::<()>("CONFIG SET maxmemory 0")?;
 
+    master.ask::<()>("CONFIG SET maxmemory 1000")?;
+    master.ask::<()>("CONFIG SET replica-read-only no")?;
+    let parts = ["maxmemory is 1000 (OOM)", "CONFIG SET replica-read-only yes"];
+    assert_fails_with(site.upgrade("start --to redis-8.0"), &parts)?;
+    master.ask::<()>("CONFIG SET maxmemory 0")?;
+    master.ask::<()>("CONFIG SET replica-read-only yes")?;
+
     assert_fails_with(
         site.upgrade("start --to valkey-8.1"),
         &["there is no binary of valkey-8.1", "valkey-8.1/server"],
@@ -169,6 +176,26 @@ fn what_would_fail_later_is_refused_before_a_server_is_stopped() -> Result<()> {
         &["does not start with", "server.conf", "at line 9 >>> 'hz fast'"],
     )?;
     ensure!(runs() == before, "a server was restarted");
+    Ok(())
+}
+
+#[test]
+fn disabled_commands_that_an_upgrade_needs_are_refused_first() -> Result<()> {
+    for (command, need) in
+        [("REPLICAOF", "change the server's role"), ("BGSAVE", "save_snapshot = [\"true\"]")]
+    {
+        let mut site = trio(&["redis-6.2", "redis-8.0"], "")?;
+        site.init(&[], "")?;
+        let replica = &site.nodes[2];
+        let source = replica.info()?.get("master_port").context("no master")?.to_owned();
+        replica.stop()?;
+        replica.configure(&format!("replicaof 127.0.0.1 {source}\nrename-command {command} \"\"\n"))?;
+        replica.start("redis-6.2", &[])?;
+        site.await_links()?;
+        let remedy = format!("remove rename-command for {command}");
+        assert_fails_with(site.upgrade("start --to redis-8.0"), &["preflight of", need, &remedy])?;
+        assert_all_run(&site, "redis-6.2")?;
+    }
     Ok(())
 }
 
@@ -218,7 +245,7 @@ fn a_rollback_restores_the_exact_build_the_files_the_chain_and_the_master() -> R
 
 #[test]
 fn a_renamed_config_command_still_settles_the_login_and_the_backlog() -> Result<()> {
-    let lines = "rename-command config hidden\nrequirepass secret\nrepl-backlog-size 16kb\n";
+    let lines = "rename-command config hidden\nrename-command BGSAVE bg\nrequirepass secret\nrepl-backlog-size 16kb\n";
     let mut site = site(&["redis-7.0", "redis-8.0"], 3, lines)?;
     site.replicate()?;
     for (number, node) in site.nodes.iter_mut().enumerate() {

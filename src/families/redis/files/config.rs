@@ -107,13 +107,15 @@ impl ConfigFiles {
         self.value(name).filter(|file| !file.is_empty()).map(|file| self.dir.join(path_of(&file)))
     }
 
-    /// Returns the name that the files give to `CONFIG`. A disabled command keeps its name, which the server then refuses.
+    /// Returns the name that the files give to a command. A disabled command keeps its name, which the server then refuses.
     #[must_use]
-    pub fn config_command(&self) -> Word {
-        let renamed =
-            self.directives().find(|line| line.name == "rename-command" && line.keyword(1) == "config");
+    pub fn command(&self, command: &str) -> Word {
+        let renames = |line: &Directive<'_>| {
+            line.name == "rename-command" && line.keyword(1).eq_ignore_ascii_case(command)
+        };
+        let renamed = self.directives().find(renames);
         let name = renamed.and_then(|line| line.words.get(2).cloned());
-        name.filter(|name| !name.is_empty()).unwrap_or_else(|| "CONFIG".into())
+        name.filter(|name| !name.is_empty()).unwrap_or_else(|| command.into())
     }
 
     fn read_as(main: &Path, cwd: &Path, is_acl: bool) -> Result<Self> {

@@ -29,7 +29,7 @@ use std::{
 
 use anyhow::{Context, Result, bail, ensure};
 use segue_base::atomic_file;
-use segue_config::{Config, Credentials, Upgrade, host::Host};
+use segue_config::{Config, Credentials, Upgrade, hook::Hook, host::Host};
 use segue_core::Release;
 use segue_hosts::{
     helper::{Reporter, Request, Task},
@@ -166,6 +166,9 @@ impl Node<'_> {
         let (running, hooks) = (self.observe().await?, &self.upgrade.hooks);
         if hooks.stop.is_built_in() || hooks.start.is_built_in() {
             running.check_control()?;
+        }
+        if hooks.save_snapshot.as_ref().is_some_and(Hook::is_built_in) {
+            self.check_snapshot(&running).await?;
         }
         check_room(&running)?;
         let old = builds::running(&self.host.kind, &running)?;

@@ -6,7 +6,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, anyhow, bail, ensure};
 use segue_base::atomic_file;
 use segue_config::StoreAddress;
 use segue_hosts::{
@@ -17,11 +17,16 @@ use segue_hosts::{
 };
 use segue_store::upkeep::{Activity, Work};
 
-use super::{Node, Record, builds::Build, server::Server};
+use super::{
+    Node, Record,
+    builds::Build,
+    server::{Running, Server},
+};
 use crate::{
     connection::{Connection, StoreError},
     effective::{SAVE_AT_EXIT, set},
     files::{DataFiles, verify_snapshot, written_bytes},
+    survey,
 };
 
 /// Time after which a server that still answers is asked again to stop. It waits up to 10 s for its replicas first.
@@ -34,6 +39,7 @@ const SENTINEL_TIME_MAX: Duration = Duration::from_secs(30);
 /// Has the server save a snapshot in the background, and links it to the name of the backup in `dir`.
 pub async fn keep_snapshot(
     server: &mut Connection,
+    bgsave: &[u8],
     data: &DataFiles,
     dir: &Path,
     account: &Account,
@@ -49,13 +55,15 @@ pub async fn keep_snapshot(
             ensure!(info.get("rdb_last_bgsave_status") == Some("ok"), "the server could not save a snapshot");
             break;
         } else if !is_busy {
-            has_begun = match server.ask::<String>(&redis::cmd("BGSAVE")).await {
+            has_begun = match server.ask::<String>(redis::Cmd::new().arg(bgsave)).await {
                 Err(StoreError::Redis(error))
                     if ["in progress", "is active"].iter().any(|it| error.to_string().contains(it)) =>
                 {
                     false
                 }
-                answer => answer.map(|_| true).context("the server refuses BGSAVE")?,
+                answer => {
+                    answer.map(|_| true).map_err(|error| anyhow!("the server refuses BGSAVE: {error}"))?
+                }
             };
         }
         reporter.activity(written_bytes(dir).map(|done_bytes| Activity {
@@ -74,6 +82,19 @@ pub async fn keep_snapshot(
 }
 
 impl Node<'_> {
+    /// Checks that [`Self::snapshot`] may send its command.
+    pub(super) async fn check_snapshot(&self, running: &Running) -> Result<()> {
+        let bgsave = running.files.config.command("BGSAVE");
+        let missing = survey::missing_to_run(&self.options, &[&[&String::from_utf8_lossy(&bgsave)]]).await?;
+        ensure!(
+            missing.is_empty(),
+            "the snapshot from before the upgrade needs {}: {}, or skip it with save_snapshot = [\"true\"] in [upgrade.hooks]",
+            survey::listed(&missing),
+            survey::remedy(&self.options, &missing)
+        );
+        Ok(())
+    }
+
     pub(super) async fn snapshot(&self) -> Result<()> {
         let (record, mut running) = (self.record()?, self.observe().await?);
         let (data, server) = (running.data(), &running.server);
@@ -81,8 +102,10 @@ impl Node<'_> {
             (&server.service.account, server.dir.join(data.backup()), record.old.build.release()?);
         // A server without persistence would load this snapshot at some later restart.
         let is_stray = !server.dir.join(&data.snapshot).exists() && running.effective.text("save").is_empty();
-        let saved = keep_snapshot(&mut running.connection, &data, &server.dir, account, self.reporter).await;
-        saved.map_err(|error| anyhow::anyhow!("{error:#}{}", server.log_tail("")))?;
+        let bgsave = running.files.config.command("BGSAVE");
+        let saved =
+            keep_snapshot(&mut running.connection, &bgsave, &data, &server.dir, account, self.reporter).await;
+        saved.map_err(|error| anyhow!("{error:#}{}", server.log_tail("")))?;
         account.run(|| {
             is_stray.then(|| fs::remove_file(server.dir.join(&data.snapshot))).transpose()?;
             verify_snapshot(&kept, &release, self.reporter)
@@ -153,7 +176,7 @@ impl Node<'_> {
             let mut files = server.read()?;
             if !record.is_of_cluster {
                 let master = self.request.master.as_deref().map(str::parse::<StoreAddress>).transpose();
-                files.config.set_role(master.map_err(|why| anyhow::anyhow!("{why}"))?.as_ref());
+                files.config.set_role(master.map_err(|why| anyhow!("{why}"))?.as_ref());
                 server.write(&files)?;
             }
             let mut more = Vec::new();

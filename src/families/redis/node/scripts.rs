@@ -202,7 +202,7 @@ async fn save(release: &str, options: &ConnectOptions, dir: &str, check: Option<
     let (mut server, reporter, own) = (Connection::open(options).await?, Reporter::plain(), Account::own());
     let config = config_command(&mut server).await?;
     let data = DataFiles::of(&read_settings(&mut server, &config).await?.0);
-    keep_snapshot(&mut server, &data, dir.as_ref(), &own, &reporter).await?;
+    keep_snapshot(&mut server, b"BGSAVE", &data, dir.as_ref(), &own, &reporter).await?;
     let kept = Path::new(dir).join(data.backup());
     let checked = match check {
         Some(check) => command::run(Command::new(check).arg(&kept)).map(drop),

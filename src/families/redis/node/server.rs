@@ -205,7 +205,7 @@ impl Running {
             format!("no process of this user listens on port {port}: run the sidecar on the server's host, as the server's user")
         })?;
         let (mut server, config) = Server::describe(process, port, &info)?;
-        let mut effective = Effective::read(&mut connection, &config.config_command()).await?;
+        let mut effective = Effective::read(&mut connection, &config.command("CONFIG")).await?;
         if !effective.has_config && config.value("tls-port").is_none() {
             effective.settings.insert("port".to_owned(), port.to_string().into());
         }
@@ -254,7 +254,7 @@ impl Running {
     }
 
     pub fn config_command(&self) -> Option<Word> {
-        self.effective.has_config.then(|| self.files.config.config_command())
+        self.effective.has_config.then(|| self.files.config.command("CONFIG"))
     }
 
     /// Estimates the size of the next snapshot.

@@ -15,6 +15,7 @@ use crate::{
     connection::{Connection, StoreError, connect, not_yet},
     effective::{Effective, config_command, is_ignored},
     info::Info,
+    survey, write_refusal,
 };
 
 /// The `masteruser` and `masterauth` of a server.
@@ -45,8 +46,11 @@ impl Described {
 }
 
 pub async fn check(driver: &RedisDriver, roles: &Roles<'_>) -> Result<Readiness, DriverError> {
-    let own = Described::read(&driver.directory.own_options().await?).await?;
-    let mut found = Readiness::default();
+    let options = driver.directory.own_options().await?;
+    let (own, mut found) = (Described::read(&options).await?, Readiness::default());
+    if roles.replaces.is_some() {
+        check_switchover(&options, &own, roles, &mut found).await.map_err(not_yet(&options))?;
+    }
     if own.effective.has_config && !is_ignored("masterauth", roles.ignored) {
         check_logins(driver, roles, &own, &mut found).await?;
     }
@@ -61,6 +65,35 @@ pub async fn check(driver: &RedisDriver, roles: &Roles<'_>) -> Result<Readiness,
         check_protection(&own.effective, roles, &mut found);
     }
     Ok(found)
+}
+
+/// Finds what would stop a switchover to or from this node's server, or make it lose writes.
+async fn check_switchover(
+    options: &ConnectOptions,
+    own: &Described,
+    roles: &Roles<'_>,
+    found: &mut Readiness,
+) -> Result<(), StoreError> {
+    let mut refuse = |problem: String, remedy: String| found.obstacles.push(Obstacle { problem, remedy });
+    let missing = survey::missing_to_change_roles(options, &own.info).await?;
+    if !missing.is_empty() {
+        let problem =
+            format!("the sidecar can't change the server's role without {}", survey::listed(&missing));
+        refuse(problem, survey::remedy(options, &missing));
+    }
+    if let Some(reason) = write_refusal::reason(&mut Connection::open(options).await?).await? {
+        let problem = format!("the master refuses writes, so no switchover could be confirmed: {reason}");
+        refuse(problem, "fix that first".to_owned());
+    }
+    let may_lead = own.info.is_master() || own.info.get("slave_priority") != Some("0");
+    let is_writable = own.effective.text("replica-read-only") == "no" && !own.info.is_of_cluster();
+    if may_lead && is_writable && !is_ignored("replica-read-only", roles.ignored) {
+        refuse(
+            "once demoted, the server would accept writes and lose them".to_owned(),
+            "run CONFIG SET replica-read-only yes, or add \"replica-read-only\" to ignore_settings in [upgrade]".to_owned(),
+        );
+    }
+    Ok(())
 }
 
 /// Logs in to every peer as this node's server would. If its login fails, one that works is copied from another node.
