@@ -37,6 +37,7 @@ fn each(target: &str, decode: impl Fn(&[u8])) {
 fn decoders_of_links_and_files_take_every_input() {
     each("session", segue_redis::fuzz);
     each("bus", segue_redis::fuzz_bus);
+    each("carry", segue_redis::carry::fuzz);
     each("rdb", segue_redis::rdb::fuzz);
     each("aof", segue_redis::aof::fuzz);
     each("described", segue_described::fuzz);

@@ -10,6 +10,7 @@
 //! | [`protocol`] | [`Protocol`] and [`Session`], the two traits that a translator implements |
 //! | [`effect`] | [`Effect`], [`Note`], [`Effects`]: what a session requests from the relay, and what it reports |
 //! | [`capabilities`] | [`Capability`]: what a store can do because of its configuration |
+//! | [`carry`] | [`Carrier`](carry::Carrier): follows a client's session, so that it survives a switchover |
 //! | [`change`] | [`Change`]: a difference between two releases, described for a person |
 //! | [`release`] | [`Release`], [`Verdict`]: the name of a release, and how a pair of them is linked |
 //! | [`loss`] | [`Loss`]: content that the older release cannot represent |
@@ -25,6 +26,7 @@
 
 pub mod buffer;
 pub mod capabilities;
+pub mod carry;
 pub mod change;
 pub mod effect;
 pub mod fault;

@@ -1,6 +1,8 @@
 use bytes::BytesMut;
 
-use crate::{Answer, Capability, Change, Effects, Fault, Limits, LossPolicy, Release, Side, Verdict};
+use crate::{
+    Answer, Capability, Change, Effects, Fault, Limits, LossPolicy, Release, Side, Verdict, carry::Carrier,
+};
 
 /// The protocol between the nodes of a store, in all its releases.
 pub trait Protocol: Send + Sync {
@@ -60,6 +62,11 @@ pub trait Protocol: Send + Sync {
 
     /// Opens a session for one connection.
     fn open(&self, hints: Hints, limits: Limits) -> Box<dyn Session>;
+
+    /// Opens a carrier for one client of the master; `None` if clients have to reconnect after a switchover.
+    fn open_carrier(&self) -> Option<Box<dyn Carrier>> {
+        None
+    }
 
     /// Returns whether the relay waits for a listener that is not there yet, up to its limit for dialing. A store may dial
     /// another one again only if it was refused, and draw other conclusions from a connection that ends at once.

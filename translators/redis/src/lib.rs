@@ -20,6 +20,7 @@
 //! | `offsets` | the map between replica offsets and master offsets |
 //! | `resume_state` | the state of a stream that is saved between two links |
 //! | `resp` | commands on the wire |
+//! | [`carry`] | the sessions of clients, across a switchover |
 //! | `bus` | the cluster bus |
 //!
 //! Sources: the Redis serialization protocol, `replication.c` and `rdb.c` of the releases from Redis 5.0 on,
@@ -33,6 +34,7 @@
 pub mod aof;
 mod bus;
 pub mod capabilities;
+pub mod carry;
 mod changes;
 mod command_stream;
 mod configuration;
@@ -54,7 +56,9 @@ mod tapped;
 pub use configuration::{SharedModules, TargetStore};
 #[doc(hidden)]
 pub use fuzz::{fuzz, fuzz_bus};
-use segue_core::{Capability, Change, Hints, Limits, Protocol, Release, Session, UnknownSetting, Verdict};
+use segue_core::{
+    Capability, Change, Hints, Limits, Protocol, Release, Session, UnknownSetting, Verdict, carry::Carrier,
+};
 
 /// The protocol `redis`.
 #[derive(Debug, Default)]
@@ -107,6 +111,10 @@ impl Protocol for Redis {
 
     fn open(&self, hints: Hints, limits: Limits) -> Box<dyn Session> {
         Box::new(session::RedisSession::new(hints, limits))
+    }
+
+    fn open_carrier(&self) -> Option<Box<dyn Carrier>> {
+        Some(Box::<carry::RedisCarrier>::default())
     }
 
     fn rules(&self) -> Vec<&'static str> {

@@ -150,60 +150,111 @@ impl Replies {
         Self { elements_left: 1, bulk_left: 0, line: Some(line), is_push: false }
     }
 
-    /// Returns how many replies end in these bytes.
+    /// Returns whether no reply is under way.
+    pub const fn is_idle(&self) -> bool {
+        self.elements_left == 0
+    }
+
+    /// Returns how many replies end in these bytes, apart from pushed messages.
     pub fn count(&mut self, mut bytes: &[u8]) -> u64 {
         let mut ended = 0;
-        while let Some((&byte, rest)) = bytes.split_first() {
-            if self.bulk_left > 0 {
-                let skipped = bytes.len().min(usize::try_from(self.bulk_left).unwrap_or(usize::MAX));
-                self.bulk_left -= skipped as u64;
-                bytes = bytes.get(skipped..).unwrap_or_default();
-                ended += u64::from(self.bulk_left == 0 && self.end_element());
+        while let Some((first, rest)) = bytes.split_first() {
+            // A blank line keeps the connection alive.
+            if self.is_idle() && matches!(first, b'\r' | b'\n') {
+                bytes = rest;
                 continue;
             }
-            bytes = rest;
-            match (&mut self.line, byte) {
-                // A blank line keeps the connection alive.
-                (None, b'\r' | b'\n') => {}
-                (None, kind) => {
-                    if self.elements_left == 0 {
-                        (self.elements_left, self.is_push) = (1, kind == b'>');
-                    }
-                    self.line = Some(ReplyLine { kind, number: 0, is_negative: false });
-                }
-                (Some(_), b'\n') => ended += u64::from(self.end_line()),
-                (Some(line), b'-') => line.is_negative = true,
-                (Some(line), b'0'..=b'9') => {
-                    line.number = line.number.saturating_mul(10).saturating_add(u64::from(byte - b'0'));
-                }
-                (Some(_), _) => {}
-            }
+            bytes = bytes.get(self.advance(bytes)..).unwrap_or_default();
+            ended += u64::from(self.is_idle() && !self.is_push);
         }
         ended
     }
 
-    /// Returns true if the reply has ended with this line.
-    fn end_line(&mut self) -> bool {
-        let Some(ReplyLine { kind, number, is_negative }) = self.line.take() else { return false };
-        let number = if is_negative { 0 } else { number };
-        match kind {
-            b'$' | b'=' | b'!' if !is_negative => {
-                self.bulk_left = number.saturating_add(2);
-                return false;
+    /// Returns how many bytes at the front belong to the reply that is under way, or else to the next one.
+    pub fn advance(&mut self, bytes: &[u8]) -> usize {
+        let mut at = 0;
+        while let Some(rest @ [first, ..]) = bytes.get(at..) {
+            if self.bulk_left > 0 {
+                let skipped = rest.len().min(usize::try_from(self.bulk_left).unwrap_or(usize::MAX));
+                self.bulk_left -= skipped as u64;
+                self.elements_left = self.elements_left.saturating_sub(u64::from(self.bulk_left == 0));
+                at += skipped;
+            } else {
+                if self.is_idle() {
+                    (self.elements_left, self.is_push) = (1, *first == b'>');
+                }
+                let mut line =
+                    self.line.take().unwrap_or(ReplyLine { kind: *first, number: 0, is_negative: false });
+                let Some(length) = line.read(rest) else {
+                    self.line = Some(line);
+                    return bytes.len();
+                };
+                self.end_line(&line);
+                at += length;
             }
-            b'*' | b'~' | b'>' => self.elements_left = self.elements_left.saturating_add(number),
-            b'%' => self.elements_left = self.elements_left.saturating_add(number.saturating_mul(2)),
-            // Attributes stand before the element that they describe.
-            b'|' => self.elements_left = self.elements_left.saturating_add(number.saturating_mul(2) + 1),
-            _ => {}
+            if self.is_idle() {
+                break;
+            }
         }
-        self.end_element()
+        at
     }
 
-    const fn end_element(&mut self) -> bool {
-        self.elements_left = self.elements_left.saturating_sub(1);
-        self.elements_left == 0 && !self.is_push
+    fn end_line(&mut self, line: &ReplyLine) {
+        let number = if line.is_negative { 0 } else { line.number };
+        let elements = match line.kind {
+            b'$' | b'=' | b'!' if !line.is_negative => return self.bulk_left = number.saturating_add(2),
+            b'*' | b'~' | b'>' => number,
+            b'%' => number.saturating_mul(2),
+            // Attributes stand before the element that they describe.
+            b'|' => number.saturating_mul(2).saturating_add(1),
+            _ => 0,
+        };
+        self.elements_left = self.elements_left.saturating_add(elements).saturating_sub(1);
     }
+}
+
+impl ReplyLine {
+    /// Returns the length of the rest of the line, if it ends in these bytes.
+    fn read(&mut self, bytes: &[u8]) -> Option<usize> {
+        for (index, byte) in bytes.iter().enumerate() {
+            match byte {
+                b'0'..=b'9' => {
+                    self.number = self.number.saturating_mul(10).saturating_add(u64::from(byte - b'0'))
+                }
+                b'\n' => return Some(index + 1),
+                b'-' => self.is_negative = true,
+                _ => {}
+            }
+        }
+        None
+    }
+}
+
+/// Returns the first element of an array or push, or an empty word unless that is a short string. Returns `None` if the input ends
+/// before it.
+pub fn first_word(input: &[u8]) -> Option<&[u8]> {
+    let Ok(line) = number(input, *input.first()?) else { return Some(b"") };
+    let (1.., end) = line? else { return Some(b"") };
+    let rest = input.get(end..)?;
+    match bulk_length(rest) {
+        Ok(Some((len @ ..=NAME_BYTES_MAX, start))) => rest.get(start..start + len),
+        Ok(None) => None,
+        _ => Some(b""),
+    }
+}
+
+/// Returns the complete arguments at the start of a command, and whether those are all.
+pub fn words(raw: Bytes) -> (Command, bool) {
+    let mut words = Vec::new();
+    let Ok(Some((argc, mut at))) = number(&raw, b'*') else { return (words, false) };
+    while let Ok(Some((len, start))) = bulk_length(raw.get(at..).unwrap_or_default())
+        && at + start + len <= raw.len()
+    {
+        words.push(raw.slice(at + start..at + start + len));
+        at += start + len + 2;
+    }
+    let is_whole = i64::try_from(words.len()) == Ok(argc);
+    (words, is_whole)
 }
 
 /// Collects a whole command, up to a limit. Remembers where the last call stopped.

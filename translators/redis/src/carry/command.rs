@@ -1,0 +1,233 @@
+//! What a client's command means for its session.
+
+use std::time::Duration;
+
+use bytes::{Bytes, BytesMut};
+use segue_core::carry::Script;
+
+use super::state::{Change, Setting, Topic};
+use crate::resp::{self, Command};
+
+/// Channel for the invalidations of another connection, which addresses this one by an ID that no other server knows.
+const INVALIDATIONS: &[u8] = b"__redis__:invalidate";
+/// Shortest timeout of a repeated command. Some releases round 1 ms down to 0, which means for ever.
+const TIMEOUT_MIN: Duration = Duration::from_millis(10);
+
+/// What a command's name tells.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Kind {
+    /// Has one reply and leaves the session as it is.
+    Plain,
+    Auth,
+    Hello,
+    Select,
+    Client,
+    Reset,
+    Subscribe(Topic),
+    Unsubscribe(Topic),
+    Multi,
+    Exec,
+    Discard,
+    Watch,
+    Unwatch,
+    Eval,
+    Script,
+    Blocking(TimeoutAt),
+    /// Leaves state that can't be restored, or replies that can't be counted.
+    Binding,
+    Replication,
+    Restore,
+}
+
+/// Position of a blocking command's timeout.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum TimeoutAt {
+    First,
+    Last,
+    /// After the option `BLOCK`, in milliseconds.
+    Option,
+}
+
+pub fn kind(name: &[u8]) -> Kind {
+    let mut upper = [0; 16];
+    let Some(upper) = upper.get_mut(..name.len()) else { return Kind::Plain };
+    upper.copy_from_slice(name);
+    upper.make_ascii_uppercase();
+    match &*upper {
+        b"AUTH" => Kind::Auth,
+        b"HELLO" => Kind::Hello,
+        b"SELECT" => Kind::Select,
+        b"CLIENT" => Kind::Client,
+        b"RESET" => Kind::Reset,
+        b"SUBSCRIBE" => Kind::Subscribe(Topic::Channel),
+        b"PSUBSCRIBE" => Kind::Subscribe(Topic::Pattern),
+        b"SSUBSCRIBE" => Kind::Subscribe(Topic::Shard),
+        b"UNSUBSCRIBE" => Kind::Unsubscribe(Topic::Channel),
+        b"PUNSUBSCRIBE" => Kind::Unsubscribe(Topic::Pattern),
+        b"SUNSUBSCRIBE" => Kind::Unsubscribe(Topic::Shard),
+        b"MULTI" => Kind::Multi,
+        b"EXEC" => Kind::Exec,
+        b"DISCARD" => Kind::Discard,
+        b"WATCH" => Kind::Watch,
+        b"UNWATCH" => Kind::Unwatch,
+        b"EVAL" | b"EVAL_RO" => Kind::Eval,
+        b"SCRIPT" => Kind::Script,
+        b"BLPOP" | b"BRPOP" | b"BRPOPLPUSH" | b"BLMOVE" | b"BZPOPMIN" | b"BZPOPMAX" => {
+            Kind::Blocking(TimeoutAt::Last)
+        }
+        b"BLMPOP" | b"BZMPOP" => Kind::Blocking(TimeoutAt::First),
+        b"XREAD" | b"XREADGROUP" => Kind::Blocking(TimeoutAt::Option),
+        b"MONITOR" | b"QUIT" | b"HIMPORT" => Kind::Binding,
+        b"REPLCONF" | b"SYNC" | b"PSYNC" => Kind::Replication,
+        b"RESTORE" | b"RESTORE-ASKING" => Kind::Restore,
+        _ => Kind::Plain,
+    }
+}
+
+impl Kind {
+    /// Returns whether the meaning depends on the arguments.
+    pub const fn needs_arguments(self) -> bool {
+        use Kind::{Auth, Blocking, Client, Eval, Hello, Script, Select, Subscribe, Unsubscribe};
+        matches!(
+            self,
+            Auth | Hello | Select | Client | Subscribe(_) | Unsubscribe(_) | Eval | Script | Blocking(_)
+        )
+    }
+}
+
+/// The meaning of a command with its arguments.
+#[derive(Debug)]
+pub enum Meaning {
+    Plain,
+    /// Changes the session if it succeeds.
+    Changes(Change),
+    Script(Script),
+    Blocks(Blocking),
+    /// Applies to the next command, so the two must reach the same server.
+    Prefix,
+    Binding,
+}
+
+/// Interprets a command. Unless it `is_whole`, only its first arguments are given.
+pub fn meaning(kind: Kind, command: Command, is_whole: bool, now: Duration) -> Meaning {
+    let word = |index: usize| command.get(index).map(|word| word.to_ascii_uppercase()).unwrap_or_default();
+    let set = |setting| Meaning::Changes(Change::Set(vec![(setting, command.clone())]));
+    let script = |index, script: fn(Bytes) -> Script| {
+        // A copy, so that the arguments are freed.
+        command
+            .get(index)
+            .map_or(Meaning::Plain, |body: &Bytes| Meaning::Script(script(Bytes::copy_from_slice(body))))
+    };
+    let names = || command.get(1..).unwrap_or_default().to_vec();
+    match kind {
+        Kind::Eval => script(1, Script::Evaluated),
+        Kind::Script => match &*word(1) {
+            b"LOAD" => script(2, Script::Loaded),
+            b"FLUSH" => Meaning::Script(Script::Flushed),
+            b"DEBUG" => Meaning::Binding,
+            _ => Meaning::Plain,
+        },
+        Kind::Blocking(at) => {
+            let blocking = is_whole.then(|| Blocking::of(command, at, now)).flatten();
+            blocking.map_or(Meaning::Plain, Meaning::Blocks)
+        }
+        _ if kind.needs_arguments() && !is_whole => Meaning::Binding,
+        Kind::Auth => set(Setting::Login),
+        Kind::Select => set(Setting::Database),
+        Kind::Hello => hello(&command),
+        Kind::Client => match &*word(1) {
+            b"SETNAME" => set(Setting::Name),
+            b"SETINFO" | b"CAPA" => set(Setting::Optional([word(1), word(2)].concat())),
+            b"NO-EVICT" | b"NO-TOUCH" => set(Setting::Optional(word(1))),
+            b"TRACKING" if (2..command.len()).any(|index| word(index) == b"REDIRECT") => Meaning::Binding,
+            b"TRACKING" if word(2) == b"ON" => set(Setting::Tracking),
+            b"TRACKING" => Meaning::Changes(Change::StopTracking),
+            b"CACHING" => Meaning::Prefix,
+            b"REPLY" | b"IMPORT-SOURCE" => Meaning::Binding,
+            _ => Meaning::Plain,
+        },
+        Kind::Reset => Meaning::Changes(Change::Reset),
+        Kind::Subscribe(_) if command.iter().any(|name| name == INVALIDATIONS) => Meaning::Binding,
+        Kind::Subscribe(topic) => Meaning::Changes(Change::Subscribe(topic, names())),
+        Kind::Unsubscribe(topic) => Meaning::Changes(Change::Unsubscribe(topic, names())),
+        Kind::Binding => Meaning::Binding,
+        _ => Meaning::Plain,
+    }
+}
+
+/// Splits `HELLO` into its parts, because later commands replace them one by one.
+fn hello(command: &[Bytes]) -> Meaning {
+    let [name, version, options @ ..] = command else { return Meaning::Plain };
+    let mut options = options;
+    let mut settings = vec![(Setting::Protocol, vec![name.clone(), version.clone()])];
+    loop {
+        options = match options {
+            [] => return Meaning::Changes(Change::Set(settings)),
+            [option, user, password, rest @ ..] if option.eq_ignore_ascii_case(b"AUTH") => {
+                settings.push((Setting::Login, vec![option.clone(), user.clone(), password.clone()]));
+                rest
+            }
+            [option, client, rest @ ..] if option.eq_ignore_ascii_case(b"SETNAME") => {
+                settings.push((
+                    Setting::Name,
+                    vec![name.clone(), version.clone(), option.clone(), client.clone()],
+                ));
+                rest
+            }
+            _ => return Meaning::Binding,
+        };
+    }
+}
+
+/// A blocking command that can be sent again.
+#[derive(Debug)]
+pub struct Blocking {
+    command: Command,
+    timeout_index: usize,
+    is_in_ms: bool,
+    /// `None` if it waits for ever.
+    until: Option<Duration>,
+}
+
+impl Blocking {
+    /// Returns `None` if the command doesn't block.
+    fn of(command: Command, at: TimeoutAt, now: Duration) -> Option<Self> {
+        let timeout_index = match at {
+            TimeoutAt::First => 1,
+            TimeoutAt::Last => command.len().checked_sub(1)?,
+            TimeoutAt::Option => block_option(&command)?,
+        };
+        let is_in_ms = at == TimeoutAt::Option;
+        let number: f64 = str::from_utf8(command.get(timeout_index)?).ok()?.parse().ok()?;
+        let timeout = Duration::try_from_secs_f64(if is_in_ms { number / 1000.0 } else { number }).ok()?;
+        let until = (!timeout.is_zero()).then(|| now.saturating_add(timeout));
+        Some(Self { command, timeout_index, is_in_ms, until })
+    }
+
+    /// Writes the command with the time that it has left. Redis 5.0 accepts only whole seconds.
+    pub fn write(&self, out: &mut BytesMut, now: Duration, has_fractions: bool) {
+        let mut command = self.command.clone();
+        if let (Some(until), Some(timeout)) = (self.until, command.get_mut(self.timeout_index)) {
+            let left_ms = until.saturating_sub(now).max(TIMEOUT_MIN).as_millis();
+            *timeout = Bytes::from(match (self.is_in_ms, has_fractions) {
+                (true, _) => left_ms.to_string(),
+                (false, true) => format!("{}.{:03}", left_ms / 1000, left_ms % 1000),
+                (false, false) => left_ms.div_ceil(1000).to_string(),
+            });
+        }
+        resp::write(out, &command);
+    }
+}
+
+/// Returns the index of the value of `BLOCK`, among the options of `XREAD` or `XREADGROUP`.
+fn block_option(command: &[Bytes]) -> Option<usize> {
+    let mut index = 1;
+    loop {
+        index += match &*command.get(index)?.to_ascii_uppercase() {
+            b"BLOCK" => return Some(index + 1),
+            b"STREAMS" => return None,
+            b"GROUP" => 3,
+            _ => 1,
+        };
+    }
+}

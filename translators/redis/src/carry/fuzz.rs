@@ -1,0 +1,36 @@
+//! Entry point of the fuzz target `carry`.
+
+use std::time::Duration;
+
+use segue_core::{
+    Side,
+    carry::{Carrier, Output, Pace, Standing},
+};
+
+use super::RedisCarrier;
+
+/// Reads `data` as events. A byte below 4 is a call of the relay. Any other gives the side and length of the bytes that follow.
+pub fn fuzz(mut data: &[u8]) {
+    let (mut carrier, mut inputs) = (RedisCarrier::default(), [Vec::new(), Vec::new()]);
+    while let Some((&event, rest)) = data.split_first() {
+        let (out, now) = (&mut Output::default(), Duration::from_millis(data.len() as u64));
+        data = rest;
+        match event {
+            0 => carrier.set_pace([Pace::Normal, Pace::Urgent, Pace::Held][data.len() % 3]),
+            1 => carrier.flush(out),
+            2 => carrier.detach(),
+            3 if matches!(carrier.standing(), Standing::Idle | Standing::Detached) => {
+                carrier.attach(None, now, out)
+            }
+            _ => {
+                let (piece, rest) = data.split_at(data.len().min(usize::from(event >> 1)));
+                inputs[usize::from(event & 1)].extend_from_slice(piece);
+                data = rest;
+            }
+        }
+        for (side, input) in Side::BOTH.into_iter().zip(&mut inputs) {
+            let taken = carrier.feed(side, input, now, out);
+            input.drain(..taken);
+        }
+    }
+}

@@ -1,0 +1,138 @@
+//! What a server remembers of a connection, and the commands that tell another server the same.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+
+use crate::resp::Command;
+
+/// Most memory for the settings and subscriptions of a session that can move: some 200,000 channels.
+pub const STATE_BYTES_MAX: usize = 16 << 20;
+/// Memory of a word besides its text.
+const WORD_BYTES: usize = 64;
+
+/// Settings in the order in which they are restored.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Setting {
+    Login,
+    /// May be set by `HELLO`, so it precedes the protocol.
+    Name,
+    Protocol,
+    Database,
+    Tracking,
+    /// A setting that changes no reply, and that an older release may refuse.
+    Optional(Vec<u8>),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Topic {
+    Channel,
+    Pattern,
+    Shard,
+}
+
+#[derive(Debug)]
+pub enum Change {
+    Set(Vec<(Setting, Command)>),
+    StopTracking,
+    Subscribe(Topic, Vec<Bytes>),
+    /// Without names, it applies to all.
+    Unsubscribe(Topic, Vec<Bytes>),
+    Reset,
+}
+
+#[derive(Default)]
+pub struct State {
+    settings: BTreeMap<Setting, Command>,
+    /// Indexed by [`Topic`].
+    subscriptions: [BTreeSet<Bytes>; 3],
+    bytes: usize,
+}
+
+impl State {
+    /// Returns the number of replies with which a server confirms a change.
+    pub fn confirmations(&self, change: &Change) -> usize {
+        match change {
+            Change::Unsubscribe(topic, names) if names.is_empty() => {
+                self.subscriptions[*topic as usize].len()
+            }
+            Change::Subscribe(_, names) | Change::Unsubscribe(_, names) => names.len(),
+            _ => 1,
+        }
+    }
+
+    /// Applies a change that the server has confirmed. Returns false if the session can no longer be restored.
+    pub fn apply(&mut self, change: Change) -> bool {
+        match change {
+            Change::Set(settings) => {
+                for (setting, command) in settings {
+                    // Prefixes of several commands add up.
+                    if setting == Setting::Tracking
+                        && self.settings.get(&setting).is_some_and(|old| *old != command)
+                    {
+                        return false;
+                    }
+                    self.bytes += size(&command);
+                    self.bytes -= self.settings.insert(setting, command).map_or(0, |old| size(&old));
+                }
+            }
+            Change::StopTracking => {
+                self.bytes -= self.settings.remove(&Setting::Tracking).map_or(0, |old| size(&old));
+            }
+            Change::Subscribe(topic, names) => {
+                for name in names {
+                    // A copy, so that one name doesn't keep its whole command.
+                    if self.subscriptions[topic as usize].insert(Bytes::copy_from_slice(&name)) {
+                        self.bytes += size([&name]);
+                    }
+                }
+            }
+            Change::Unsubscribe(topic, names) if names.is_empty() => {
+                self.bytes -= size(&std::mem::take(&mut self.subscriptions[topic as usize]));
+            }
+            Change::Unsubscribe(topic, names) => {
+                self.bytes -=
+                    size(names.iter().filter(|name| self.subscriptions[topic as usize].remove(*name)));
+            }
+            Change::Reset => *self = Self::default(),
+        }
+        self.bytes <= STATE_BYTES_MAX
+    }
+
+    /// Returns the commands that restore the session, each with whether it must succeed. Each has one reply.
+    pub fn commands(&self) -> impl Iterator<Item = (Command, bool)> {
+        let settings = self
+            .settings
+            .iter()
+            .map(|(setting, command)| (command.clone(), !matches!(setting, Setting::Optional(_))));
+        let topics = ["SUBSCRIBE", "PSUBSCRIBE", "SSUBSCRIBE"].into_iter().zip(&self.subscriptions);
+        let subscriptions = topics.flat_map(|(command, names)| {
+            names.iter().map(move |name| (vec![command.into(), name.clone()], true))
+        });
+        settings.chain(subscriptions)
+    }
+
+    pub fn is_subscribed(&self) -> bool {
+        self.subscriptions.iter().any(|names| !names.is_empty())
+    }
+
+    pub fn is_resp3(&self) -> bool {
+        self.settings
+            .get(&Setting::Protocol)
+            .and_then(|hello| hello.get(1))
+            .is_some_and(|version| version == "3")
+    }
+
+    pub fn is_tracking(&self) -> bool {
+        self.settings.contains_key(&Setting::Tracking)
+    }
+
+    pub const fn bytes(&self) -> usize {
+        self.bytes
+    }
+}
+
+/// Returns the memory of these words.
+pub fn size<'a>(words: impl IntoIterator<Item = &'a Bytes>) -> usize {
+    words.into_iter().map(|word| word.len() + WORD_BYTES).sum()
+}
