@@ -56,7 +56,8 @@ pub(super) fn check(
     } else if raw.links.is_empty() && raw.intercept.is_none() {
         problems.add(1, "[[link]]", "there is no link; expected at least one, or a table [intercept]");
     }
-    let links = raw.links.into_iter().filter_map(|raw| link(raw, &ids, has_tls, problems)).collect();
+    let links: Vec<_> = raw.links.into_iter().filter_map(|raw| link(raw, &ids, has_tls, problems)).collect();
+    let carrying_links = links.iter().filter(|(_, carries)| *carries).map(|(link, _)| link.listen).collect();
     if let (Some(mode), Some(protocol)) = (&raw.translation.mode, protocol) {
         pin(mode, protocol, problems);
     }
@@ -69,7 +70,8 @@ pub(super) fn check(
     Some(Config {
         node: node?,
         peers,
-        links,
+        links: links.into_iter().map(|(link, _)| link).collect(),
+        carrying_links,
         intercept: optional(intercept)?,
         mesh: optional(mesh)?,
         etcd: optional(etcd)?,
@@ -315,7 +317,8 @@ fn store(raw: RawStore, context: StoreContext<'_>, problems: &mut Problems) -> O
     })
 }
 
-fn link(raw: RawLink, peers: &[PeerName], has_tls: bool, problems: &mut Problems) -> Option<Link> {
+/// Returns a link, and whether it carries its connections.
+fn link(raw: RawLink, peers: &[PeerName], has_tls: bool, problems: &mut Problems) -> Option<(Link, bool)> {
     let tls = tls::uses_tls(raw.tls, has_tls, problems);
     let peer = raw.peer.as_ref().and_then(|peer| named(peer, "", peers, problems));
     let to = raw.to?;
@@ -334,7 +337,11 @@ fn link(raw: RawLink, peers: &[PeerName], has_tls: bool, problems: &mut Problems
         }
         LinkTarget::Peer(named(&to, "\"store\", \"master\" or ", peers, problems)?)
     };
-    Some(Link { listen: raw.listen?.value, to, peer, tls, bus: raw.bus })
+    if let Some(carry) = raw.carry.as_ref().filter(|_| to != LinkTarget::Master) {
+        carry.problem(problems, "only a link with to = \"master\" carries connections; remove the key carry");
+    }
+    let carries = to == LinkTarget::Master && raw.carry.is_none_or(|carry| carry.value);
+    Some((Link { listen: raw.listen?.value, to, peer, tls, bus: raw.bus }, carries))
 }
 
 fn named(id: &Located<String>, other: &str, peers: &[PeerName], problems: &mut Problems) -> Option<PeerName> {

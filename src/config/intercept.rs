@@ -41,6 +41,8 @@ pub struct Intercept {
     pub store: Option<StoreProcess>,
     /// Peers whose connections are not intercepted in either direction.
     pub exclude: Vec<Cidr>,
+    /// Hosts whose incoming connections are intercepted. If this is empty, all are.
+    pub include: Vec<Cidr>,
     pub ipv4: bool,
     pub ipv6: bool,
     /// Packet mark. The next number is used, too. With 0, somebody else installs rules that exempt the sidecar, as in a pod.
@@ -179,6 +181,7 @@ pub(super) struct RawIntercept {
     user: Option<String>,
     cgroup: Option<String>,
     exclude: Vec<Cidr>,
+    include: Vec<Cidr>,
     families: [bool; 2],
     mark: u32,
     on_failure: Option<FailMode>,
@@ -215,6 +218,7 @@ pub(super) fn read(mut section: Section<'_>, problems: &mut Problems) -> RawInte
             .map(|user| user.value),
         cgroup: section.text("store_cgroup", CGROUP_EXPECTED, cgroup, problems).map(|cgroup| cgroup.value),
         exclude: section.texts("exclude", "address ranges", str::parse, problems).unwrap_or_default(),
+        include: section.texts("include", "address ranges", str::parse, problems).unwrap_or_default(),
         families: [
             section.flag("ipv4", problems).is_none_or(|ipv4| ipv4.value),
             section.flag("ipv6", problems).is_none_or(|ipv6| ipv6.value),
@@ -329,6 +333,7 @@ pub(super) fn check(
         outbound_bus_ports,
         store,
         exclude: raw.exclude.clone(),
+        include: raw.include.clone(),
         ipv4,
         ipv6,
         mark: raw.mark,

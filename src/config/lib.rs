@@ -82,6 +82,8 @@ pub struct Config {
     pub peers: Vec<Peer>,
     /// Explicit links; empty only with an [`Intercept`] or on a witness.
     pub links: Vec<Link>,
+    /// Addresses of the links to the master that carry their connections across a switchover.
+    pub carrying_links: Vec<SocketAddr>,
     pub intercept: Option<Intercept>,
     /// Mesh through which the sidecars agree, if any.
     pub mesh: Option<Mesh>,

@@ -46,6 +46,7 @@ pub(super) struct RawLink {
     pub peer: Option<Located<String>>,
     pub tls: Option<Located<bool>>,
     pub bus: bool,
+    pub carry: Option<Located<bool>>,
 }
 
 /// The table `[translation]`.
@@ -177,6 +178,7 @@ fn link(mut section: Section<'_>, problems: &mut Problems) -> RawLink {
         peer: section.text("peer", "the id of a [[peer]]", any_text, problems),
         tls: section.flag("tls", problems),
         bus: section.flag("bus", problems).is_some_and(|bus| bus.value),
+        carry: section.flag("carry", problems),
     };
     section.finish(problems);
     raw

@@ -1,14 +1,17 @@
 //! Installs and removes a plan with nft(8) and ip(8), and lists what is installed. All can be repeated at any time.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     io::{self, Write},
     process::{Command, Output, Stdio},
 };
 
 use serde_json::Value;
 
-use super::{Plan, cgroup};
+use super::{
+    Plan, cgroup,
+    plan::{Action, Match},
+};
 
 #[derive(Debug, thiserror::Error)]
 pub enum InterceptError {
@@ -50,6 +53,32 @@ pub fn install(plan: &Plan) -> Result<(), InterceptError> {
 /// The same as those of [`install`].
 pub fn release(plan: &Plan) -> Result<(), InterceptError> {
     nft(&["-f", "-"], &plan.release()).map(drop)
+}
+
+/// Resets the intercepted connections, and those of the sidecar to this node's store. All have the sidecar's mark.
+pub(super) fn reset_connections(plan: &Plan) -> Result<(), InterceptError> {
+    let mut ends = BTreeSet::new();
+    for rule in plan.inbound.iter().chain(&plan.outbound) {
+        if let Action::Capture(port) = rule.action {
+            ends.insert(format!("sport = :{port}"));
+        }
+        if let Match::ToStore(_, ports) = &rule.when {
+            ends.extend(ports.iter().map(|port| format!("sport = :{port} or dport = :{port}")));
+        }
+    }
+    let filter = format!(
+        "fwmark = {:#x}/{:#x} and ( {} )",
+        plan.mark,
+        plan.mark_mask(),
+        Vec::from_iter(ends).join(" or ")
+    );
+    run(
+        Command::new("ss").args(["--kill", "--tcp", "--numeric", "state", "connected", &filter]),
+        "ss",
+        "iproute2",
+        "",
+    )
+    .map(drop)
 }
 
 /// Removes everything that [`install`] has added. Rules and routes that are already gone are not an error.
@@ -152,7 +181,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::plan::{Action, Family, Match, Rule};
+    use crate::plan::{Family, Rule};
 
     fn plan(cgroup: &str) -> Plan {
         let store = StoreProcess::Cgroup(cgroup.to_owned());

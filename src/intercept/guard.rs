@@ -1,5 +1,5 @@
 //! Watches over the interception rules: puts them back if somebody else removes them, and removes them when no sidecar of the
-//! node is running any more, whatever ended it.
+//! node is running any more, whatever ended it. A sidecar that sends no heartbeats is bypassed until it does again.
 //!
 //! Each running sidecar has a shared lock on a file, which the kernel releases when the process ends, even by SIGKILL. The
 //! guard can get an exclusive lock once no sidecar is left, but not during a takeover.
@@ -9,17 +9,23 @@ use std::{
     io::{self, BufRead, BufReader, Read, Write},
     os::unix::process::CommandExt,
     path::{Path, PathBuf},
-    process::{Child, Command, Stdio},
-    sync::mpsc::channel,
+    process::{Child, ChildStdin, Command, Stdio},
+    sync::{
+        Arc,
+        mpsc::{RecvTimeoutError, Sender, channel},
+    },
     thread,
     time::{Duration, Instant},
 };
 
 use prometheus::IntCounter;
+use rustix::io::ioctl_fionbio;
 use segue_config::{Config, FailMode};
 
 use super::{
-    InterceptError, Plan, remove,
+    InterceptError, Plan,
+    apply::reset_connections,
+    remove,
     watch::{self, Event, REPAIRED, Watch},
 };
 
@@ -30,11 +36,17 @@ const LOCK_FILE: &str = "intercept.lock";
 /// Time in which the kernel has closed all files of a process that has ended.
 const END_TIME_MAX: Duration = Duration::from_secs(10);
 const END_CHECK_PERIOD: Duration = Duration::from_millis(10);
+/// Time between two heartbeats of a sidecar.
+pub const HEARTBEAT_PERIOD: Duration = Duration::from_millis(250);
+/// Number of periods without a heartbeat after which a sidecar counts as hung.
+const SILENT_PERIODS_MAX: u32 = 6;
 
 /// Lock that shows that a sidecar is running.
 #[derive(Debug)]
 pub struct RunLock {
     _locked: File,
+    /// The guard's standard input. Its end tells the guard that this sidecar has ended.
+    guard: Option<Arc<ChildStdin>>,
 }
 
 impl RunLock {
@@ -45,7 +57,15 @@ impl RunLock {
     pub fn acquire(state_dir: &Path) -> Result<Self, InterceptError> {
         let (path, file) = open(state_dir)?;
         file.lock_shared().map_err(|error| InterceptError::Io(path.display().to_string(), error))?;
-        Ok(Self { _locked: file })
+        Ok(Self { _locked: file, guard: None })
+    }
+
+    /// Tells the guard that the sidecar responds. After the first call, it expects one every [`HEARTBEAT_PERIOD`].
+    pub fn beat(&self) {
+        if let Some(mut guard) = self.guard.as_deref() {
+            // The end of the guard is logged elsewhere.
+            let _unread = guard.write(b".");
+        }
     }
 }
 
@@ -63,9 +83,12 @@ pub fn start_guarded(
     if Plan::of(config).is_none() {
         return Ok(None);
     }
-    let run_lock = RunLock::acquire(&config.state.dir)?;
+    let mut run_lock = RunLock::acquire(&config.state.dir)?;
     let mut guard = start_guard(program, file)
         .map_err(|error| InterceptError::Io(format!("{} intercept guard", program.display()), error))?;
+    // A hung guard must not stop the sidecar.
+    run_lock.guard = guard.stdin.take().filter(|input| ioctl_fionbio(input, true).is_ok()).map(Arc::new);
+    let input = run_lock.guard.as_ref().map(Arc::downgrade);
     let follow = move || {
         let lines = guard.stdout.take().map(BufReader::new).into_iter().flat_map(BufRead::lines);
         for line in lines.map_while(Result::ok) {
@@ -77,6 +100,9 @@ pub fn start_guarded(
             }
         }
         let status = guard.wait();
+        if input.is_some_and(|input| input.strong_count() == 0) {
+            return;
+        }
         tracing::warn!(
             ?status,
             "the guard has ended: if the sidecar dies or a firewall removes the interception rules, nothing is done; restart \
@@ -104,12 +130,8 @@ pub fn guard(
         let _unread = writeln!(io::stdout(), "{line}");
     };
     let (sender, events) = channel();
-    let sidecar_ended = sender.clone();
-    thread::spawn(move || {
-        // The sidecar never writes, so this ends with it.
-        let _ended = io::stdin().read_to_end(&mut Vec::new());
-        let _ignored = sidecar_ended.send(Event::SidecarEnded);
-    });
+    let of_sidecar = sender.clone();
+    thread::spawn(move || listen(&of_sidecar, on_failure));
     let mut watch = Watch::new(plan, state_dir, read_plan, &tell);
     watch.run(&sender, &events);
     // The sidecar that has just ended may still hold its lock, and the guard of a successor may have no standby yet.
@@ -125,8 +147,34 @@ pub fn guard(
     watch.release();
     match on_failure {
         FailMode::Closed => Ok(()),
-        FailMode::Open => watch::change(state_dir, None, || remove(&watch.plan)),
+        FailMode::Open => watch::change(state_dir, None, || {
+            // An earlier process may still serve clients, whose connections would hang without the rules.
+            let _unsupported = reset_connections(&watch.plan);
+            remove(&watch.plan)
+        }),
     }
+}
+
+/// Reads the sidecar's heartbeats until it ends. Periods are counted instead of time, so that a suspended host doesn't count.
+fn listen(events: &Sender<Event>, on_failure: FailMode) {
+    let (sender, beats) = channel();
+    thread::spawn(
+        move || while matches!(io::stdin().read(&mut [0; 64]), Ok(1..)) && sender.send(()).is_ok() {},
+    );
+    let mut silent_periods = None;
+    let is_hung = |periods: Option<u32>| on_failure == FailMode::Open && periods >= Some(SILENT_PERIODS_MAX);
+    loop {
+        let was_hung = is_hung(silent_periods);
+        silent_periods = match beats.recv_timeout(HEARTBEAT_PERIOD) {
+            Ok(()) => Some(0),
+            Err(RecvTimeoutError::Timeout) => silent_periods.map(|periods| periods.saturating_add(1)),
+            Err(RecvTimeoutError::Disconnected) => break,
+        };
+        if is_hung(silent_periods) != was_hung {
+            let _ignored = events.send(Event::Hung(!was_hung));
+        }
+    }
+    let _ignored = events.send(Event::SidecarEnded);
 }
 
 /// Returns whether a sidecar with this state folder is running.

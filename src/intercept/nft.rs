@@ -200,6 +200,8 @@ impl Plan {
                 };
                 format!("{ip} {address} {range}")
             }
+            Match::Outside(family, ranges) if ranges.is_empty() => format!("meta nfproto {family}"),
+            Match::Outside(family, ranges) => format!("{} saddr != {}", protocol(*family), set(ranges)),
             Match::ToStore(family, ports) => {
                 format!("meta nfproto {family} tcp dport {} fib daddr type local", set(ports))
             }
@@ -240,9 +242,9 @@ fn quoted_user(user: &str) -> String {
     if user.bytes().all(|b| b.is_ascii_digit()) { user.to_owned() } else { format!("\"{user}\"") }
 }
 
-fn set(ports: &[u16]) -> String {
-    let ports: Vec<String> = ports.iter().map(u16::to_string).collect();
-    format!("{{ {} }}", ports.join(", "))
+fn set(elements: &[impl ToString]) -> String {
+    let elements: Vec<String> = elements.iter().map(ToString::to_string).collect();
+    format!("{{ {} }}", elements.join(", "))
 }
 
 #[cfg(test)]

@@ -10,6 +10,16 @@ fn plan(intercept: &str) -> Plan {
     plan_with("open", intercept)
 }
 
+#[test]
+fn hosts_that_are_not_included_pass_in_either_family() {
+    let rules =
+        plan("mode = \"redirect\"\nstore_user = \"redis\"\ninclude = [\"10.77.0.2\", \"10.8.0.0/16\"]")
+            .ruleset();
+    let clients = "\t\tip saddr != { 10.77.0.2/32, 10.8.0.0/16 } counter accept comment \"inbound clients ipv4\"\n\
+                   \t\tmeta nfproto ipv6 counter accept comment \"inbound clients ipv6\"\n\t\tmeta nfproto ipv4 tcp dport";
+    assert!(rules.contains(clients), "{rules}");
+}
+
 fn plan_with(on_failure: &str, intercept: &str) -> Plan {
     let text = format!(
         r#"

@@ -57,6 +57,8 @@ pub enum Match {
     Own,
     /// Connections from or to a remote address in this range.
     Remote(Cidr),
+    /// Connections from a remote address in none of these ranges.
+    Outside(Family, Vec<Cidr>),
     /// Connections to one of these ports of this host.
     ToStore(Family, Vec<u16>),
     /// Connections from this node's store to one of these ports.
@@ -103,6 +105,15 @@ impl Plan {
             inbound.push(rule("inbound loopback", Action::Accept, Match::Loopback));
         }
         inbound.extend(excluded("inbound"));
+        for family in families.iter().filter(|_| !intercept.include.is_empty()) {
+            let included =
+                intercept.include.iter().filter(|range| Family::of(range) == *family).copied().collect();
+            inbound.push(rule(
+                format!("inbound clients {family}"),
+                Action::Accept,
+                Match::Outside(*family, included),
+            ));
+        }
         let capture = Action::Capture(intercept.inbound_listen_port);
         for (name, ports) in
             [("inbound", &intercept.inbound_ports), ("inbound bus", &intercept.inbound_bus_ports)]

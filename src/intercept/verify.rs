@@ -115,7 +115,7 @@ impl Network {
 fn family_of(when: &Match) -> Option<Family> {
     match when {
         Match::Remote(range) => Some(Family::of(range)),
-        Match::ToStore(family, _) | Match::FromStore(family, ..) => Some(*family),
+        Match::Outside(family, _) | Match::ToStore(family, _) | Match::FromStore(family, ..) => Some(*family),
         Match::Loopback | Match::Own => None,
     }
 }
@@ -230,7 +230,17 @@ fn connection(plan: &Plan, config: &Config, network: &Network, rule: &Rule) -> R
             let to = peer(Some(range), range.address().is_ipv4()).unwrap_or_else(|| host_in(range));
             Ok(Connection { origin: store()?, from: None, to: SocketAddr::new(to, port) })
         }
-        Match::ToStore(family, _) => Ok(from_outside(None, *family)),
+        Match::Outside(family, _) => Ok(from_outside(None, *family)),
+        Match::ToStore(family, _) if intercept.include.is_empty() => Ok(from_outside(None, *family)),
+        Match::ToStore(family, _) => {
+            let is_excluded = |ip: &IpAddr| intercept.exclude.iter().any(|range| range.contains(*ip));
+            let mut included =
+                intercept.include.iter().filter(|range| Family::of(range) == *family).map(host_in);
+            let from = included
+                .find(|ip| !is_excluded(ip))
+                .ok_or(Outcome::Unneeded("`include` has no address of this kind"))?;
+            Ok(from_outside(Some(from), *family))
+        }
         Match::FromStore(family, ..) => {
             let to = peer(None, *family == Family::Ipv4).ok_or_else(|| match network.peers.is_empty() {
                 true => not_proved("the address of no [[peer]] is known"),

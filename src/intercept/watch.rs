@@ -12,7 +12,7 @@ use std::{
 
 use super::{
     InterceptError, Plan,
-    apply::{counters, install, ip},
+    apply::{counters, install, ip, release, reset_connections},
     cgroup,
     plan::Rule,
     standby::{self, Standby},
@@ -97,6 +97,8 @@ pub fn wanted(state_dir: &Path) -> Option<String> {
 pub enum Event {
     /// Somebody has removed or replaced the table.
     Changed,
+    /// The sidecar has stopped sending heartbeats, or with `false` sends them again.
+    Hung(bool),
     /// The sidecar has ended.
     SidecarEnded,
 }
@@ -152,6 +154,8 @@ pub struct Watch<'a> {
     is_standby_missed: bool,
     /// The rules that the standby is for.
     guarded: Option<String>,
+    /// True while connections bypass a hung sidecar.
+    is_bypassed: bool,
 }
 
 impl<'a> Watch<'a> {
@@ -171,6 +175,7 @@ impl<'a> Watch<'a> {
             standby,
             is_standby_missed: false,
             guarded: None,
+            is_bypassed: false,
         }
     }
 
@@ -185,14 +190,17 @@ impl<'a> Watch<'a> {
             let cgroup = cgroup::folder(&self.plan);
             match await_event(events, cgroup.as_deref(), &mut cgroup_number) {
                 Some(Event::SidecarEnded) => return,
+                Some(Event::Hung(is_hung)) => self.bypass(is_hung),
                 Some(Event::Changed) => {
                     self.release_unwanted();
                     let settled = Instant::now() + SETTLE_TIME;
                     while let Ok(event) =
                         events.recv_timeout(settled.saturating_duration_since(Instant::now()))
                     {
-                        if event == Event::SidecarEnded {
-                            return;
+                        match event {
+                            Event::SidecarEnded => return,
+                            Event::Hung(is_hung) => self.bypass(is_hung),
+                            Event::Changed => {}
                         }
                     }
                 }
@@ -203,6 +211,21 @@ impl<'a> Watch<'a> {
             }
             self.check(true);
         }
+    }
+
+    /// Lets new connections bypass a hung sidecar, and resets those that it has. The next check undoes that once it responds.
+    fn bypass(&mut self, is_hung: bool) {
+        let _alone = lock(self.state_dir);
+        self.is_bypassed = is_hung;
+        if !is_hung || wanted(self.state_dir).is_none() {
+            return;
+        }
+        self.release();
+        let bypassed = release(&self.plan).and_then(|()| reset_connections(&self.plan));
+        (self.tell)(&match bypassed {
+            Ok(()) => "the sidecar has hung: its connections were reset, and new ones bypassed it".to_owned(),
+            Err(error) => format!("the sidecar has hung, and could not be bypassed: {error}"),
+        });
     }
 
     /// Removes the standby if other rules are to be installed now, or none.
@@ -222,7 +245,9 @@ impl<'a> Watch<'a> {
     /// Installs what is missing, if this is a repair, and brings the standby up to date.
     fn check(&mut self, is_repair: bool) {
         let _alone = lock(self.state_dir);
-        let Some(wanted) = wanted(self.state_dir) else { return self.release() };
+        let Some(wanted) = wanted(self.state_dir).filter(|_| !self.is_bypassed) else {
+            return self.release();
+        };
         if wanted != self.plan.ruleset()
             && let Some(plan) = (self.read_plan)().filter(|plan| plan.ruleset() == wanted)
         {

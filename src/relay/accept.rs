@@ -7,6 +7,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use bytes::BytesMut;
 use segue_base::{
     net::Acceptor,
     tls::{Stream, TlsError},
@@ -22,6 +23,7 @@ use super::{
     connect::ConnectError,
     context::RelayContext,
     link::{EndReason, Link},
+    master_link::connection::{self, Outcome, Ticket},
     pump::Pump,
     route::{ListenerKind, Route},
     session_host::SessionHost,
@@ -105,15 +107,30 @@ async fn handle_connection(
             return;
         }
     };
+    let ticket = Ticket::get(&context, &kind).await;
     // Boxed, so that its variables are freed here: those that live across an await cost each idle link their size.
     let established = Box::pin(establish(&context, &kind, dialer, dialer_address)).await;
-    let Some((link, host, streams)) = established else { return };
+    let Some((mut link, route, mut streams)) = established else { return };
+    let (mut undecided, mut unread) = (Some(undecided), BytesMut::new());
+    if let Some(ticket) = ticket {
+        undecided = None;
+        match Box::pin(connection::run(&context, &mut link, kind.configured(), &mut streams, ticket)).await {
+            Outcome::Foreign(bytes) => unread = bytes,
+            Outcome::Ended(reason) => return on_link_end(&context, &link, &route.configured, reason),
+        }
+    }
+    // The link has been admitted already.
+    let Some(undecided) = undecided.or_else(|| context.admission.undecided.acquire(usize::MAX)) else {
+        return;
+    };
+    let host = open_host(&context, &link, route);
     let session = open_session(&context, link.id, &host.configured);
-    let reason = Pump::new(&link, &host, session, undecided, streams).run().await;
-    context.links.remove(link.id);
-    context.sessions.pairing.withdraw(link.id);
-    link.ended.cancel();
+    let reason = Pump::new(&link, &host, session, undecided, streams, unread).run().await;
     on_link_end(&context, &link, &host.configured, reason);
+}
+
+fn open_host(context: &Arc<RelayContext>, link: &Link, route: Box<Route>) -> Box<SessionHost> {
+    Box::new(SessionHost::new(context.clone(), link.id, route.configured.clone(), route.hides_dialer()))
 }
 
 /// Connects both ends and registers the link. Returns `None` after a failure, which is logged.
@@ -122,7 +139,7 @@ async fn establish(
     kind: &ListenerKind,
     dialer: std_net::TcpStream,
     dialer_address: SocketAddr,
-) -> Option<(Arc<Link>, Box<SessionHost>, Box<[Stream; 2]>)> {
+) -> Option<(Arc<Link>, Box<Route>, Box<[Stream; 2]>)> {
     // Registered by the link's own thread, which the listener would otherwise wake twice: for the socket, and for the task.
     let dialer =
         TcpStream::from_std(dialer).inspect_err(|error| on_accept_error(context, kind, error)).ok()?;
@@ -156,8 +173,7 @@ async fn establish(
         }
     };
     let link = register(context, &route, dialer_address, &streams);
-    let host = SessionHost::new(context.clone(), link.id, route.configured.clone(), route.hides_dialer());
-    Some((link, Box::new(host), Box::new(streams)))
+    Some((link, Box::new(route), Box::new(streams)))
 }
 
 fn on_dial_error(context: &RelayContext, kind: &ListenerKind, route: &Route, error: &io::Error) {
@@ -172,7 +188,7 @@ fn on_dial_error(context: &RelayContext, kind: &ListenerKind, route: &Route, err
 }
 
 /// Adds a new link to the table of links.
-fn register(
+pub fn register(
     context: &RelayContext,
     route: &Route,
     dialer_address: SocketAddr,
@@ -199,6 +215,14 @@ fn register(
     link
 }
 
+/// Removes a link from the table of links.
+pub fn unregister(context: &RelayContext, link: &Link) {
+    context.links.remove(link.id);
+    context.sessions.pairing.withdraw(link.id);
+    link.ended.cancel();
+    context.report_bytes(link);
+}
+
 fn open_session(context: &RelayContext, link: u64, configured: &config::Link) -> Box<dyn Session> {
     let near = match configured.to {
         LinkTarget::Store => Side::Listener,
@@ -220,7 +244,7 @@ fn open_session(context: &RelayContext, link: u64, configured: &config::Link) ->
 
 /// Counts and logs why a link ended.
 fn on_link_end(context: &Arc<RelayContext>, link: &Link, configured: &config::Link, reason: EndReason) {
-    context.report_bytes(link);
+    unregister(context, link);
     let peer = link.peer(context.directory.own_name());
     let peer_text = peer.as_deref().unwrap_or("-");
     match reason {

@@ -51,10 +51,7 @@ impl Route {
         dialer: TcpStream,
     ) -> Result<[Stream; 2], ConnectError> {
         net::prepare_accepted(&dialer)?;
-        let (dial_timeout, handshake_timeout) = {
-            let limits = &context.config().limits;
-            (limits.dial_timeout, limits.tls_handshake_timeout)
-        };
+        let handshake_timeout = context.config().limits.tls_handshake_timeout;
         let dialer = if self.dialer_tls {
             let accepted = async {
                 let keys = context.tls.keys().await.ok_or(TlsError::NoKeys)?;
@@ -64,12 +61,24 @@ impl Route {
         } else {
             Stream::Plain(dialer)
         };
+        Ok([dialer, self.connect_listener(context).await?])
+    }
+
+    /// Returns the stream to the store.
+    ///
+    /// # Errors
+    /// The store can't be reached, or the TLS handshake fails.
+    pub async fn connect_listener(&self, context: &RelayContext) -> Result<Stream, ConnectError> {
+        let (dial_timeout, handshake_timeout) = {
+            let limits = &context.config().limits;
+            (limits.dial_timeout, limits.tls_handshake_timeout)
+        };
         let listener = if context.protocol().waits_for_listener() {
             self.dial_until_there(dial_timeout).await?
         } else {
             self.dial(dial_timeout).await?
         };
-        let listener = if self.listener_tls {
+        Ok(if self.listener_tls {
             let connected = async {
                 let keys = context.tls.keys().await.ok_or(TlsError::NoKeys)?;
                 handshake::connect(&keys, &self.host, listener, handshake_timeout).await
@@ -80,8 +89,7 @@ impl Route {
             }
         } else {
             Stream::Plain(listener)
-        };
-        Ok([dialer, listener])
+        })
     }
 
     /// Dials the listener, again and again while its host refuses.

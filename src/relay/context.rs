@@ -2,7 +2,7 @@
 
 use std::{
     io,
-    sync::Arc,
+    sync::{Arc, atomic::AtomicBool},
     time::{Instant, SystemTime, UNIX_EPOCH},
 };
 
@@ -25,6 +25,7 @@ use super::{
     link::{Link, LinkTable},
     listeners::ListenerSet,
     loss_report::LossReport,
+    master_link::Carried,
     metrics::Metrics,
     pairing::Pairing,
     refusals::Refusals,
@@ -55,10 +56,13 @@ pub struct RelayContext {
     pub(super) listeners: ListenerSet,
     pub(super) sessions: SessionServices,
     pub(super) master: MasterFinder,
+    pub(super) carried: Carried,
     pub(super) taps: Taps,
     pub(super) metrics: Metrics,
     log_throttle: LogThrottle,
     pub(super) started: Instant,
+    /// True if clients stay connected when the relay stops.
+    pub(super) keeps_clients: AtomicBool,
     /// Ends every link, and each that is about to open.
     pub(super) stop: CancellationToken,
 }
@@ -108,10 +112,12 @@ impl RelayContext {
             listeners: ListenerSet::new(sockets)?,
             sessions,
             master: MasterFinder::default(),
+            carried: Carried::default(),
             taps: Taps::default(),
             metrics,
             log_throttle: LogThrottle::default(),
             started: Instant::now(),
+            keeps_clients: AtomicBool::new(false),
             stop: CancellationToken::new(),
             config: ArcSwap::from_pointee(config),
         })

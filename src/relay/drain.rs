@@ -8,6 +8,7 @@ use std::{
 use super::{context::RelayContext, link::Link};
 
 const CHECK_PERIOD: Duration = Duration::from_millis(20);
+const LATE_SERVERS_PERIOD: Duration = Duration::from_millis(200);
 
 /// Asks links to end: those with a snapshot under way when it is loaded or `limits.drain_ms` have passed, the others
 /// at once. Returns when all are asked.
@@ -32,4 +33,24 @@ pub async fn drain(context: &RelayContext, is_concerned: impl Fn(&Link) -> bool)
         }
         tokio::time::sleep(CHECK_PERIOD).await;
     }
+}
+
+/// Ends the links between servers, and waits until their state is saved.
+pub async fn drain_servers(context: &RelayContext) {
+    let is_of_servers = |link: &Link| {
+        let info = link.info();
+        info.bus || info.verdict.is_some()
+    };
+    drain(context, is_of_servers).await;
+    for link in context.links.all().iter().filter(|link| link.end.is_cancelled()) {
+        link.ended.cancelled().await;
+    }
+}
+
+/// Waits until all links have ended. Those that turn out to be a server's belong to the next process.
+pub async fn serve_clients(context: &RelayContext) {
+    while tokio::time::timeout(LATE_SERVERS_PERIOD, context.listeners.ended()).await.is_err() {
+        drain_servers(context).await;
+    }
+    context.end_links();
 }

@@ -18,7 +18,7 @@
 //! | `listeners`, `workers` | listening sockets; the threads that links run on |
 //! | `handover` | how a replica follows its master, for the messages by which a cluster moves the role |
 //! | `role_order` | keeps the messages that tell a store's role in order across its links |
-//! | `master_link` | disconnects clients of links with `to = "master"` from a store that has lost the role |
+//! | `master_link` | carries the clients of links with `to = "master"` to a new master |
 //! | `pairing` | joins the two links of a dual-channel sync |
 //! | `refusals` | recent refusals, and their back-off |
 //! | `translation` | mode, loss policy and pin, and who changed them |
@@ -135,6 +135,10 @@ impl Relay {
         }
         for (kind, is_transparent) in config.intercept.iter().flat_map(ListenerKind::intercepted) {
             let socket = sockets.open_or(kind.listen(), |at| transparent::bind(at, is_transparent))?;
+            if let Some(mark) = config.intercept.as_ref().and_then(segue_config::Intercept::own_mark) {
+                // Connections inherit it, so that the guard can find them. Without the right, no link can be dialed either.
+                let _refused = socket2::SockRef::from(&socket).set_mark(mark);
+            }
             listeners.push((socket, kind));
         }
         let context = Arc::new(RelayContext::new(config, protocol, probe, sockets)?);
@@ -155,13 +159,18 @@ impl Relay {
         }
         let mut tasks = JoinSet::new();
         tasks.spawn(watch_own_release(context.clone(), stop.clone()));
-        tasks.spawn(master_link::watch(context.clone(), stop.clone()));
+        // It ends with the last link.
+        tokio::spawn(master_link::watch(context.clone()));
         tasks.spawn(toggle::watch_temporary(context.clone(), stop.clone()));
         stop.cancelled().await;
         context.listeners.close_all();
-        drain::drain(&context, |_| true).await;
-        context.end_links();
-        context.listeners.ended().await;
+        if context.keeps_clients.load(Relaxed) {
+            drain::drain_servers(&context).await;
+        } else {
+            drain::drain(&context, |_| true).await;
+            context.end_links();
+            context.listeners.ended().await;
+        }
         while tasks.join_next().await.is_some() {}
     }
 }
@@ -400,6 +409,21 @@ impl RelayContext {
     /// See [`upgrade_pin::reconnect_replica`].
     pub fn reconnect_replica(self: &Arc<Self>, replica: Option<PeerName>) {
         upgrade_pin::reconnect_replica(self, replica);
+    }
+
+    /// Makes [`Relay::run`] leave the connections of clients open when it stops. [`Self::serve_clients`] has to follow.
+    pub fn keep_clients(&self) {
+        self.keeps_clients.store(true, Relaxed);
+    }
+
+    /// Waits until the last client of a stopped relay has left.
+    pub async fn serve_clients(&self) {
+        drain::serve_clients(self).await;
+    }
+
+    /// Returns once every thread of the links has responded.
+    pub async fn responds(&self) {
+        self.listeners.workers.respond().await;
     }
 
     /// Ends every link at once, and each that is about to open.

@@ -245,6 +245,11 @@ impl Link {
         self.bytes_from[usize::from(from == Side::Listener)].fetch_add(bytes, Relaxed);
     }
 
+    /// Returns the bytes that both ends have sent.
+    pub fn bytes(&self) -> u64 {
+        self.bytes_from.iter().map(|bytes| bytes.load(Relaxed)).sum()
+    }
+
     /// Sets how much memory is used for bytes on their way to the other end.
     pub fn set_buffered(&self, bytes: usize) {
         if self.buffered_bytes.load(Relaxed) != bytes {

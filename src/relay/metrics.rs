@@ -27,6 +27,7 @@ pub struct Metrics {
     pub accept_failures: IntCounterVec,
     pub faults: IntCounterVec,
     pub dial_failures: IntCounterVec,
+    pub master_link_moves: IntCounterVec,
     pub held_bytes: IntGauge,
     pub offset_shift_bytes: IntGaugeVec,
     pub own_offsets: IntGaugeVec,
@@ -106,6 +107,11 @@ impl Metrics {
                 "Links that ended because the store could not be reached, by peer",
                 &["peer"],
             )?,
+            master_link_moves: counters(
+                "segue_master_link_connections_total",
+                "Connections of links to the master at a change of master, by outcome: carried to the new one, or closed",
+                &["outcome"],
+            )?,
             held_bytes: IntGauge::new(
                 "segue_held_bytes",
                 "Memory that links use for bytes on their way to the other end",
@@ -160,6 +166,9 @@ impl Metrics {
         for outcome in ["changed", "refused"] {
             metrics.translation_changes.with_label_values(&[outcome]);
         }
+        for outcome in ["carried", "closed"] {
+            metrics.master_link_moves.with_label_values(&[outcome]);
+        }
         for outcome in ["loaded", "refused"] {
             metrics.config_reloads.with_label_values(&[outcome]);
             metrics.tls_renewals.with_label_values(&[outcome]);
@@ -189,6 +198,7 @@ impl Metrics {
             Box::new(self.accept_failures.clone()),
             Box::new(self.faults.clone()),
             Box::new(self.dial_failures.clone()),
+            Box::new(self.master_link_moves.clone()),
             Box::new(self.held_bytes.clone()),
             Box::new(self.offset_shift_bytes.clone()),
             Box::new(self.own_offsets.clone()),

@@ -55,6 +55,8 @@ pub struct Pump<'a> {
     undecided: LinkPermit<'a>,
     /// The dialer's and the listener's.
     streams: Box<[Stream; 2]>,
+    /// Bytes of the dialer that were read already.
+    unread: BytesMut,
 }
 
 impl<'a> Pump<'a> {
@@ -64,8 +66,9 @@ impl<'a> Pump<'a> {
         session: Box<dyn Session>,
         undecided: LinkPermit<'a>,
         streams: Box<[Stream; 2]>,
+        unread: BytesMut,
     ) -> Self {
-        Self { link, host, session, undecided, streams }
+        Self { link, host, session, undecided, streams, unread }
     }
 
     /// Runs the link's session, then copies the rest. The session's future is on the heap and freed before the copy
@@ -81,8 +84,10 @@ impl<'a> Pump<'a> {
     }
 
     async fn run_session(self) -> Result<CopyFuture<'a>, EndReason> {
-        let Self { link, host, session, undecided, mut streams } = self;
-        let unsent = match SessionPump::new(link, host, session, undecided, &mut streams).run().await {
+        let Self { link, host, session, undecided, mut streams, unread } = self;
+        let mut pump = SessionPump::new(link, host, session, undecided, &mut streams);
+        pump.ends[0].input = unread;
+        let unsent = match pump.run().await {
             Outcome::Spliced(unsent) => unsent,
             Outcome::Ended(reason) => return Err(reason),
         };

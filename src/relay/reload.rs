@@ -154,6 +154,7 @@ fn fixed_differences(before: &Config, after: &Config) -> Vec<&'static str> {
         },
         peers: after.peers.clone(),
         links: after.links.clone(),
+        carrying_links: after.carrying_links.clone(),
         admin: after.admin.clone(),
         tls: after.tls.clone(),
         mesh: after.mesh.clone(),

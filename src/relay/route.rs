@@ -142,9 +142,7 @@ impl ListenerKind {
                         // Boxed, because each link's task keeps room for its largest step.
                         let master =
                             Box::pin(context.master.find(directory)).await.ok_or(RouteError::NoMaster)?;
-                        let is_own = master == *directory.own_name();
-                        let to = if is_own { LinkTarget::Store } else { LinkTarget::Peer(master) };
-                        config::Link { to, ..link.clone() }
+                        link_to(context, link, master)
                     }
                     LinkTarget::Store | LinkTarget::Peer(_) => link.clone(),
                 };
@@ -184,6 +182,12 @@ impl ListenerKind {
             }
             Self::Intercepted { listen, direction } => {
                 let intercept = intercept.ok_or(RouteError::NoOriginalDestination)?;
+                // The guard has reset it while this sidecar hung. The client has given up on what it had sent.
+                if let Some(error) =
+                    dialer.take_error()?.filter(|error| error.kind() == io::ErrorKind::ConnectionAborted)
+                {
+                    return Err(error.into());
+                }
                 let is_transparent =
                     *direction == Direction::Inbound && intercept.mode == InterceptMode::Tproxy;
                 let to = original_destination(dialer, is_transparent, listen.port())?;
@@ -249,6 +253,12 @@ impl Route {
             SourceAddr::Dialer { from, to, mark } => transparent::dial_from(from, to, mark, time_max).await,
         }
     }
+}
+
+/// Returns a link as if the config led it to this node.
+pub fn link_to(context: &RelayContext, link: &config::Link, node: PeerName) -> config::Link {
+    let to = if node == *context.directory.own_name() { LinkTarget::Store } else { LinkTarget::Peer(node) };
+    config::Link { to, ..link.clone() }
 }
 
 /// Returns the address of a dialer on another host that need not show a certificate, and the one of this host that it reached.
@@ -377,6 +387,7 @@ mod tests {
             outbound_bus_ports: Vec::new(),
             store: None,
             exclude: Vec::new(),
+            include: Vec::new(),
             ipv4: true,
             ipv6,
             mark: 1,

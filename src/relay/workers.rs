@@ -50,6 +50,13 @@ impl Workers {
         Ok(Self { all, _running: stop.drop_guard() })
     }
 
+    /// Returns once every thread has run a task.
+    pub async fn respond(&self) {
+        for worker in self.all.iter() {
+            let _stopped = worker.runtime.spawn(async {}).await;
+        }
+    }
+
     /// Assigns a link to the thread with the fewest links, and preferably to the calling one if several have as few.
     pub fn assign(&self) -> WorkerGuard {
         let here = current_runtime();

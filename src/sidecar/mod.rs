@@ -46,8 +46,8 @@ use segue_base::{
 };
 use segue_config::{Admin, Config};
 use segue_consensus::raft;
-use segue_intercept::guard;
-use segue_relay::Relay;
+use segue_intercept::guard::{self, RunLock};
+use segue_relay::{Relay, RelayContext};
 use tokio::{
     runtime,
     sync::{mpsc, oneshot},
@@ -96,7 +96,7 @@ pub struct SidecarOptions {
 }
 
 /// Runs a sidecar until SIGTERM or SIGINT, or until a successor has taken over. Then saves the state of all links and
-/// closes them.
+/// closes them. After a takeover, it goes on serving the clients that are connected.
 ///
 /// # Errors
 /// An address is in use, a passed socket matches no configured address, the state folder can't be created, or there is no
@@ -118,7 +118,7 @@ async fn serve(options: SidecarOptions) -> Result<(), Failure> {
     // While this process has the lock, the guard keeps the interception rules.
     let process_metrics = ProcessMetrics::new().map_err(Failure::failed)?;
     let repairs = process_metrics.intercept_repairs.clone();
-    let _run_lock = guard::start_guarded(&config, &options.program.path, &options.config_file, repairs)
+    let run_lock = guard::start_guarded(&config, &options.program.path, &options.config_file, repairs)
         .map_err(Failure::failed)?;
     let (takeover, sockets) = inherited_sockets(options.takeover.then_some(&*state_dir), options.passed)?;
     let mut control_listeners = Vec::new();
@@ -201,6 +201,10 @@ async fn serve(options: SidecarOptions) -> Result<(), Failure> {
     notifier.ready();
     tracing::info!(node = &*node, version = env!("CARGO_PKG_VERSION"), "sidecar started");
 
+    let (replaced, watched) =
+        (CancellationToken::new(), std::env::var_os("WATCHDOG_USEC").map(|_| notifier.clone()));
+    let heartbeat = tokio::spawn(beat(handle.relay.clone(), run_lock, watched, replaced.clone()));
+
     let end = wait_for_end(&mut signals, &mut successors, &handle, &options.program).await;
     handle.accepting.store(false, Relaxed);
     match end {
@@ -212,6 +216,8 @@ async fn serve(options: SidecarOptions) -> Result<(), Failure> {
             tracing::info!(successor = pid, "handed over to the successor, draining links");
             // From now on, the successor answers requests.
             control_stop.cancel();
+            replaced.cancel();
+            handle.relay.keep_clients();
         }
     }
     stop.cancel();
@@ -240,8 +246,37 @@ async fn serve(options: SidecarOptions) -> Result<(), Failure> {
     {
         tracing::error!(%error, "the latest losses can't be saved; a successor counts too few for the upgrade");
     }
+    if replaced.is_cancelled() {
+        // The successor and its guard are responsible for the interception rules.
+        drop(heartbeat.await);
+        tracing::info!("serving the connected clients until they leave");
+        let stopped = async {
+            while !matches!(signals.next().await, SignalEvent::Stop(_)) {}
+            handle.relay.end_links();
+            std::future::pending().await
+        };
+        tokio::select! {
+            () = handle.relay.serve_clients() => {}
+            () = stopped => {}
+        }
+    }
     tracing::info!("sidecar stopped");
     Ok(())
+}
+
+/// Tells the guard and the service manager, again and again, that links are being served.
+async fn beat(
+    relay: Arc<RelayContext>,
+    run_lock: Option<RunLock>,
+    watchdog: Option<Notifier>,
+    replaced: CancellationToken,
+) {
+    while !replaced.is_cancelled() && (run_lock.is_some() || watchdog.is_some()) {
+        relay.responds().await;
+        run_lock.iter().for_each(RunLock::beat);
+        watchdog.iter().for_each(Notifier::alive);
+        tokio::time::sleep(guard::HEARTBEAT_PERIOD).await;
+    }
 }
 
 /// Opens the Unix socket of the admin API.

@@ -29,6 +29,11 @@ impl Notifier {
         self.notify("READY=1");
     }
 
+    /// Resets the watchdog.
+    pub fn alive(&self) {
+        self.notify("WATCHDOG=1");
+    }
+
     pub fn stopping(&self) {
         self.notify("STOPPING=1");
     }

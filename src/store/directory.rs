@@ -21,7 +21,10 @@ use segue_config::{Config, Credentials, ReleaseSetting, StoreAddress};
 use segue_core::{Capabilities, Content, Held, PeerName, Protocol, Release, effect::CommandNames};
 use tokio::sync::Mutex as AsyncMutex;
 
-use super::driver::{ConnectOptions, DriverError, Probe};
+use super::{
+    carried::CarriedClients,
+    driver::{ConnectOptions, DriverError, Probe},
+};
 use hosts::Hosts;
 
 mod hosts;
@@ -106,6 +109,8 @@ pub struct NodeDirectory {
     unreachable: RwLock<HashSet<StoreAddress>>,
     /// What is known of the configured stores, for each address family of the dialers.
     trust: Mutex<HashMap<(PeerName, bool), Trust>>,
+    /// The run of this node's store whose release is known.
+    own_run: Mutex<Option<String>>,
     hosts: Hosts,
     /// Unlisted peers that need this node's login, most recent first.
     shared_logins: Mutex<VecDeque<StoreAddress>>,
@@ -163,6 +168,7 @@ impl NodeDirectory {
             last_releases: RwLock::default(),
             unreachable: RwLock::default(),
             trust: Mutex::default(),
+            own_run: Mutex::default(),
             hosts: Hosts::default(),
             shared_logins: Mutex::default(),
         }
@@ -182,6 +188,7 @@ impl NodeDirectory {
         self.last_releases.write().retain(|name, _| is_same(name));
         self.unreachable.write().clear();
         self.trust.lock().clear();
+        *self.own_run.lock() = None;
     }
 
     pub fn own_name(&self) -> &PeerName {
@@ -310,7 +317,13 @@ impl NodeDirectory {
                 let known = ResolvedRelease::new(&*self.protocol, release, source, unasked);
                 self.record_release(&self.own_name, known);
             }
-            Some(ReleaseSetting::Auto) => drop(self.own_release().await),
+            Some(ReleaseSetting::Auto) => {
+                let run = async { self.probe.as_ref()?.run_id(&self.own_options().await.ok()?).await }.await;
+                if run.is_none() || *self.own_run.lock() != run {
+                    let is_known = self.own_release().await.is_some();
+                    *self.own_run.lock() = run.filter(|_| is_known);
+                }
+            }
             Some(ReleaseSetting::Fixed(_)) | None => {}
         }
     }
@@ -415,6 +428,16 @@ impl NodeDirectory {
     pub async fn is_master(&self, name: &PeerName) -> bool {
         let (Some(store), Some(probe)) = (self.named_store(name), &self.probe) else { return false };
         probe.is_master(&self.connect_options(&store).await).await.unwrap_or(false)
+    }
+
+    /// See [`Probe::follow_switchover`].
+    pub async fn follow_switchover(
+        &self,
+        master: &PeerName,
+        clients: &dyn CarriedClients,
+    ) -> Result<(), DriverError> {
+        let Some(probe) = &self.probe else { return std::future::pending().await };
+        probe.follow_switchover(self, master, clients).await
     }
 
     /// Asks two nodes whether the offsets of their stores mean the same. Without both answers, they count as different.

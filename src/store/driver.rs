@@ -9,7 +9,7 @@ use segue_config::{Credentials, StoreAddress};
 use segue_core::{Capabilities, Content, Held, PeerName, StreamPosition};
 
 pub use crate::cause::DriverError;
-use crate::{cause::StepError, switchover::Agreement};
+use crate::{carried::CarriedClients, cause::StepError, directory::NodeDirectory, switchover::Agreement};
 
 #[doc(hidden)]
 pub use crate::legacy::driver::*;
@@ -107,6 +107,25 @@ pub trait Probe: Send + Sync + 'static {
     /// The store can't be reached, or belongs to a family that has no such question.
     async fn is_master(&self, options: &ConnectOptions) -> Result<bool, DriverError> {
         Err(DriverError::Failed(format!("{} can't be asked for its role", options.address)))
+    }
+
+    /// Waits for the next switchover of a master, and takes these clients through it. Clients that are still held afterwards have
+    /// not learned its outcome.
+    ///
+    /// # Errors
+    /// A server can't be reached, or, with [`DriverError::Failed`], doesn't let the sidecar listen.
+    async fn follow_switchover(
+        &self,
+        _directory: &NodeDirectory,
+        _master: &PeerName,
+        _clients: &dyn CarriedClients,
+    ) -> Result<(), DriverError> {
+        std::future::pending().await
+    }
+
+    /// Asks a store for an ID that changes whenever it restarts. Returns `None` if it doesn't tell.
+    async fn run_id(&self, _options: &ConnectOptions) -> Option<String> {
+        None
     }
 
     /// Asks a store for the ID that tells which stores' offsets can be compared with its own.

@@ -2,6 +2,7 @@
 //!
 //! Internal crate. It may depend on `api`, `base` and `config`, but on no server family.
 
+pub mod carried;
 pub mod cause;
 pub mod config_file;
 pub mod control;

@@ -22,24 +22,26 @@ impl MasterFinder {
     pub async fn find(&self, directory: &NodeDirectory) -> Option<PeerName> {
         let until = Instant::now() + MASTER_TIME_MAX;
         loop {
-            let last = self.last();
-            if let Some(last) = &last
-                && directory.is_master(last).await
-            {
-                return Some(last.clone());
-            }
-            let own = directory.own_store().map(|_| directory.own_name().clone());
-            for node in own.into_iter().chain(directory.names()) {
-                if Some(&node) != last.as_ref() && directory.is_master(&node).await {
-                    *self.last.write() = Some(node.clone());
-                    return Some(node);
-                }
-            }
-            if Instant::now() >= until {
-                return None;
+            let found = self.find_now(directory).await;
+            if found.is_some() || Instant::now() >= until {
+                return found;
             }
             tokio::time::sleep(RETRY_PERIOD).await;
         }
+    }
+
+    /// Asks each node once, beginning with the last master.
+    pub async fn find_now(&self, directory: &NodeDirectory) -> Option<PeerName> {
+        let last = self.last();
+        let own = directory.own_store().map(|_| directory.own_name().clone());
+        let others = own.into_iter().chain(directory.names()).filter(|node| Some(node) != last.as_ref());
+        for node in last.clone().into_iter().chain(others) {
+            if directory.is_master(&node).await {
+                *self.last.write() = Some(node.clone());
+                return Some(node);
+            }
+        }
+        None
     }
 
     /// Returns the node that was master when it was last asked.

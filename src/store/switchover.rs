@@ -99,7 +99,10 @@ pub trait Pair: Send {
     /// Makes the old master replicate from the successor.
     async fn follow(&mut self) -> Result<(), StepError>;
 
-    /// Informs those who direct clients to the master, without waiting for them.
+    /// Waits until the successor accepts writes, and moves the clients that links carry to it.
+    async fn move_carried(&mut self) {}
+
+    /// Informs those who direct clients to the master, and then disconnects the old master's clients.
     async fn tell(&mut self);
 
     /// Returns for how long clients have been unable to write, if the pause has begun.
@@ -222,6 +225,7 @@ async fn promote_unfenced(pair: &mut dyn Pair, control: Control<'_>) -> Result<(
 }
 
 async fn tell(pair: &mut dyn Pair, control: Control<'_>) -> Result<(), StepError> {
+    pair.move_carried().await;
     permit(control).await?;
     pair.tell().await;
     Ok(())

@@ -18,6 +18,8 @@ use crate::child::{ChildProcess, Memory, wait_for};
 
 /// Time limit for the sidecar to start and answer `/readyz` with 200.
 pub const READY_TIME_MAX: Duration = Duration::from_secs(60);
+/// Log line of a sidecar that has been replaced, and has ended the links between servers.
+const SERVES_CLIENTS: &str = "serving the connected clients";
 const REQUEST_TIME_MAX: Duration = Duration::from_secs(30);
 
 /// Returns the `segue` that cargo built together with the running test or example.
@@ -248,22 +250,34 @@ impl Sidecar {
     }
 
     /// Replaces the sidecar by another `segue` program, which takes over the listening sockets while it still runs.
-    /// Returns once the old process has ended.
+    /// The old process may still serve clients, and is then ended.
     ///
     /// # Errors
     /// The successor ends, the old process does not end within [`READY_TIME_MAX`], or the sidecar is not ready then.
     pub fn take_over(&self, binary: &Path) -> Result<()> {
+        let replacements = || self.log_text().matches(SERVES_CLIENTS).count();
+        let before = replacements();
         let mut successor = spawn(binary, self.folder.path(), &["--takeover"])?;
         let replaced = wait_for(READY_TIME_MAX, || {
             if let Some(status) = successor.exited()? {
                 bail!("the successor ended, {status}\n{}", self.log_tail());
             }
-            self.child.lock().exited()
+            Ok((self.child.lock().exited()?.is_some() || replacements() > before).then_some(()))
         })?;
         replaced.with_context(|| format!("the replaced sidecar does not end\n{}", self.log_tail()))?;
         *self.binary.lock() = binary.to_owned();
         *self.child.lock() = successor;
         await_ready(&mut self.child.lock(), self.folder.path(), &self.admin, &self.agent)
+    }
+
+    /// Lets the sidecar start its successor. Returns once it serves nothing but the clients that were connected.
+    pub fn replace_by_signal(&self) -> Result<Successor> {
+        kill_process(Pid::from_raw(self.pid().cast_signed()).context("no process ID")?, Signal::USR2)?;
+        let replaced =
+            wait_for(READY_TIME_MAX, || Ok(self.log_text().contains(SERVES_CLIENTS).then_some(())))?;
+        replaced
+            .with_context(|| format!("the sidecar is not replaced after SIGUSR2\n{}", self.log_tail()))?;
+        Successor::newest_of(self)
     }
 
     /// Ends the sidecar but keeps its config and log. Returns their folder.

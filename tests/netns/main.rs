@@ -2,6 +2,7 @@
 //!
 //! They need root, `ip` and `nft`, and fail without them. Run one test alone with `cargo test --test netns <name>`.
 
+mod clients;
 mod cluster;
 mod dual_channel;
 mod etcd;

@@ -5,6 +5,7 @@ fn every_key_of_the_example_is_applied() {
     let store = |address: &str| address.parse::<StoreAddress>().unwrap();
     let config = parse(EXAMPLE).unwrap();
     let expected = Config {
+        carrying_links: Vec::new(),
         node: Node {
             id: "n1".into(),
             protocol: "redis".to_owned(),

@@ -23,6 +23,7 @@ fn the_example_is_complete_without_links() {
         outbound_bus_ports: Vec::new(),
         store: Some(StoreProcess::User("redis".to_owned())),
         exclude: Vec::new(),
+        include: Vec::new(),
         ipv4: true,
         ipv6: true,
         mark: 0x6d,

@@ -112,6 +112,10 @@ impl Connection {
         within(self.limit.saturating_add(delay), commands.query_async(&mut self.inner)).await
     }
 
+    pub fn is_closed(&self) -> bool {
+        self.driver.is_finished()
+    }
+
     /// Waits until the store has closed the connection.
     pub async fn closed(self) {
         let _ended = self.driver.await;
@@ -229,7 +233,7 @@ pub async fn within<T, E: Into<StoreError>>(
 }
 
 fn login(credentials: Option<&Credentials>) -> RedisConnectionInfo {
-    let mut login = RedisConnectionInfo::default();
+    let mut login = RedisConnectionInfo::default().set_skip_set_lib_name();
     if let Some(credentials) = credentials {
         login = login.set_password(credentials.password.reveal());
         if let Some(username) = &credentials.username {

@@ -33,7 +33,7 @@ use super::{
     connection::{Connection, connect, not_yet},
     foreign_orders::ForeignOrders,
     info::Info,
-    role_notice,
+    pool, role_notice,
     sentinels::{OldPriority, SentinelWatch},
     settings::TemporarySettings,
     survey,
@@ -147,7 +147,7 @@ impl Store for RedisDriver {
 
     async fn write_refusal(&self) -> Result<Option<String>, DriverError> {
         let options = self.directory.own_options().await?;
-        write_refusal::reason(&mut connect(&options).await?).await.map_err(not_yet(&options))
+        write_refusal::reason(&options).await.map_err(not_yet(&options))
     }
 
     async fn preflight(&self) -> Result<Vec<String>, StepError> {
@@ -370,7 +370,7 @@ async fn check_transactions(own: &mut Connection, options: &ConnectOptions) -> R
 }
 
 async fn read_info(options: &ConnectOptions) -> Result<Info, DriverError> {
-    connect(options).await?.info().await.map_err(not_yet(options))
+    pool::info(options, "default").await.map_err(not_yet(options))
 }
 
 pub fn status(info: &Info, options: &ConnectOptions) -> Result<StoreStatus, DriverError> {

@@ -21,6 +21,7 @@ pub mod leave;
 #[doc(hidden)]
 pub mod legacy;
 pub mod node;
+mod pool;
 mod probe;
 pub mod rehearsal;
 pub mod rehearse;

@@ -12,8 +12,12 @@ use bytes::Bytes;
 use redis::{FromRedisValue, RedisError, RedisResult, Value, from_redis_value};
 use segue_base::net::transparent;
 use segue_config::StoreAddress;
-use segue_core::{Capabilities, Capability, Content, Fact, Held, Reply, Untold};
-use segue_store::driver::{ConnectOptions, DriverError, Probe, ServerVersion, StoreDescription};
+use segue_core::{Capabilities, Capability, Content, Fact, Held, PeerName, Reply, Untold};
+use segue_store::{
+    carried::CarriedClients,
+    directory::NodeDirectory,
+    driver::{ConnectOptions, DriverError, Probe, ServerVersion, StoreDescription},
+};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::TcpStream,
@@ -23,6 +27,8 @@ use super::{
     connection::{Connection, StoreError, client_field, not_yet, prepare_stream, within},
     describe::describe,
     info::Info,
+    pool,
+    switchover::links,
     write_refusal,
 };
 
@@ -157,6 +163,26 @@ impl Probe for RedisProbe {
         Ok(replication(options).await?.is_master())
     }
 
+    async fn follow_switchover(
+        &self,
+        directory: &NodeDirectory,
+        master: &PeerName,
+        clients: &dyn CarriedClients,
+    ) -> Result<(), DriverError> {
+        links::follow(directory, master, clients).await.map_err(|error| {
+            match is_answer(&error) || error.is_refused_login() {
+                true => DriverError::Failed(format!(
+                    "{error}; the sidecar's user needs +subscribe, +pubsub and &__segue__:*"
+                )),
+                false => DriverError::NotYet(error.to_string()),
+            }
+        })
+    }
+
+    async fn run_id(&self, options: &ConnectOptions) -> Option<String> {
+        pool::info(options, "server").await.ok()?.get("run_id").map(str::to_owned)
+    }
+
     async fn replication_id(&self, options: &ConnectOptions) -> Result<String, DriverError> {
         let replication = replication(options).await?;
         let id = replication.replication_id().map(str::to_owned);
@@ -169,12 +195,7 @@ impl Probe for RedisProbe {
 }
 
 async fn replication(options: &ConnectOptions) -> Result<Info, DriverError> {
-    let answer = async {
-        let answer: String =
-            Connection::open(options).await?.ask(redis::cmd("INFO").arg("replication")).await?;
-        Ok::<_, StoreError>(answer.into())
-    };
-    within(options.limit, answer).await.map_err(not_yet(options))
+    within(options.limit, pool::info(options, "replication")).await.map_err(not_yet(options))
 }
 
 /// Asks a store for content. Values of up to [`VALUE_BYTES_MAX`] come with the answer.

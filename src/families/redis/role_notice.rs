@@ -13,7 +13,7 @@ use super::connection::{Connection, StoreError, subscribe};
 
 /// Name of the channel. It must not change, because sidecars of other versions use it as well.
 const CHANNEL: &str = "__segue__:promoted";
-const POLL_PERIOD: Duration = Duration::from_millis(5);
+const POLL_PERIOD: Duration = Duration::from_millis(1);
 /// Pause before it is checked again whether there is anything to listen for.
 const INTEREST_PERIOD: Duration = Duration::from_secs(5);
 
@@ -29,16 +29,34 @@ pub async fn listen(options: &ConnectOptions, listener: &(dyn RoleListener + '_)
     Ok(())
 }
 
-/// Tells the new master's sidecar, and waits until it has reacted. Returns whether it has something to do.
-pub async fn tell(new_master: &mut Connection, known_as: &StoreAddress) -> Result<bool, StoreError> {
-    let until = Instant::now() + PROMOTED_TIME_MAX;
-    let publish = redis::cmd("PUBLISH").arg(CHANNEL).arg(known_as.to_string()).take();
-    let mut listeners: u64 = new_master.ask(&publish).await?;
-    let is_heard = listeners > 0;
-    let count = redis::cmd("PUBSUB").arg("NUMSUB").arg(CHANNEL).take();
-    while listeners > 0 && Instant::now() < until {
-        tokio::time::sleep(POLL_PERIOD).await;
-        (_, listeners) = new_master.ask::<(String, u64)>(&count).await?;
+/// Tells the new master's sidecar, and waits until it has reacted.
+pub async fn tell(new_master: &mut Connection, known_as: &StoreAddress) -> Result<(), StoreError> {
+    notify(new_master, CHANNEL, &known_as.to_string(), PROMOTED_TIME_MAX).await.map(drop)
+}
+
+/// Publishes a notice, and waits until its listeners have unsubscribed. Returns whether there were any.
+pub async fn notify(
+    server: &mut Connection,
+    channel: &str,
+    notice: &str,
+    time_max: Duration,
+) -> Result<bool, StoreError> {
+    let listeners: u64 = server.ask(redis::cmd("PUBLISH").arg(channel).arg(notice)).await?;
+    if listeners > 0 {
+        await_listeners(server, channel, time_max).await?;
     }
-    Ok(is_heard)
+    Ok(listeners > 0)
+}
+
+/// Waits until nobody listens on a channel.
+pub async fn await_listeners(
+    server: &mut Connection,
+    channel: &str,
+    time_max: Duration,
+) -> Result<(), StoreError> {
+    let (until, count) = (Instant::now() + time_max, redis::cmd("PUBSUB").arg("NUMSUB").arg(channel).take());
+    while server.ask::<(String, u64)>(&count).await?.1 > 0 && Instant::now() < until {
+        tokio::time::sleep(POLL_PERIOD).await;
+    }
+    Ok(())
 }

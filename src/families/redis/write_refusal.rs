@@ -1,8 +1,11 @@
 //! Finds out whether a master that answers refuses the writes of its clients, and a replica those of its master's scripts.
 
+use segue_store::driver::ConnectOptions;
+
 use super::{
     connection::{Connection, StoreError},
     info::Info,
+    pool,
 };
 
 /// Returns why a replica refuses the writes of its master's scripts, with the remedy. It executes all other commands of its master.
@@ -34,13 +37,14 @@ fn of_scripts_in(info: &Info, stops: Option<&str>, save: Option<&str>) -> Option
 ///
 /// # Errors
 /// The store doesn't answer `INFO`.
-pub async fn reason(store: &mut Connection) -> Result<Option<String>, StoreError> {
-    let info = store.info().await?;
+pub async fn reason(options: &ConnectOptions) -> Result<Option<String>, StoreError> {
+    let info = pool::info(options, "default").await?;
     let mut settings = [None, None, None];
     // The settings matter only in these cases, which are rare.
     if saving_failed(&info) || info.get("min_slaves_good_slaves").is_some() {
         for (value, name) in settings.iter_mut().zip(SETTINGS) {
-            *value = store.setting(name).await.ok().flatten();
+            let answer = pool::ask::<Vec<String>>(options, redis::cmd("CONFIG").arg("GET").arg(name)).await;
+            *value = answer.unwrap_or_default().into_iter().nth(1);
         }
     }
     Ok(reason_in(&info, settings.each_ref().map(Option::as_deref)))

@@ -1,8 +1,9 @@
 //! Writes the config file of each sidecar.
 
 use std::{
+    collections::BTreeSet,
     fmt::Write as _,
-    net::{IpAddr, Ipv4Addr, SocketAddr},
+    net::{IpAddr, Ipv4Addr, SocketAddr, ToSocketAddrs as _},
 };
 
 use segue_config::{StoreAddress, host};
@@ -75,6 +76,8 @@ pub struct Member {
     pub bus_port: Option<u16>,
     /// Host of its sidecar.
     pub host: String,
+    /// IP addresses of its store.
+    pub addresses: Vec<IpAddr>,
     pub ports: Ports,
 }
 
@@ -85,6 +88,14 @@ impl Member {
             store: Some(node.address.clone()),
             bus_port: node.description.bus_port.filter(|_| node.description.has_shards),
             host: node.address.host().to_owned(),
+            addresses: node
+                .address
+                .to_string()
+                .to_socket_addrs()
+                .into_iter()
+                .flatten()
+                .map(|at| at.ip())
+                .collect(),
             ports,
         }
     }
@@ -224,7 +235,13 @@ impl Content<'_> {
                      mode = \"{mode}\"\non_failure = \"open\"\nstore_user = {}",
                     quoted(store_user)
                 )?;
-                if *bus { writeln!(text, "bus = true") } else { Ok(()) }
+                if *bus {
+                    writeln!(text, "bus = true")?;
+                }
+                let others = self.members.iter().filter(|member| member.id != self.own.id);
+                let addresses: BTreeSet<_> = others.flat_map(|member| &member.addresses).collect();
+                let include = Value::from(addresses.into_iter().map(ToString::to_string).collect::<Vec<_>>());
+                writeln!(text, "# Clients on other hosts reach the store directly.\ninclude = {include}")
             }
         }
     }

@@ -197,7 +197,14 @@ impl Plan {
         });
         if let Some(host) = witness {
             let ports = ports(&host)?;
-            members.push(Member { id: WITNESS.to_owned(), store: None, bus_port: None, host, ports });
+            members.push(Member {
+                id: WITNESS.to_owned(),
+                store: None,
+                bus_port: None,
+                host,
+                addresses: Vec::new(),
+                ports,
+            });
         }
         let shares_host = on_host.values().any(|number| *number > 1);
 

@@ -2,7 +2,8 @@
 //!
 //! The programs beside this file are called with `sentinels GROUP HOST:PORT …` or `cluster - HOST:PORT …`. They write one key
 //! after the other, and repeat a write until it is acknowledged. After SIGTERM they read all keys back, and print how many they
-//! have written, how many are missing, and the longest time between two acknowledged writes, as JSON.
+//! have written, how many are missing, and the longest time between two acknowledged writes, as JSON. With
+//! `link - HOST:PORT`, they repeat nothing and fail at the first error.
 
 use std::{
     fs::{self, File},
@@ -18,6 +19,9 @@ use tempfile::TempDir;
 
 use crate::{child::ChildProcess, netns::Host, programs::Programs, workspace};
 
+const FROM_PYPI: [&str; 4] = ["celery==5.5.3", "kombu==5.5.4", "redis==5.2.1", "rq==3.1.0"];
+const FROM_NPM: [&str; 2] = ["ioredis@5", "bullmq@5"];
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Library {
     /// Library for Python. Comes from Debian.
@@ -26,6 +30,10 @@ pub enum Library {
     Ioredis,
     /// Library for Go, with the packages for sentinels and clusters. Comes from Debian, with the compiler.
     Redigo,
+    /// redis-py, Celery and RQ from PyPI, only through a link.
+    PythonJobs,
+    /// ioredis and BullMQ from npm, only through a link.
+    NodeJobs,
 }
 
 impl Library {
@@ -42,10 +50,36 @@ impl Library {
                 command.env("PYTHONDONTWRITEBYTECODE", "1").arg(sources.join("redis_py.py"));
                 Ok(command)
             }
-            Self::Ioredis => {
-                let modules = install_ioredis()?;
+            Self::PythonJobs => {
+                let packages =
+                    Programs::unpack_once(&workspace().join("target/peers/python-jobs"), |_, root| {
+                        install(
+                            Command::new("python3")
+                                .args(["-m", "pip", "install", "--quiet", "--target"])
+                                .arg(root)
+                                .args(FROM_PYPI),
+                        )
+                    })?;
+                let mut command = Command::new("python3");
+                command
+                    .env("PYTHONPATH", std::env::join_paths([packages.root(), &sources])?)
+                    .current_dir(folder);
+                command.env("PYTHONDONTWRITEBYTECODE", "1").arg(sources.join("jobs.py"));
+                Ok(command)
+            }
+            Self::Ioredis | Self::NodeJobs => {
+                let packages =
+                    Programs::unpack_once(&workspace().join("target/peers/node-jobs"), |_, root| {
+                        install(
+                            Command::new("npm")
+                                .args(["install", "--silent", "--no-fund", "--no-audit", "--prefix"])
+                                .arg(root)
+                                .args(FROM_NPM),
+                        )
+                    })?;
                 let mut command = Command::new("node");
-                command.env("NODE_PATH", modules).arg(sources.join("ioredis.js"));
+                command.env("NODE_PATH", packages.root().join("node_modules"));
+                command.arg(sources.join(if self == Self::Ioredis { "ioredis.js" } else { "jobs.js" }));
                 Ok(command)
             }
             Self::Redigo => Ok(Command::new(build_redigo(&sources.join("redigo/main.go"), folder)?)),
@@ -60,6 +94,8 @@ pub enum Access<'a> {
     Sentinels(&'a str, Vec<SocketAddr>),
     /// The nodes of a Redis Cluster.
     Cluster(Vec<SocketAddr>),
+    /// A link with `to = "master"`.
+    Link(SocketAddr),
 }
 
 /// A library that writes until [`LibraryWriter::stop`].
@@ -95,8 +131,9 @@ impl LibraryWriter {
         let folder = tempfile::Builder::new().prefix("segue-library-").tempdir()?;
         let mut command = library.command(folder.path())?;
         let (way, group, addresses) = match access {
-            Access::Sentinels(group, addresses) => ("sentinels", *group, addresses),
-            Access::Cluster(addresses) => ("cluster", "-", addresses),
+            Access::Sentinels(group, addresses) => ("sentinels", *group, &addresses[..]),
+            Access::Cluster(addresses) => ("cluster", "-", &addresses[..]),
+            Access::Link(address) => ("link", "-", std::slice::from_ref(address)),
         };
         command.args([way, group]).args(addresses.iter().map(ToString::to_string)).stdin(Stdio::null());
         command.stdout(File::create(folder.path().join("out"))?);
@@ -128,20 +165,10 @@ impl LibraryWriter {
     }
 }
 
-/// Installs ioredis below `target`, and returns the folder of its modules.
-fn install_ioredis() -> Result<PathBuf> {
-    let folder = workspace().join("target/peers/ioredis");
-    let modules = folder.join("node_modules");
-    fs::create_dir_all(&folder)?;
-    let lock = File::create(folder.join(".lock"))?;
-    lock.lock()?;
-    if !modules.join("ioredis/package.json").is_file() {
-        let mut install = Command::new("npm");
-        install.args(["install", "--silent", "--no-fund", "--no-audit", "--prefix"]).arg(&folder);
-        let output = install.arg("ioredis@5").output().context("ioredis needs npm: install it")?;
-        ensure!(output.status.success(), "npm install: {}", String::from_utf8_lossy(&output.stderr));
-    }
-    Ok(modules)
+fn install(command: &mut Command) -> Result<()> {
+    let output = command.output().with_context(|| format!("install {}", command.get_program().display()))?;
+    ensure!(output.status.success(), "{command:?}: {}", String::from_utf8_lossy(&output.stderr));
+    Ok(())
 }
 
 /// Compiles the program for redigo into a folder, and returns its path.

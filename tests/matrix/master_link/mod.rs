@@ -1,5 +1,10 @@
 //! Links that lead clients to whichever node is master.
 
+mod cuts;
+mod libraries;
+mod site;
+mod switchover;
+
 use std::{
     net::TcpStream,
     time::{Duration, Instant},

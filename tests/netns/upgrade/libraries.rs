@@ -120,6 +120,7 @@ fn count(lab: &Cluster, library: Library) -> usize {
         Library::RedisPy => "redis-py",
         Library::Ioredis => "ioredis",
         Library::Redigo => "redigo",
+        Library::PythonJobs | Library::NodeJobs => unreachable!("they need a link"),
     };
     let keys = |site: &Arc<Site>| -> Result<usize> {
         Ok(cmd("KEYS").arg(format!("{prefix}:*")).query::<Vec<String>>(&mut site.connect()?)?.len())

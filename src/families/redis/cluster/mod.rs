@@ -178,8 +178,8 @@ pub async fn own_replicas(master: &ConnectOptions) -> Vec<StoreAddress> {
 }
 
 async fn read_view(options: &ConnectOptions) -> Result<View, DriverError> {
-    let mut store = connect(options).await?;
-    let nodes: String = store.ask(redis::cmd("CLUSTER").arg("NODES")).await.map_err(not_yet(options))?;
+    let nodes: String =
+        crate::pool::ask(options, redis::cmd("CLUSTER").arg("NODES")).await.map_err(not_yet(options))?;
     Ok(View::parse(&nodes))
 }
 

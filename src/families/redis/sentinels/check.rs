@@ -45,7 +45,10 @@ impl SentinelWatch {
     pub async fn listen_during<T>(&self, task: impl Future<Output = T>, options: &ConnectOptions) -> T {
         let listen = async {
             // Without the right to listen, `task` hears nobody and says so.
-            drop(self.listen(options).await);
+            // A switchover ends the connection without an error.
+            while self.listen(options).await.is_ok() {
+                tokio::time::sleep(POLL_PERIOD).await;
+            }
             pending::<Infallible>().await
         };
         tokio::select! {

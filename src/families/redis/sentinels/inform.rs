@@ -9,6 +9,7 @@
 
 use std::time::{Duration, Instant};
 
+use futures_util::future::join_all;
 use redis::Cmd;
 use segue_api::code::Code;
 use segue_config::StoreAddress;
@@ -29,6 +30,9 @@ const EPOCH_STEP: u64 = 2;
 /// Time within which every sentinel should confirm the new master by a hello of its own. Each sends one every 2 s.
 const ADOPTION_TIME_MAX: Duration = Duration::from_secs(4);
 const POLL_PERIOD: Duration = Duration::from_millis(50);
+const ADOPTION_POLL_PERIOD: Duration = Duration::from_millis(1);
+/// Time that Sentinels get to read a hello, if the sidecar can't ask them.
+const UNSEEN_ADOPTION_TIME: Duration = Duration::from_millis(20);
 /// Time within which a sentinel connects with this node's store again. It tries once a second, and a switchover ends the
 /// connections of clients.
 const RECONNECT_TIME_MAX: Duration = Duration::from_secs(3);
@@ -87,6 +91,30 @@ pub async fn tell(
         }
     }
     if hellos.is_empty() { Ok(()) } else { new_master.ask_all(&hellos).await }
+}
+
+/// Waits until the Sentinels that answer direct clients to the new master. Informs them directly unless they were `told`.
+pub async fn await_adoption(
+    groups: &[SentinelGroup],
+    own: &ConnectOptions,
+    (new_master, address): (&mut Connection, &StoreAddress),
+    is_told: bool,
+) {
+    for group in groups {
+        if !(is_told && group.can_be_told()) && inform(group, own, new_master, address).await.is_err() {
+            continue;
+        }
+        let adopted = async |hello: &Hello| {
+            let mut sentinel = open(hello, group, own).await?;
+            while !Instance(sentinel.ask(&query("MASTER", group)).await?).is_at(address).await {
+                tokio::time::sleep(ADOPTION_POLL_PERIOD).await;
+            }
+            Ok::<_, StoreError>(())
+        };
+        if join_all(group.hellos().map(adopted)).await.iter().all(Result::is_err) {
+            tokio::time::sleep(UNSEEN_ADOPTION_TIME).await;
+        }
+    }
 }
 
 /// Checks that a group can learn of a new master, by a hello on this server or directly. Returns the right that is missing for

@@ -24,7 +24,7 @@ use segue_store::driver::{ConnectOptions, Manager};
 use super::connection::{Connection, StoreError, subscribe_uncounted};
 pub use check::count;
 pub use hello::{CHANNEL, Hello};
-pub use inform::{check_way, confirm, tell};
+pub use inform::{await_adoption, check_way, confirm, tell};
 pub use priority::OldPriority;
 pub use view::{address_of, check_at_rest};
 

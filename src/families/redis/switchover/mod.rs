@@ -3,8 +3,11 @@
 //! `FAILOVER`, with which two servers exchange their roles themselves, can't be fenced and pauses writes a hundred times longer.
 //! It is used only where the sidecar's user may not pause writes ([`failover`]).
 
+mod clients;
 mod failover;
+pub mod links;
 mod pause;
+mod postpone;
 mod session;
 mod write_block;
 
@@ -24,16 +27,21 @@ use super::{
     connection::{StoreError, not_yet, same_address},
     driver::RedisDriver,
     info::Info,
-    role_notice, sentinels, served, survey,
+    role_notice, sentinels, served, survey, write_refusal,
 };
 pub use pause::PauseBackoff;
 use pause::{ReplicaAddresses, ReplicationPoint, WritePause};
+use postpone::Postponement;
 pub use session::RedisSession;
 use session::replicaof;
 pub use write_block::Tools;
 
 /// Time between two requests to a server whose state is waited for.
 const POLL_PERIOD: Duration = Duration::from_millis(10);
+/// Time for which clients wait until the new master has the replicas that `min-replicas-to-write` demands.
+const REPLICAS_TIME_MAX: Duration = Duration::from_secs(1);
+/// Time for which clients wait until every Sentinel knows the new master.
+const ADOPTION_TIME_MAX: Duration = Duration::from_millis(500);
 /// Largest lag of a successor at which the switchover begins. With more, writes would be paused for too long.
 const LAG_BYTES_MAX: u64 = 1 << 20;
 /// Length of the pause that holds a successor: a year in milliseconds. Unlike a setting, it blocks scripts too, makes clients wait
@@ -53,9 +61,11 @@ struct StorePair<'a> {
     /// Time shortly before the successor's next acknowledgement, if the pause has to wait for one.
     acknowledges_at: Option<Instant>,
     pause: Option<WritePause>,
+    postponement: Option<Postponement>,
     is_pause_refused: bool,
-    /// True if Sentinels or a hook direct clients to the new master.
-    are_clients_led: bool,
+    /// True while links wait for the outcome.
+    are_links_held: bool,
+    disconnect_error: Option<StoreError>,
     /// Offset of this node's server up to which the successor is known to have everything, although it counts differently.
     synced_until: Option<u64>,
 }
@@ -88,8 +98,10 @@ pub async fn switch_over(
         can_hold: false,
         acknowledges_at: None,
         pause: None,
+        postponement: None,
         is_pause_refused: false,
-        are_clients_led: false,
+        are_links_held: false,
+        disconnect_error: None,
         synced_until: None,
     };
     match switchover::run(&mut pair, control).await {
@@ -161,9 +173,13 @@ impl Pair for StorePair<'_> {
     async fn pause(&mut self) -> Result<(), StepError> {
         let (own, secondary) = self.read_both().await?;
         self.check_secondary(&own, &secondary)?;
+        self.secondary.is_successor = true;
+        self.postponement = Postponement::prepare(&mut self.own, &own, self.switchover.pause_time_max).await;
         if let Some(at) = self.acknowledges_at {
             tokio::time::sleep_until(at).await;
         }
+        let (run, time_max) = (secondary.get("run_id").unwrap_or_default(), self.switchover.pause_time_max);
+        self.are_links_held = links::hold(&mut self.own.connection, run, time_max).await;
         let point = self.pause_writes(&own, &secondary).await?;
         Ok(self.wait_until_synced(&point).await?)
     }
@@ -171,11 +187,15 @@ impl Pair for StorePair<'_> {
     /// The commands are a pipeline and not a transaction. For a transaction, older servers write a `MULTI` to their replication
     /// stream. It would count in the final offset, but reach no replica, because they are disconnected by then.
     async fn demote(&mut self) -> Result<(), StepError> {
+        self.disconnect_blocked(false).await;
         let Some(pause) = self.pause.as_mut().filter(|pause| pause.is_long_enough()) else {
             return Err(StepError::not_yet("the pause of its writes would end before it is demoted"));
         };
         let mut demote = redis::pipe();
         demote.cmd("INFO").add_command(replicaof(&parking_address())).ignore().cmd("INFO");
+        if self.postponement.is_some() {
+            Postponement::begin(&mut demote);
+        }
         let answer = self.own.connection.ask_all_within(&demote, pause.begin_demotion()).await;
         let (before, after): (String, String) = answer.map_err(not_yet(&self.own.options))?;
         if self.has_everything(&ReplicationPoint::between(&before.into(), &after.into())).await? {
@@ -198,21 +218,47 @@ impl Pair for StorePair<'_> {
     }
 
     async fn follow(&mut self) -> Result<(), StepError> {
+        self.disconnect_blocked(true).await;
         let followed = self.own.connection.ask::<()>(&replicaof(&self.switchover.dial)).await;
         Ok(followed.map_err(not_yet(&self.own.options))?)
     }
 
+    async fn move_carried(&mut self) {
+        let lacks_replicas = async || {
+            write_refusal::reason(&self.secondary.options)
+                .await
+                .is_ok_and(|why| why.is_some_and(|why| why.ends_with("(NOREPLICAS)")))
+        };
+        let until = Instant::now()
+            + self.pause.as_ref().map_or(Duration::ZERO, WritePause::time_left).min(REPLICAS_TIME_MAX);
+        while Instant::now() < until && lacks_replicas().await {
+            tokio::time::sleep(POLL_PERIOD).await;
+        }
+        if std::mem::take(&mut self.are_links_held) {
+            links::resume(&mut self.secondary.connection).await;
+        }
+    }
+
     async fn tell(&mut self) {
-        let (groups, known_as) = (self.driver.sentinels.groups(), &self.known_as);
-        if let Err(error) = sentinels::tell(&groups, &mut self.secondary.connection, known_as).await {
+        let (groups, known_as, successor) =
+            (self.driver.sentinels.groups(), &self.known_as, &mut self.secondary.connection);
+        let told = sentinels::tell(&groups, successor, known_as).await;
+        if let Err(error) = &told {
             tracing::warn!(%error, new_master = %known_as, "the sentinels can't be told of the new master");
         }
-        let is_heard = role_notice::tell(&mut self.secondary.connection, known_as).await.unwrap_or_else(|error| {
+        if let Err(error) = role_notice::tell(successor, known_as).await {
             tracing::info!(%error, new_master = %known_as,
                 "the new master's sidecar can't be told through its store, and notices its new role by itself");
-            false
-        });
-        self.are_clients_led = is_heard || !groups.is_empty();
+        }
+        let adopted =
+            sentinels::await_adoption(&groups, &self.own.options, (successor, known_as), told.is_ok());
+        let _late = tokio::time::timeout(ADOPTION_TIME_MAX, adopted).await;
+        let mut disconnect = clients::disconnect_all();
+        if self.postponement.is_some() {
+            // The guard loses its connection too.
+            Postponement::end(&mut disconnect);
+        }
+        self.disconnect_error = self.own.connection.ask_all::<()>(&disconnect).await.err();
     }
 
     fn paused_for(&self) -> Option<Duration> {
@@ -223,11 +269,14 @@ impl Pair for StorePair<'_> {
         if let Err(error) = self.resume_writes().await {
             tracing::warn!(%error, "the old master's writes resume only when their pause expires");
         }
+        if std::mem::take(&mut self.are_links_held) {
+            links::resume(&mut self.own.connection).await;
+        }
     }
 
     async fn confirm(&mut self) -> Result<Moved, StepError> {
         self.driver.backoff.reset();
-        let notes = if self.are_clients_led { self.disconnect_clients().await? } else { Vec::new() };
+        let notes = Vec::from_iter(self.disconnect_late().await?);
         let Self { driver, own, secondary, known_as, .. } = self;
         let confirmed =
             sentinels::confirm(&driver.sentinels, &own.options, &mut secondary.connection, known_as);
@@ -247,22 +296,6 @@ impl Pair for StorePair<'_> {
 }
 
 impl StorePair<'_> {
-    /// Disconnects the old master's clients as Sentinel does, because they would get `READONLY` for good. Returns notes for the
-    /// operator.
-    async fn disconnect_clients(&mut self) -> Result<Vec<String>, StepError> {
-        let kill = redis::cmd("CLIENT").arg(&["KILL", "TYPE", "normal", "SKIPME", "yes"]).take();
-        let mut killed = self.own.connection.ask::<u64>(&kill).await;
-        if matches!(&killed, Err(StoreError::Redis(error)) if error.code() == Some("MASTERDOWN")) {
-            // A server with `replica-serve-stale-data no` refuses this until it has the new master's data.
-            let mut own = RedisSession::open(self.driver, None).await?;
-            killed = own.connection.ask(&kill).await;
-            own.restore_settings().await?;
-        }
-        let address = &self.own.options.address;
-        let note = |error| format!("clients stay connected to {address}, which is no longer master: {error}");
-        Ok(killed.err().map(note).into_iter().collect())
-    }
-
     /// Fails if the successor is not connected to its master, is loading, or lags too far behind.
     fn check_secondary(&self, own: &Info, secondary: &Info) -> Result<(), StepError> {
         let address = &self.switchover.to;

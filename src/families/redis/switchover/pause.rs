@@ -25,7 +25,7 @@ use super::{
         info::{Info, ReplicaLine},
         sentinels::is_own_ip,
     },
-    POLL_PERIOD, RedisSession, StorePair,
+    POLL_PERIOD, RedisSession, StorePair, links,
     write_block::WriteBlock,
 };
 
@@ -74,7 +74,12 @@ impl WritePause {
         if self.writes_only { elapsed } else { elapsed.max(whole) }
     }
 
-    fn time_left(&self) -> Duration {
+    /// Returns whether the server answers the sidecar during the pause.
+    pub const fn is_answering(&self) -> bool {
+        self.writes_only
+    }
+
+    pub fn time_left(&self) -> Duration {
         self.until.saturating_duration_since(Instant::now())
     }
 
@@ -233,6 +238,10 @@ impl StorePair<'_> {
         let writes_only = own.can_pause_writes_only() || block.is_some();
         let mut pause = redis::pipe();
         if !writes_only {
+            // This pause disconnects clients that may not have their last reply, so no link may carry them.
+            if std::mem::take(&mut self.are_links_held) {
+                links::resume(&mut self.own.connection).await;
+            }
             time = time.min(if same_replication_id {
                 self.driver.backoff.next_pause()
             } else {
@@ -345,6 +354,9 @@ impl StorePair<'_> {
 
     /// Lifts the pause, also that of an earlier call. A server older than 6.2 may have one that only ends by itself.
     pub(super) async fn resume_writes(&mut self) -> Result<(), DriverError> {
+        if let Some(postponement) = self.postponement.take() {
+            postponement.finish(&mut self.own).await.map_err(not_yet(&self.own.options))?;
+        }
         match self.pause.as_mut().and_then(|pause| pause.block.take()) {
             Some(block) => block
                 .end(&self.driver.tools, &mut self.own.connection)

@@ -21,7 +21,7 @@ use super::{
         served::is_denied,
         settings::{STALE_DATA, set_temporarily},
     },
-    ReplicaAddresses,
+    ReplicaAddresses, postpone,
 };
 
 /// Client name of these connections. It must not change, because sidecars of other versions look for it as well.
@@ -32,6 +32,8 @@ pub struct RedisSession<'a> {
     pub(super) options: ConnectOptions,
     pub(super) connection: Connection,
     is_own: bool,
+    /// True if the server is known not to be parked, which saves round trips while writes are paused.
+    pub(super) is_successor: bool,
 }
 
 impl<'a> RedisSession<'a> {
@@ -60,7 +62,7 @@ impl<'a> RedisSession<'a> {
             }
         }
         fenced.map_err(not_yet(&options))?;
-        Ok(Self { driver, options, connection, is_own: server.is_none() })
+        Ok(Self { driver, options, connection, is_own: server.is_none(), is_successor: false })
     }
 
     pub(super) async fn info(&mut self) -> Result<Info, DriverError> {
@@ -73,6 +75,13 @@ impl<'a> RedisSession<'a> {
             return Ok(());
         }
         self.driver.tools.settings.restore(&mut self.connection).await.map_err(not_yet(&self.options))
+    }
+
+    async fn end_postponement(&mut self) -> Result<(), DriverError> {
+        match self.is_successor {
+            true => Ok(()),
+            false => postpone::end_left_over(self).await.map_err(not_yet(&self.options)),
+        }
     }
 
     fn refusal(&self, error: StoreError) -> DriverError {
@@ -92,6 +101,7 @@ impl Session for RedisSession<'_> {
     }
 
     async fn promote(&mut self) -> Result<(), DriverError> {
+        self.end_postponement().await?;
         self.driver.foreign_orders.count_own();
         let promoted = self.connection.ask::<()>(redis::cmd("REPLICAOF").arg("NO").arg("ONE")).await;
         promoted.map_err(|error| self.refusal(error))
@@ -108,6 +118,7 @@ impl Session for RedisSession<'_> {
         if info.is_set("loading") {
             return Err(not_yet(&self.options)("the server is loading its data"));
         }
+        self.end_postponement().await?;
         self.driver.foreign_orders.count_own();
         // The commands are counted after the demotion, so that no write is missed.
         let mut follow = redis::pipe();
@@ -126,6 +137,7 @@ impl Session for RedisSession<'_> {
     }
 
     async fn release(&mut self) -> Result<(), DriverError> {
+        self.end_postponement().await?;
         match self.connection.ask::<()>(redis::cmd("CLIENT").arg("UNPAUSE")).await {
             // A server is never held without this right, or if it is too old to know the command.
             Err(error) if !is_denied(&error) && self.info().await?.can_pause_writes_only() => {

@@ -76,7 +76,7 @@ impl WriteBlock {
 
 /// Starts the guard. Its standard output is a connection to the store; it sends `restore` there once its standard input
 /// ends. With TLS, the guard has to begin that itself, and passes the login on.
-async fn start_guard(
+pub(super) async fn start_guard(
     program: &Path,
     options: &ConnectOptions,
     time_max: Duration,

@@ -81,7 +81,7 @@ async fn check_switchover(
             format!("the sidecar can't change the server's role without {}", survey::listed(&missing));
         refuse(problem, survey::remedy(options, &missing));
     }
-    if let Some(reason) = write_refusal::reason(&mut Connection::open(options).await?).await? {
+    if let Some(reason) = write_refusal::reason(options).await? {
         let problem = format!("the master refuses writes, so no switchover could be confirmed: {reason}");
         refuse(problem, "fix that first".to_owned());
     }

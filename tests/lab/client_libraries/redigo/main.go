@@ -23,6 +23,10 @@ func dial(address string) (redis.Conn, error) {
 
 // pool returns a function that borrows a connection, as the documentation of each library advises.
 func pool(way, group string, addresses []string) func() (redis.Conn, error) {
+	if way == "link" {
+		pool := &redis.Pool{MaxIdle: 1, Dial: func() (redis.Conn, error) { return redis.Dial("tcp", addresses[0]) }}
+		return func() (redis.Conn, error) { return pool.Get(), nil }
+	}
 	if way == "cluster" {
 		cluster := &redisc.Cluster{
 			StartupNodes: addresses,
@@ -67,6 +71,9 @@ func main() {
 	written, missing, longest, last := 0, 0, time.Duration(0), time.Now()
 	for len(stop) == 0 {
 		if _, err := do("SET", fmt.Sprintf("redigo:%d", written), written); err != nil {
+			if os.Args[1] == "link" {
+				panic(err)
+			}
 			time.Sleep(10 * time.Millisecond)
 			continue
 		}

@@ -1,0 +1,86 @@
+//! Closes the old master's connections before their clients can get an error. Libraries retry a closed connection.
+
+use segue_redis::carry::is_blocking;
+use segue_store::cause::StepError;
+
+use super::{RedisSession, StorePair, pause::WritePause};
+use crate::{
+    connection::{Connection, StoreError, client_field},
+    info::Info,
+};
+
+/// Disconnects the clients that `REPLICAOF` would answer with `UNBLOCKED`. After the first call, writes can't block any more,
+/// because they wait in the pause.
+async fn kill_blocked(server: &mut Connection, only_reads: bool) -> Result<(), StoreError> {
+    let clients: String = server.ask(redis::cmd("CLIENT").arg(&["LIST", "TYPE", "normal"])).await?;
+    let mut kill = redis::pipe();
+    for id in blocked_ids(&clients, only_reads) {
+        kill.cmd("CLIENT").arg("KILL").arg("ID").arg(id);
+    }
+    if kill.is_empty() { Ok(()) } else { server.ask_all(&kill).await }
+}
+
+fn blocked_ids(clients: &str, only_reads: bool) -> impl Iterator<Item = &str> {
+    let is_blocked = move |line: &&str| {
+        let is_waiting = client_field(line, "flags").is_some_and(|flags| flags.contains('b'));
+        match client_field(line, "cmd").unwrap_or_default() {
+            // The client may be about to block again.
+            "xread" => true,
+            "wait" | "waitaof" => is_waiting,
+            command => is_waiting && !only_reads && is_blocking(command),
+        }
+    };
+    clients.lines().filter(is_blocked).filter_map(|line| client_field(line, "id"))
+}
+
+/// Returns the commands that disconnect all clients.
+pub fn disconnect_all() -> redis::Pipeline {
+    let mut kill = redis::pipe();
+    for kind in ["normal", "pubsub"] {
+        kill.cmd("CLIENT").arg(&["KILL", "TYPE", kind, "SKIPME", "yes"]);
+    }
+    kill
+}
+
+impl StorePair<'_> {
+    /// See [`kill_blocked`]. Where that fails, the clients get an error.
+    pub(super) async fn disconnect_blocked(&mut self, only_reads: bool) {
+        if !self.pause.as_ref().is_some_and(WritePause::is_answering) {
+            return;
+        }
+        // The list is long on a server with many clients.
+        let counts = self.own.connection.ask::<String>(redis::cmd("INFO").arg("clients")).await;
+        if counts.is_ok_and(|counts| Info::from(counts).number("blocked_clients") > 0) {
+            let _refused = kill_blocked(&mut self.own.connection, only_reads).await;
+        }
+    }
+
+    /// Disconnects the clients if that has failed during the pause. Returns a note for the operator if they stay connected.
+    pub(super) async fn disconnect_late(&mut self) -> Result<Option<String>, StepError> {
+        let error = match self.disconnect_error.take() {
+            // A server with `replica-serve-stale-data no` refuses this until it has the new master's data.
+            Some(StoreError::Redis(error)) if error.code() == Some("MASTERDOWN") => {
+                let mut own = RedisSession::open(self.driver, None).await?;
+                let killed = own.connection.ask_all::<()>(&disconnect_all()).await;
+                own.restore_settings().await?;
+                killed.err()
+            }
+            error => error,
+        };
+        let address = &self.own.options.address;
+        Ok(error
+            .map(|error| format!("clients stay connected to {address}, which is no longer master: {error}")))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn clients_that_only_wait_for_the_pause_are_not_blocked() {
+        let clients = "id=1 flags=b cmd=set\nid=2 flags=b cmd=brpop\nid=3 flags=N cmd=brpop\nid=4 flags=N cmd=xread\nid=5 flags=b cmd=wait\n";
+        assert_eq!(blocked_ids(clients, false).collect::<Vec<_>>(), ["2", "4", "5"]);
+        assert_eq!(blocked_ids(clients, true).collect::<Vec<_>>(), ["4", "5"]);
+    }
+}

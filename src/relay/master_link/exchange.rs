@@ -1,0 +1,241 @@
+//! Moves the bytes of a carried connection through its carrier.
+//!
+//! As in [`crate::copy`], the connections of a thread share their buffers, and an end is not read while the other one has bytes to
+//! receive.
+
+use std::{
+    cell::RefCell,
+    io,
+    net::Shutdown,
+    pin::{Pin, pin},
+    task::{Context, Poll},
+    time::Instant,
+};
+
+use bytes::{Buf, BytesMut};
+use segue_base::tls::stream::{ReadHalf, WriteHalf, poll_read_record};
+use segue_core::{
+    Side,
+    carry::{Carrier, Output, Pace, Standing},
+};
+use socket2::SockRef;
+use tokio::{
+    io::{AsyncWrite, ReadBuf},
+    task::yield_now,
+};
+
+use super::Carried;
+use crate::{copy::CopyError, link::Link};
+
+/// Size of a read, and most bytes that are read ahead while commands wait.
+const READ_BYTES_MAX: usize = 64 << 10;
+/// Number of reads after which other connections have their turn.
+const ROUNDS_MAX: u32 = 32;
+const CLIENT: usize = 0;
+const SERVER: usize = 1;
+
+thread_local! {
+    static SHARED: RefCell<(Box<[u8]>, Output)> = RefCell::new((vec![0; READ_BYTES_MAX].into(), Output::default()));
+}
+
+/// The client's connection and the server's.
+pub type Halves<'s> = [(ReadHalf<'s>, WriteHalf<'s>); 2];
+
+pub struct Exchange<'a> {
+    carrier: Box<dyn Carrier>,
+    carried: &'a Carried,
+    ends: [End; 2],
+    pub is_held: bool,
+    started: Instant,
+}
+
+#[derive(Default)]
+struct End {
+    /// Bytes from this end that the carrier has not consumed.
+    unread: BytesMut,
+    /// Bytes for this end.
+    unsent: BytesMut,
+    has_closed: bool,
+    is_shut_down: bool,
+}
+
+impl<'a> Exchange<'a> {
+    pub fn new(carrier: Box<dyn Carrier>, carried: &'a Carried) -> Self {
+        Self { carrier, carried, ends: Default::default(), is_held: false, started: Instant::now() }
+    }
+
+    pub fn carrier(&self) -> &dyn Carrier {
+        &*self.carrier
+    }
+
+    /// Returns whether the server has closed its connection and the client has received everything.
+    pub fn is_over(&self) -> bool {
+        self.ends[SERVER].has_closed && self.is_sent() && self.carrier.standing() != Standing::Detached
+    }
+
+    pub fn is_sent(&self) -> bool {
+        self.ends[CLIENT].unsent.is_empty()
+    }
+
+    /// Returns whether the client has closed its end. Nobody would receive the reply to a repeated command.
+    pub fn is_abandoned(&self) -> bool {
+        self.ends[CLIENT].has_closed
+    }
+
+    pub fn into_unread(self) -> BytesMut {
+        let [client, _] = self.ends;
+        client.unread
+    }
+
+    /// See [`Carrier::flush`].
+    pub fn flush(&mut self) {
+        let mut out = Output::default();
+        self.carrier.flush(&mut out);
+        self.ends[SERVER].unsent.extend_from_slice(&out.to_server);
+    }
+
+    /// Restores the session on a new connection to a server.
+    pub fn attach(&mut self, release: Option<&segue_core::Release>) {
+        let mut out = Output::default();
+        self.carrier.attach(release, self.started.elapsed(), &mut out);
+        self.ends[SERVER] = End { unsent: out.to_server[..].into(), ..End::default() };
+        self.ends[CLIENT].unsent.extend_from_slice(&out.to_client);
+    }
+
+    /// Moves bytes as far as possible, and arranges for a wake-up when more can move.
+    pub fn advance(
+        &mut self,
+        cx: &mut Context<'_>,
+        halves: &mut Halves<'_>,
+        link: &Link,
+    ) -> Result<(), CopyError> {
+        SHARED.with_borrow_mut(|(buffer, out)| {
+            for _ in 0..ROUNDS_MAX {
+                let mut has_moved = false;
+                for index in [CLIENT, SERVER] {
+                    has_moved |= self.receive(cx, &mut halves[index].0, index, (buffer, out), link)?;
+                    out.scripts.drain(..).for_each(|script| self.carried.scripts.lock().apply(script));
+                    // Both results are taken before an error returns, because the next connection gets the same buffers.
+                    let to_client = self.ends[CLIENT].send(cx, &mut halves[CLIENT].1, &mut out.to_client);
+                    let to_server = self.ends[SERVER].send(cx, &mut halves[SERVER].1, &mut out.to_server);
+                    has_moved |= to_client.map_err(|error| (Side::Dialer, error))?;
+                    has_moved |= to_server.map_err(|error| (Side::Listener, error))?;
+                }
+                if !has_moved {
+                    return Ok(());
+                }
+            }
+            // `yield_now` wakes this task after the others that are ready.
+            let _pending = pin!(yield_now()).poll(cx);
+            Ok(())
+        })?;
+        let [client, server] = &mut self.ends;
+        if client.has_closed
+            && (client.unread.is_empty() || !self.is_held)
+            && server.unsent.is_empty()
+            && !server.is_shut_down
+        {
+            server.is_shut_down = true;
+            let _closed_already = SockRef::from(halves[SERVER].1.tcp()).shutdown(Shutdown::Write);
+        }
+        let buffered = |end: &End| end.unread.len() + end.unsent.len();
+        link.set_buffered(self.carrier.held_bytes() + self.ends.iter().map(buffered).sum::<usize>());
+        Ok(())
+    }
+
+    /// Reads from an end once, and feeds the carrier. Returns whether anything has happened.
+    fn receive(
+        &mut self,
+        cx: &mut Context<'_>,
+        read: &mut ReadHalf<'_>,
+        index: usize,
+        (buffer, out): (&mut [u8], &mut Output),
+        link: &Link,
+    ) -> Result<bool, CopyError> {
+        let side = Side::BOTH[index];
+        let is_urgent = !self.is_sent() || self.is_abandoned();
+        let is_room = self.ends[1 - index].unsent.is_empty();
+        let end = &mut self.ends[index];
+        let mut buffer = ReadBuf::new(buffer);
+        let mut has_read = false;
+        if is_room && !end.has_closed && end.unread.len() < READ_BYTES_MAX {
+            let read = match read {
+                ReadHalf::Plain(read) => poll_read_record(Pin::new(read), cx, &mut buffer),
+                ReadHalf::Tls(read) => poll_read_record(Pin::new(read), cx, &mut buffer),
+            };
+            has_read = read.map_err(|error| (side, error))?.is_ready();
+            end.has_closed = has_read && buffer.filled().is_empty();
+        }
+        let bytes = buffer.filled();
+        if index == SERVER && has_read && end.has_closed && self.is_held {
+            self.carrier.detach();
+        }
+        if bytes.is_empty() && end.unread.is_empty() {
+            return Ok(has_read);
+        }
+        link.count_bytes(side, bytes.len() as u64);
+        self.carrier.set_pace(match (self.is_held, is_urgent) {
+            (true, _) => Pace::Held,
+            (false, true) => Pace::Urgent,
+            (false, false) => Pace::Normal,
+        });
+        let now = self.started.elapsed();
+        if end.unread.is_empty() {
+            let taken = self.carrier.feed(side, bytes, now, out);
+            end.unread.extend_from_slice(&bytes[taken..]);
+            return Ok(true);
+        }
+        end.unread.extend_from_slice(bytes);
+        let taken = self.carrier.feed(side, &end.unread, now, out);
+        consume(&mut end.unread, taken);
+        Ok(has_read || taken > 0)
+    }
+}
+
+impl End {
+    /// Writes what is left over, and then `bytes`, which it empties. Returns whether anything was written.
+    fn send(
+        &mut self,
+        cx: &mut Context<'_>,
+        write: &mut WriteHalf<'_>,
+        bytes: &mut Vec<u8>,
+    ) -> io::Result<bool> {
+        let is_direct = self.unsent.is_empty();
+        if !is_direct {
+            self.unsent.extend_from_slice(bytes);
+        }
+        let sent = write_some(cx, write, if is_direct { bytes } else { &self.unsent });
+        match sent {
+            Ok(count) if is_direct => self.unsent.extend_from_slice(&bytes[count..]),
+            Ok(count) => consume(&mut self.unsent, count),
+            Err(_) => {}
+        }
+        bytes.clear();
+        Ok(sent? > 0)
+    }
+}
+
+/// Writes until the receiver takes no more.
+fn write_some(cx: &mut Context<'_>, write: &mut WriteHalf<'_>, bytes: &[u8]) -> io::Result<usize> {
+    let mut sent = 0;
+    while sent < bytes.len()
+        && let Poll::Ready(count) = Pin::new(&mut *write).poll_write(cx, &bytes[sent..])?
+    {
+        if count == 0 {
+            return Err(io::ErrorKind::WriteZero.into());
+        }
+        sent += count;
+    }
+    if write.is_unflushed() {
+        let _pending = Pin::new(write).poll_flush(cx)?;
+    }
+    Ok(sent)
+}
+
+/// Drops bytes from the front, and frees the buffer once it is empty.
+fn consume(bytes: &mut BytesMut, count: usize) {
+    bytes.advance(count);
+    if bytes.is_empty() {
+        *bytes = BytesMut::new();
+    }
+}

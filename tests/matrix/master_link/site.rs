@@ -1,0 +1,136 @@
+//! Two servers that exchange their roles, with a sidecar and a link to the master on each.
+
+use std::{
+    io::{BufReader, Write},
+    net::TcpStream,
+    process::Command,
+    time::Duration,
+};
+
+use anyhow::{Context, Result, ensure};
+use redis::{Parser, Value};
+use segue_lab::{
+    child::wait_for,
+    command, port,
+    server::{Options, SYNC_TIME_MAX, Server},
+    sidecar::{Config, Sidecar},
+    stores::Store,
+};
+
+const REPLY_TIME_MAX: Duration = Duration::from_secs(30);
+
+pub struct Site {
+    pub sidecars: Vec<Sidecar>,
+    /// The master comes first.
+    pub servers: [Server; 2],
+    pub links: [u16; 2],
+}
+
+impl Site {
+    /// `link` has more keys for the links.
+    pub fn start(release: &str, options: &[&str], link: &str) -> Result<Self> {
+        let options = Options::new().arguments(&["--repl-diskless-sync-delay", "0"]).arguments(options);
+        let start = || Server::start(&Store::want(release)?, options.clone());
+        let (servers, links) = ([start()?, start()?], port::free_ports()?);
+        servers[1].replicate_from(servers[0].port())?;
+        let sidecar = |own: usize| {
+            let config = Config::node(&format!("n{own}"), servers[own].address());
+            config
+                .peer(&format!("n{}", 1 - own), servers[1 - own].address())
+                .link(links[own], "master")
+                .lines(link)
+                .start()
+        };
+        let site = Self { sidecars: vec![sidecar(0)?, sidecar(1)?], servers, links };
+        site.servers[1].await_link_up()?;
+        Ok(site)
+    }
+
+    /// Waits until both sidecars listen for the next switchover.
+    pub fn await_sidecars(&self) -> Result<()> {
+        let mut master = self.servers[0].client()?;
+        let listen = wait_for(SYNC_TIME_MAX, || {
+            let (_, listeners): (String, u32) =
+                command!("PUBSUB", "NUMSUB", "__segue__:hold").query(&mut master)?;
+            Ok((listeners >= 2).then_some(()))
+        })?;
+        listen.with_context(|| self.logs())
+    }
+
+    /// Moves the role to the replica. Returns once the old master replicates from it.
+    pub fn switch_over(&mut self) -> Result<()> {
+        let [from, to] = self.servers.each_ref().map(Server::address);
+        let output = Command::new(env!("CARGO_BIN_EXE_segue"))
+            .args(["hand-over", "--store", &from, "--to", &to])
+            .output()?;
+        ensure!(output.status.success(), "{}", output.stderr.escape_ascii());
+        self.servers.swap(0, 1);
+        self.servers[1].await_link_up()
+    }
+
+    /// Returns the number of connections with this outcome, over both sidecars.
+    pub fn count(&self, outcome: &str) -> Result<f64> {
+        let sample = format!("segue_master_link_connections_total{{outcome=\"{outcome}\"}}");
+        self.sidecars.iter().map(|sidecar| sidecar.metric(&sample)?.context("no such metric")).sum()
+    }
+
+    pub fn logs(&self) -> String {
+        self.sidecars.iter().map(Sidecar::log_text).collect()
+    }
+}
+
+/// A connection that hides nothing, unlike those of libraries.
+pub struct Raw {
+    stream: BufReader<TcpStream>,
+    parser: Parser,
+}
+
+impl Raw {
+    pub fn connect(port: u16) -> Result<Self> {
+        let stream = TcpStream::connect(("127.0.0.1", port))?;
+        stream.set_read_timeout(Some(REPLY_TIME_MAX))?;
+        Ok(Self { stream: BufReader::new(stream), parser: Parser::new() })
+    }
+
+    pub fn send(&mut self, commands: &str) -> Result<&mut Self> {
+        self.stream.get_mut().write_all(&encode(commands))?;
+        Ok(self)
+    }
+
+    pub fn read(&mut self) -> Result<String> {
+        Ok(text(&self.parser.parse_value(&mut self.stream)?))
+    }
+
+    /// Sends commands, and returns their replies.
+    pub fn ask(&mut self, commands: &str) -> Result<String> {
+        self.send(commands)?;
+        Ok(commands.split(';').map(|_| self.read()).collect::<Result<Vec<_>>>()?.join(";"))
+    }
+
+    /// Returns whether the other end closes the connection without sending anything.
+    pub fn is_closed(&mut self) -> bool {
+        self.parser
+            .parse_value(&mut self.stream)
+            .is_err_and(|error| error.is_io_error() && !error.is_timeout())
+    }
+}
+
+/// Encodes commands, which semicolons separate.
+pub fn encode(commands: &str) -> Vec<u8> {
+    let packed =
+        |command: &str| redis::Cmd::new().arg(command.split(' ').collect::<Vec<_>>()).get_packed_command();
+    commands.split(';').flat_map(packed).collect()
+}
+
+fn text(value: &Value) -> String {
+    let all = |values: &[Value]| values.iter().map(text).collect::<Vec<_>>().join(" ");
+    match value {
+        Value::Okay => "OK".to_owned(),
+        Value::Int(number) => number.to_string(),
+        Value::SimpleString(text) | Value::VerbatimString { text, .. } => text.clone(),
+        Value::BulkString(bytes) => String::from_utf8_lossy(bytes).into_owned(),
+        Value::Array(values) => format!("[{}]", all(values)),
+        Value::Push { kind, data } => format!("{kind} {}", all(data)),
+        other => format!("{other:?}"),
+    }
+}
