@@ -44,6 +44,7 @@ struct Shared {
     started: Instant,
     stop: AtomicBool,
     acknowledged: AtomicU64,
+    errors: AtomicU64,
     longest_pause_us: AtomicU64,
 }
 
@@ -59,6 +60,8 @@ pub struct Write {
 #[derive(Debug)]
 pub struct History {
     pub writes: Vec<Write>,
+    /// Number of writes that failed, or found no master.
+    pub errors: u64,
     pub longest_pause: Duration,
 }
 
@@ -80,6 +83,7 @@ impl Writers {
             started: Instant::now(),
             stop: AtomicBool::new(false),
             acknowledged: AtomicU64::new(0),
+            errors: AtomicU64::new(0),
             longest_pause_us: AtomicU64::new(0),
         });
         let threads = (0..WRITERS)
@@ -119,7 +123,7 @@ impl Writers {
             writes.extend(written);
         }
         let longest_pause = Duration::from_micros(self.shared.longest_pause_us.load(Relaxed));
-        Ok(History { writes, longest_pause })
+        Ok(History { writes, errors: self.shared.errors.load(Relaxed), longest_pause })
     }
 }
 
@@ -152,6 +156,7 @@ impl Shared {
             // A write without an answer may or may not have been carried out, so its number is never used again.
             let done = connection.as_mut().is_some_and(|connection| write.command().exec(connection).is_ok());
             if !done {
+                self.errors.fetch_add(1, Relaxed);
                 connection = None;
                 thread::sleep(SEARCH_INTERVAL);
                 continue;

@@ -2,6 +2,8 @@
 //!
 //! The hooks run the lab's `store.sh`. On a real host, they would call the service manager and the package manager.
 
+use std::fs;
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::sync::Arc;
@@ -11,7 +13,7 @@ use segue_lab::child::wait_for;
 use segue_lab::cluster::{self, Plan, SYNC_TIME_MAX, Site};
 use segue_lab::netns::Host;
 use segue_lab::sentinel::{self, Sentinel};
-use segue_lab::sidecar::Sidecar;
+use segue_lab::sidecar::{Config, Sidecar};
 use segue_lab::stores::Store;
 use segue_lab::{command, port};
 use tempfile::TempDir;
@@ -26,6 +28,8 @@ pub struct Cluster {
     sentinels: Vec<Sentinel>,
     pub sidecars: Vec<Sidecar>,
     pub sites: Vec<Arc<Site>>,
+    /// Links with `to = "master"`.
+    pub client_links: Vec<SocketAddr>,
     plan: Plan,
     folder: TempDir,
 }
@@ -59,14 +63,27 @@ impl Cluster {
             sites[1..].iter().try_for_each(|replica| replica.replicate_from(sites[0].address()))?;
             cluster::await_in_sync(&sites)?;
         }
-        Ok(Self { sentinels: Vec::new(), sidecars: Vec::new(), sites, plan, folder })
+        Ok(Self {
+            sentinels: Vec::new(),
+            sidecars: Vec::new(),
+            sites,
+            client_links: Vec::new(),
+            plan,
+            folder,
+        })
     }
 
     /// Starts the sidecars, and waits until the replicas are linked through them.
     pub fn add_sidecars(&mut self, binary: &Path) -> Result<()> {
         let written = self.init(binary)?;
         for (number, site) in (1..).zip(&self.sites) {
-            self.sidecars.push(Sidecar::start_from(binary, &written.join(format!("n{number}")))?);
+            let own = written.join(format!("n{number}"));
+            if !self.plan.cluster {
+                let (file, port) = (own.join("segue.toml"), port::free()?);
+                fs::write(&file, Config(fs::read_to_string(&file)?).link(port, "master").0)?;
+                self.client_links.push(Host::LOOPBACK.address(port));
+            }
+            self.sidecars.push(Sidecar::start_from(binary, &own)?);
             let (link, bus_link) = (site.link.to_string(), (site.link + 4).to_string());
             let announced = if self.plan.cluster {
                 [("cluster-announce-port", &*link), ("cluster-announce-bus-port", &bus_link)]

@@ -3,7 +3,7 @@
 //!
 //! Everything is real: the stores, the sidecars built from this tree, the connections on loopback, and clients that
 //! write all the time and remember every acknowledged write. The last line of the standard output is `demo: N writes
-//! acknowledged, L lost, longest pause P ms, D differences`. The exit status is 0 only if L and D are 0 and nothing
+//! acknowledged, L lost, E client errors, longest pause P ms, D differences`. The exit status is 0 only if L, E and D are 0 and nothing
 //! else went wrong.
 
 mod cluster;
@@ -69,6 +69,8 @@ fn main() -> ExitCode {
 struct Outcome {
     acknowledged: usize,
     lost: usize,
+    /// Errors that clients saw. `None` for a Redis Cluster, whose clients follow redirections.
+    errors: Option<u64>,
     longest_pause: Duration,
     /// Differences between the stores' data. `None` for a Redis Cluster, whose replicas are not compared.
     differences: Option<u64>,
@@ -76,19 +78,17 @@ struct Outcome {
 
 impl Outcome {
     fn is_good(&self) -> bool {
-        self.acknowledged > 0 && self.lost == 0 && self.differences.unwrap_or_default() == 0
+        self.acknowledged > 0
+            && self.lost == 0
+            && [self.errors, self.differences].into_iter().flatten().all(|count| count == 0)
     }
 }
 
 impl std::fmt::Display for Outcome {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(
-            f,
-            "demo: {} writes acknowledged, {} lost, longest pause {} ms",
-            self.acknowledged,
-            self.lost,
-            self.longest_pause.as_millis()
-        )?;
+        write!(f, "demo: {} writes acknowledged, {} lost, ", self.acknowledged, self.lost)?;
+        self.errors.map_or(Ok(()), |errors| write!(f, "{errors} client errors, "))?;
+        write!(f, "longest pause {} ms", self.longest_pause.as_millis())?;
         self.differences.map_or(Ok(()), |differences| write!(f, ", {differences} differences"))
     }
 }
@@ -120,7 +120,8 @@ fn run(arguments: &Arguments) -> Result<Outcome> {
     cluster.add_sidecars(&binary)?;
     cluster.add_sentinels(&old)?;
     let operator = Operator::at(&binary, &cluster.sidecars[0], cluster.sites.len());
-    let writers = Writers::start(cluster.sites.iter().map(|site| site.address()).collect(), arguments.rate);
+    let writers = Writers::start(cluster.client_links.clone(), arguments.rate);
+    show("  clients write through a sidecar's link to the master");
     let soak = format!("{}s", arguments.soak_seconds);
     let outcome = upgrade_and_roll_back(&operator, &cluster, &writers, &soak).and_then(|()| {
         let history = writers.stop()?;
@@ -189,6 +190,7 @@ fn compare(cluster: &Cluster, history: &History) -> Result<Outcome> {
     Ok(Outcome {
         acknowledged: history.writes.len(),
         lost: lost.len(),
+        errors: Some(history.errors),
         longest_pause: history.longest_pause,
         differences: Some(differences),
     })

@@ -45,5 +45,5 @@ pub fn run(binary: &Path, soak: Duration) -> Result<Outcome> {
     let acknowledged = usize::try_from(writers.acknowledged()).unwrap_or(usize::MAX);
     let longest_pause = writers.assert_nothing_lost()?;
     show(&format!("finished in {:.0} s", started.elapsed().as_secs_f64()));
-    Ok(Outcome { acknowledged, lost: 0, longest_pause, differences: None })
+    Ok(Outcome { acknowledged, lost: 0, longest_pause, errors: None, differences: None })
 }
