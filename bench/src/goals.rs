@@ -102,15 +102,26 @@ impl Metric {
         };
         let of_pair =
             |subject, other, bound, limit| Goal { subject, against: Against::Subject(other), bound, limit };
+        let carrying = Subject::Rival(Rival::Carrying);
         match self {
-            Self::BulkGbPerS | Self::GetP1PerS | Self::GetP64PerS | Self::SetUpPerS => {
-                of_proxy(Against::BestProxy, Least, 1.1)
+            Self::BulkGbPerS | Self::SetUpPerS => of_proxy(Against::BestProxy, Least, 1.1),
+            Self::GetP1PerS | Self::GetP64PerS => {
+                let against = |rival, limit| of_pair(carrying, Subject::Rival(rival), Least, limit);
+                [
+                    of_proxy(Against::BestProxy, Least, 1.1),
+                    vec![against(Rival::Segue, 0.9), against(Rival::EnvoyRedis, 1.0)],
+                ]
+                .concat()
             }
             Self::BulkCpuSPerGb => of_proxy(Against::BestProxy, Most, 0.65),
             Self::PingP50Us | Self::PingP99Us => {
                 of_proxy(Against::Subject(Subject::Rival(Rival::Nginx)), Most, 1.0)
             }
-            Self::IdleLinkBytes => of_proxy(Against::Nothing, Most, 4096.0),
+            Self::IdleLinkBytes => {
+                let carried =
+                    Goal { subject: carrying, against: Against::Nothing, bound: Most, limit: 8192.0 };
+                [of_proxy(Against::Nothing, Most, 4096.0), vec![carried]].concat()
+            }
             Self::RdbGbPerS => vec![of_pair(Subject::Translated, Subject::Walk, Least, 0.85)],
             Self::SyncS(_, SyncTime::Elapsed) => vec![
                 of_pair(Subject::Translated, Subject::Untranslated, Most, 1.05),

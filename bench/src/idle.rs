@@ -1,13 +1,16 @@
 //! Measures the memory of idle connections.
 
-use std::io::Read;
+use std::{
+    io::{Read, Write},
+    net::TcpStream,
+};
 
 use anyhow::Result;
 
 use crate::{
     backend::{self, Service},
     goals::{Metric, Sample},
-    proxy::Proxy,
+    proxy::{Proxy, Rival},
 };
 
 const WARM_LINKS: u64 = 100;
@@ -21,7 +24,10 @@ pub fn idle(proxy: &Proxy, links: u64) -> Result<Vec<Sample>> {
     let open = |count: u64| -> Result<Vec<_>> {
         (0..count)
             .map(|_| {
-                let mut stream = backend::connect(proxy.ports.tool, Service::Hold)?;
+                let mut stream = match proxy.rival {
+                    Rival::Carrying => session(proxy.ports.redis)?,
+                    _ => backend::connect(proxy.ports.tool, Service::Hold)?,
+                };
                 stream.read_exact(&mut [0])?;
                 Ok(stream)
             })
@@ -32,4 +38,13 @@ pub fn idle(proxy: &Proxy, links: u64) -> Result<Vec<Sample>> {
     let _links = open(links)?;
     let grown_bytes = proxy.resident_bytes()?.saturating_sub(before_bytes);
     Ok(vec![Sample(Metric::IdleLinkBytes, grown_bytes as f64 / links as f64)])
+}
+
+/// Opens a session with settings, as libraries do.
+fn session(port: u16) -> Result<TcpStream> {
+    let mut stream = TcpStream::connect(("127.0.0.1", port))?;
+    stream.write_all(
+        &redis::pipe().cmd("SELECT").arg(1).cmd("CLIENT").arg("SETNAME").arg("idle").get_packed_pipeline(),
+    )?;
+    Ok(stream)
 }

@@ -248,7 +248,15 @@ impl<'a> Bench<'a> {
         // A sidecar starts in a folder of its own.
         let segue = std::path::absolute(arguments.segue.clone().map_or_else(build::sidecar, Ok)?)?;
         let kind = Store::want("redis-8.0")?;
-        let store = Server::start(&kind, Options::new().arguments(&["--loglevel", "warning"]))?;
+        let store = Server::start(
+            &kind,
+            Options::new().arguments(&[
+                "--loglevel",
+                "warning",
+                "--maxclients",
+                &size.links_max().to_string(),
+            ]),
+        )?;
         redis::cmd("SET").arg("key:__rand_int__").arg("x".repeat(64)).exec(&mut store.client()?)?;
         let targets = Targets { redis: store.port(), tool: backend::start()? };
         let start = |rival| Proxy::start(rival, targets, size.links_max(), &segue);
@@ -298,8 +306,13 @@ impl<'a> Bench<'a> {
     /// proxies.
     fn measure(&self, measure: Measure, proxy: &Proxy) -> Result<Vec<Sample>> {
         let size = &self.size;
-        let is_small = matches!(measure, Measure::Ping | Measure::Commands | Measure::SetUp);
-        if !self.arguments.wants(measure) || proxy.rival == Rival::Bare && !is_small {
+        let applies = match proxy.rival {
+            Rival::Bare => matches!(measure, Measure::Ping | Measure::Commands | Measure::SetUp),
+            Rival::Carrying => matches!(measure, Measure::Commands | Measure::Idle),
+            Rival::EnvoyRedis => measure == Measure::Commands,
+            _ => true,
+        };
+        if !self.arguments.wants(measure) || !applies {
             return Ok(Vec::new());
         }
         match measure {

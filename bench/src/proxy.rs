@@ -31,11 +31,23 @@ pub enum Rival {
     Envoy,
     /// The least that a proxy can do; see [`super::bare`].
     Bare,
+    /// Segue's link to the master, which follows each session.
+    Carrying,
+    /// Envoy's Redis proxy instead of its TCP proxy.
+    EnvoyRedis,
 }
 
 impl Rival {
-    pub const ALL: [Self; 6] =
-        [Self::Direct, Self::Segue, Self::Haproxy, Self::Nginx, Self::Envoy, Self::Bare];
+    pub const ALL: [Self; 8] = [
+        Self::Direct,
+        Self::Segue,
+        Self::Haproxy,
+        Self::Nginx,
+        Self::Envoy,
+        Self::Bare,
+        Self::Carrying,
+        Self::EnvoyRedis,
+    ];
 
     #[must_use]
     pub const fn label(self) -> &'static str {
@@ -46,6 +58,8 @@ impl Rival {
             Self::Nginx => "nginx",
             Self::Envoy => "envoy",
             Self::Bare => "bare",
+            Self::Carrying => "carrying",
+            Self::EnvoyRedis => "envoy-redis",
         }
     }
 }
@@ -92,8 +106,8 @@ impl Proxy {
         let folder = tempfile::Builder::new().prefix(&format!("segue-{rival}-")).tempdir()?;
         let (running, ports) = match rival {
             Rival::Direct => (Running::Nothing, targets),
-            Rival::Segue => {
-                let config = segue_config(ports, targets, links_max)?;
+            Rival::Segue | Rival::Carrying => {
+                let config = segue_config(rival, ports, targets, links_max)?;
                 (Running::Sidecar(Box::new(Sidecar::start(segue, &config)?)), ports)
             }
             Rival::Haproxy => {
@@ -110,10 +124,10 @@ impl Proxy {
                 command.arg("-p").arg(folder.path()).arg("-e").arg("stderr").arg("-c").arg(&file);
                 (Running::Program(launch(rival, &mut command, folder.path(), ports)?), ports)
             }
-            Rival::Envoy => {
+            Rival::Envoy | Rival::EnvoyRedis => {
                 let mut command = Programs::envoy()?.command("envoy")?;
                 command.args(["--disable-hot-restart", "--log-level", "error", "--config-yaml"]);
-                command.arg(envoy_config(ports, targets, links_max));
+                command.arg(envoy_config(rival, ports, targets, links_max));
                 (Running::Program(launch(rival, &mut command, folder.path(), ports)?), ports)
             }
             Rival::Bare => {
@@ -172,10 +186,12 @@ fn launch(rival: Rival, command: &mut Command, folder: &Path, ports: Targets) ->
     Ok(child)
 }
 
-fn segue_config(ports: Targets, targets: Targets, links_max: u64) -> Result<String> {
+fn segue_config(rival: Rival, ports: Targets, targets: Targets, links_max: u64) -> Result<String> {
     let config = Config::node("n1", format!("127.0.0.1:{}", targets.redis));
     let config = config.peer("tool", format!("127.0.0.1:{}", targets.tool));
-    let config = config.link(ports.redis, "store").link(ports.tool, "tool");
+    let config = config
+        .link(ports.redis, if rival == Rival::Carrying { "master" } else { "store" })
+        .link(ports.tool, "tool");
     config.lines(format!("[limits]\nlinks_max = {links_max}")).lines("[log]").set("level", "error").finish()
 }
 
@@ -192,11 +208,20 @@ fn haproxy_config(ports: Targets, targets: Targets, links_max: u64) -> String {
     )
 }
 
-fn envoy_config(ports: Targets, targets: Targets, links_max: u64) -> String {
+fn envoy_config(rival: Rival, ports: Targets, targets: Targets, links_max: u64) -> String {
     let address = |port: u16| json!({ "socket_address": { "address": "127.0.0.1", "port_value": port } });
     let listener = |name: &str, port| {
         let kind = "type.googleapis.com/envoy.extensions.filters.network.tcp_proxy.v3.TcpProxy";
-        let proxy = json!({ "@type": kind, "stat_prefix": name, "cluster": name });
+        let proxy = match (rival, name) {
+            (Rival::EnvoyRedis, "redis") => json!({
+                "@type": "type.googleapis.com/envoy.extensions.filters.network.redis_proxy.v3.RedisProxy",
+                "stat_prefix": name,
+                // Without batching, it writes each command of a pipeline by itself.
+                "settings": { "op_timeout": "10s", "max_buffer_size_before_flush": 1024, "buffer_flush_timeout": "0s" },
+                "prefix_routes": { "catch_all_route": { "cluster": name } },
+            }),
+            _ => json!({ "@type": kind, "stat_prefix": name, "cluster": name }),
+        };
         json!({ "address": address(port), "filter_chains": [{ "filters": [{ "name": name, "typed_config": proxy }] }] })
     };
     let cluster = |name: &str, port| {

@@ -24,6 +24,10 @@ pub struct Score {
 impl Score {
     pub fn name(&self) -> String {
         match (self.against, self.goal.subject) {
+            (None, Subject::Rival(Rival::Carrying)) => format!("{}, carrying", self.metric),
+            (Some(against), Subject::Rival(Rival::Carrying)) => {
+                format!("{}, carrying ÷ {against}", self.metric)
+            }
             (None, _) => self.metric.to_string(),
             // Its metrics have another goal with the same rival.
             (Some(against), Subject::TranslatedDual) => format!("{}, both {against}", self.metric),
