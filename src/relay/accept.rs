@@ -110,11 +110,11 @@ async fn handle_connection(
     let ticket = Ticket::get(&context, &kind).await;
     // Boxed, so that its variables are freed here: those that live across an await cost each idle link their size.
     let established = Box::pin(establish(&context, &kind, dialer, dialer_address)).await;
-    let Some((mut link, route, mut streams)) = established else { return };
+    let Some((mut link, mut route, mut streams)) = established else { return };
     let (mut undecided, mut unread) = (Some(undecided), BytesMut::new());
     if let Some(ticket) = ticket {
         undecided = None;
-        match Box::pin(connection::run(&context, &mut link, kind.configured(), &mut streams, ticket)).await {
+        match Box::pin(connection::run(&context, &mut link, &mut route, &mut streams, ticket)).await {
             Outcome::Foreign(bytes) => unread = bytes,
             Outcome::Ended(reason) => return on_link_end(&context, &link, &route.configured, reason),
         }

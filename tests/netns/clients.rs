@@ -49,7 +49,7 @@ fn a_hung_sidecar_is_bypassed_until_it_responds_and_an_update_cuts_nobody() -> R
     for mode in ["redirect", "tproxy"] {
         let network = lab::network(2)?;
         let [n1, n2] = &network.hosts[..] else { unreachable!("two hosts were asked for") };
-        let _server = lab::store(n1, "redis-8.0")?;
+        let server = lab::store(n1, "redis-8.0")?;
         let sidecar =
             lab::sidecar(n1, &lab::config(mode, "open", &n2.address(lab::STORE_PORT).to_string(), ""))?;
         let before = connect(n2, n1)?;
@@ -63,6 +63,10 @@ fn a_hung_sidecar_is_bypassed_until_it_responds_and_an_update_cuts_nobody() -> R
         }
         let direct = connect(n2, n1)?;
         assert_eq!(increment(&direct)?, 2, "{mode}");
+        // The one that asks is the second.
+        let are_gone =
+            || Ok((n1.enter(|| server.info("clients")?.number("connected_clients"))? == 2).then_some(()));
+        wait_for(ANSWER_TIME_MAX, are_gone)?.context("the sidecar keeps a connection to the server")?;
         drop(frozen);
         let repaired =
             wait_for(ANSWER_TIME_MAX, || Ok(sidecar.log_text().contains("installed again").then_some(())))?;

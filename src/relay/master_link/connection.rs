@@ -4,7 +4,6 @@ use std::{future::poll_fn, pin::pin, sync::Arc, task::Poll};
 
 use bytes::BytesMut;
 use segue_base::tls::Stream;
-use segue_config as config;
 use segue_core::carry::{Carrier, Standing};
 use segue_store::carried::Master;
 use tokio::{io::AsyncWriteExt, sync::watch, time::timeout};
@@ -16,7 +15,7 @@ use crate::{
     context::RelayContext,
     copy,
     link::{EndReason, FLUSH_TIME_MAX, Link},
-    route::{ListenerKind, link_to},
+    route::{ListenerKind, Route, link_to},
 };
 
 /// A connection that may be opened, because no switchover is under way. The next one waits for it.
@@ -72,7 +71,7 @@ struct Connection<'a> {
     context: &'a RelayContext,
     /// Each master has a link of its own in the table.
     link: &'a mut Arc<Link>,
-    configured: config::Link,
+    route: &'a mut Route,
     streams: &'a mut [Stream; 2],
     exchange: Exchange<'a>,
     orders: watch::Receiver<(Order, TaskTracker)>,
@@ -85,7 +84,7 @@ struct Connection<'a> {
 pub async fn run(
     context: &RelayContext,
     link: &mut Arc<Link>,
-    configured: config::Link,
+    route: &mut Route,
     streams: &mut [Stream; 2],
     Ticket { carrier, orders, token }: Ticket,
 ) -> Outcome {
@@ -95,7 +94,7 @@ pub async fn run(
     let mut connection = Connection {
         context,
         link,
-        configured,
+        route,
         streams,
         exchange,
         orders,
@@ -221,12 +220,13 @@ impl Connection<'_> {
         if self.exchange.is_abandoned() && self.exchange.carrier().is_listening() {
             return Err("its client has left".to_owned());
         }
-        let kind = ListenerKind::Configured(link_to(context, &self.configured, to.node.clone()));
+        let kind = ListenerKind::Configured(link_to(context, &self.route.configured, to.node.clone()));
         let route =
             kind.route(context, self.streams[0].split().1.tcp()).await.map_err(|error| error.to_string())?;
         self.streams[1] = route.connect_listener(context).await.map_err(|error| error.to_string())?;
         let next = accept::register(context, &route, self.link.dialer_address(), self.streams);
         next.info().client = true;
+        *self.route = route;
         let previous = std::mem::replace(self.link, next);
         previous.set_buffered(0);
         accept::unregister(context, &previous);

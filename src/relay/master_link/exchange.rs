@@ -167,7 +167,7 @@ impl<'a> Exchange<'a> {
             end.has_closed = has_read && buffer.filled().is_empty();
         }
         let bytes = buffer.filled();
-        if index == SERVER && has_read && end.has_closed && self.is_held {
+        if index == SERVER && has_read && end.has_closed && self.is_held && !end.is_shut_down {
             self.carrier.detach();
         }
         if bytes.is_empty() && end.unread.is_empty() {

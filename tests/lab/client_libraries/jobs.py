@@ -31,6 +31,10 @@ def done(queue):
     return sorted(map(int, Path(queue).read_text().split())) if Path(queue).exists() else []
 
 
+def finished():
+    return min(len(done("celery")), len(done("rq")))
+
+
 def main():
     stopped = threading.Event()
     signal.signal(signal.SIGTERM, lambda *_: stopped.set())
@@ -51,25 +55,27 @@ def run(stopped, workers):
     sha, subscriber = client.script_load("return redis.call('incr', KEYS[1])"), client.pubsub()
     subscriber.subscribe("python")
     subscriber.get_message(timeout=10)
-    socket, written, longest = subscriber.connection._sock, 0, 0.0
+    socket, written, sent, longest = subscriber.connection._sock, 0, 0, 0.0
     while not stopped.wait(0.002):
         began = time.monotonic()
         replies = client.pipeline().incr("python:a").publish("python", written).execute()
         assert replies == [written + 1, 1] and client.evalsha(sha, 1, "python:b") == written + 1, replies
         assert int(subscriber.get_message(timeout=10)["data"]) == written
         longest = max(longest, time.monotonic() - began)
-        if written % 50 == 0:
-            task.delay("celery", written // 50)
-            queue.enqueue("jobs.note", "rq", written // 50)
+        # The workers must keep up, also on a busy machine.
+        if written % 10 == 0 and sent - finished() < 2:
+            task.delay("celery", sent)
+            queue.enqueue("jobs.note", "rq", sent)
+            sent += 1
         written += 1
-    jobs, until = list(range((written + 49) // 50)), time.monotonic() + 8
-    while min(len(done("celery")), len(done("rq"))) < len(jobs) and time.monotonic() < until:
+    until = time.monotonic() + 8
+    while finished() < sent and time.monotonic() < until:
         time.sleep(0.05)
     logs = Path("celery.log").read_text() + Path("rq.log").read_text()
     assert all(worker.poll() is None for worker in workers) and "Error" not in logs, logs
     assert subscriber.connection._sock is socket
-    missing = sum(done(name) != jobs for name in ("celery", "rq"))
-    print(json.dumps({"written": written, "missing": missing, "longest_pause_ms": round(1000 * longest)}))
+    assert done("celery") == done("rq") == list(range(sent)), (done("celery"), done("rq"))
+    print(json.dumps({"written": written, "missing": sent - finished(), "longest_pause_ms": round(1000 * longest)}))
 
 
 if __name__ == "__main__":

@@ -1,13 +1,20 @@
 //! What clients see of a planned switchover, through a link and without one.
 
 use std::{
+    process::Command,
     sync::atomic::{AtomicBool, Ordering::Relaxed},
     thread,
     time::Duration,
 };
 
 use anyhow::{Context, Result, ensure};
-use segue_lab::{child::wait_for, command, server::SYNC_TIME_MAX, tier};
+use segue_lab::{
+    child::{ChildProcess, wait_for},
+    command,
+    server::{Options, SYNC_TIME_MAX, Server},
+    stores::Store,
+    tier,
+};
 
 use super::site::{Raw, Site};
 
@@ -192,5 +199,41 @@ fn a_sidecar_at_rest_opens_no_connection_and_causes_no_error() -> Result<()> {
         stats.contains("total_connections_received:0\r") && stats.contains("total_error_replies:0\r"),
         "{stats}"
     );
+    Ok(())
+}
+
+#[test]
+fn a_value_larger_than_any_buffer_streams_through_and_a_replica_is_translated() -> Result<()> {
+    let site = Site::start("redis-8.0", &[], "")?;
+    let (mut client, value) = (Raw::connect(site.links[0])?, "v".repeat(32 << 20));
+    // The client sends everything before it reads.
+    ensure!(
+        client.ask(&format!("SET k {value};GET k;BLPOP none 0.01;SET l {value};DEL l"))?
+            == format!("OK;{value};nil;OK;1")
+    );
+    let replica = Server::start(&Store::want("redis-6.0")?, Options::new())?;
+    replica.replicate_from(site.links[0]).and_then(|()| replica.await_link_up())?;
+    assert_eq!(Raw::connect(replica.port())?.ask("STRLEN k")?, value.len().to_string());
+    Ok(())
+}
+
+#[test]
+fn a_hand_over_that_is_killed_leaves_no_writable_or_paused_replica() -> Result<()> {
+    // The new master waits in vain for a second replica, which leaves time to kill the process.
+    let site = Site::start("redis-7.0", &["--min-replicas-to-write", "2"], "")?;
+    let [old, new] = &site.servers;
+    let mut hand_over = Command::new(env!("CARGO_BIN_EXE_segue"));
+    let mut hand_over = ChildProcess::spawn(hand_over.args([
+        "hand-over",
+        "--store",
+        &old.address(),
+        "--to",
+        &new.address(),
+    ]))?;
+    let is_read_only =
+        |value| Ok((old.info("replication")?.get("slave_read_only") == Some(value)).then_some(()));
+    wait_for(SYNC_TIME_MAX, || is_read_only("0"))?.context("writes are never postponed")?;
+    hand_over.kill()?;
+    ensure!(Raw::connect(old.port())?.ask("SET k 1")?.contains("read only"));
     Ok(())
 }

@@ -21,7 +21,7 @@ use crate::cluster::SYNC_TIME_MAX;
 /// Delay of a late request: it arrives after the next call has begun.
 const LATE: Duration = Duration::from_millis(60);
 /// Upper limit for the requests of one switchover, which makes fewer unless it waits for long.
-const REQUESTS_MAX: usize = 40;
+const REQUESTS_MAX: usize = 55;
 /// Distance between the requests at which a driver is cut off, without `SEGUE_TIER=all`.
 const STEP: usize = 3;
 /// Store options that put every write on disk before it is acknowledged. Otherwise a killed store could lose writes

@@ -204,6 +204,15 @@ fn renew_certificates(machines: &[Machine]) -> Result<()> {
     renewed.with_context(|| format!("not all sidecars use the new certificates: {before:?}, {:?}", ends()))
 }
 
+/// Freezes the sidecar, and waits until the watchdog has replaced it. That must be its first restart.
+fn freeze_sidecar(machine: &Machine) -> Result<()> {
+    let state = || machine.run("systemctl show --value --property NRestarts,SubState segue | sort | xargs");
+    ensure!(state()? == "0 running\n", "the sidecar has been restarted: {}", state()?);
+    machine.run("systemctl kill --kill-who=main --signal=SIGSTOP segue")?;
+    let restarted = wait_for(SETTLE_TIME_MAX, || Ok((state()? == "1 running\n").then_some(())))?;
+    restarted.context("systemd does not replace a frozen sidecar")
+}
+
 /// Removes Segue from all hosts, the master's last, and returns the master. The others must follow it, and the sentinels name it.
 fn remove_segue(machines: &[Machine]) -> Result<&Machine> {
     let (masters, secondaries): (Vec<_>, Vec<_>) = machines.iter().partition(|machine| machine.is_master());
@@ -364,6 +373,9 @@ fn journey(kind: &str, release: &str) -> Result<()> {
             .try_for_each(|(machine, before)| machine.assert_unchanged(release, before))?;
         tell(&format!("segue upgrade {action} has ended"));
     }
+    freeze_sidecar(first)?;
+    wait_for(SETTLE_TIME_MAX, || Ok(first.segue("check --live").ok()))?
+        .context("the new sidecar is not ready")?;
     let master = remove_segue(&machines)?.host.clone();
     tell("Segue is removed");
     ensure!(begun.elapsed() < WHOLE_TIME_MAX, "all of it took {:?}", begun.elapsed());

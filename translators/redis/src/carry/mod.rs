@@ -189,8 +189,8 @@ impl Carrier for RedisCarrier {
         if !self.state.is_subscribed() {
             return;
         }
-        // In a transaction, the command would be queued.
-        if self.standing() != Standing::Idle || self.transaction.is_some() {
+        // The server would not answer at once.
+        if self.request.is_some() || self.has_prefix || self.is_blocked() || self.transaction.is_some() {
             self.end = Some(Standing::Broken("it might have missed messages"));
             return;
         }

@@ -128,6 +128,20 @@ fn a_connection_is_closed_if_a_command_may_have_run_or_the_master_was_demoted_un
 }
 
 #[test]
+fn a_subscriber_moves_only_after_its_last_message() {
+    let mut relay = Relay::default();
+    relay
+        .client("SUBSCRIBE a")
+        .server("*3 $9 subscribe $1 a :1 *3 $7 message $1 a")
+        .pace(Pace::Held)
+        .sends("SUBSCRIBE a");
+    relay.carrier.flush(&mut relay.out);
+    relay.sends("PING").server("$4 last").stands(Standing::Busy).server("*2 $4 pong $0 ");
+    assert!(relay.out.to_client.ends_with(b"last\r\n"));
+    relay.attach("redis-8.0").sends("SUBSCRIBE a");
+}
+
+#[test]
 fn a_session_that_can_not_be_restored_passes_unchanged() {
     for text in [
         "MONITOR",
