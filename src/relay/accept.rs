@@ -107,8 +107,8 @@ async fn handle_connection(
             return;
         }
     };
-    let ticket = Ticket::get(&context, &kind).await;
-    // Boxed, so that its variables are freed here: those that live across an await cost each idle link their size.
+    // Boxed, so that their variables are freed here: those that live across an await cost each idle link their size.
+    let ticket = Box::pin(Ticket::get(&context, &kind)).await;
     let established = Box::pin(establish(&context, &kind, dialer, dialer_address)).await;
     let Some((mut link, mut route, mut streams)) = established else { return };
     let (mut undecided, mut unread) = (Some(undecided), BytesMut::new());
