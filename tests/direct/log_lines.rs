@@ -3,7 +3,8 @@
 use std::{fs, path::Path};
 
 /// Calls of the relay that concern no single link, by the text that they log.
-const WITHOUT_LINK: [&str; 14] = [
+const WITHOUT_LINK: [&str; 15] = [
+    "clients can't be carried across a switchover",
     "this address accepts no links",
     "cannot accept a connection",
     "the system lets this process open too few files",

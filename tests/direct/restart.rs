@@ -70,6 +70,7 @@ fn sockets_of_the_service_manager_are_matched_by_address() {
     command.env("NOTIFY_SOCKET", folder.path().join("notify")).stderr(Stdio::null());
     let mut successor = ChildProcess::spawn(&mut command).unwrap();
     assert_eq!((message(), message()), (format!("MAINPID={}", successor.pid()), "READY=1".to_owned()));
+    drop(early);
     assert!(wait_for(WAIT_MAX, || running.exited()).unwrap().unwrap().success(), "{}", log());
     assert_eq!(ask(&mut dial(link_port).unwrap()), Some(b'a'));
     assert!(successor.terminate().unwrap().success());
@@ -127,9 +128,14 @@ fn a_successor_may_have_another_config() {
     let changed = config.replace(&format!(":{link}"), &format!(":{other}"));
     fs::write(sidecar.folder().join("segue.toml"), changed).unwrap();
     let mut successor = take_over(&sidecar);
+    let replaced =
+        wait_for(WAIT_MAX, || Ok(sidecar.log_text().contains("serving the connected").then_some(())))
+            .unwrap();
+    assert!(replaced.is_some(), "{}", sidecar.log_text());
+    assert_eq!(ask(&mut client), Some(b'a'));
+    drop(client);
     let ended = wait_for(WAIT_MAX, || Ok((!sidecar.is_running()?).then_some(()))).unwrap();
     assert!(ended.is_some(), "{}", sidecar.log_text());
-    assert_eq!(ask(&mut client), None);
     assert_eq!(ask(&mut dial(other).unwrap()), Some(b'a'));
     assert!(dial(link).is_none(), "a listener that the new config lacks is still open");
     // The admin API moved to the successor.
