@@ -1,5 +1,6 @@
 //! Child processes that are ended when they are dropped, so that a failing test leaves none behind.
 
+use std::fs;
 use std::path::Path;
 use std::process::{Child, Command, ExitStatus};
 use std::thread;
@@ -12,6 +13,31 @@ use rustix::process::{Pid, Signal, kill_process};
 /// waits for replicas that lag behind.
 const TERMINATE_TIME_MAX: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
+
+/// A process that was suspended with SIGSTOP. It resumes when this value is dropped.
+#[derive(Debug)]
+pub struct Frozen(Pid);
+
+impl Frozen {
+    /// Returns once every thread has stopped. On a busy machine, threads keep running for a while after the signal was sent.
+    pub fn new(pid: u32) -> Result<Self> {
+        let frozen = Self(Pid::from_raw(pid.cast_signed()).context("no process ID")?);
+        kill_process(frozen.0, Signal::STOP)?;
+        let runs = |thread: fs::DirEntry| {
+            fs::read_to_string(thread.path().join("status")).is_ok_and(|status| !status.contains("State:\tT"))
+        };
+        let is_stopped =
+            || Ok((!fs::read_dir(format!("/proc/{pid}/task"))?.flatten().any(runs)).then_some(()));
+        wait_for(TERMINATE_TIME_MAX, is_stopped)?.with_context(|| format!("process {pid} does not stop"))?;
+        Ok(frozen)
+    }
+}
+
+impl Drop for Frozen {
+    fn drop(&mut self) {
+        let _may_be_gone = kill_process(self.0, Signal::CONT);
+    }
+}
 
 /// Replaces a file by an executable script.
 ///

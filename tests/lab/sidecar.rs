@@ -14,7 +14,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 use tempfile::TempDir;
 
-use crate::child::{ChildProcess, Memory, wait_for};
+use crate::child::{ChildProcess, Frozen, Memory, wait_for};
 
 /// Time limit for the sidecar to start and answer `/readyz` with 200.
 pub const READY_TIME_MAX: Duration = Duration::from_secs(60);
@@ -231,9 +231,7 @@ impl Sidecar {
 
     /// Suspends the sidecar with SIGSTOP until the result is dropped.
     pub fn freeze(&self) -> Result<Frozen> {
-        let pid = Pid::from_raw(self.pid().cast_signed()).context("no process ID")?;
-        kill_process(pid, Signal::STOP)?;
-        Ok(Frozen(pid))
+        Frozen::new(self.pid())
     }
 
     /// Starts the sidecar again with the same config and folder. One that still runs is ended first.
@@ -295,16 +293,6 @@ impl Sidecar {
 
     fn log_tail(&self) -> String {
         log_tail(self.folder.path())
-    }
-}
-
-/// A suspended sidecar, which resumes when this value is dropped.
-#[derive(Debug)]
-pub struct Frozen(Pid);
-
-impl Drop for Frozen {
-    fn drop(&mut self) {
-        let _may_be_gone = kill_process(self.0, Signal::CONT);
     }
 }
 

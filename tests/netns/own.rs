@@ -9,9 +9,8 @@ use std::{
 };
 
 use anyhow::{Context, Result, ensure};
-use rustix::process::{Pid, Signal, kill_process};
 use segue_lab::{
-    child::{wait_for, write_script},
+    child::{Frozen, wait_for, write_script},
     netns::{self, Host},
     sidecar::Sidecar,
 };
@@ -150,17 +149,7 @@ fn segue_with_cgroups(folder: &Path) -> Result<PathBuf> {
 fn freeze_guard(child: u32) -> Result<Frozen> {
     let status = fs::read_to_string(format!("/proc/{child}/status"))?;
     let parent = status.lines().find_map(|line| line.strip_prefix("PPid:\t")).context("no parent")?;
-    let guard = Pid::from_raw(parent.parse()?).context("the process has no guard")?;
-    kill_process(guard, Signal::STOP)?;
-    Ok(Frozen(guard))
-}
-
-struct Frozen(Pid);
-
-impl Drop for Frozen {
-    fn drop(&mut self) {
-        let _ = kill_process(self.0, Signal::CONT);
-    }
+    Frozen::new(parent.parse()?)
 }
 
 /// A service manager makes a new cgroup whenever it starts the store, and none exists before that. The guard's own table knows

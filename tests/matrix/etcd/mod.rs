@@ -18,9 +18,11 @@ use std::{
 use anyhow::{Result, ensure};
 use contract::{Joined, PATIENCE, leader, note, stands, until};
 use lab::{Server, login};
-use rustix::process::{Pid, Signal, kill_process};
 use segue::consensus::{Consensus, ProposeError, StateMachine, etcd};
-use segue_lab::{child::wait_for, test_ca::TestCa};
+use segue_lab::{
+    child::{Frozen, wait_for},
+    test_ca::TestCa,
+};
 use serde::{Deserialize, Serialize};
 use tokio::{
     runtime::{Builder, Handle},
@@ -198,8 +200,7 @@ async fn every_proposal_to_a_hanging_etcd_fails_in_time() -> Result<()> {
     options.etcd.propose_timeout = Duration::from_secs(5);
     let one: Joined = etcd::start(options, &Handle::current())?;
     note(&one, "before").await;
-    let pid = i32::try_from(server.pid(0)).ok().and_then(Pid::from_raw).unwrap();
-    kill_process(pid, Signal::STOP)?;
+    let frozen = Frozen::new(server.pid(0))?;
     // This is more than the proposer's queue holds.
     let mut proposals = JoinSet::new();
     for _ in 0..200 {
@@ -215,7 +216,7 @@ async fn every_proposal_to_a_hanging_etcd_fails_in_time() -> Result<()> {
         answers.iter().filter(late).count() >= 199,
         "some proposals neither timed out nor failed for want of a majority: {answers:?}"
     );
-    kill_process(pid, Signal::CONT)?;
+    drop(frozen);
     stands(&one, "it leads again", |standing| standing.leads).await;
     note(&one, "after").await;
     one.stop().await;

@@ -11,7 +11,6 @@ use std::{path::Path, sync::Arc, time::Duration};
 
 use anyhow::{Context, Result, bail, ensure};
 use async_trait::async_trait;
-use rustix::process::{Pid, Signal, kill_process};
 use segue::{
     config::Config,
     stores::{
@@ -23,7 +22,7 @@ use segue::{
 };
 use segue_core::Protocol;
 use segue_lab::{
-    child::wait_for,
+    child::{Frozen, wait_for},
     command, data, port,
     server::{Options, Server},
     sidecar::{self, Sidecar},
@@ -441,14 +440,13 @@ fn a_node_of_a_cluster_is_refused_as_a_store_without_shards() -> Result<()> {
 #[test]
 fn a_failover_to_a_store_that_went_away_is_aborted() -> Result<()> {
     let mut site = Site::start(["redis-8.0.6", "redis-8.0.6"], true)?;
-    let replica = Pid::from_raw(i32::try_from(site.stores[1].pid())?).context("no process")?;
     let mut master = site.stores[0].client()?;
     // The replica reports its link as up before the master has its first acknowledgement, which FAILOVER requires.
     let is_online = |line: &&str| line.contains("state=online");
     let online = || Ok(site.stores[0].info("replication")?.get("slave0").filter(is_online).map(drop));
     wait_for(SYNC_TIME_MAX, online)?.context("the replica is not online")?;
     // With FORCE, a replica that doesn't answer is asked all the same.
-    kill_process(replica, Signal::STOP)?;
+    let _frozen = Frozen::new(site.stores[1].pid())?;
     command!("FAILOVER", "TO", "127.0.0.1", site.dials[1], "FORCE", "TIMEOUT", 1).exec(&mut master)?;
     let is_asked = || {
         let info = site.stores[0].info("replication")?;
