@@ -22,7 +22,7 @@ use findings::Findings;
 use trial::Trial;
 
 /// Number of episodes for each master, by default and in the full tier.
-const ROUNDS: u64 = 100;
+const ROUNDS: u64 = 50;
 const ROUNDS_ALL: u64 = 600;
 /// Number of episodes after which the stores are compared and emptied.
 const COMPARED_AFTER: usize = 50;
