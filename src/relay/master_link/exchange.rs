@@ -201,6 +201,9 @@ impl End {
         bytes: &mut Vec<u8>,
     ) -> io::Result<bool> {
         let is_direct = self.unsent.is_empty();
+        if is_direct && bytes.is_empty() && !write.is_unflushed() {
+            return Ok(false);
+        }
         if !is_direct {
             self.unsent.extend_from_slice(bytes);
         }
