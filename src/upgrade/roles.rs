@@ -242,7 +242,12 @@ fn with_master(view: &View, memory: &Memory, agreed: &PeerName) -> Finding {
     if view.serving().any(|node| node != agreed) {
         // The manager would demote the wrong one.
         return (Situation::TwoMasters, promote(TIMERS.takeover).filter(|_| is_behind && !is_busy));
-    } else if view.is_held(agreed) {
+    }
+    // Other replicas move right after the commit, because the new master may need them to accept writes.
+    let is_left_behind = !view.is_routed
+        && !view.is_held(&view.node)
+        && view.own().is_some_and(|own| !own.is_master && !own.is_parked);
+    if view.is_held(agreed) && !is_left_behind {
         return (Situation::Unfinished, promote(TIMERS.takeover).filter(|_| view.may_promote(agreed)));
     }
     let is_misdirected = match view.is_held(&view.node) {

@@ -134,9 +134,10 @@ fn a_switchover_is_undone_before_its_commit_and_finished_after_it() {
         assert_eq!(begun().outcome(servers), (Abandoned, Some((Promote(n(1)), 2))), "{servers}");
     }
     let committed = || begun().changed(RoleChange::Appoint(n(2)));
-    for servers in ["P M 1", "P 1 1", "- M 1"] {
+    for servers in ["P M 2", "P 1 1", "- M 2"] {
         assert_eq!(committed().outcome(servers), (Unfinished, Some((Promote(n(2)), 2))), "{servers}");
     }
+    assert_eq!(committed().outcome("P M 1"), (Misdirected, Some((Follow(n(2)), 0))));
     assert_eq!(committed().outcome("P - 1"), (MasterSilent, None), "n2 may have accepted writes");
 }
 

@@ -147,7 +147,7 @@ impl Store for RedisDriver {
 
     async fn write_refusal(&self) -> Result<Option<String>, DriverError> {
         let options = self.directory.own_options().await?;
-        write_refusal::reason(&options).await.map_err(not_yet(&options))
+        Ok(write_refusal::reason(&options).await.map_err(not_yet(&options))?.map(|why| why.to_string()))
     }
 
     async fn preflight(&self) -> Result<Vec<String>, StepError> {

@@ -33,11 +33,24 @@ fn of_scripts_in(info: &Info, stops: Option<&str>, save: Option<&str>) -> Option
     fails_to_append(info).then(|| "it can't write its append-only file; free its disk".to_owned())
 }
 
+/// The reason why a master refuses writes.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Refusal {
+    #[error("it can't save its snapshot (MISCONF)")]
+    Snapshot,
+    #[error("it can't write its append-only file (MISCONF)")]
+    AppendOnlyFile,
+    #[error("{good} of its replicas are in time, and min-replicas-to-write is {min} (NOREPLICAS)")]
+    Replicas { good: u64, min: u64 },
+    #[error("it uses {used} bytes, and maxmemory is {max} (OOM)")]
+    Memory { used: u64, max: u64 },
+}
+
 /// Returns why the store refuses writes. Returns `None` for a secondary, and for a reason that the sidecar may not ask for.
 ///
 /// # Errors
 /// The store doesn't answer `INFO`.
-pub async fn reason(options: &ConnectOptions) -> Result<Option<String>, StoreError> {
+pub async fn reason(options: &ConnectOptions) -> Result<Option<Refusal>, StoreError> {
     let info = pool::info(options, "default").await?;
     let mut settings = [None, None, None];
     // The settings matter only in these cases, which are rare.
@@ -60,29 +73,27 @@ fn fails_to_append(info: &Info) -> bool {
     info.is_set("aof_enabled") && info.get("aof_last_write_status") == Some("err")
 }
 
-fn reason_in(info: &Info, [stops, save, replicas_min]: [Option<&str>; 3]) -> Option<String> {
+fn reason_in(info: &Info, [stops, save, replicas_min]: [Option<&str>; 3]) -> Option<Refusal> {
     if !info.is_master() {
         return None;
     }
     if saving_failed(info) && stops == Some("yes") && save.is_some_and(|save| !save.is_empty()) {
-        return Some("it can't save its snapshot (MISCONF)".to_owned());
+        return Some(Refusal::Snapshot);
     }
     if fails_to_append(info) {
-        return Some("it can't write its append-only file (MISCONF)".to_owned());
+        return Some(Refusal::AppendOnlyFile);
     }
     let number = |name| info.get(name)?.parse::<u64>().ok();
     if let (Some(good), Some(min)) =
         (number("min_slaves_good_slaves"), replicas_min.and_then(|min| min.parse::<u64>().ok()))
         && good < min
     {
-        return Some(format!(
-            "{good} of its replicas are in time, and min-replicas-to-write is {min} (NOREPLICAS)"
-        ));
+        return Some(Refusal::Replicas { good, min });
     }
     let used = number("used_memory")?.saturating_sub(number("mem_not_counted_for_evict").unwrap_or_default());
     let max = number("maxmemory").filter(|max| *max > 0)?;
     (used > max && info.get("maxmemory_policy") == Some("noeviction"))
-        .then(|| format!("it uses {used} bytes, and maxmemory is {max} (OOM)"))
+        .then_some(Refusal::Memory { used, max })
 }
 
 #[cfg(test)]
@@ -112,7 +123,7 @@ mod tests {
     fn a_master_refuses_writes_for_one_of_four_reasons() {
         let reason = |fields: &str, settings| {
             let info = format!("role:master\r\n{}\r\n", fields.replace(' ', "\r\n"));
-            reason_in(&info.into(), settings).unwrap_or_default()
+            reason_in(&info.into(), settings).map(|refusal| refusal.to_string()).unwrap_or_default()
         };
         let saves = [Some("yes"), Some("3600 1"), Some("2")];
         let failed = "rdb_last_bgsave_status:err";

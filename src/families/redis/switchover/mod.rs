@@ -14,6 +14,7 @@ mod write_block;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use futures_util::future::OptionFuture;
 use segue_api::code::Code;
 use segue_config::StoreAddress;
 use segue_store::{
@@ -21,13 +22,14 @@ use segue_store::{
     driver::{ConnectOptions, Manager, Moved, Switchover, SwitchoverControl},
     switchover::{self, Pair, Session, Stage, parking_address},
 };
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep_until};
 
 use super::{
     connection::{StoreError, not_yet, same_address},
     driver::RedisDriver,
     info::Info,
-    role_notice, sentinels, served, survey, write_refusal,
+    role_notice, sentinels, served, survey,
+    write_refusal::{self, Refusal},
 };
 pub use pause::PauseBackoff;
 use pause::{ReplicaAddresses, ReplicationPoint, WritePause};
@@ -38,8 +40,11 @@ pub use write_block::Tools;
 
 /// Time between two requests to a server whose state is waited for.
 const POLL_PERIOD: Duration = Duration::from_millis(10);
-/// Time for which clients wait until the new master has the replicas that `min-replicas-to-write` demands.
-const REPLICAS_TIME_MAX: Duration = Duration::from_secs(1);
+/// Time for which clients wait until the new master has the replicas that `min-replicas-to-write` demands. Their sidecars
+/// notice the commit within a second, and take the switchover over after two.
+const REPLICAS_TIME_MAX: Duration = Duration::from_millis(1500);
+/// Time in which links usually finish the commands that are under way.
+const LINKS_LEAD: Duration = Duration::from_millis(40);
 /// Time for which clients wait until every Sentinel knows the new master.
 const ADOPTION_TIME_MAX: Duration = Duration::from_millis(500);
 /// Largest lag of a successor at which the switchover begins. With more, writes would be paused for too long.
@@ -175,11 +180,10 @@ impl Pair for StorePair<'_> {
         self.check_secondary(&own, &secondary)?;
         self.secondary.is_successor = true;
         self.postponement = Postponement::prepare(&mut self.own, &own, self.switchover.pause_time_max).await;
-        if let Some(at) = self.acknowledges_at {
-            tokio::time::sleep_until(at).await;
-        }
+        OptionFuture::from(self.acknowledges_at.map(|at| sleep_until(at - LINKS_LEAD))).await;
         let (run, time_max) = (secondary.get("run_id").unwrap_or_default(), self.switchover.pause_time_max);
         self.are_links_held = links::hold(&mut self.own.connection, run, time_max).await;
+        OptionFuture::from(self.acknowledges_at.map(sleep_until)).await;
         let point = self.pause_writes(&own, &secondary).await?;
         Ok(self.wait_until_synced(&point).await?)
     }
@@ -225,9 +229,7 @@ impl Pair for StorePair<'_> {
 
     async fn move_carried(&mut self) {
         let lacks_replicas = async || {
-            write_refusal::reason(&self.secondary.options)
-                .await
-                .is_ok_and(|why| why.is_some_and(|why| why.ends_with("(NOREPLICAS)")))
+            matches!(write_refusal::reason(&self.secondary.options).await, Ok(Some(Refusal::Replicas { .. })))
         };
         let until = Instant::now()
             + self.pause.as_ref().map_or(Duration::ZERO, WritePause::time_left).min(REPLICAS_TIME_MAX);

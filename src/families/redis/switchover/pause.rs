@@ -25,7 +25,7 @@ use super::{
         info::{Info, ReplicaLine},
         sentinels::is_own_ip,
     },
-    POLL_PERIOD, RedisSession, StorePair, links,
+    POLL_PERIOD, RedisSession, StorePair, clients, links,
     write_block::WriteBlock,
 };
 
@@ -248,8 +248,8 @@ impl StorePair<'_> {
                 FULL_PAUSE_TIME_TO_ACKNOWLEDGE
             });
             pause.atomic().cmd("CLIENT").arg("PAUSE").arg(millis(time)).ignore();
-            for kind in ["normal", "pubsub"] {
-                pause.cmd("CLIENT").arg("KILL").arg("TYPE").arg(kind).arg("SKIPME").arg("yes").ignore();
+            for kill in clients::disconnect_all().cmd_iter() {
+                pause.add_command(kill.clone()).ignore();
             }
         } else if block.is_none() {
             pause.cmd("CLIENT").arg("PAUSE").arg(millis(time)).arg("WRITE").ignore();
