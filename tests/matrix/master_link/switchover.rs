@@ -218,8 +218,14 @@ fn a_value_larger_than_any_buffer_streams_through_and_a_replica_is_translated() 
 }
 
 #[test]
-fn a_hand_over_that_is_killed_leaves_no_writable_or_paused_replica() -> Result<()> {
-    // The new master waits in vain for a second replica, which leaves time to kill the process.
+fn an_interrupted_hand_over_leaves_no_writable_or_paused_replica() -> Result<()> {
+    interrupt_hand_over(|hand_over, _| hand_over.kill().map(drop))?;
+    // This closes the guard's connection too.
+    interrupt_hand_over(|_, old| Raw::connect(old.port())?.ask("CLIENT KILL TYPE normal").map(drop))
+}
+
+fn interrupt_hand_over(interrupt: fn(&mut ChildProcess, &Server) -> Result<()>) -> Result<()> {
+    // The new master waits in vain for a second replica, which leaves time to interrupt.
     let site = Site::start("redis-7.0", &["--min-replicas-to-write", "2"], "")?;
     let [old, new] = &site.servers;
     let mut hand_over = Command::new(env!("CARGO_BIN_EXE_segue"));
@@ -233,7 +239,7 @@ fn a_hand_over_that_is_killed_leaves_no_writable_or_paused_replica() -> Result<(
     let is_read_only =
         |value| Ok((old.info("replication")?.get("slave_read_only") == Some(value)).then_some(()));
     wait_for(SYNC_TIME_MAX, || is_read_only("0"))?.context("writes are never postponed")?;
-    hand_over.kill()?;
+    interrupt(&mut hand_over, old)?;
     ensure!(Raw::connect(old.port())?.ask("SET k 1")?.contains("read only"));
     Ok(())
 }

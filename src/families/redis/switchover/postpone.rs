@@ -9,8 +9,12 @@ use redis::{Cmd, Pipeline};
 use segue_store::switchover::parking_address;
 use tokio::process::Child;
 
-use super::{HOLD_MS, RedisSession, write_block::start_guard};
-use crate::{connection::StoreError, info::Info, settings, survey};
+use super::{HOLD_MS, RedisSession, session, write_block::start_guard};
+use crate::{
+    connection::{Connection, StoreError},
+    info::Info,
+    settings, survey,
+};
 
 const READ_ONLY: &str = "replica-read-only";
 const GUARD_COMMANDS: &str = "CONFIG SET replica-read-only yes\r\nCLIENT UNPAUSE\r\n";
@@ -45,9 +49,14 @@ impl Postponement {
         commands.add_command(read_only()).cmd("CLIENT").arg("UNPAUSE");
     }
 
-    /// Ends it, and dismisses the guard.
+    /// Ends it unless that has happened, and dismisses the guard.
     pub async fn finish(mut self, own: &mut RedisSession<'_>) -> Result<(), StoreError> {
-        own.connection.ask_all::<()>(&ending()).await?;
+        if end_if_writable(&mut own.connection).await.is_err() {
+            // A `CLIENT KILL` may have closed the guard's connection too. With this name, any later session closes the new one.
+            let mut server = Connection::open(&own.options).await?;
+            server.ask::<()>(redis::cmd("CLIENT").arg("SETNAME").arg(session::NAME)).await?;
+            end_if_writable(&mut server).await?;
+        }
         Ok(self.guard.kill().await?)
     }
 }
@@ -62,15 +71,16 @@ pub async fn end_left_over(server: &mut RedisSession<'_>) -> Result<(), StoreErr
     {
         return Ok(());
     }
-    // One at a time, so that the pause stays if the setting is refused.
-    server.connection.ask::<()>(&read_only()).await?;
-    server.connection.ask(redis::cmd("CLIENT").arg("UNPAUSE")).await
+    end_if_writable(&mut server.connection).await
 }
 
-fn ending() -> Pipeline {
-    let mut commands = redis::pipe();
-    Postponement::end(&mut commands);
-    commands
+async fn end_if_writable(server: &mut Connection) -> Result<(), StoreError> {
+    if settings::get(server, READ_ONLY).await? == "yes" {
+        return Ok(());
+    }
+    // One at a time, so that the pause stays if the setting is refused.
+    server.ask::<()>(&read_only()).await?;
+    server.ask(redis::cmd("CLIENT").arg("UNPAUSE")).await
 }
 
 fn read_only() -> Cmd {

@@ -25,7 +25,7 @@ use super::{
 };
 
 /// Client name of these connections. It must not change, because sidecars of other versions look for it as well.
-const NAME: &str = "segue-switch";
+pub(super) const NAME: &str = "segue-switch";
 
 pub struct RedisSession<'a> {
     pub(super) driver: &'a RedisDriver,
