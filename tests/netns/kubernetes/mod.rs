@@ -173,8 +173,8 @@ fn killing_prepare_in_a_conversion_loses_nothing() -> Result<()> {
     const KEYS: u64 = 1_000_000;
     let cluster = cluster()?;
     let mut set = Set::install(&cluster, "killed", Shape::FixedMaster, "redis:8.0", true)?;
-    for first in (0..KEYS).step_by(50_000) {
-        let fill = "for i = ARGV[1], ARGV[1] + 49999 do redis.call('sadd', 'set:' .. i, 'a', 'b') end";
+    for first in (0..KEYS).step_by(2000) {
+        let fill = "for i = ARGV[1], ARGV[1] + 1999 do redis.call('sadd', 'set:' .. i, 'a', 'b') end";
         cluster.enter(|| set.client.query::<()>(&command!("EVAL", fill, 0, first)))?;
     }
     let kill_once =
@@ -228,7 +228,9 @@ fn content_that_the_old_release_lacks_stops_the_rollout_at_the_first_pod() -> Re
         ensure!(ttl.trim().parse::<i64>()? > 0);
         if shape == Shape::Sentinel {
             set.kubectl("annotate pod redis-2 segue/loss=degrade")?;
-            set.await_that("the loss is accepted", |set| Ok(set.count_synced()? == 2))?;
+            let has_moved_on =
+                |set: &Set<'_>| Ok(set.pods()?[1]["spec"]["containers"][0]["image"] == "redis:7.0");
+            set.await_that("the loss is accepted, and the rollout continues", has_moved_on)?;
         }
         Ok(())
     };
