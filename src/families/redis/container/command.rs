@@ -106,7 +106,8 @@ impl ServerCommand {
         let tls_port = port(self.text("tls-port")).or_else(|| {
             let is_enabled =
                 variable("TLS_ENABLED").is_some_and(|value| ["yes", "true", "1"].contains(&&*value));
-            is_enabled.then(|| port(variable("TLS_PORT")).unwrap_or(PORT_DEFAULT))
+            let given = address.as_ref().map(StoreAddress::port).filter(|given| *given != plain_port);
+            is_enabled.then(|| port(variable("TLS_PORT")).or(given).unwrap_or(PORT_DEFAULT))
         });
         let replicates_plainly = self.text("tls-port").is_some()
             && self.text("port").is_none_or(|port| port != "0")
@@ -211,6 +212,9 @@ mod tests {
         tls.push(("VALKEY_TLS_CA_FILE", "a"));
         assert_eq!(access(&[], &tls).unwrap().tls.unwrap().map(|it| it.1), ["c", "k", "a", "yes"]);
         assert_eq!(access(&["--tls-port", "7000"], &tls).unwrap().tls, None, "replicas use the plain port");
+        let variable = |name: &str| tls.iter().find(|it| it.0 == name).map(|it| it.1.to_owned());
+        let given = parse(&[], "/".as_ref()).access("db1:7000".parse().ok(), None, &variable).unwrap();
+        assert!(given.tls.is_some(), "the password would be sent in the clear");
     }
 
     proptest! {
