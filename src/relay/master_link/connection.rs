@@ -6,7 +6,7 @@ use bytes::BytesMut;
 use segue_base::tls::Stream;
 use segue_core::carry::{Carrier, Standing};
 use segue_store::carried::Master;
-use tokio::{io::AsyncWriteExt, sync::watch, time::timeout};
+use tokio::{io::AsyncWriteExt, sync::watch, task::unconstrained, time::timeout};
 use tokio_util::task::{TaskTracker, task_tracker::TaskTrackerToken};
 
 use super::{Order, exchange::Exchange, leads_to};
@@ -132,13 +132,17 @@ impl Connection<'_> {
     async fn next_event(&mut self) -> Event {
         let Self { link, streams, exchange, orders, task, .. } = self;
         let mut halves = streams.each_mut().map(Stream::split);
-        let (mut ordered, mut ended) = (pin!(orders.changed()), pin!(link.end.cancelled()));
+        let mut waking = orders.clone();
+        let (mut ordered, mut ended) = (pin!(unconstrained(waking.changed())), pin!(link.end.cancelled()));
+        // One poll arranges the wake-ups. More would take a lock that all connections share.
+        let _checked_below =
+            poll_fn(|cx| Poll::Ready((ordered.as_mut().poll(cx), ended.as_mut().poll(cx)))).await;
         poll_fn(|cx| {
             // An order comes first, because it decides whether the server's next bytes are expected.
-            if ordered.as_mut().poll(cx).is_ready() {
+            if orders.has_changed().unwrap_or(true) {
                 return Poll::Ready(Event::Ordered);
             }
-            if ended.as_mut().poll(cx).is_ready() {
+            if link.end.is_cancelled() {
                 return Poll::Ready(Event::Outcome(Outcome::Ended(EndReason::Ended)));
             }
             if let Err((side, error)) = exchange.advance(cx, &mut halves, link) {

@@ -57,6 +57,8 @@ struct End {
     unsent: BytesMut,
     has_closed: bool,
     is_shut_down: bool,
+    /// True once a read in this turn has found nothing, and has arranged a wake-up.
+    is_drained: bool,
 }
 
 impl<'a> Exchange<'a> {
@@ -109,12 +111,15 @@ impl<'a> Exchange<'a> {
         halves: &mut Halves<'_>,
         link: &Link,
     ) -> Result<(), CopyError> {
+        self.ends.iter_mut().for_each(|end| end.is_drained = false);
         SHARED.with_borrow_mut(|(buffer, out)| {
             for _ in 0..ROUNDS_MAX {
                 let mut has_moved = false;
                 for index in [CLIENT, SERVER] {
                     has_moved |= self.receive(cx, &mut halves[index].0, index, (buffer, out), link)?;
-                    out.scripts.drain(..).for_each(|script| self.carried.scripts.lock().apply(script));
+                    if !out.scripts.is_empty() {
+                        out.scripts.drain(..).for_each(|script| self.carried.scripts.lock().apply(script));
+                    }
                     // Both results are taken before an error returns, because the next connection gets the same buffers.
                     let to_client = self.ends[CLIENT].send(cx, &mut halves[CLIENT].1, &mut out.to_client);
                     let to_server = self.ends[SERVER].send(cx, &mut halves[SERVER].1, &mut out.to_server);
@@ -158,13 +163,13 @@ impl<'a> Exchange<'a> {
         let end = &mut self.ends[index];
         let mut buffer = ReadBuf::new(buffer);
         let mut has_read = false;
-        if is_room && !end.has_closed && end.unread.len() < READ_BYTES_MAX {
+        if is_room && !end.has_closed && !end.is_drained && end.unread.len() < READ_BYTES_MAX {
             let read = match read {
                 ReadHalf::Plain(read) => poll_read_record(Pin::new(read), cx, &mut buffer),
                 ReadHalf::Tls(read) => poll_read_record(Pin::new(read), cx, &mut buffer),
             };
             has_read = read.map_err(|error| (side, error))?.is_ready();
-            end.has_closed = has_read && buffer.filled().is_empty();
+            (end.has_closed, end.is_drained) = (has_read && buffer.filled().is_empty(), !has_read);
         }
         let bytes = buffer.filled();
         if index == SERVER && has_read && end.has_closed && self.is_held && !end.is_shut_down {

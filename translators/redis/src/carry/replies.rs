@@ -10,7 +10,7 @@ const ERROR_START_BYTES: usize = 20;
 
 impl RedisCarrier {
     pub(super) fn take_replies(&mut self, input: &[u8], out: &mut Output) -> usize {
-        let mut taken = 0;
+        let mut taken = self.pass_plain_replies(input, out);
         while let Some(rest) = input.get(taken..).filter(|rest| !rest.is_empty() && self.end.is_none()) {
             if self.replies.is_idle() && !self.begin_reply(rest, out) {
                 break;
@@ -24,6 +24,26 @@ impl RedisCarrier {
         }
         self.repeat(out);
         taken
+    }
+
+    /// Passes the replies at the front that need no attention, in one step. The last one of a run is left for [`Self::begin_reply`].
+    fn pass_plain_replies(&mut self, input: &[u8], out: &mut Output) -> usize {
+        let Some((Due::Plain(count), _)) =
+            self.due.front().filter(|_| self.end.is_none() && !self.state.is_subscribed())
+        else {
+            return 0;
+        };
+        let mut length = 0;
+        while self.answered + 1 < *count
+            && self.replies.is_idle()
+            && let Some(rest @ [first, ..]) = input.get(length..)
+            && !matches!(first, b'-' | b'!' | b'>')
+        {
+            self.answered += 1;
+            length += self.replies.advance(rest);
+        }
+        out.to_client.extend_from_slice(input.get(..length).unwrap_or_default());
+        length
     }
 
     /// Sends the open transaction or the blocking command again, once the session is restored.

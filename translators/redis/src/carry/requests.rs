@@ -37,7 +37,10 @@ impl RedisCarrier {
             let step = match self.request.take() {
                 Some(request) => self.pass(request, 0, rest, now, out),
                 None if rest.is_empty() || self.must_wait() => 0,
-                None => self.begin(rest, now, out),
+                None => match self.pass_plain(rest, out) {
+                    0 => self.begin(rest, now, out),
+                    length => length,
+                },
             };
             if step == 0 {
                 break;
@@ -57,6 +60,27 @@ impl RedisCarrier {
             } else {
                 waits_for_reply && !self.is_urgent
             }
+    }
+
+    /// Passes the complete commands at the front that leave the session as it is, in one step. Returns their length.
+    fn pass_plain(&mut self, input: &[u8], out: &mut Output) -> usize {
+        let length_of = |rest: &[u8]| {
+            let Ok(Head::Command { argc, name, end }) = resp::head(rest) else { return None };
+            let mut arguments = (kind(name) == Kind::Plain).then(|| Pass::new(argc - 1))?;
+            let length = arguments.advance(rest.get(end..)?).ok()?;
+            arguments.done().then_some(end + length)
+        };
+        let is_usual = self.transaction.is_none() && !self.has_prefix && self.due_bytes <= KEPT_BYTES_MAX;
+        let (mut length, mut count) = (0, 0);
+        while is_usual && let Some(next) = input.get(length..).and_then(length_of) {
+            (length, count) = (length + next, count + 1);
+        }
+        if count > 0 {
+            out.to_server.extend_from_slice(input.get(..length).unwrap_or_default());
+            self.is_application = true;
+            self.expect(Due::Plain(count), 0);
+        }
+        length
     }
 
     /// Begins the command at the front of `input`. Returns the number of bytes that were consumed.
