@@ -6,7 +6,7 @@
 //! | | `GET /v1/status`, `GET /v1/losses`, `GET` and `PUT /v1/translation`, `/livez`, `/readyz` |
 //! | | `GET /v1/tap`, lines of JSON without an end |
 //! | | `PUT /v1/translation/all`, `PUT /v1/config/reload` |
-//! | | `GET /v1/upgrade`, `POST /v1/upgrade/{plan,start,pause,resume,abort,rollback,finalize}` |
+//! | | `GET /v1/upgrade`, `GET /v1/upgrade/report`, `POST /v1/upgrade/{plan,start,pause,resume,abort,rollback,finalize}` |
 //! | metrics | `GET /metrics`, `/livez`, `/readyz` |
 //!
 //! Responses are JSON, and errors are `{"error": "…"}`. Only the files of the page have types of their own, and `/metrics`

@@ -90,6 +90,7 @@ async fn answer(
         (Page::TranslationOfAll, &Method::PUT) => upgrade::change_translation(body, client, sidecar).await,
         (Page::Audit, &Method::GET | &Method::HEAD) => audit::audit(sidecar),
         (Page::Upgrade, &Method::GET | &Method::HEAD) => upgrade::status(sidecar).await,
+        (Page::Report, &Method::GET | &Method::HEAD) => upgrade::report(sidecar).await,
         (Page::UpgradeAction(action), &Method::POST) => {
             upgrade::run_action(action, body, client, sidecar).await
         }
@@ -128,6 +129,7 @@ enum Page {
     TranslationOfAll,
     Audit,
     Upgrade,
+    Report,
     UpgradeAction(UpgradeAction),
     Reload,
     Live,
@@ -147,6 +149,7 @@ impl Page {
             (Routes::Admin, "/v1/translation/all") => Some(Self::TranslationOfAll),
             (Routes::Admin, "/v1/audit") => Some(Self::Audit),
             (Routes::Admin, "/v1/upgrade") => Some(Self::Upgrade),
+            (Routes::Admin, "/v1/upgrade/report") => Some(Self::Report),
             (Routes::Admin, "/v1/config/reload") => Some(Self::Reload),
             (Routes::Metrics, "/metrics") => Some(Self::Metrics),
             (Routes::Admin, path) => match path.strip_prefix("/v1/upgrade/") {
@@ -184,6 +187,7 @@ impl Page {
             | Self::Losses
             | Self::Audit
             | Self::Upgrade
+            | Self::Report
             | Self::Live
             | Self::Ready
             | Self::Metrics => "GET, HEAD",
@@ -196,7 +200,7 @@ impl Routes {
         match self {
             Self::Admin => {
                 "/ (the status page), /v1/status, /v1/losses, /v1/tap, /v1/translation, /v1/translation/all, \
-                 /v1/audit, /v1/upgrade, /v1/upgrade/{plan,start,pause,resume,abort,rollback,finalize}, /v1/config/reload, /livez and \
+                 /v1/audit, /v1/upgrade, /v1/upgrade/{plan,start,pause,resume,abort,rollback,finalize,report}, /v1/config/reload, /livez and \
                  /readyz"
             }
             Self::Metrics => "/metrics, /livez and /readyz",

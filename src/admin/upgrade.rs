@@ -95,6 +95,15 @@ pub(super) async fn status(sidecar: &dyn AdminBackend) -> Result<Answer, ApiErro
     Ok(json(StatusCode::OK, &UpgradeStatus { managers, rehearsal, ..status }))
 }
 
+/// Handles `GET /v1/upgrade/report`.
+pub(super) async fn report(sidecar: &dyn AdminBackend) -> Result<Answer, ApiError> {
+    let control = control(sidecar)?;
+    control.fetch_reports().await;
+    let report = segue_upgrade::report::report(&control.state(), &control.tallies());
+    let missing = || ApiError(StatusCode::NOT_FOUND, "no upgrade has been started yet".to_owned());
+    Ok(json(StatusCode::OK, &report.ok_or_else(missing)?))
+}
+
 /// Handles `POST /v1/upgrade/…`.
 pub(super) async fn run_action(
     action: UpgradeAction,
@@ -219,7 +228,7 @@ fn check_target(request: &UpgradeRequest, protocol: &str) -> Result<(), ApiError
         .filter(|_| !request.force)
         .and_then(|protocol| registry::unknown_release(&*protocol, &to));
     unknown.map_or(Ok(()), |why| {
-        let message = format!("{why}; to upgrade to {to} nevertheless, add --force (\"force\": true)");
+        let message = format!("{why}; to upgrade to {to} nevertheless, add --force");
         Err(ApiError(StatusCode::BAD_REQUEST, message))
     })
 }

@@ -259,7 +259,7 @@ async fn invalid_requests_are_refused_with_a_reason() {
     let (server, control) = start_with_control().await;
     let redis = crate::registry::protocol("redis").unwrap();
     let unknown = crate::registry::unknown_release(&*redis, &"redis-8.99".parse().unwrap()).unwrap();
-    let unknown = format!("{unknown}; to upgrade to redis-8.99 nevertheless, add --force (\"force\": true)");
+    let unknown = format!("{unknown}; to upgrade to redis-8.99 nevertheless, add --force");
     let cases = [
         (
             r#"{"to":"redis8"}"#,

@@ -8,7 +8,7 @@ use std::{
 
 use async_trait::async_trait;
 use futures_util::future::join_all;
-use segue_api::upgrade::UpgradeNode;
+use segue_api::{report::Tally, upgrade::UpgradeNode};
 use segue_consensus::{ConsensusStatus, ProposeError};
 use segue_core::{PeerName, Release};
 use segue_store::driver::{ClusterNode, JOIN_REMEDY};
@@ -24,7 +24,7 @@ use segue_upgrade::{
     topology::{NodeView, Role, Topology},
 };
 
-use super::{Agent, leader, shards};
+use super::{Agent, leader, shards, traffic};
 
 // The simulation runs the leader's rounds without an agent.
 pub use super::{
@@ -70,6 +70,11 @@ pub trait UpgradeControl: Send + Sync + 'static {
 
     /// Adds what the nodes report beside the agreed state, as far as it is known here.
     fn add_reported(&self, _nodes: &mut [UpgradeNode]) {}
+
+    /// Returns what each node has counted in its latest upgrade.
+    fn tallies(&self) -> BTreeMap<PeerName, Tally> {
+        BTreeMap::new()
+    }
 
     /// Returns the peers on whose links content was left out for an older store, as far as the nodes have reported it.
     fn lacking(&self) -> Vec<PeerName> {
@@ -123,7 +128,7 @@ impl UpgradeControl for Agent {
             return Err(format!("this sidecar takes no part in the mesh: {why}"));
         }
         if status.leader.is_none() {
-            return Err("the mesh has no leader: no majority of the sidecars answers".to_owned());
+            return Err("the mesh has no leader: see segue upgrade explain".to_owned());
         }
         let reports = self.idle_reports();
         let mut topology = if status.leads {
@@ -177,6 +182,11 @@ impl UpgradeControl for Agent {
 
     fn add_reported(&self, nodes: &mut [UpgradeNode]) {
         self.add_findings(nodes);
+        traffic::add_replication(nodes, &self.idle_reports());
+    }
+
+    fn tallies(&self) -> BTreeMap<PeerName, Tally> {
+        self.idle_reports().into_iter().filter_map(|it| Some((it.node, it.report.traffic?.tally?))).collect()
     }
 
     fn lacking(&self) -> Vec<PeerName> {

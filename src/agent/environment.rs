@@ -37,6 +37,11 @@ pub trait Environment: Send + Sync {
     async fn ask_own_release(&self);
     async fn try_dial(&self, address: &StoreAddress) -> io::Result<()>;
 
+    /// Returns `None` without a relay.
+    fn carried_and_closed(&self) -> Option<[u64; 2]> {
+        None
+    }
+
     /// Applies the agreed release and translation to the relay for as long as it runs.
     async fn apply_agreed(&self, agent: &Agent);
 
@@ -109,6 +114,10 @@ impl Environment for Sidecar {
 
     async fn try_dial(&self, address: &StoreAddress) -> io::Result<()> {
         self.0.try_dial(address).await
+    }
+
+    fn carried_and_closed(&self) -> Option<[u64; 2]> {
+        Some(self.0.carried_and_closed())
     }
 
     async fn apply_agreed(&self, agent: &Agent) {

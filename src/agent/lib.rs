@@ -17,6 +17,8 @@
 //! | `leader` | turns the reports into a topology and proposes it |
 //! | `roles` | corrects the roles of the servers, as `segue_upgrade::roles` decides |
 //! | `followers` | keeps a server running until the other replicas receive the master's stream |
+//! | `events` | passes the events of an upgrade to the operator's hook |
+//! | `traffic` | reports the links that pass this sidecar, and its share of an upgrade's report |
 //! | `master_moved` | runs the operator's hook when this node's store has become master, and waits for that of another node |
 //! | `apply`, `translation` | apply the agreed release and translation to the relay |
 //! | `shards` | the shards of a cluster, and the steps that are different there |
@@ -34,6 +36,7 @@ mod apply;
 pub mod clock;
 pub mod control;
 pub mod environment;
+mod events;
 mod executor;
 mod finalize;
 mod followers;
@@ -55,6 +58,7 @@ mod start_check;
 mod steps;
 mod switchover;
 mod switchover_record;
+mod traffic;
 mod translation;
 pub mod upkeep;
 
@@ -146,6 +150,7 @@ pub struct Agent {
     recent: RecentChanges,
     upgrade_clock: UpgradeClock,
     new_master: NewMasterRecord,
+    tally: traffic::TallyRecord,
     log_throttle: LogThrottle,
 }
 
@@ -178,6 +183,7 @@ impl Agent {
             recent: RecentChanges::default(),
             upgrade_clock: UpgradeClock::default(),
             new_master: NewMasterRecord::open(&config.state.dir),
+            tally: traffic::TallyRecord::open(&config.state.dir),
             log_throttle: LogThrottle::default(),
         })
     }
@@ -185,6 +191,7 @@ impl Agent {
     /// Runs all tasks until `stop`. A hook that is running then is killed, and the next process runs it again.
     pub async fn run(self: Arc<Self>, stop: CancellationToken) {
         let mut tasks = JoinSet::new();
+        tasks.spawn(stop.clone().run_until_cancelled_owned(events::run(self.clone())));
         for task in self.tasks() {
             tasks.spawn(stop.clone().run_until_cancelled_owned(task));
         }

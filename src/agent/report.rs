@@ -23,7 +23,7 @@ use segue_upgrade::{
 };
 use serde::{Deserialize, Serialize};
 
-use super::{Agent, PERIOD, loss_counter::Count, rehearsal, roles};
+use super::{Agent, PERIOD, loss_counter::Count, rehearsal, roles, traffic::Traffic};
 
 /// Shortest time between two entries that only tell whether the node is in sync, because a node near the limit would
 /// otherwise cause an entry every second.
@@ -152,6 +152,7 @@ impl Agent {
             problems,
             lacking,
             rehearsal,
+            traffic: self.traffic(&state, status.as_ref()),
         }
     }
 
@@ -301,6 +302,8 @@ pub struct NodeReport {
     /// The last rehearsal on this node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rehearsal: Option<RehearsalStatus>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub traffic: Option<Traffic>,
 }
 
 fn is_zero(count: &u64) -> bool {
@@ -364,7 +367,8 @@ impl NodeReport {
                 behind_bytes: None,
                 ..store.clone()
             });
-            Self { store, ..report.clone() }
+            let traffic = report.traffic.clone().map(|traffic| Traffic { at_ms: 0, ..traffic });
+            Self { store, traffic, ..report.clone() }
         };
         is_in_sync(self) != is_in_sync(before) || without_offsets(self) != without_offsets(before)
     }

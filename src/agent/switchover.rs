@@ -61,7 +61,10 @@ impl Agent {
     pub(super) async fn check_dial(&self, peer: &PeerName, dial: &StoreAddress) -> Result<(), Cause> {
         let Err(error) = self.environment.try_dial(dial).await else { return Ok(()) };
         let (node, peer, dial) = (self.node.clone(), peer.clone(), dial.clone());
-        Err(Cause::DialSilent { node, peer, dial, error: error.to_string() })
+        Err(match (segue_base::net::is_blocked(&error), error.to_string()) {
+            (true, error) => Cause::DialBlocked { node, peer, dial, error },
+            (false, error) => Cause::DialSilent { node, peer, dial, error },
+        })
     }
 
     /// Tells all sidecars for how long writes were paused, if that is the longest time and all of them know such an entry.

@@ -12,6 +12,7 @@
 
 pub mod agreement;
 pub mod code;
+pub mod report;
 pub mod strategy;
 pub mod tap;
 pub mod upgrade;

@@ -93,6 +93,34 @@ pub struct UpgradeNode {
     /// The last `segue rehearse` on the node, as it has reported it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rehearsal: Option<RehearsalStatus>,
+    /// The node's latest report on its replication. Absent if its sidecar is silent, or too old for that.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub replication: Option<Replication>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Replication {
+    /// Time of the report, by the node's clock. Outside an upgrade, a node reports every 10 s.
+    pub at_ms: u64,
+    /// Position in the replication stream. A master's grows with its writes.
+    pub offset: u64,
+    pub lag_bytes: Option<u64>,
+    /// The node that it replicates from.
+    pub source: Option<String>,
+    /// State of the link to that node. Absent for a master.
+    pub link: Option<LinkState>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum LinkState {
+    Translated,
+    PassedThrough,
+    /// The link passes no sidecar.
+    Bypassing,
+    Down,
+    #[serde(other)]
+    Unknown,
 }
 
 pub const PROBLEMS_MAX: usize = 8;

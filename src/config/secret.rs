@@ -26,7 +26,7 @@ impl Secret {
         &self.0
     }
 
-    /// Reads a file, without its last line end.
+    /// Reads a file, without a byte order mark and its last line end.
     ///
     /// # Errors
     /// Describes what is wrong with the file, without its content.
@@ -39,7 +39,8 @@ impl Secret {
             return Err(format!("larger than {PASSWORD_BYTES_MAX} bytes"));
         }
         let text = String::from_utf8(bytes).map_err(|_| "not UTF-8 text".to_owned())?;
-        let text = text.strip_suffix('\n').unwrap_or(&text);
+        let text = text.strip_prefix('\u{feff}').unwrap_or(&text);
+        let text = text.strip_suffix('\n').unwrap_or(text);
         let text = text.strip_suffix('\r').unwrap_or(text);
         if text.is_empty() { Err("empty".to_owned()) } else { Ok(Self(text.to_owned())) }
     }
@@ -77,6 +78,7 @@ mod tests {
         assert_eq!(read(b"pass\r\n").unwrap().reveal(), "pass");
         assert_eq!(read(b"pass\n\n").unwrap().reveal(), "pass\n");
         assert_eq!(read(b"pass").unwrap().reveal(), "pass");
+        assert_eq!(read(b"\xef\xbb\xbfpass\r\n").unwrap().reveal(), "pass");
     }
 
     #[test]

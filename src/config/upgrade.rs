@@ -81,6 +81,8 @@ pub struct Hooks {
     pub save_snapshot: Option<Hook>,
     /// Leads clients to a new master. Runs on that master's node.
     pub master_moved: Option<Hook>,
+    /// Receives each event of an upgrade as JSON in an additional last argument. Runs on one node.
+    pub event: Option<Hook>,
     /// Time limit of each hook.
     pub time_max: Duration,
 }
@@ -98,6 +100,7 @@ impl Hooks {
             (CHECK_START, &self.check_start),
             (SAVE_SNAPSHOT, &self.save_snapshot),
             (MASTER_MOVED, &self.master_moved),
+            (EVENT, &self.event),
         ];
         let optional = optional.into_iter().filter_map(|(key, hook)| Some((key, hook.as_ref()?)));
         required.into_iter().chain(optional).filter(|(_, hook)| !hook.is_built_in())
@@ -242,6 +245,7 @@ const fn built_in_hooks() -> Hooks {
         check_start: Some(Hook::built_in()),
         save_snapshot: Some(Hook::built_in()),
         master_moved: None,
+        event: None,
         time_max: HOOK_TIME_MAX_DEFAULT,
     }
 }
@@ -255,10 +259,10 @@ fn read_hooks(
     const EXPECTED: &str = "a program and its arguments, such as [\"systemctl\", \"stop\", \"UNIT\"]";
     let line = section.line();
     let mut hook = |key| {
-        if !section.has(key) && has_host && key != MASTER_MOVED {
+        if !section.has(key) && has_host && ![MASTER_MOVED, EVENT].contains(&key) {
             return Some(Hook::built_in());
         }
-        if !section.has(key) && ![CHECK_START, SAVE_SNAPSHOT, MASTER_MOVED].contains(&key) {
+        if !section.has(key) && ![CHECK_START, SAVE_SNAPSHOT, MASTER_MOVED, EVENT].contains(&key) {
             problems.add(
                 line,
                 "[upgrade.hooks]",
@@ -269,11 +273,13 @@ fn read_hooks(
         let unknown = arguments
             .iter()
             .flat_map(HookArg::placeholders)
-            .find(|used| used.is_of_move() != (key == MASTER_MOVED) && !is_general(*used));
+            .find(|used| (key == EVENT || used.is_of_move() != (key == MASTER_MOVED)) && !is_general(*used));
         if let Some(unknown) = unknown {
             let name = unknown.name();
             let message = if unknown.is_of_move() {
                 format!("{{{name}}} is known to {MASTER_MOVED} alone")
+            } else if key == EVENT {
+                format!("{{{name}}} is not known here; the event's JSON is appended as the last argument")
             } else {
                 format!(
                     "{{{name}}} is not known here; use {{new_master}}, {{old_master}}, {{node}} or {{store}}"
@@ -299,7 +305,7 @@ fn read_hooks(
     };
     let (stop, install, start, set_aside) = (hook("stop"), hook("install"), hook("start"), hook("set_aside"));
     let (check_start, save_snapshot) = (hook(CHECK_START), hook(SAVE_SNAPSHOT));
-    let master_moved = hook(MASTER_MOVED);
+    let (master_moved, event) = (hook(MASTER_MOVED), hook(EVENT));
     let time_max = section.text("time_max", TIME_EXPECTED, time::time, problems);
     section.finish(problems);
     let names_master = |start: &Hook| {
@@ -322,6 +328,7 @@ fn read_hooks(
         check_start,
         save_snapshot,
         master_moved,
+        event,
         time_max,
     })
 }
@@ -334,6 +341,9 @@ const SAVE_SNAPSHOT: &str = "save_snapshot";
 
 /// Key of the hook that runs whenever the master's role has moved, also without an upgrade.
 const MASTER_MOVED: &str = "master_moved";
+
+/// Key of the hook that receives the events of an upgrade.
+const EVENT: &str = "event";
 
 /// Returns whether every hook knows the value.
 const fn is_general(placeholder: Placeholder) -> bool {

@@ -235,6 +235,12 @@ impl RelayContext {
         status::replication_status(self)
     }
 
+    /// Returns how many connections were carried across a switchover since the start, and how many were closed instead.
+    pub fn carried_and_closed(&self) -> [u64; 2] {
+        ["carried", "closed"]
+            .map(|outcome| self.metrics.master_link_moves.with_label_values(&[outcome]).get())
+    }
+
     /// Lets new links leave content out, while a rollback runs whose losses the operator has accepted.
     pub fn accept_losses(&self, accepts_losses: bool) {
         self.sessions.translation.accept_losses(accepts_losses);

@@ -47,6 +47,13 @@ pub enum Cause {
         dial: StoreAddress,
         error: String,
     },
+    /// Like `DialSilent`, but not even a refusal has arrived.
+    DialBlocked {
+        node: PeerName,
+        peer: PeerName,
+        dial: StoreAddress,
+        error: String,
+    },
     DiskFull {
         directory: String,
         free: u64,
@@ -126,7 +133,7 @@ impl Cause {
             Self::FixedRelease(_) => Code::FixedRelease,
             Self::MissingPeer { .. } => Code::MissingPeer,
             Self::MissingUpgrade(_) => Code::MissingUpgrade,
-            Self::DialSilent { .. } => Code::DialSilent,
+            Self::DialSilent { .. } | Self::DialBlocked { .. } => Code::DialSilent,
             Self::DiskFull { .. } => Code::DiskFull,
             Self::NotOldRelease { .. } | Self::NotInstalledRelease { .. } => Code::WrongRelease,
             Self::RoleChanged { .. } => Code::WrongRole,
@@ -172,7 +179,7 @@ impl Cause {
             }
             Self::MissingPeer { node, peer } => format!("the config of {node} names no [[peer]] {peer}"),
             Self::MissingUpgrade(node) => format!("the config of {node} has no [upgrade]"),
-            Self::DialSilent { node, peer, dial, error } => {
+            Self::DialSilent { node, peer, dial, error } | Self::DialBlocked { node, peer, dial, error } => {
                 format!("the store of {node} could not follow {peer} at {dial} ({error})")
             }
             Self::DiskFull { directory, free, min } => {
@@ -255,9 +262,12 @@ impl Cause {
             }
             Self::FixedRelease(_) => "set it to \"auto\", and reload the config",
             Self::MissingUpgrade(_) => "add it, and reload the config",
-            Self::DialSilent { node, peer, .. } => {
-                &format!("start the sidecar of {peer}, or correct dial in [[peer]] {peer} on {node}")
-            }
+            Self::DialSilent { node, peer, .. } => &format!(
+                "start the server and the sidecar of {peer}, or correct the address in [[peer]] {peer} on {node}"
+            ),
+            Self::DialBlocked { node, peer, dial, .. } => &format!(
+                "allow connections from {node} to {dial} in the firewall, and check that the host of {peer} is up"
+            ),
             Self::DiskFull { .. } => "make room",
             Self::SettingsLost(_) => {
                 "correct the config file and restart the server, or accept the change with ignore_settings in [upgrade]"

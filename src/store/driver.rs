@@ -7,6 +7,7 @@ use bytes::Bytes;
 use segue_base::tls::Keys;
 use segue_config::{Credentials, StoreAddress};
 use segue_core::{Capabilities, Content, Held, PeerName, StreamPosition};
+use serde::{Deserialize, Serialize};
 
 pub use crate::cause::DriverError;
 use crate::{carried::CarriedClients, cause::StepError, directory::NodeDirectory, switchover::Agreement};
@@ -30,7 +31,7 @@ pub struct ConnectOptions {
 }
 
 /// A store's program and its version.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ServerVersion {
     /// The product's name, as in its release names.
     pub store: String,
@@ -96,9 +97,14 @@ pub trait Probe: Send + Sync + 'static {
     /// Asks a store about itself and the cluster that it belongs to.
     ///
     /// # Errors
-    /// The store can't be reached, or belongs to a family that can't describe itself.
+    /// The store can't be reached. [`DriverError::Failed`] means that it rejects the login, or that its family can't do this.
     async fn describe(&self, options: &ConnectOptions) -> Result<StoreDescription, DriverError> {
         Err(DriverError::Failed(format!("{} can't be asked for its cluster", options.address)))
+    }
+
+    /// Returns the masters that a manager at this address monitors. A store monitors none.
+    async fn monitored(&self, _options: &ConnectOptions) -> Vec<StoreAddress> {
+        Vec::new()
     }
 
     /// Asks a store whether it is a master.
@@ -147,7 +153,7 @@ pub trait Probe: Send + Sync + 'static {
 }
 
 /// A store, the cluster that it belongs to, and how it was started, as it tells all of it.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StoreDescription {
     pub version: ServerVersion,
     /// Identifies this run of the store, whatever address leads to it.

@@ -44,6 +44,7 @@ pub mod options;
 pub mod order;
 pub mod outage;
 pub mod plan;
+pub mod report;
 pub mod request;
 pub mod roles;
 mod rollback;

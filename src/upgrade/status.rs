@@ -182,6 +182,7 @@ fn node_status(record: &NodeRecord, state: &State, cluster: &Cluster<'_>) -> Upg
         follows: None,
         problems: Vec::new(),
         rehearsal: None,
+        replication: None,
     }
 }
 
@@ -205,7 +206,11 @@ fn node_progress(node: &NodeState, is_pending: bool) -> NodeProgressStatus {
     }
 }
 
-fn transaction_status(transaction: &Transaction, state: &State, now: Timestamp) -> TransactionStatus {
+pub(super) fn transaction_status(
+    transaction: &Transaction,
+    state: &State,
+    now: Timestamp,
+) -> TransactionStatus {
     let durations = StepDurations::new(state);
     // Until a node has restarted, its estimated absence stands for all of its steps.
     let estimate = |action: &Action| {
@@ -302,7 +307,7 @@ fn past_transaction(past: &PastTransaction) -> PastTransactionStatus {
     }
 }
 
-fn journal_line(entry: &JournalEntry) -> JournalLine {
+pub(super) fn journal_line(entry: &JournalEntry) -> JournalLine {
     JournalLine {
         at_ms: entry.at.0,
         transaction: entry.transaction,

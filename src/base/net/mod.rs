@@ -63,6 +63,13 @@ pub async fn dial(address: &str, limit: Duration) -> io::Result<TcpStream> {
     Ok(stream)
 }
 
+/// Returns whether a failed connection points to a firewall or a host that is down, rather than to a closed port.
+#[must_use]
+pub fn is_blocked(error: &io::Error) -> bool {
+    use io::ErrorKind::{HostUnreachable, NetworkUnreachable, PermissionDenied, TimedOut};
+    matches!(error.kind(), TimedOut | HostUnreachable | NetworkUnreachable | PermissionDenied)
+}
+
 /// Sets the options of a connection that this process has made.
 fn prepare_dialed(stream: &TcpStream, is_loopback: bool) -> io::Result<()> {
     // A peer on loopback can't vanish unnoticed, and keepalive costs four system calls.

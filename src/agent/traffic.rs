@@ -1,0 +1,153 @@
+//! The part of a node's report that describes what passes its sidecar. The status and the upgrade's report combine those of all nodes.
+
+use std::{
+    collections::BTreeMap,
+    path::{Path, PathBuf},
+};
+
+use parking_lot::Mutex;
+use segue_api::{
+    report::Tally,
+    upgrade::{LinkState, Replication, UpgradeNode},
+};
+use segue_base::atomic_file;
+use segue_core::Verdict;
+use segue_store::driver::StoreStatus;
+use segue_upgrade::state::State;
+use serde::{Deserialize, Serialize};
+
+use super::{Agent, report::ReceivedReport};
+
+const FILE: &str = "tally.json";
+/// Key of the replicas that the sidecar can't identify.
+const UNNAMED: &str = "";
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Traffic {
+    pub at_ms: u64,
+    /// The replicas whose links pass this sidecar, each with `true` if it translates.
+    pub replicas: BTreeMap<String, bool>,
+    pub tally: Option<Tally>,
+}
+
+/// The tally of the latest upgrade, which outlives a restart.
+pub struct TallyRecord {
+    dir: PathBuf,
+    /// The tally, and the relay's totals when it was last updated.
+    latest: Mutex<(Option<Tally>, [u64; 2])>,
+}
+
+impl TallyRecord {
+    pub fn open(dir: &Path) -> Self {
+        let tally = atomic_file::read_json_or_log(
+            &dir.join(FILE),
+            "the upgrade's report will lack this node's connections",
+        );
+        Self { dir: dir.to_owned(), latest: Mutex::new((tally, [0; 2])) }
+    }
+
+    /// `running` has the ID of the upgrade and the server's version, if it answers.
+    fn update(&self, running: Option<(u64, Option<String>)>, totals: [u64; 2]) -> Option<Tally> {
+        let (tally, counted) = &mut *self.latest.lock();
+        let [carried, closed] = std::mem::replace(counted, totals);
+        if let Some((transaction, version)) = running {
+            let new = Tally { transaction, ..Tally::default() };
+            let mut next = tally.clone().filter(|tally| tally.transaction == transaction).unwrap_or(new);
+            next.version_before = next.version_before.or(version.clone());
+            next.version_after = version.or(next.version_after);
+            next.carried += totals[0] - carried;
+            next.closed += totals[1] - closed;
+            if tally.replace(next.clone()).as_ref() != Some(&next) {
+                let _kept_in_memory =
+                    atomic_file::write_json_unsynced(&self.dir, &self.dir.join(FILE), &next);
+            }
+        }
+        tally.clone()
+    }
+}
+
+impl Agent {
+    pub(super) fn traffic(&self, state: &State, own: Option<&StoreStatus>) -> Option<Traffic> {
+        let totals = self.environment.carried_and_closed()?;
+        let mut replicas = BTreeMap::new();
+        for link in self.environment.replication_status().links {
+            *replicas.entry(link.replica.as_deref().unwrap_or(UNNAMED).to_owned()).or_default() |=
+                link.verdict == Verdict::Rewrite;
+        }
+        let version = own.map(|own| format!("{}-{}", own.store, own.version));
+        let running = state.running().filter(|_| self.is_current()).map(|running| (running.id, version));
+        Some(Traffic {
+            at_ms: self.clock.time_of_day().0,
+            replicas,
+            tally: self.tally.update(running, totals),
+        })
+    }
+}
+
+pub fn add_replication(nodes: &mut [UpgradeNode], reports: &[ReceivedReport]) {
+    let reports: BTreeMap<_, _> =
+        reports.iter().filter(|it| it.is_fresh).map(|it| (&*it.node, &it.report)).collect();
+    let replication = |id: &str| {
+        let report = reports.get(id)?;
+        let (store, traffic) =
+            (report.store.as_ref().filter(|store| store.error.is_none())?, report.traffic.as_ref()?);
+        let of_source = report.follows.as_deref().and_then(|source| reports.get(source)?.traffic.as_ref());
+        let link = if store.link_up { link_state(id, traffic, of_source) } else { LinkState::Down };
+        Some(Replication {
+            at_ms: traffic.at_ms,
+            offset: store.offset,
+            lag_bytes: store.behind_bytes.filter(|_| store.link_up),
+            source: report.follows.as_deref().map(str::to_owned),
+            link: (!store.is_master).then_some(link),
+        })
+    };
+    nodes.iter_mut().for_each(|node| node.replication = replication(&node.id));
+}
+
+/// Either sidecar may carry a link, and either may translate it.
+fn link_state(replica: &str, own: &Traffic, of_source: Option<&Traffic>) -> LinkState {
+    let translates =
+        [Some(own), of_source].into_iter().flatten().filter_map(|it| it.replicas.get(replica)).max();
+    match (translates, of_source) {
+        (Some(true), _) => LinkState::Translated,
+        (Some(false), Some(_)) => LinkState::PassedThrough,
+        (None, Some(source)) if !source.replicas.contains_key(UNNAMED) => LinkState::Bypassing,
+        _ => LinkState::Unknown,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_link_bypasses_segue_only_if_both_sidecars_deny_it() {
+        let traffic = |replicas: &[(&str, bool)]| Traffic {
+            replicas: replicas.iter().map(|(name, translates)| ((*name).to_owned(), *translates)).collect(),
+            ..Traffic::default()
+        };
+        let state = |own, source: Option<_>| link_state("n2", &traffic(own), source.map(traffic).as_ref());
+        assert_eq!(state(&[("n2", false)], Some(&[("n2", true)])), LinkState::Translated);
+        assert_eq!(state(&[], Some(&[("n2", false), ("n3", true)])), LinkState::PassedThrough);
+        assert_eq!(state(&[], Some(&[("n3", true)])), LinkState::Bypassing);
+        assert_eq!(
+            [state(&[], Some(&[(UNNAMED, false)])), state(&[("n2", false)], None)],
+            [LinkState::Unknown; 2]
+        );
+    }
+
+    #[test]
+    fn a_tally_covers_one_upgrade_across_restarts() {
+        let dir = tempfile::tempdir().unwrap();
+        let running = |id, release: &str| Some((id, Some(release.to_owned())));
+        let first = TallyRecord::open(dir.path());
+        first.update(None, [5, 5]);
+        first.update(running(1, "redis-7.0.15"), [7, 5]);
+        let tally = TallyRecord::open(dir.path()).update(running(1, "redis-8.0.2"), [1, 1]).unwrap();
+        assert_eq!(
+            (tally.version_before.as_deref(), tally.carried, tally.closed),
+            (Some("redis-7.0.15"), 3, 1)
+        );
+        assert_eq!(first.update(running(2, "redis-8.0.2"), [7, 5]).unwrap().carried, 0);
+    }
+}

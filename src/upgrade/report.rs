@@ -1,0 +1,134 @@
+//! The record of an upgrade, and its events.
+
+use std::collections::BTreeMap;
+
+use segue_api::report::{Event, EventKind, NodeRecord, OperatorCommand, Report, StepRecord, Tally};
+use segue_core::PeerName;
+
+use super::{
+    format,
+    state::State,
+    status::{journal_line, transaction_status},
+    steps::Timestamp,
+    transaction::{Phase, Transaction},
+};
+
+/// Returns the record of the latest upgrade, if there is one.
+#[must_use]
+pub fn report(state: &State, tallies: &BTreeMap<PeerName, Tally>) -> Option<Report> {
+    let transaction = state.transaction.as_ref()?;
+    let (id, status) = (transaction.id, transaction_status(transaction, state, transaction.started_at));
+    let journal = || state.journal.iter().filter(|line| line.transaction == id);
+    let commands = journal().filter_map(|line| {
+        let (who, command) = line.command()?;
+        Some(OperatorCommand { at_ms: line.at.0, who: who.to_owned(), command: command.to_owned() })
+    });
+    let mut steps: BTreeMap<_, Vec<_>> = BTreeMap::new();
+    for step in state.steps.iter().filter(|step| step.transaction == id) {
+        steps
+            .entry(&step.node)
+            .or_default()
+            .push(StepRecord { step: step.label.clone(), took_ms: step.took_ms });
+    }
+    let nodes = state.nodes.values().filter(|node| transaction.nodes.contains_key(&node.node)).map(|node| {
+        NodeRecord {
+            id: node.node.to_string(),
+            store: node.store.clone(),
+            release: node.release.clone(),
+            sidecar: format::split_version(&node.sidecar).0.to_owned(),
+            steps: steps.remove(&node.node).unwrap_or_default(),
+            tally: tallies.get(&node.node).filter(|tally| tally.transaction == id).cloned(),
+        }
+    });
+    let end =
+        journal().rfind(|line| status.over && line.node.is_none() && line.text.ends_with(&status.phase));
+    Some(Report {
+        id,
+        ended_at_ms: end.map(|line| line.at.0),
+        commands: commands.collect(),
+        nodes: nodes.collect(),
+        journal: journal().map(journal_line).collect(),
+        from: status.from,
+        to: status.to,
+        phase: status.phase,
+        reason: status.reason,
+        started_at_ms: status.started_at_ms,
+        longest_pause_ms: status.longest_pause_ms,
+        losses: status.losses,
+        rollback_only: status.rollback_only,
+        snapshots: status.snapshots,
+    })
+}
+
+/// Returns what has happened between two observations of the latest upgrade.
+#[must_use]
+pub fn events(before: Option<&Transaction>, now: &Transaction, at: Timestamp) -> Vec<Event> {
+    let before = before.filter(|before| before.id == now.id);
+    let is_upgraded =
+        |it: &Transaction| matches!(it.phase, Phase::Upgraded { .. } | Phase::Finalizing | Phase::Done);
+    let pause = now
+        .paused
+        .as_ref()
+        .filter(|_| !now.phase.is_over() && before.is_none_or(|it| it.paused != now.paused));
+    let end = match now.phase {
+        _ if before.is_some_and(|it| it.phase.is_over()) => None,
+        Phase::Done => Some((EventKind::Done, "is finalized")),
+        Phase::Failed { .. } => Some((EventKind::Failed, "has failed")),
+        Phase::RolledBack { .. } => Some((EventKind::RolledBack, "was rolled back")),
+        _ => None,
+    };
+    let happened = [
+        before.is_none().then_some((EventKind::Started, "has started")),
+        (is_upgraded(now) && !before.is_some_and(is_upgraded))
+            .then_some((EventKind::Upgraded, "has reached all nodes")),
+        pause.map(|_| (EventKind::Paused, "is paused")),
+        end,
+    ];
+    let event = |(event, words)| {
+        let pause = pause.filter(|_| event == EventKind::Paused);
+        let reason =
+            pause.map(|pause| &*pause.why).or(now.phase.reason().filter(|_| event != EventKind::Started));
+        let (id, from, to) = (now.id, now.from.to_string(), now.to.to_string());
+        let text = format!(
+            "Upgrade {id} from {from} to {to} {words}{}",
+            reason.map(|it| format!(": {it}")).unwrap_or_default()
+        );
+        let node = pause.and_then(|pause| pause.node.as_ref()).map(ToString::to_string);
+        Event { event, at_ms: at.0, id, from, to, node, reason: reason.map(str::to_owned), text }
+    };
+    happened.into_iter().flatten().map(event).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{
+        super::{plan::Command, strategy::UpgradeStrategy, topology::Topology},
+        EventKind::*,
+        *,
+    };
+
+    #[test]
+    fn each_event_occurs_once_even_if_states_were_skipped() {
+        let releases = ("redis-7.0".parse().unwrap(), "redis-8.0".parse().unwrap());
+        let begun =
+            Transaction::begin(1, releases, UpgradeStrategy::default(), Topology::of_nodes(3), Timestamp(0))
+                .unwrap()
+                .0;
+        let at = |phase| Transaction { phase, ..begun.clone() };
+        let kinds = |before, now: &_| {
+            events(before, now, Timestamp(1)).into_iter().map(|it| it.event).collect::<Vec<_>>()
+        };
+        let (mut paused, done, failed) =
+            (begun.clone(), at(Phase::Done), at(Phase::Failed { reason: "no room".to_owned() }));
+        paused.command(Command::Pause, Timestamp(0)).unwrap();
+        assert_eq!(kinds(None, &begun), [Started]);
+        assert_eq!(kinds(Some(&begun), &paused), [Paused]);
+        assert_eq!(kinds(Some(&paused), &done), [Upgraded, Done]);
+        assert_eq!(kinds(Some(&done), &Transaction { id: 2, ..failed.clone() }), [Started, Failed]);
+        assert!([&begun, &paused, &done, &failed].iter().all(|same| kinds(Some(same), same).is_empty()));
+        assert_eq!(
+            events(Some(&begun), &failed, Timestamp(1))[0].text,
+            "Upgrade 1 from redis-7.0 to redis-8.0 has failed: no room"
+        );
+    }
+}
