@@ -11,10 +11,13 @@ use std::{
     },
 };
 
-use clap::Parser;
+use clap::{ArgMatches, FromArgMatches};
 use listenfd::ListenFd;
 use segue::{
-    cli::{self, Cli, Command, Exit, Failure, RunArgs, Terminal, VerdictsArgs},
+    cli::{
+        self, Cli, Command, Exit, Failure, RunArgs, Terminal, VerdictsArgs,
+        laptop::{self, Operator},
+    },
     config::{Config, KnownProtocol, Log, LogFormat},
     consensus::raft::LibraryLog,
     net::inherit,
@@ -32,9 +35,41 @@ use tracing_subscriber::{
 };
 
 fn main() -> ExitCode {
-    match dispatch(Cli::parse().command) {
+    match route(&laptop::command().get_matches()) {
         Ok(()) => ExitCode::SUCCESS,
         Err(failure) => failure.report(),
+    }
+}
+
+/// Runs a command against a deployed cluster, or else on this host.
+fn route(given: &ArgMatches) -> Result<(), Failure> {
+    if let Some(target) = laptop::Target::of(given, &operator())? {
+        return wait(target.run(given, &operator()));
+    }
+    let completed = match given.subcommand() {
+        Some(("rehearse", rehearse)) => {
+            let protocols = registry::protocols();
+            let known: Vec<KnownProtocol<'_>> =
+                protocols.iter().map(|protocol| (&**protocol).into()).collect();
+            let defaults = wait(cli::rehearse::defaults(rehearse, &known))?;
+            &laptop::command().get_matches_from(env::args_os().chain(defaults.into_iter().map(Into::into)))
+        }
+        _ => given,
+    };
+    dispatch(Cli::from_arg_matches(completed).unwrap_or_else(|error| error.exit()).command)
+}
+
+fn operator() -> Operator {
+    let home = env::home_dir();
+    let state =
+        variable("XDG_STATE_HOME").map(PathBuf::from).or_else(|| Some(home.as_ref()?.join(".local/state")));
+    Operator {
+        user: env::var("USER").ok(),
+        clusters: state.unwrap_or_default().join("segue"),
+        home,
+        asks: io::stdin().is_terminal() && io::stderr().is_terminal(),
+        has_display: variable("DISPLAY").or_else(|| variable("WAYLAND_DISPLAY")).is_some(),
+        terminal: terminal(),
     }
 }
 
@@ -48,10 +83,11 @@ fn dispatch(command: Command) -> Result<(), Failure> {
     let protocols = registry::protocols();
     let known: Vec<KnownProtocol<'_>> = protocols.iter().map(|protocol| (&**protocol).into()).collect();
     match command {
-        Command::Init(args) => {
-            let asks = io::stdin().is_terminal() && io::stderr().is_terminal();
-            wait(cli::init::run(&args, &known, asks))
-        }
+        Command::Deploy(args) => wait(cli::deploy::run(args, operator(), own_program()?)),
+        Command::Remove(args) => wait(cli::deploy::remove(args, operator())),
+        Command::Ui(args) => wait(cli::deploy::ui(&args, &operator())),
+        Command::Remote => wait(cli::deploy::answer()),
+        Command::Init(args) => wait(cli::init::run(&args, &known, operator().asks)),
         Command::Run(args) => run(args, &known),
         Command::Check(args) if args.live => {
             let search_path = env::var_os("PATH");
@@ -149,7 +185,7 @@ fn own_program() -> Result<PathBuf, Failure> {
 }
 
 /// Runs a subcommand that needs no worker threads.
-fn wait(command: impl Future<Output = Result<(), Failure>>) -> Result<(), Failure> {
+fn wait<T>(command: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     runtime
         .map_err(|error| Failure::failed(format_args!("cannot start the runtime: {error}")))?

@@ -2,9 +2,9 @@
 
 use std::{fs, io, path::PathBuf};
 
-use clap::{Args, CommandFactory};
+use clap::Args;
 
-use super::{Cli, Failure, print};
+use super::{Failure, laptop::command, print};
 
 #[derive(Clone, Debug, Args)]
 #[command(after_help = "\
@@ -30,7 +30,7 @@ pub struct ManArgs {
 /// Standard output is closed.
 pub fn complete(args: &CompletionsArgs) -> Result<(), Failure> {
     let mut script = Vec::new();
-    clap_complete::generate(args.shell, &mut Cli::command(), "segue", &mut script);
+    clap_complete::generate(args.shell, &mut command(), "segue", &mut script);
     print(&String::from_utf8_lossy(&script))
 }
 
@@ -39,8 +39,8 @@ pub fn complete(args: &CompletionsArgs) -> Result<(), Failure> {
 /// # Errors
 /// The folder can't be written.
 pub fn write(args: &ManArgs) -> Result<(), Failure> {
-    let written: io::Result<()> = fs::create_dir_all(&args.folder)
-        .and_then(|()| clap_mangen::generate_to(Cli::command(), &args.folder));
+    let written: io::Result<()> =
+        fs::create_dir_all(&args.folder).and_then(|()| clap_mangen::generate_to(command(), &args.folder));
     written.map_err(|error| {
         Failure::failed(format_args!("cannot write man pages to {}: {error}", args.folder.display()))
     })
@@ -59,7 +59,7 @@ mod tests {
         write(&args).unwrap();
         let page = fs::read_to_string(args.folder.join("segue-upgrade-start.1")).unwrap();
         assert!(page.contains("finalize") && page.starts_with(".ie"), "{page}");
-        for command in Cli::command().get_subcommands().filter(|command| !command.is_hide_set()) {
+        for command in super::command().get_subcommands().filter(|command| !command.is_hide_set()) {
             let name = format!("segue-{}.1", command.get_name());
             assert!(args.folder.join(&name).exists(), "{name}");
         }
@@ -69,7 +69,7 @@ mod tests {
     fn every_shell_completes_the_commands() {
         for shell in clap_complete::Shell::value_variants() {
             let mut script = Vec::new();
-            clap_complete::generate(*shell, &mut Cli::command(), "segue", &mut script);
+            clap_complete::generate(*shell, &mut command(), "segue", &mut script);
             let script = String::from_utf8(script).unwrap();
             assert!(script.contains("rollback"), "{shell}");
         }

@@ -3,6 +3,8 @@
 //! | module | holds |
 //! |---|---|
 //! | this file | [`Cli`], [`Command`] and their arguments |
+//! | [`deploy`] | `segue deploy`, `remove` and `ui`: a cluster's hosts, over SSH |
+//! | [`laptop`] | leads the other commands to a deployed cluster |
 //! | [`init`] | `segue init`: writes the files for a running cluster |
 //! | [`host`] | `segue host` and `segue hook`: the steps on a host, for the sidecar and for the sample hooks |
 //! | [`sample`] | `segue sample`: the example files |
@@ -18,6 +20,7 @@
 //! | [`protocol`] | `segue protocol`: descriptions of protocols |
 //! | [`manual`] | `segue completions` and `segue man` |
 //! | [`verdicts`] | `segue verdicts`: the differences between releases |
+//! | `overview` | the cluster at a glance, for `segue status` |
 //! | `progress` | the progress of an engine |
 //! | `render` | status and losses as text for an operator |
 //! | `table` | aligned columns |
@@ -31,6 +34,7 @@
 //! No module here reads the environment: `main.rs` does, and passes the values on.
 
 mod brief;
+mod overview;
 mod progress;
 mod render;
 mod store_access;
@@ -41,9 +45,11 @@ pub mod audit;
 pub mod check;
 pub mod container;
 pub mod convert;
+pub mod deploy;
 pub mod host;
 pub mod init;
 pub mod intercept;
+pub mod laptop;
 pub mod leave;
 pub mod live_check;
 pub mod losses;
@@ -94,14 +100,15 @@ const TERM_MIN: Duration = Duration::from_secs(1);
 
 const EXAMPLES: &str = "\
 Examples:
-  segue init --store 10.0.0.1:6379               write the files for a running cluster
+  segue deploy --store db1 --ssh admin           set up a running cluster from this machine
+  segue init --store 10.0.0.1:6379               or write the files for configuration management
   segue check --config /etc/segue/segue.toml     check the config file
-  segue check --live --config FILE               try all that an upgrade needs, and change nothing
+  segue check --live --to redis-8.0              try all that an upgrade needs, and change nothing
   segue run --config /etc/segue/segue.toml       run the sidecar
   segue run --takeover --config FILE             replace the running sidecar, to update Segue
-  segue status --watch                           watch links, limits and refusals
+  segue status --watch                           watch the nodes and their links
   segue translate redis-6.0 --reason 'rollback'  send nothing newer than redis-6.0
-  segue rehearse --to redis-6.0 --scratch …      show what redis-6.0 would hold of this node's data
+  segue rehearse                                 show what a rollback would keep of the data
   segue upgrade start --to redis-8.0 --watch     upgrade the whole cluster, node by node
   segue convert --to redis-6.0 dump.rdb old.rdb  make a snapshot readable for redis-6.0
   segue prepare /data -- valkey-server           convert the data files if needed, then start the server
@@ -112,13 +119,19 @@ Exit codes: 0 done; 1 failed or refused; 2 wrong command line or config file. Wi
 
 #[derive(Clone, Debug, Subcommand)]
 pub enum Command {
+    /// Install or update the sidecars of a running cluster, over SSH.
+    Deploy(deploy::DeployArgs),
+    /// Remove Segue from all hosts of a deployed cluster.
+    Remove(deploy::RemoveArgs),
+    /// Open the status page of a deployed cluster through an SSH tunnel.
+    Ui(deploy::UiArgs),
     /// Write the config and keys of each sidecar for a running cluster.
     Init(init::InitArgs),
     /// Run the sidecar until SIGTERM or ctrl-c.
     Run(RunArgs),
     /// Check a config file, and print a summary of it. With --live, also try all that an upgrade needs.
     Check(CheckArgs),
-    /// Show the node, its links, its limits and refused links.
+    /// Show the nodes, their releases and their replication links.
     Status(StatusArgs),
     /// List content that was left out because an older release can't represent it.
     Losses(LossesArgs),
@@ -166,6 +179,9 @@ pub enum Command {
     /// Copy this binary into a pod's volume, and install the pod's rules.
     #[command(hide = true)]
     SetUpPod(container::SetUpPodArgs),
+    /// Answer one request of segue deploy on this host.
+    #[command(hide = true)]
+    Remote,
     /// Carry out one of the sample hooks.
     #[command(hide = true)]
     Hook(host::HookArgs),
@@ -287,7 +303,7 @@ pub struct StatusArgs {
     /// Refresh every second until ctrl-c.
     #[arg(long)]
     pub watch: bool,
-    /// List every link, also if they connect more than 20 nodes.
+    /// Show one sidecar's internals instead: all of its connections, its limits and its certificates.
     #[arg(long)]
     pub details: bool,
 }

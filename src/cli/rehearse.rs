@@ -5,14 +5,20 @@ use std::{
     time::Duration,
 };
 
-use clap::Args;
+use anyhow::Context;
+use clap::{ArgMatches, Args, FromArgMatches};
 use indicatif::BinaryBytes;
+use segue_api::upgrade::UpgradeStatus;
 use segue_config::{Config, KnownProtocol};
 use segue_core::Release;
+use segue_family_redis::node;
 use segue_family_redis::rehearse::{
     self, Difference, LiveReport, LossCount, Options, Report, ScratchCommand, parse_command,
 };
-use segue_ops::Error;
+use segue_ops::{
+    Error,
+    client::{self, Sidecar},
+};
 
 use super::{
     ConfigArgs, Failure, print, progress,
@@ -32,7 +38,8 @@ const KEYS_MAX: u64 = segue_family_redis::rehearsal::KEYS_MAX as u64;
 
 #[derive(Clone, Debug, Args)]
 #[command(after_help = "\
-Example:
+Examples:
+  segue rehearse                 the release from before the latest upgrade, obtained as for a rollback
   segue rehearse --to redis-6.0 --scratch '/opt/redis-6.0/bin/redis-server --port {port}'
 
 It starts the scratch store on this host, and lets it follow the store of the config file
@@ -48,11 +55,11 @@ Exit code 0: nothing differs and nothing is lost. 1: something does or is, or it
 pub struct RehearseArgs {
     #[command(flatten)]
     pub config: ConfigArgs,
-    /// Older release, such as redis-6.0.
+    /// Older release, such as redis-6.0 [default: the one from before the latest upgrade].
     #[arg(long, value_name = "RELEASE")]
     pub to: Release,
     /// Command that runs a store of that release, with {port} where it has to listen. It runs in an empty folder, unless {dir} tells
-    /// it where to keep its data.
+    /// it where to keep its data [default: the release as [upgrade.host] provides it].
     #[arg(long, value_name = "COMMAND", value_parser = parse_command)]
     pub scratch: ScratchCommand,
     /// The same for a store of the live release [default: the program of the live store].
@@ -97,6 +104,51 @@ pub async fn run(
         print(&text(&report))?;
     }
     report.shortfall().map_or(Ok(()), |shortfall| Err(Failure::failed(shortfall)))
+}
+
+/// Returns the arguments that stand in for a missing `--to` or `--scratch`.
+///
+/// # Errors
+/// There has been no upgrade, or the old release can't be obtained.
+pub async fn defaults(given: &ArgMatches, protocols: &[KnownProtocol<'_>]) -> Result<Vec<String>, Failure> {
+    let (mut arguments, to) = (Vec::new(), given.get_one::<Release>("to").cloned());
+    if to.is_some() && given.contains_id("scratch") {
+        return Ok(arguments);
+    }
+    let config =
+        Config::load(&ConfigArgs::from_arg_matches(given).map_err(Failure::failed)?.config, protocols)?;
+    let to = match to {
+        Some(to) => to,
+        None => {
+            let status = client::get(&Sidecar::of_config(config.admin.clone().into()), "/v1/upgrade").await;
+            let latest =
+                status.and_then(client::typed::<UpgradeStatus>).ok().and_then(|status| status.transaction);
+            let from = latest.and_then(|upgrade| upgrade.from.parse().ok());
+            let from: Release = from.ok_or_else(|| {
+                Error::invalid("no upgrade is known here: specify the older release with --to")
+            })?;
+            arguments.push(format!("--to={from}"));
+            from
+        }
+    };
+    if !given.contains_id("scratch") {
+        let obtained = async {
+            let directory = store_access::directory(&config)?.context("the protocol is unknown")?;
+            node::obtain(&config, &directory.own_options().await?, &to).await
+        };
+        let unavailable = |error| {
+            Error::invalid(format_args!("cannot obtain {to} ({error:#}): specify its command with --scratch"))
+        };
+        let command = obtained.await.map_err(unavailable)?;
+        let variables = command
+            .get_envs()
+            .map(|(name, value)| format!("{}={}", name.display(), value.unwrap_or_default().display()));
+        let server = [&command.get_program().to_string_lossy(), "--port", "{port}", "--bind", "127.0.0.1"]
+            .map(str::to_owned);
+        let words: Vec<_> = ["env".to_owned()].into_iter().chain(variables).chain(server).collect();
+        arguments.push(format!("--scratch={}", serde_json::json!(words)));
+    }
+    Ok(arguments)
 }
 
 /// Renders the report in lines of at most 80 columns.

@@ -21,7 +21,7 @@ use super::{
 const LOSSES_SHOWN_MAX: usize = 20;
 
 /// Time before a certificate's end from which on the status asks for a new one, in seconds. The alert begins at the same time.
-const RENEWAL_TIME_S: u64 = 14 * 24 * 60 * 60;
+pub(super) const RENEWAL_TIME_S: u64 = 14 * 24 * 60 * 60;
 
 /// Renders the status. `now_unix_s` is the current time in seconds since the epoch.
 pub(super) fn status(status: &Status, now_unix_s: u64) -> String {
@@ -55,14 +55,7 @@ fn status_with(status: &Status, now_unix_s: u64, links: fn(&[LinkStatus]) -> Str
         peer_settings(&status.translation),
         certificates(&status.certificates, now_unix_s),
     );
-    if let Some(error) = &status.config.last_error {
-        text.push_str("the last reload failed, the previous config stays in use:\n");
-        text.extend(error.lines().map(|line| format!("  {}\n", escape_control(line))));
-        text.push('\n');
-    }
-    for warning in &status.config.warnings {
-        text.push_str(&format!("the config has a problem in line {}\n\n", escape_control(warning)));
-    }
+    text.push_str(&config_problems(status));
     if status.links.is_empty() {
         text.push_str("no links\n");
     } else {
@@ -78,8 +71,21 @@ fn status_with(status: &Status, now_unix_s: u64, links: fn(&[LinkStatus]) -> Str
     text
 }
 
+pub(super) fn config_problems(status: &Status) -> String {
+    let mut text = String::new();
+    if let Some(error) = &status.config.last_error {
+        text.push_str("the last reload failed, the previous config stays in use:\n");
+        text.extend(error.lines().map(|line| format!("  {}\n", escape_control(line))));
+        text.push('\n');
+    }
+    for warning in &status.config.warnings {
+        text.push_str(&format!("the config has a problem in line {}\n\n", escape_control(warning)));
+    }
+    text
+}
+
 /// Tells for each table of the config when the first of its certificates ends.
-fn certificates(certificates: &[CertificateStatus], now_unix_s: u64) -> String {
+pub(super) fn certificates(certificates: &[CertificateStatus], now_unix_s: u64) -> String {
     let mut ends = BTreeMap::new();
     for CertificateStatus { table, ends_at_unix_s, .. } in certificates {
         let end = ends.entry(table).or_insert(*ends_at_unix_s);
@@ -359,7 +365,7 @@ fn release(release: Option<&KnownRelease>) -> String {
     }
 }
 
-fn refusal(refusal: &RefusalStatus, now_unix_s: u64) -> String {
+pub(super) fn refusal(refusal: &RefusalStatus, now_unix_s: u64) -> String {
     let RefusalStatus { at_unix_s, listen, peer, reason, detail, count } = refusal;
     let ago = seconds(now_unix_s.saturating_sub(*at_unix_s));
     let peer = peer.as_deref().map(|peer| format!(" with {}", escape_control(peer))).unwrap_or_default();
@@ -436,4 +442,4 @@ pub(super) fn seconds(s: u64) -> String {
 }
 
 #[cfg(test)]
-mod tests;
+pub(super) mod tests;

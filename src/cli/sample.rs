@@ -33,6 +33,7 @@ macro_rules! samples {
 }
 
 pub const SAMPLES: &[Sample] = samples![
+    "examples" / "ansible.yml",
     "hooks" / "check-start.sh",
     "examples" / "driver.sh",
     "examples" / "etcd.toml",

@@ -9,7 +9,7 @@ use segue_api::Status;
 use segue_ops::client::{self, Sidecar};
 use serde_json::Value;
 
-use super::{Failure, StatusArgs, Terminal, print, print_more, render};
+use super::{Failure, StatusArgs, Terminal, overview, print, print_more, render};
 
 const REFRESH: Duration = Duration::from_secs(1);
 
@@ -56,8 +56,14 @@ async fn page(admin: &Sidecar, args: &StatusArgs) -> Result<String, Failure> {
         return Ok(format!("{response:#}\n"));
     }
     let status: Status = typed(response)?;
-    let render = if args.details { render::status } else { render::brief_status };
-    Ok(render(&status, now_unix_s()))
+    if args.details {
+        return Ok(render::status(&status, now_unix_s()));
+    }
+    // A sidecar without a mesh knows only its own links.
+    Ok(match client::get(admin, "/v1/upgrade").await.and_then(client::typed) {
+        Ok(cluster) => overview::of_cluster(&cluster, &status, now_unix_s()),
+        Err(_) => overview::of_node(status, now_unix_s()),
+    })
 }
 
 /// Converts a response to its type in this version of Segue.

@@ -22,7 +22,7 @@ fn translate(line: &str) -> TranslateArgs {
 
 #[test]
 fn the_command_line_is_well_defined() {
-    Cli::command().debug_assert();
+    laptop::command().debug_assert();
 }
 
 #[test]
@@ -73,7 +73,10 @@ fn the_commands_in_the_pages_exist() {
                 .trim_end_matches(" 2")
                 .split_whitespace()
                 .map(|word| word.trim_matches(['"', '\'']));
-            let Err(error) = Cli::try_parse_from(std::iter::once("segue").chain(words)) else { continue };
+            let Err(error) = laptop::command().try_get_matches_from(std::iter::once("segue").chain(words))
+            else {
+                continue;
+            };
             let is_unknown =
                 matches!(error.kind(), ErrorKind::InvalidSubcommand | ErrorKind::UnknownArgument);
             assert!(!is_unknown, "{}: {line}: {error}", page.display());
@@ -100,7 +103,8 @@ fn a_wrong_command_line_exits_with_2() {
 /// A command without an answer runs until it is stopped, is a container's entrypoint, hook or probe, or writes for other programs.
 #[test]
 fn every_command_with_an_answer_gives_it_as_json() {
-    const WITHOUT_ANSWER: [&str; 7] = [
+    const WITHOUT_ANSWER: [&str; 8] = [
+        "segue ui",
         "segue run",
         "segue intercept guard",
         "segue prepare",

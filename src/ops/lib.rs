@@ -4,6 +4,7 @@
 
 pub mod check;
 pub mod client;
+pub mod deploy;
 mod family;
 pub mod init;
 pub mod leave;

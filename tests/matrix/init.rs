@@ -15,7 +15,8 @@ use segue_lab::{
     child::{ChildProcess, wait_for},
     client::{self, Info},
     cluster::{BUS_OFFSET, form_shards},
-    port,
+    port, sentinel, server,
+    stores::Store,
     test_ca::TestCa,
     workspace,
 };
@@ -347,4 +348,37 @@ fn a_cluster_with_shards_on_one_host_is_upgraded_with_what_init_has_written() ->
 
     let sidecars = stores.bring_in_sidecars(&[])?;
     stores.upgrade(&sidecars, "6.2.")
+}
+
+#[test]
+fn each_mistake_in_the_first_command_has_its_own_remedy() -> Result<()> {
+    let (store, folder) = (Store::want("redis-7.0")?, tempfile::tempdir()?);
+    let master = server::Server::start(&store, server::Options::new())?;
+    let sentinel = sentinel::Sentinel::start(
+        &store,
+        &sentinel::Options {
+            port: port::free()?,
+            bind: None,
+            master: master.address().parse()?,
+            down_after_ms: 60_000,
+            user: None,
+        },
+    )?;
+    cmd("CONFIG").arg(&["SET", "requirepass", "secret"]).exec(&mut master.client()?)?;
+    let (out, file) = (folder.path().join("out").display().to_string(), folder.path().join("password"));
+    fs::write(&file, "secret \n")?;
+    let login = ["--password-file", file.to_str().context("no path")?];
+    for (address, more, message) in [
+        (format!("127.0.0.1:{}", sentinel.port()), &[][..], &*format!("{}: ", master.address())),
+        (master.address(), &[], "specify its password with --password-file"),
+        (master.address(), &login, "ends with a blank"),
+        (format!("127.0.0.1:{}", port::free()?), &[], "check that a server listens there"),
+    ] {
+        let refusal = format!(
+            "{:#}",
+            segue(&[&["init", "--out", &out, "--store", &address], more].concat()).unwrap_err()
+        );
+        ensure!(refusal.contains(message), "{address}: {refusal}");
+    }
+    Ok(())
 }

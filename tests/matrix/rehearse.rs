@@ -319,7 +319,7 @@ fn the_sidecar_of_the_node_tells_the_last_result() -> Result<()> {
         Ok(String::from_utf8(start.arg(sidecar.folder().join("segue.toml")).output()?.stdout)?)
     };
     let none = told()?;
-    ensure!(none.starts_with("the way back was never rehearsed, as far as n1 knows;"), "{none}");
+    ensure!(none.is_empty(), "{none}");
 
     let node = Node {
         live,

@@ -1,19 +1,22 @@
 //! `segue init`: writes what the sidecars of a running cluster need. Nothing in the cluster is changed.
 
 mod next_steps;
-mod questions;
+pub(super) mod questions;
 
-use std::path::PathBuf;
+use std::{path::PathBuf, sync::Arc};
 
 use clap::Args;
 use segue_base::tls::Files;
-use segue_config::{KnownProtocol, StoreAddress};
+use segue_config::{KnownProtocol, StoreAddress, address::ParseStoreAddressError};
 use segue_family_redis::{RedisFamily, init::RedisRecipes};
 use segue_ops::init::{
     self, Context, Options, Plan,
     hooks::{self, Hook},
 };
-use segue_store::{driver::Probe, family::Family};
+use segue_store::{
+    driver::Probe,
+    family::{Family, Wording},
+};
 
 use super::{Failure, print, sample};
 use crate::registry;
@@ -33,8 +36,8 @@ Examples:
 
 It reads the cluster, and changes nothing there. What it can't find out it asks for, or names the option.")]
 pub struct InitArgs {
-    /// A store of the cluster, through which the others are found.
-    #[arg(long, value_name = "HOST:PORT", required_unless_present = "renew")]
+    /// A server or a Sentinel of the cluster, from which the others are found [default port: 6379].
+    #[arg(long, value_name = "HOST[:PORT]", value_parser = with_default_port, required_unless_present = "renew")]
     pub store: Option<StoreAddress>,
     /// User that the sidecars log in to the stores with.
     #[arg(long, value_name = "NAME", requires = "password_file")]
@@ -93,6 +96,34 @@ pub struct TlsArgs {
     pub tls_key: Option<PathBuf>,
 }
 
+fn with_default_port(text: &str) -> Result<StoreAddress, ParseStoreAddressError> {
+    text.parse().or_else(|error| StoreAddress::from_parts(text, "6379").ok_or(error))
+}
+
+/// Returns the family that `init` and `deploy` set up.
+pub(super) fn probe() -> Result<Arc<dyn Probe>, Failure> {
+    registry::family(PROTOCOL)
+        .and_then(|family| family.probe)
+        .ok_or_else(|| Failure::failed("no store can be asked for its cluster"))
+}
+
+pub(super) fn context<'a>(
+    probe: &'a dyn Probe,
+    wording: &'a Wording,
+    protocols: &'a [KnownProtocol<'a>],
+    questions: &'a Prompts,
+) -> Context<'a> {
+    Context {
+        protocol: PROTOCOL,
+        probe,
+        recipes: &RedisRecipes,
+        wording,
+        protocols,
+        script: sample::text,
+        questions,
+    }
+}
+
 /// Writes the folders, or renews their certificates. With `asks`, questions can be put to the operator.
 ///
 /// # Errors
@@ -100,9 +131,7 @@ pub struct TlsArgs {
 pub async fn run(args: &InitArgs, protocols: &[KnownProtocol<'_>], asks: bool) -> Result<(), Failure> {
     let out = &args.out;
     let (json, text) = if let Some(store) = &args.store {
-        let probe = registry::family(PROTOCOL).and_then(|family| family.probe);
-        let probe = probe.ok_or_else(|| Failure::failed("no store can be asked for its cluster"))?;
-        let plan = write(args, store.clone(), &*probe, protocols, &Prompts::new(asks)).await?;
+        let plan = write(args, store.clone(), &*probe()?, protocols, &Prompts::new(asks)).await?;
         (args.json.then(|| next_steps::json(&plan, out)), next_steps::text(&plan, out))
     } else {
         let renewed = init::renew(out)?;
@@ -140,9 +169,7 @@ async fn write(
         witness: args.witness,
         ports: args.ports,
     };
-    let (recipes, wording, script) = (&RedisRecipes, &RedisFamily.wording(), sample::text);
-    let context = Context { protocol: PROTOCOL, probe, recipes, wording, protocols, script, questions };
-    Ok(init::run(&options, &context).await?)
+    Ok(init::run(&options, &context(probe, &RedisFamily.wording(), protocols, questions)).await?)
 }
 
 #[cfg(test)]

@@ -10,7 +10,7 @@ fn known(release: &str, learned: ReleaseSource) -> Option<KnownRelease> {
     Some(KnownRelease { release: release.to_owned(), learned, taken_for: None, reported: None })
 }
 
-fn idle() -> Status {
+pub(in crate::cli) fn idle() -> Status {
     Status {
         node: NodeStatus {
             id: "n1".to_owned(),

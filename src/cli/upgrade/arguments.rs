@@ -22,6 +22,7 @@ Examples:
   segue upgrade explain                       list what the upgrade waits for, with remedies
   segue upgrade rollback                      return all nodes to the old release, keep all writes
   segue upgrade finalize                      complete the upgrade, which rules out a rollback
+  segue upgrade report > change.md            keep a record of it
 
 Any sidecar of the mesh accepts these commands. Each one is recorded with its author and time.")]
 pub struct UpgradeArgs {
@@ -52,6 +53,8 @@ pub enum UpgradeCommand {
     Finalize(LongActionArgs),
     /// List what the upgrade waits for, with remedies.
     Explain(ShowArgs),
+    /// Print the record of the latest upgrade in Markdown, for a change ticket.
+    Report(ActionArgs),
 }
 
 /// Options of `plan` and `start`. Those that are absent have the values of `[upgrade]` in the config.

@@ -55,7 +55,7 @@ const RELEASED_PHRASES: [(Code, &str); 44] = [
 
 /// Something that an upgrade waits for.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub(super) struct Cause {
+pub(in crate::cli) struct Cause {
     /// Stable: the label of a [`Code`], the `cause` of a pause, or the `reason` of a refused link.
     pub code: String,
     pub problem: String,

@@ -8,6 +8,7 @@
 //! | `view` | their summaries for a large cluster |
 //! | `causes` | codes of the causes that `explain` names |
 //! | `problems` | explains what the nodes report about themselves |
+//! | `report` | the record of an upgrade in Markdown |
 //! | `watch` | shows the progress until the upgrade ends |
 //! | `wait` | the same for scripts: ends at a goal, or with an exit code for the reason |
 //! | `tui` | the live view on a terminal |
@@ -16,6 +17,7 @@ mod arguments;
 mod causes;
 mod problems;
 mod render;
+mod report;
 mod tui;
 mod view;
 mod wait;
@@ -31,9 +33,10 @@ pub use arguments::{
     ActionArgs, LongActionArgs, RequestArgs, RollbackArgs, ShowArgs, StartArgs, UpgradeArgs, UpgradeCommand,
     WaitArgs,
 };
+pub(super) use render::{alarm, headline, obstacles};
 use view::View;
 use wait::{Goal, Waiting};
-pub(super) use watch::shutdown_signal;
+pub(super) use watch::{Until, shutdown_signal};
 
 #[doc(hidden)]
 pub use crate::legacy::cli_upgrade::*;
@@ -43,6 +46,16 @@ pub use crate::legacy::cli_upgrade::*;
 /// # Errors
 /// No sidecar answers at the address, or it refuses the command.
 pub async fn run(args: &UpgradeArgs, user: Option<String>, terminal: Terminal) -> Result<(), Failure> {
+    run_until(args, user, terminal, Until::Over).await
+}
+
+/// Same as [`run`], with the end of `start --watch`.
+pub(super) async fn run_until(
+    args: &UpgradeArgs,
+    user: Option<String>,
+    terminal: Terminal,
+    until: Until,
+) -> Result<(), Failure> {
     // The agreed state has a single text for author and reason.
     let user = match &args.reason {
         Some(reason) => Some(format!("{} ({reason})", user.as_deref().unwrap_or("unnamed"))),
@@ -50,12 +63,23 @@ pub async fn run(args: &UpgradeArgs, user: Option<String>, terminal: Terminal) -
     };
     match &args.command {
         UpgradeCommand::Plan(args) => plan(args).await,
-        UpgradeCommand::Start(args) => start(args, user, terminal).await,
+        UpgradeCommand::Start(args) => start(args, user, terminal, until).await,
         UpgradeCommand::Status(args) if args.watch => {
-            watch::run(&args.admin.sidecar()?, args.json, View { details: args.details }, terminal).await
+            watch::run(
+                &args.admin.sidecar()?,
+                args.json,
+                View { details: args.details },
+                terminal,
+                Until::Over,
+            )
+            .await
         }
         UpgradeCommand::Status(args) => status(args, View::status).await,
         UpgradeCommand::Explain(args) => explain(args).await,
+        UpgradeCommand::Report(args) => {
+            let response = client::get(&args.admin.sidecar()?, "/v1/upgrade/report").await?;
+            print(&if args.json { format!("{response:#}\n") } else { report::markdown(&typed(response)?) })
+        }
         UpgradeCommand::Pause(args) => {
             run_action(args, "pause", user, "paused; continue with segue upgrade resume").await
         }
@@ -81,7 +105,12 @@ async fn plan(args: &RequestArgs) -> Result<(), Failure> {
     print(&format!("{}\n{}", view.plan(&plan), view.rehearsal(&watch::fetch(&admin).await?)))
 }
 
-async fn start(args: &StartArgs, user: Option<String>, terminal: Terminal) -> Result<(), Failure> {
+async fn start(
+    args: &StartArgs,
+    user: Option<String>,
+    terminal: Terminal,
+    until: Until,
+) -> Result<(), Failure> {
     let StartArgs { request: args, waiting } = args;
     if args.watch && waiting.wait {
         let message =
@@ -99,7 +128,7 @@ async fn start(args: &StartArgs, user: Option<String>, terminal: Terminal) -> Re
         return waiting.run(&admin, Goal::UPGRADED, args.json).await;
     }
     if args.watch {
-        return watch::run(&admin, args.json, View { details: args.details }, terminal).await;
+        return watch::run(&admin, args.json, View { details: args.details }, terminal, until).await;
     }
     print_answer(
         &response,
@@ -187,4 +216,4 @@ fn print_answer(response: &Value, json: bool, text: &str) -> Result<(), Failure>
 }
 
 #[cfg(test)]
-mod tests;
+pub(super) mod tests;

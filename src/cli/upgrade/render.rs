@@ -24,7 +24,7 @@ use super::{
 /// Number of the newest journal lines that are shown.
 const JOURNAL_SHOWN_MAX: usize = 8;
 /// Latest time that can be formatted: the end of the year 9999. A later one in a status is an error.
-const TIME_MAX: Duration = Duration::from_secs(253_402_300_799);
+pub(super) const TIME_MAX: Duration = Duration::from_secs(253_402_300_799);
 
 pub(super) fn status(status: &UpgradeStatus) -> String {
     summary(status) + &records(status)
@@ -47,11 +47,17 @@ pub(super) fn records(status: &UpgradeStatus) -> String {
     }
     if !status.journal.is_empty() {
         text += "\njournal, newest first:\n";
-        for line in status.journal.iter().take(JOURNAL_SHOWN_MAX) {
+        for line in latest_journal(status).take(JOURNAL_SHOWN_MAX) {
             text += &format!("{:>8} ago: {}\n", since(line.at_ms, now), journal(line));
         }
     }
     text
+}
+
+/// Returns the journal without the lines of earlier upgrades.
+pub(super) fn latest_journal(status: &UpgradeStatus) -> impl Iterator<Item = &JournalLine> {
+    let id = status.transaction.as_ref().map_or(0, |transaction| transaction.id);
+    status.journal.iter().take_while(move |line| line.transaction == id)
 }
 
 /// Renders the status without the journal.
@@ -69,7 +75,7 @@ pub(super) fn summary(status: &UpgradeStatus) -> String {
 }
 
 /// Returns the lines that precede everything else while there is no master.
-pub(super) fn alarm(status: &UpgradeStatus) -> Vec<String> {
+pub(in crate::cli) fn alarm(status: &UpgradeStatus) -> Vec<String> {
     let Some(Cause { code, problem, remedy }) = problems::no_master(status) else { return Vec::new() };
     vec![format!("[{code}] {problem}"), format!("what to do: {remedy}")]
 }
@@ -79,18 +85,18 @@ pub(super) fn managers(status: &UpgradeStatus) -> Vec<String> {
 }
 
 /// Describes the upgrade in one line.
-pub(super) fn headline(status: &UpgradeStatus) -> String {
+pub(in crate::cli) fn headline(status: &UpgradeStatus) -> String {
     let Some(transaction) = &status.transaction else {
         return "no upgrade was started yet; list the steps of one with segue upgrade plan --to RELEASE"
             .to_owned();
     };
     let (id, from, to) = (transaction.id, escape_control(&transaction.from), escape_control(&transaction.to));
     let mut text = format!("upgrade {id}, {from} to {to}: {}", escape_control(&transaction.phase));
-    if transaction.paused.is_some() {
-        text += ", paused";
-    }
     if let Some(reason) = &transaction.reason {
         text += &format!(" ({})", escape_control(reason));
+    }
+    if transaction.paused.is_some() {
+        text += ", paused";
     }
     text
 }
@@ -117,7 +123,7 @@ pub(super) fn mesh_with(status: &UpgradeStatus, list: fn(&[String]) -> String) -
         several => format!(", {} do not", list(several)),
     };
     format!(
-        "{leader} leads; {} of {} sidecars answer{silent} (as {} sees it)",
+        "{} of {} sidecars answer{silent}; their leader is {leader} (as {} sees it)",
         members.len() - unreachable.len(),
         members.len(),
         escape_control(&status.node)
@@ -314,7 +320,7 @@ fn pending(pending: &PendingStatus, now: u64) -> String {
         None => String::new(),
     };
     format!(
-        "{}: {}{attempt}, {elapsed} so far, {left} left{waits}",
+        "{}: {}{attempt}, {elapsed} so far, times out in {left}{waits}",
         escape_control(node),
         escape_control(step)
     )
@@ -345,7 +351,7 @@ pub(super) fn cost(status: &UpgradeStatus) -> Option<String> {
     let transaction = status.transaction.as_ref().filter(|transaction| !transaction.over)?;
     Some(match transaction.losses {
         // A loss of the last seconds may still be on its way here, and then stops the rollback.
-        0 => "no loss has been reported so far\n".to_owned(),
+        0 => "no data would be lost, according to the latest reports\n".to_owned(),
         losses => format!(
             "the rollback does not restore {losses} losses since the start; segue losses on each node lists them\n"
         ),
@@ -378,7 +384,7 @@ pub(super) fn explanation(status: &UpgradeStatus, found: &[Cause]) -> String {
 }
 
 /// Lists everything that an upgrade waits for, each with a remedy.
-pub(super) fn obstacles(status: &UpgradeStatus) -> Vec<Cause> {
+pub(in crate::cli) fn obstacles(status: &UpgradeStatus) -> Vec<Cause> {
     let mut found = Vec::from_iter(problems::no_master(status));
     let mut add = |code: &str, problem: String, remedy: &str| found.push(Cause::new(code, problem, remedy));
     if status.mesh.failed.is_some() {
@@ -395,7 +401,13 @@ pub(super) fn obstacles(status: &UpgradeStatus) -> Vec<Cause> {
     let voters = members.iter().filter(|member| member.votes).count();
     let answering = members.iter().filter(|member| member.votes && member.reachable).count();
     // With an etcd, the sidecars have no votes.
-    if status.mesh.leader.is_none() || voters > 0 && answering * 2 <= voters {
+    if status.mesh.leader.is_none() && answering * 2 > voters {
+        add(
+            Code::MeshMajority.label(),
+            format!("The sidecars have no leader yet, although {answering} of {voters} voters answer"),
+            "start the missing sidecars, because a new mesh forms only once all have answered; otherwise wait for the election",
+        );
+    } else if status.mesh.leader.is_none() || voters > 0 && answering * 2 <= voters {
         add(
             Code::MeshMajority.label(),
             format!(
@@ -549,10 +561,7 @@ pub(super) fn rehearsal(status: &UpgradeStatus) -> String {
     let own = status.rehearsal.iter().map(|found| (&status.node, found));
     let reported = status.nodes.iter().filter_map(|node| Some((&node.id, node.rehearsal.as_ref()?)));
     let Some((node, last)) = own.chain(reported).max_by_key(|(_, found)| found.at_ms) else {
-        let node = escape_control(&status.node);
-        return format!(
-            "the way back was never rehearsed, as far as {node} knows; see segue rehearse --help\n"
-        );
+        return String::new();
     };
     let RehearsalStatus { at_ms, release, keys, differences, losses } = last;
     let (node, ago, release) = (escape_control(node), since(*at_ms, status.at_ms), escape_control(release));
@@ -577,7 +586,13 @@ pub(super) fn shard(shard: &PlannedShard) -> String {
 
 pub(super) fn journal(line: &JournalLine) -> String {
     let node = line.node.as_deref().map(|node| format!("{}: ", escape_control(node))).unwrap_or_default();
-    node + &escape_control(&line.text)
+    // The stored text can't change, because sidecars of all releases write it.
+    node + &match line.text.strip_prefix("the transaction is ") {
+        Some("failed") => "the upgrade has failed".to_owned(),
+        Some("upgraded") => "all nodes are upgraded".to_owned(),
+        Some(phase) => format!("the upgrade is {}", escape_control(phase)),
+        None => escape_control(&line.text),
+    }
 }
 
 /// Formats a time, such as `2026-11-27T09:12:41Z`.

@@ -23,7 +23,7 @@ use crate::admin::{
 };
 
 /// Returns the status right after the preflight checks, when the upgrade waits at the gate of the first node.
-pub(super) fn upgrading() -> UpgradeStatus {
+pub(in crate::cli) fn upgrading() -> UpgradeStatus {
     let control = started();
     control.complete(3);
     status_of(&control)
@@ -176,7 +176,7 @@ async fn waiting_ends_with_an_exit_code_for_each_outcome() {
 fn the_status_lists_nodes_steps_and_the_next_step() {
     let text = render::status(&upgrading());
     for part in [
-        "upgrade 1, redis-6.0 to redis-8.0: rolling\nn1 leads; 3 of 3 sidecars answer (as n1 sees it)\n",
+        "upgrade 1, redis-6.0 to redis-8.0: rolling\n3 of 3 sidecars answer; their leader is n1 (as n1 sees it)\n",
         "n2    secondary  redis-6.0.16  old → new",
         "0/9 gate-before",
         "n2: gate-before, 1s so far, ",
@@ -299,10 +299,7 @@ fn a_plan_tells_which_nodes_are_kept_apart_for_their_sentinels() {
 #[test]
 fn the_last_rehearsal_is_told_with_its_age() {
     let mut status = upgrading();
-    assert_eq!(
-        render::rehearsal(&status),
-        "the way back was never rehearsed, as far as n1 knows; see segue rehearse --help\n"
-    );
+    assert_eq!(render::rehearsal(&status), "");
     let found = RehearsalStatus {
         at_ms: status.at_ms,
         release: "redis-6.0".to_owned(),

@@ -132,7 +132,13 @@ fn draw(frame: &mut Frame<'_>, status: &UpgradeStatus, error: Option<&str>, pain
     }
     frame.render_widget(notes, notes_area);
     let ago = |line: &JournalLine| render::since(line.at_ms, status.at_ms);
-    let lines = status.journal.iter().map(|line| format!("{:>7} ago  {}", ago(line), render::journal(line)));
+    let lines =
+        render::latest_journal(status).map(|line| format!("{:>7} ago  {}", ago(line), render::journal(line)));
+    let width = usize::from(journal.width.saturating_sub(2));
+    let lines = lines.map(|line| match line.chars().count() > width {
+        true => line.chars().take(width.saturating_sub(1)).chain(['…']).collect(),
+        false => line,
+    });
     frame.render_widget(
         Paragraph::new(lines.map(Line::from).collect::<Vec<_>>())
             .block(Block::bordered().title("journal, newest first")),
@@ -252,7 +258,7 @@ mod tests {
         let text = terminal.backend().to_string();
         for part in [
             "upgrade 1, redis-6.0 to redis-8.0: rolling",
-            "n1 leads; 3 of 3 sidecars answer",
+            "3 of 3 sidecars answer; their leader is n1",
             "secondary",
             "old → new",
             "▶········ 0/9 gate-before",

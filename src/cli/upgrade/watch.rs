@@ -22,23 +22,37 @@ pub(super) const REFRESH: Duration = Duration::from_secs(1);
 /// Time limit for the last refresh to show all nodes in sync, which they report shortly after the upgrade has ended.
 const SETTLE_TIME_MAX: Duration = Duration::from_secs(10);
 
+/// The point at which watching ends.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(in crate::cli) enum Until {
+    Over,
+    /// Also when the operator has to finalize or roll back.
+    Decision,
+}
+
 /// Shows a live view if stdout is a terminal that supports it, and otherwise prints a line for each event.
 ///
 /// # Errors
 /// No sidecar answers at the address, or the upgrade failed. A sidecar that stops answering later is asked again, because
 /// it may be restarting.
-pub(super) async fn run(admin: &Sidecar, json: bool, view: View, terminal: Terminal) -> Result<(), Failure> {
+pub(super) async fn run(
+    admin: &Sidecar,
+    json: bool,
+    view: View,
+    terminal: Terminal,
+    until: Until,
+) -> Result<(), Failure> {
     let first = client::get(admin, "/v1/upgrade").await?;
     let watching = async {
         if json {
-            return print_json(admin, first).await;
+            return print_json(admin, first, until).await;
         }
         let first: UpgradeStatus = typed(first)?;
         let draws = terminal.draws && io::stdout().is_terminal();
         let screen = if draws { Screen::open(terminal.colors).ok() } else { None };
         match screen {
-            Some(screen) => show_view(screen, admin, view, first).await,
-            None => print_events(admin, view, first).await,
+            Some(screen) => show_view(screen, admin, view, first, until).await,
+            None => print_events(admin, view, first, until).await,
         }
     };
     // Dropping the view restores the terminal.
@@ -61,13 +75,13 @@ pub(in crate::cli) async fn shutdown_signal() -> io::Result<()> {
 }
 
 /// Prints each response as a line. If the sidecar stops answering, prints one line `{"error": …}`.
-async fn print_json(admin: &Sidecar, mut response: Value) -> Result<(), Failure> {
+async fn print_json(admin: &Sidecar, mut response: Value, until: Until) -> Result<(), Failure> {
     let mut is_silent = false;
     loop {
         if print_more(&format!("{response}\n"))?.is_break() {
             return Ok(());
         }
-        if let Some(outcome) = outcome(&typed(response)?) {
+        if let Some(outcome) = outcome(&typed(response)?, until) {
             return outcome;
         }
         response = loop {
@@ -88,13 +102,18 @@ async fn print_json(admin: &Sidecar, mut response: Value) -> Result<(), Failure>
     }
 }
 
-async fn print_events(admin: &Sidecar, view: View, mut status: UpgradeStatus) -> Result<(), Failure> {
+async fn print_events(
+    admin: &Sidecar,
+    view: View,
+    mut status: UpgradeStatus,
+    until: Until,
+) -> Result<(), Failure> {
     let mut events = EventLines { view, ..EventLines::default() };
     loop {
         if print_more(&events.update(&status))?.is_break() {
             return Ok(());
         }
-        if let Some(outcome) = outcome(&status) {
+        if let Some(outcome) = outcome(&status, until) {
             return outcome;
         }
         status = loop {
@@ -113,11 +132,12 @@ async fn show_view(
     admin: &Sidecar,
     view: View,
     mut status: UpgradeStatus,
+    until: Until,
 ) -> Result<(), Failure> {
     let (mut error, mut over_since): (Option<String>, Option<Instant>) = (None, None);
     let outcome = loop {
         screen.draw(&status, error.as_deref()).map_err(Failure::failed)?;
-        if let Some(outcome) = outcome(&status) {
+        if let Some(outcome) = outcome(&status, until) {
             let since = *over_since.get_or_insert_with(Instant::now);
             if status.nodes.iter().all(|node| node.in_sync) || since.elapsed() >= SETTLE_TIME_MAX {
                 break Some(outcome);
@@ -148,9 +168,12 @@ pub(super) async fn fetch(admin: &Sidecar) -> Result<UpgradeStatus, Failure> {
 }
 
 /// Returns the command's result once the upgrade is over.
-fn outcome(status: &UpgradeStatus) -> Option<Result<(), Failure>> {
+fn outcome(status: &UpgradeStatus, until: Until) -> Option<Result<(), Failure>> {
     let transaction = match &status.transaction {
         None => return Some(Ok(())),
+        Some(it) if until == Until::Decision && it.phase == "upgraded" && it.until_ms.is_none() => {
+            return Some(Ok(()));
+        }
         Some(transaction) if !transaction.over => return None,
         Some(transaction) => transaction,
     };

@@ -88,7 +88,15 @@ impl Connection {
         let config = AsyncConnectionConfig::new().set_response_timeout(None);
         let login = login(options.credentials.as_ref());
         let connected = MultiplexedConnection::new_with_config(&login, stream, config);
-        let (inner, driver) = within(limit, connected).await.map_err(without_login)?;
+        let (inner, driver) =
+            within(limit, connected).await.map_err(|error| match (error, &options.credentials) {
+                (StoreError::Redis(error), Some(login))
+                    if error.kind() == redis::ErrorKind::AuthenticationFailed =>
+                {
+                    rejected(login)
+                }
+                (error, _) => without_login(error),
+            })?;
         let driver = AbortOnDropHandle::new(tokio::spawn(driver));
         Ok(Self { inner, limit, answer, driver })
     }
@@ -185,6 +193,13 @@ async fn open_subscription(options: &ConnectOptions) -> Result<(PubSub, AnswerLi
     let login = login(options.credentials.as_ref());
     let subscription = within(options.limit, PubSub::new(&login, stream)).await.map_err(without_login)?;
     Ok((subscription, message))
+}
+
+fn rejected(login: &Credentials) -> StoreError {
+    let (user, password) = (login.username.as_deref().unwrap_or("default"), login.password.reveal());
+    let hint =
+        if password.trim() == password { "" } else { ", which begins or ends with a blank or an empty line" };
+    StoreError::Login(format!("the server rejects the password of the user {user}{hint}"))
 }
 
 /// Leaves out the end of an error in which a store that does not know `AUTH` repeats the password.

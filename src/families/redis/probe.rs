@@ -155,8 +155,24 @@ impl Probe for RedisProbe {
     async fn describe(&self, options: &ConnectOptions) -> Result<StoreDescription, DriverError> {
         describe(options).await.map_err(|error| match error {
             error if error.is_no_login() => DriverError::NoLogin(format!("{}: {error}", options.address)),
+            error if error.is_refused_login() => DriverError::Failed(format!("{}: {error}", options.address)),
             error => not_yet(options)(error),
         })
+    }
+
+    async fn monitored(&self, options: &ConnectOptions) -> Vec<StoreAddress> {
+        let Ok(info) = async { Connection::open(options).await?.info().await }.await else {
+            return Vec::new();
+        };
+        let address = |number| {
+            let (host, port) = info
+                .get(&format!("master{number}"))?
+                .split(',')
+                .find_map(|it| it.strip_prefix("address="))?
+                .rsplit_once(':')?;
+            StoreAddress::from_parts(host, port)
+        };
+        (0..info.number("sentinel_masters")).map_while(address).collect()
     }
 
     async fn is_master(&self, options: &ConnectOptions) -> Result<bool, DriverError> {

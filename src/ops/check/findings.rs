@@ -1,11 +1,12 @@
 //! The results of `segue check --live`.
 
-use std::fmt::Display;
+use std::{fmt::Display, io};
 
-use serde::Serialize;
+use segue_config::StoreAddress;
+use serde::{Deserialize, Serialize};
 
 /// Result of a check.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Outcome {
     Ok,
@@ -66,6 +67,25 @@ impl Findings {
         remedy: Option<String>,
     ) {
         self.0.push(Finding { check, node: node.to_owned(), result, text: text.to_string(), remedy });
+    }
+
+    /// Adds a failure to connect to a node. `listener` is what should be running there.
+    pub fn unreachable(
+        &mut self,
+        check: &'static str,
+        (node, listener): (&str, &str),
+        address: &StoreAddress,
+        error: &io::Error,
+    ) {
+        let remedy = match segue_base::net::is_blocked(error) {
+            true => format!(
+                "allow connections to {address} in the firewall, and check that the host of {node} is up"
+            ),
+            false => format!(
+                "start the {listener} of {node}; if it is running, check the address and the firewall"
+            ),
+        };
+        self.failed(check, node, format_args!("{address} can't be reached: {error}"), remedy);
     }
 
     pub fn failures(&self) -> usize {

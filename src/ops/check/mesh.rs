@@ -132,10 +132,7 @@ async fn check_member(mesh: &Mesh, member: &MeshMember, findings: &mut Findings)
     let (id, address) = (&*member.id, &member.address);
     let tcp = match net::dial(&address.to_string(), DIAL_TIME_MAX).await {
         Ok(tcp) => tcp,
-        Err(error) => {
-            let remedy = format!("start the sidecar of {id}, and let this host reach that port");
-            return findings.failed("mesh", id, format_args!("{address} can't be reached: {error}"), remedy);
-        }
+        Err(error) => return findings.unreachable("mesh", (id, "sidecar"), address, &error),
     };
     let Some(keys) = &mesh.keys else {
         return findings.ok("mesh", id, format_args!("{address} answers"));

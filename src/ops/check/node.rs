@@ -9,7 +9,8 @@ use segue_store::{control::Store, upkeep::Readiness};
 use super::findings::Findings;
 use crate::{Error, Servers};
 
-const NO_ACTION: &str = "nothing, unless that is not what you want";
+/// Remedy of a note that only informs.
+pub const NO_ACTION: &str = "nothing, unless that is not what you want";
 
 pub async fn check(
     config: &Config,

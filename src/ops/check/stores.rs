@@ -63,8 +63,13 @@ pub async fn check(config: &Config, servers: &Servers, findings: &mut Findings) 
             }
             Err(error) => {
                 is_complete = false;
-                let remedy = format!("check store, username, password_file and tls in {}", store.table);
-                findings.failed("store", store.node, error, remedy);
+                let remedy = format!("check username, password_file and tls in {}", store.table);
+                match net::dial(&store.address.to_string(), DIAL_TIME_MAX).await {
+                    Ok(_) => findings.failed("store", store.node, error, remedy),
+                    Err(error) => {
+                        findings.unreachable("store", (store.node, "server"), store.address, &error)
+                    }
+                }
             }
         }
     }
@@ -269,7 +274,7 @@ async fn check_survey(
         }
         Some(count) => {
             let text = format!("the store is watched by {}s: {count}", wording.manager);
-            findings.note("sentinels", store.node, text, wording.manager_guide);
+            findings.ok("sentinels", store.node, text);
         }
         None => {}
     }

@@ -39,6 +39,26 @@ pub async fn wants_login(store: &StoreAddress, keys: Option<&Arc<Keys>>, probe: 
     matches!(probe.describe(&options(store.clone(), None, keys)).await, Err(DriverError::NoLogin(_)))
 }
 
+/// Returns the master that a manager at this address monitors, or else the address itself.
+pub async fn behind_manager(
+    address: &StoreAddress,
+    login: Option<&Credentials>,
+    keys: Option<&Arc<Keys>>,
+    probe: &dyn Probe,
+) -> Result<StoreAddress, Error> {
+    match &*probe.monitored(&options(address.clone(), login, keys)).await {
+        [] => Ok(address.clone()),
+        [master] => Ok(master.clone()),
+        masters => {
+            let masters: Vec<_> = masters.iter().map(ToString::to_string).collect();
+            Err(Error::failed(format_args!(
+                "{address} monitors several masters: specify one of {} with --store",
+                masters.join(", ")
+            )))
+        }
+    }
+}
+
 fn options(
     address: StoreAddress,
     credentials: Option<&Credentials>,
@@ -129,15 +149,16 @@ fn check_tls(
     }
 }
 
-fn unreachable(error: &dyn std::error::Error, named_by: Option<StoreAddress>) -> Error {
-    Error::failed(match named_by {
-        None => format!(
-            "{error}; check --store, --username and --password-file, and for a port with TLS also --tls-ca, --tls-certificate \
-             and --tls-key"
+fn unreachable(error: &DriverError, named_by: Option<StoreAddress>) -> Error {
+    Error::failed(match (error, named_by) {
+        (DriverError::NoLogin(_), _) => format!("{error}; specify its password with --password-file"),
+        (DriverError::Failed(_), _) => format!("{error}; correct --password-file or --username"),
+        (DriverError::NotYet(_), None) => format!(
+            "{error}; check that a server listens there. If it uses TLS, add --tls-ca, --tls-certificate and --tls-key"
         ),
-        Some(other) => {
+        (DriverError::NotYet(_), Some(other)) => {
             format!(
-                "{error}; {other} names that node: run this on a host that reaches all stores, as their sidecars must"
+                "{error}; {other} names that node: run this on a host that reaches all servers, or use segue deploy"
             )
         }
     })

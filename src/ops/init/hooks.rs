@@ -10,7 +10,7 @@ pub const SYSTEM_FOLDER: &str = "/etc/segue";
 
 /// Names of the hooks that every upgrade needs, as in `[upgrade.hooks]`.
 pub const REQUIRED: [&str; 4] = ["stop", "install", "start", "set_aside"];
-const OPTIONAL: [&str; 3] = ["check_start", "save_snapshot", "master_moved"];
+const OPTIONAL: [&str; 4] = ["check_start", "save_snapshot", "master_moved", "event"];
 
 /// Method by which a server is started.
 #[derive(Clone, Debug, PartialEq, Eq)]

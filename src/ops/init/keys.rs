@@ -83,6 +83,17 @@ impl MeshCa {
         let certificate = params.signed_by(&key, &self.issuer).map_err(Error::failed)?;
         Ok(Identity { certificate: certificate.pem(), key: key.serialize_pem() })
     }
+
+    /// Issues a certificate, and returns the name, text and mode of each file that a sidecar needs for the mesh.
+    pub fn files(&self, node: &str) -> Result<[(String, String, u32); 3], Error> {
+        let Identity { certificate, key } = self.issue(node)?;
+        let files = [
+            (CA_FILE, self.certificate.clone(), 0o644),
+            (KEY_FILE, key, 0o600),
+            (CERTIFICATE_FILE, certificate, 0o644),
+        ];
+        Ok(files.map(|(name, text, mode)| (name.to_owned(), text, mode)))
+    }
 }
 
 fn failed(file: &Path, error: &io::Error) -> Error {

@@ -15,7 +15,7 @@ mod files;
 #[cfg(any(test, feature = "fixtures"))]
 pub mod fixtures;
 pub mod hooks;
-mod keys;
+pub(crate) mod keys;
 pub mod set_up;
 pub mod tls;
 
@@ -34,7 +34,8 @@ use crate::Error;
 pub use cluster::Node;
 use config::{Content, Ports};
 pub use config::{Member, Way};
-use files::{create_folder, replace, write_new};
+pub(crate) use files::create_folder;
+use files::{replace, write_new};
 use hooks::{Hook, PASSWORD_FILE, REQUIRED, Recipes, SYSTEM_FOLDER, Starter};
 pub use keys::CERTIFICATE_DAYS;
 use keys::MeshCa;
@@ -102,18 +103,27 @@ pub async fn run(options: &Options, context: &Context<'_>) -> Result<Plan, Error
         )));
     }
     let keys = options.tls.as_ref().map(tls::keys).transpose()?;
+    let manager_password = options.manager_password_file.as_deref().map(password).transpose()?;
+    let manager_login = manager_password.clone().map(|password| Credentials {
+        username: None,
+        password_file: PathBuf::new(),
+        password,
+    });
+    let store = cluster::behind_manager(&options.store, manager_login.as_ref(), keys.as_ref(), probe).await?;
     let credentials = match &options.password_file {
         Some(file) => Some(credentials(options, file)?),
-        None if questions.is_interactive()
-            && cluster::wants_login(&options.store, keys.as_ref(), probe).await =>
-        {
+        None if questions.is_interactive() && cluster::wants_login(&store, keys.as_ref(), probe).await => {
             asked_login(questions, &options.out)
         }
         None => None,
     };
-    let nodes = cluster::find(&options.store, credentials.as_ref(), keys.as_ref(), probe, wording).await?;
-    let manager_password = options.manager_password_file.as_deref().map(password).transpose()?;
-    let plan = Plan::new(options, nodes, Access { credentials, manager_password, keys }, context)?;
+    let nodes = cluster::find(&store, credentials.as_ref(), keys.as_ref(), probe, wording).await?;
+    let plan = Plan::new(
+        options,
+        nodes,
+        Access { credentials, manager_password, keys, has_own_keys: false },
+        context,
+    )?;
     plan.write(&options.out, context)?;
     Ok(plan)
 }
@@ -123,7 +133,7 @@ fn credentials(options: &Options, file: &Path) -> Result<Credentials, Error> {
     Ok(Credentials { username: options.username.clone(), password_file: file.to_owned(), password })
 }
 
-fn password(file: &Path) -> Result<Secret, Error> {
+pub(crate) fn password(file: &Path) -> Result<Secret, Error> {
     Secret::from_file(file).map_err(|reason| {
         Error::invalid(format_args!("cannot read the password in {}: {reason}", file.display()))
     })
@@ -142,9 +152,11 @@ fn asked_login(questions: &dyn Questions, out: &Path) -> Option<Credentials> {
 /// Logins and keys with which the sidecars reach the servers and their managers.
 pub struct Access {
     pub credentials: Option<Credentials>,
-    manager_password: Option<Secret>,
+    pub(crate) manager_password: Option<Secret>,
     /// Absent for stores without TLS.
     pub keys: Option<Arc<Keys>>,
+    /// True if each sidecar uses the TLS files of its own server instead.
+    pub(crate) has_own_keys: bool,
 }
 
 /// The sidecars of a cluster, and the choices made for their files.
@@ -170,7 +182,7 @@ pub struct PlannedNode {
 }
 
 impl Plan {
-    fn new(
+    pub(crate) fn new(
         options: &Options,
         nodes: Vec<Node>,
         access: Access,
@@ -275,25 +287,7 @@ impl Plan {
         for member in &self.members {
             let folder = new.path().join(&member.id);
             create_folder(&folder).map_err(failed)?;
-            let identity = ca.issue(&member.id)?;
-            let planned = self.node(member);
-            let mut files = vec![
-                (CONFIG_FILE.to_owned(), self.config(member, planned, context.protocol), 0o644),
-                (keys::CERTIFICATE_FILE.to_owned(), identity.certificate, 0o644),
-                (keys::KEY_FILE.to_owned(), identity.key, 0o600),
-                (keys::CA_FILE.to_owned(), ca.certificate.clone(), 0o644),
-            ];
-            files.extend(self.scripts(planned.is_some(), context));
-            if planned.is_some() {
-                files.extend(self.access.keys.as_deref().map(tls::copies).transpose()?.unwrap_or_default());
-                let of_stores = self.access.credentials.as_ref().map(|login| &login.password);
-                let of_managers = self.access.manager_password.as_ref();
-                for (name, password) in [(PASSWORD_FILE, of_stores), (MANAGER_PASSWORD_FILE, of_managers)] {
-                    let text = password.map(|password| format!("{}\n", password.reveal()));
-                    files.extend(text.map(|text| (name.to_owned(), text, 0o600)));
-                }
-            }
-            for (name, text, mode) in files {
+            for (name, text, mode) in self.files(member, context)?.into_iter().chain(ca.files(&member.id)?) {
                 let file = folder.join(name);
                 file.parent().map_or(Ok(()), create_folder).map_err(failed)?;
                 write_new(&file, &text, mode).map_err(failed)?;
@@ -306,13 +300,34 @@ impl Plan {
         Ok(())
     }
 
+    /// Returns the name, text and mode of each file of a sidecar, except those of the mesh.
+    pub(crate) fn files(
+        &self,
+        member: &Member,
+        context: &Context<'_>,
+    ) -> Result<Vec<(String, String, u32)>, Error> {
+        let planned = self.node(member);
+        let mut files = vec![(CONFIG_FILE.to_owned(), self.config(member, planned, context.protocol), 0o644)];
+        files.extend(self.scripts(planned.is_some(), context));
+        if planned.is_some() {
+            files.extend(self.access.keys.as_deref().map(tls::copies).transpose()?.unwrap_or_default());
+            let of_stores = self.access.credentials.as_ref().map(|login| &login.password);
+            let of_managers = self.access.manager_password.as_ref();
+            for (name, password) in [(PASSWORD_FILE, of_stores), (MANAGER_PASSWORD_FILE, of_managers)] {
+                let text = password.map(|password| format!("{}\n", password.reveal()));
+                files.extend(text.map(|text| (name.to_owned(), text, 0o600)));
+            }
+        }
+        Ok(files)
+    }
+
     fn config(&self, own: &Member, planned: Option<&PlannedNode>, protocol: &str) -> String {
         let description = planned.map(|planned| &planned.node.description);
         Content {
             own,
             members: &self.members,
             way: &self.way,
-            uses_tls: self.access.keys.is_some(),
+            uses_tls: self.access.keys.is_some() || self.access.has_own_keys,
             has_login: self.access.credentials.is_some(),
             username: self.access.credentials.as_ref().and_then(|login| login.username.as_deref()),
             manager_password_file: self.access.manager_password.as_ref().map(|_| MANAGER_PASSWORD_FILE),

@@ -2,6 +2,7 @@
 
 use std::{
     fs::{self, Permissions},
+    io::Write,
     os::unix::fs::{PermissionsExt, chown},
     path::Path,
 };
@@ -18,7 +19,7 @@ use segue_hosts::{
 
 use super::{CONFIG_FILE, SYSTEM_STATE_DIR, hooks::SYSTEM_FOLDER};
 
-const PROGRAM: &str = "/usr/bin/segue";
+pub const PROGRAM: &str = "/usr/bin/segue";
 const UNIT_DIR: &str = "/etc/systemd/system";
 const UNITS: [&str; 4] = ["segue.service", "segue-host.socket", "segue-host@.service", "segue-hook@.service"];
 const INTERCEPT: &str = "/etc/systemd/system/segue.service.d/intercept.conf";
@@ -30,34 +31,52 @@ const TOOL_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin
 /// # Errors
 /// The host lacks something, or a file can't be written.
 pub fn install(dir: &Path, sample: fn(&str) -> Option<&'static str>) -> Result<&'static str> {
+    ensure!(Path::new(PROGRAM).exists(), "there is no {PROGRAM}: install Segue, or copy the binary there");
+    check_host(tables(dir)?.contains_key("intercept"))?;
+    // Up to 0.105, polkit ignores rules in JavaScript.
+    let reads_rules = |version: String| !version.trim().ends_with(" 0.105");
+    ensure!(
+        !dir.join("hooks").is_dir() || run(&mut tool("pkcheck", &["--version"])).is_ok_and(reads_rules),
+        "hooks that run as root need polkit 0.106 or later: install polkitd, or use [upgrade.host]"
+    );
+    copy(dir, SYSTEM_FOLDER.as_ref(), add_user()?)?;
+    enable(dir, sample)?;
+    systemctl(&["restart", "segue"])?;
+    Ok("the sidecar runs; its log: journalctl -u segue\n")
+}
+
+fn tables(dir: &Path) -> Result<toml::Table> {
     let config = dir.join(CONFIG_FILE);
+    Ok(fs::read_to_string(&config).with_context(|| format!("cannot read {}", config.display()))?.parse()?)
+}
+
+pub(crate) fn check_host(intercepts: bool) -> Result<()> {
     ensure!(Account::own().uid == 0, "run this as root");
     ensure!(
         Path::new("/run/systemd/system").is_dir(),
-        "this host has no systemd: start the sidecar with segue run --config {}",
-        config.display()
+        "this host has no systemd: start the sidecar with segue run --config FILE"
     );
-    ensure!(Path::new(PROGRAM).exists(), "there is no {PROGRAM}: install Segue, or copy the binary there");
-    let tables: toml::Table =
-        fs::read_to_string(&config).with_context(|| format!("cannot read {}", config.display()))?.parse()?;
-    let (intercepts, has_root_hooks) = (tables.contains_key("intercept"), dir.join("hooks").is_dir());
     for (program, package) in [("nft", "nftables"), ("ip", "iproute2")].into_iter().filter(|_| intercepts) {
         check_program(program, Some(TOOL_PATH.as_ref()))
             .map_err(|_| anyhow!("{program} is missing: install {package}"))?;
     }
-    // Up to 0.105, polkit ignores rules in JavaScript.
-    let reads_rules = |version: String| !version.trim().ends_with(" 0.105");
-    ensure!(
-        !has_root_hooks || run(&mut tool("pkcheck", &["--version"])).is_ok_and(reads_rules),
-        "hooks that run as root need polkit 0.106 or later: install polkitd, or use [upgrade.host]"
-    );
+    Ok(())
+}
+
+/// Creates the sidecar's user if it is missing, and returns its group.
+pub(crate) fn add_user() -> Result<u32> {
     if accounts::uid("segue").is_err() {
         let options =
             ["--system", "--user-group", "--no-create-home", "--shell", "/usr/sbin/nologin", "--home-dir"];
         run(tool("useradd", &options).args([SYSTEM_STATE_DIR, "segue"]).env("PATH", TOOL_PATH))?;
     }
-    copy(dir, SYSTEM_FOLDER.as_ref(), accounts::gid("segue").map_err(|why| anyhow!(why))?)?;
+    accounts::gid("segue").map_err(|why| anyhow!(why))
+}
 
+/// Installs and enables the units that a directory's config needs. Returns whether it intercepts.
+pub(crate) fn enable(dir: &Path, sample: fn(&str) -> Option<&'static str>) -> Result<bool> {
+    let tables = tables(dir)?;
+    let (intercepts, has_root_hooks) = (tables.contains_key("intercept"), dir.join("hooks").is_dir());
     let write = |name: &str, file: &Path| {
         let written = file
             .parent()
@@ -75,27 +94,39 @@ pub fn install(dir: &Path, sample: fn(&str) -> Option<&'static str>) -> Result<&
         systemctl(&["enable", "--now", "segue-host.socket"])?;
     }
     systemctl(&["enable", "segue"])?;
-    systemctl(&["restart", "segue"])?;
-    Ok("the sidecar runs; its log: journalctl -u segue\n")
+    Ok(intercepts)
 }
 
-/// Copies files so that only root can change them. The group reads all, and others only the scripts.
 fn copy(from: &Path, to: &Path, group: u32) -> Result<()> {
-    fs::create_dir_all(to)?;
-    fs::set_permissions(to, Permissions::from_mode(0o755))?;
+    create_directory(to)?;
     for entry in fs::read_dir(from)? {
         let (file, name) = entry.map(|entry| (entry.path(), entry.file_name()))?;
         if file.is_dir() {
-            copy(&file, &to.join(name), group)?;
-            continue;
+            copy(&file, &to.join(name), group)?
+        } else {
+            place(&to.join(name), &fs::read(&file)?, group)?
         }
-        let is_script =
-            from.ends_with("hooks") || file.extension().is_some_and(|extension| extension == "sh");
-        let written = atomic_file::write(to, &to.join(&name), &fs::read(&file)?)?;
-        chown(to.join(name), Some(0), Some(group))?;
-        written.set_permissions(Permissions::from_mode(if is_script { 0o755 } else { 0o640 }))?;
     }
     Ok(())
+}
+
+pub(crate) fn create_directory(dir: &Path) -> Result<()> {
+    fs::create_dir_all(dir)?;
+    Ok(fs::set_permissions(dir, Permissions::from_mode(0o755))?)
+}
+
+/// Replaces a file so that only root can change it. The group reads it, and others only a script.
+pub(crate) fn place(file: &Path, content: &[u8], group: u32) -> Result<()> {
+    let dir = file.parent().unwrap_or(Path::new("/"));
+    let is_script = dir.ends_with("hooks") || file.extension().is_some_and(|extension| extension == "sh");
+    // A running sidecar must be able to read it from the start.
+    let mut new = tempfile::NamedTempFile::new_in(dir)?;
+    chown(new.path(), Some(0), Some(group))?;
+    new.as_file().set_permissions(Permissions::from_mode(if is_script { 0o755 } else { 0o640 }))?;
+    new.write_all(content)
+        .and_then(|()| new.as_file().sync_all())
+        .with_context(|| format!("cannot write {}", file.display()))?;
+    Ok(new.persist(file).map(drop)?)
 }
 
 /// Stops the sidecar, and removes all that [`install`] and the upgrades have written for Segue.
@@ -104,7 +135,9 @@ fn copy(from: &Path, to: &Path, group: u32) -> Result<()> {
 /// systemd refuses, or a file can't be removed.
 pub fn remove() -> Result<&'static str> {
     ensure!(Account::own().uid == 0, "run this as root");
-    systemctl(&["disable", "--now", "segue"])?;
+    if systemctl(&["cat", "segue"]).is_ok() {
+        systemctl(&["disable", "--now", "segue"])?;
+    }
     let _never_installed = systemctl(&["disable", "--now", "segue-host.socket"]);
     let _has_no_rules =
         run(tool(PROGRAM, &["intercept", "remove", "--config"])
@@ -118,6 +151,7 @@ pub fn remove() -> Result<&'static str> {
     let mut files =
         UNITS.iter().map(|unit| Path::new(UNIT_DIR).join(unit)).chain([INTERCEPT.into(), POLKIT_RULE.into()]);
     files.try_for_each(|file| atomic_file::remove(&file))?;
+    let _has_other_files = Path::new(INTERCEPT).parent().map(fs::remove_dir);
     systemctl(&["daemon-reload"])?;
     Ok("removed, except for the user segue and the binary /usr/bin/segue\n")
 }

@@ -22,7 +22,7 @@ pub fn keys(files: &Files) -> Result<Arc<Keys>, Error> {
 ///
 /// # Errors
 /// A file can no longer be read.
-pub(super) fn copies(keys: &Keys) -> Result<Vec<(String, String, u32)>, Error> {
+pub fn copies(keys: &Keys) -> Result<Vec<(String, String, u32)>, Error> {
     let Files { certificate, key, ca } = &keys.options().files;
     let copy = |(name, file, mode): (&str, &PathBuf, u32)| {
         let text = fs::read(file).map_err(Error::cannot("read", file))?;

@@ -1,6 +1,8 @@
 //! Hosts under systemd with Redis, its Sentinels and Segue's package: from `segue init` over an upgrade and its rollback to the removal
 //! of Segue and a reboot, without a file written by hand.
 
+mod laptop;
+
 use std::{
     collections::BTreeMap,
     fs,
@@ -244,7 +246,9 @@ fn remove_segue(machines: &[Machine]) -> Result<&Machine> {
 /// Returns a root that has been made before, or makes it.
 fn root() -> Result<PathBuf> {
     let root = workspace().join("target/packages-root");
-    if !root.exists() {
+    let lock = fs::File::create(root.with_extension("lock"))?;
+    lock.lock()?;
+    if !root.join("usr/sbin/sshd").exists() {
         let script = workspace().join("tests/netns/packages/root.sh");
         let output = Command::new("sh").arg(script).arg(&root).stdin(Stdio::null()).output()?;
         let errors = String::from_utf8_lossy(&output.stderr);

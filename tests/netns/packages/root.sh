@@ -1,5 +1,5 @@
 #!/bin/sh
-# Makes a Debian root with systemd and Redis 7.0, with the packages of Redis 8.0 and Valkey, and with the tools to build and
+# Makes a Debian root with systemd and Redis 7.0, with the packages of Redis 8.0 and Valkey, SSH, and the tools to build and
 # install RPMs.
 #
 #   root.sh FOLDER
@@ -17,7 +17,7 @@ apt-get -qq update
 old=$(apt-cache madison redis-server | awk '$3 ~ /:7\.0/ { print $3; exit }')
 new=$(apt-cache madison redis-server | awk '$3 ~ /:8\.0/ { print $3; exit }')
 apt-get -qq install -y --no-install-recommends "redis-server=$old" "redis-sentinel=$old" "redis-tools=$old" \
-    dnf dnf-plugins-core rpm createrepo-c
+    dnf dnf-plugins-core rpm createrepo-c openssh-server openssh-client sudo
 mkdir -p /srv/packages
 cd /srv/packages
 for version in "$old" "$new"; do
@@ -31,6 +31,7 @@ apt-ftparchive packages . >Packages
 echo 'deb [trusted=yes] file:/srv/packages ./' >/etc/apt/sources.list
 apt-get -qq update
 apt-get -qq clean
-systemctl disable --quiet redis-server redis-sentinel
+systemctl disable --quiet redis-server redis-sentinel ssh
 END
+rm -rf "$root"
 mv "$root.new" "$root"

@@ -1,11 +1,13 @@
 //! The Redis parts of `segue init`: the kind of host, and the commands that route the servers' links through their sidecars.
 
 mod hooks;
+mod inspect;
 
 use segue_base::tls::Files;
 use segue_ops::init::{Member, Plan, PlannedNode, Way};
 
 pub use hooks::RedisRecipes;
+pub use inspect::inspect;
 
 /// Returns the commands that make each replica replicate from the sidecar of its source.
 pub fn follow_commands(plan: &Plan) -> Vec<String> {

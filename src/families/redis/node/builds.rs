@@ -14,7 +14,8 @@ use serde::{Deserialize, Serialize};
 
 use super::server::Running;
 
-const PRODUCTS: [&str; 3] = [StoreKind::Redis.store(), StoreKind::Valkey.store(), StoreKind::Redict.store()];
+pub const PRODUCTS: [&str; 3] =
+    [StoreKind::Redis.store(), StoreKind::Valkey.store(), StoreKind::Redict.store()];
 /// Directories of a package's own libraries.
 const LIBRARIES: [&str; 4] =
     ["usr/lib64", "usr/lib/x86_64-linux-gnu", "usr/lib/aarch64-linux-gnu", "usr/lib"];

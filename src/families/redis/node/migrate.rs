@@ -52,6 +52,13 @@ fn moved(path: &Path, from: &str, to: &str) -> PathBuf {
     }
 }
 
+/// Returns where a server's file will be under a build, if that is another place.
+pub fn destination(server: &Server, build: &Build, file: &Path) -> Option<PathBuf> {
+    unit_to_leave(server, build)
+        .map(|_| moved(file, &server.product, &build.product))
+        .filter(|moved| moved != file)
+}
+
 /// Notes what the operator has to adapt to a move.
 pub fn announce(server: &Server, build: &Build, reporter: &Reporter) {
     let Some(Unit(unit)) = unit_to_leave(server, build) else { return };

@@ -25,6 +25,7 @@ use std::{
     fs::{self, File},
     os::unix::fs::DirBuilderExt,
     path::{Path, PathBuf},
+    process::Command,
 };
 
 use anyhow::{Context, Result, bail, ensure};
@@ -39,10 +40,10 @@ use segue_store::{driver::ConnectOptions, upkeep::Settings};
 use serde::{Deserialize, Serialize};
 
 use crate::files::{DataFiles, Fitted, LineEdit, fit_nodes};
-pub(crate) use builds::Build;
+pub(crate) use builds::{Build, PRODUCTS};
 use carry::Changes;
-pub(crate) use server::log_tail;
 use server::{Running, Server};
+pub(crate) use server::{is_sentinel, log_tail};
 
 /// State directory of `segue-host@.service`. The sidecar's user must not control what root reads.
 const ROOT_STATE_DIR: &str = "/var/lib/segue-host";
@@ -100,7 +101,7 @@ pub async fn run(
 ) -> Result<()> {
     let upgrade = config.upgrade.as_ref().context("the config has no [upgrade]")?;
     let host = upgrade.host.as_ref().context("the config has no [upgrade.host]")?;
-    let dir = if host.socket.is_some() { Path::new(ROOT_STATE_DIR) } else { &config.state.dir };
+    let (dir, record_file) = state_of(config, host, &options);
     if host.socket.is_some() {
         fs::DirBuilder::new().recursive(true).mode(0o700).create(dir)?;
     }
@@ -109,7 +110,6 @@ pub async fn run(
     while lock.as_ref().is_some_and(|lock| matches!(lock.try_lock(), Err(fs::TryLockError::WouldBlock))) {
         reporter.pause().await?;
     }
-    let record_file = dir.join(format!("host-{}.json", options.address.port()));
     let sentinel_login = config.node.sentinel_login.as_ref();
     let node = Node { upgrade, host, options, sentinel_login, request, reporter, record_file };
     match request.task {
@@ -123,6 +123,37 @@ pub async fn run(
         Task::PersistRole => node.observe().await?.persist_role(),
         Task::Finish => node.finish().await,
     }
+}
+
+/// Returns the state directory of the tasks, and the file of their record.
+fn state_of<'a>(config: &'a Config, host: &Host, options: &ConnectOptions) -> (&'a Path, PathBuf) {
+    let dir = if host.socket.is_some() { Path::new(ROOT_STATE_DIR) } else { &config.state.dir };
+    (dir, dir.join(format!("host-{}.json", options.address.port())))
+}
+
+/// Obtains a release without installing it, and returns the command that runs it: the build from before the current upgrade, or else
+/// the newest available one.
+///
+/// # Errors
+/// The release is unavailable, or the config has no `[upgrade.host]`.
+pub async fn obtain(config: &Config, options: &ConnectOptions, release: &Release) -> Result<Command> {
+    let host = config
+        .upgrade
+        .as_ref()
+        .and_then(|upgrade| upgrade.host.as_ref())
+        .context("the config has no [upgrade.host]")?;
+    let record: Option<Record> = atomic_file::read_json(&state_of(config, host, options).1)?;
+    let is_wanted =
+        |build: &Build| build.release().is_ok_and(|own| own == *release || own.short() == *release);
+    let build = match record.map(|record| record.old.build).filter(is_wanted) {
+        Some(build) => build,
+        None => {
+            let running = Running::observe(options).await?;
+            builds::next(&host.kind, &running, &builds::running(&host.kind, &running)?, release)?
+        }
+    };
+    build.fetch()?;
+    Ok(build.command())
 }
 
 impl Record {

@@ -111,9 +111,12 @@ impl Node<'_> {
             verify_snapshot(&kept, &release, self.reporter)
                 .with_context(|| format!("{release} can't read {}", kept.display()))
         })?;
+        let later = super::migrate::destination(server, &record.new.build, &kept);
+        let later = later.map(|later| format!(", or {} under {}", later.display(), record.new.build.product));
         self.reporter.note(format!(
-            "the snapshot from before the upgrade, which {release} can read: {}",
-            kept.display()
+            "the snapshot from before the upgrade, which {release} can read: {}{}",
+            kept.display(),
+            later.unwrap_or_default()
         ));
         Ok(())
     }

@@ -65,6 +65,11 @@ pub struct Running {
     pub given: Vec<(String, Vec<Word>)>,
 }
 
+pub fn is_sentinel(process: Process) -> bool {
+    let title = process.title();
+    ["[sentinel]", "-sentinel ", " --sentinel"].iter().any(|mark| title.contains(mark))
+}
+
 impl ServerFiles {
     pub fn with_acl(config: ConfigFiles, acl: Option<Word>) -> Result<Self> {
         let acl = acl.or_else(|| config.value("aclfile")).filter(|file| !file.is_empty());
@@ -279,10 +284,7 @@ impl Running {
         reporter: &Reporter,
     ) -> Vec<Server> {
         let mut found = Vec::new();
-        let is_sentinel = |title: String| {
-            ["[sentinel]", "-sentinel ", " --sentinel"].iter().any(|mark| title.contains(mark))
-        };
-        for process in Process::all().filter(|process| is_sentinel(process.title())) {
+        for process in Process::all().filter(|process| is_sentinel(*process)) {
             let addresses = process.addresses();
             let mut described = None;
             for (address, keys) in addresses.iter().flat_map(|it| [(it, None), (it, options.keys.clone())]) {

@@ -1,0 +1,297 @@
+//! `segue deploy`, `segue remove` and `segue ui`: a cluster's hosts, over SSH.
+
+use std::{
+    io,
+    net::{Ipv4Addr, TcpListener},
+    path::PathBuf,
+    process::Stdio,
+    thread,
+    time::Duration,
+};
+
+use clap::Args;
+use segue_config::StoreAddress;
+use segue_family_redis::{RedisFamily, init::inspect};
+use segue_ops::{
+    check::Outcome,
+    deploy::{self, Change, Deployment, Inventory, Options, Planned, node, parse_name},
+    init::Questions,
+};
+use segue_store::family::Family;
+use serde_json::json;
+use tokio::sync::oneshot;
+
+use super::{
+    AdminAddress, Failure,
+    init::{self, questions::Prompts},
+    laptop::{self, Operator},
+    print, progress, sample,
+    table::{Align, escape_control, table},
+    upgrade::shutdown_signal,
+};
+
+/// Time for a signal to arrive after it has killed `ssh`, whose error would be misleading.
+const SIGNAL_TIME_MAX: Duration = Duration::from_millis(100);
+
+#[derive(Clone, Debug, Args)]
+#[command(after_help = "\
+Examples:
+  segue deploy --store db1 --ssh admin   find the cluster of db1, and set up a sidecar on each host
+  segue deploy --store db1 --dry-run     only show what would be done
+  segue deploy                           again: add new nodes, update Segue, renew the certificates
+
+Each host needs systemd, nftables and one server. The servers are neither restarted nor reconfigured.")]
+pub struct DeployArgs {
+    /// SSH host with a server or a Sentinel of the cluster. A port selects one of the two.
+    #[arg(long, value_name = "HOST[:PORT]")]
+    pub store: Option<String>,
+    /// User to log in as, who must be root or have sudo [default: as in ~/.ssh/config].
+    #[arg(long, value_name = "USER")]
+    pub ssh: Option<String>,
+    /// Name under which the cluster is remembered [default: the host of --store].
+    #[arg(long, value_name = "NAME", value_parser = parse_name)]
+    pub cluster: Option<String>,
+    /// User that the sidecars log in to the servers as.
+    #[arg(long, value_name = "NAME")]
+    pub username: Option<String>,
+    /// Local file with the servers' password [default: the one in the server's config].
+    #[arg(long, value_name = "FILE")]
+    pub password_file: Option<PathBuf>,
+    /// Server binary of every release, with VERSION for its number, if it doesn't come from a package.
+    #[arg(long, value_name = "PATH")]
+    pub program: Option<String>,
+    /// Address of a host for a third sidecar, which only votes, in a cluster of two nodes.
+    #[arg(long, value_name = "HOST")]
+    pub witness: Option<String>,
+    /// Binary of Segue to install [default: this one].
+    #[arg(long, value_name = "FILE")]
+    pub binary: Option<PathBuf>,
+    /// Show the plan, and change nothing.
+    #[arg(long)]
+    pub dry_run: bool,
+    /// Don't ask for confirmation. Without a terminal, there is no question.
+    #[arg(long)]
+    pub yes: bool,
+    /// Print JSON.
+    #[arg(long)]
+    pub json: bool,
+}
+
+#[derive(Clone, Debug, Args)]
+#[command(after_help = "It refuses during an upgrade and while releases are mixed. Data and snapshots stay.")]
+pub struct RemoveArgs {
+    /// Cluster that was deployed from this machine [default: the only one].
+    #[arg(long, value_name = "NAME")]
+    pub cluster: Option<String>,
+    /// Accept a full sync of replicas that can't resume without Segue.
+    #[arg(long)]
+    pub full_sync: bool,
+    /// Don't ask for confirmation. Without a terminal, there is no question.
+    #[arg(long)]
+    pub yes: bool,
+    /// Print JSON.
+    #[arg(long)]
+    pub json: bool,
+}
+
+#[derive(Clone, Debug, Args)]
+pub struct UiArgs {
+    /// Cluster that was deployed from this machine [default: the only one].
+    #[arg(long, value_name = "NAME")]
+    pub cluster: Option<String>,
+    /// Node whose page is shown [default: the first that answers].
+    #[arg(long, value_name = "NAME")]
+    pub node: Option<String>,
+    /// Local port of the tunnel [default: a free one].
+    #[arg(long)]
+    pub port: Option<u16>,
+}
+
+/// Runs `segue deploy`. `program` is this binary.
+///
+/// # Errors
+/// A host can't be set up, or the final check fails.
+pub async fn run(args: DeployArgs, operator: Operator, program: PathBuf) -> Result<(), Failure> {
+    let address = args.store.as_deref().and_then(|store| store.parse::<StoreAddress>().ok());
+    let host = address.as_ref().map(|address| address.host().to_owned()).or(args.store);
+    let options = Options {
+        host,
+        port: address.map(|address| address.port()),
+        user: args.ssh,
+        cluster: args.cluster,
+        username: args.username,
+        password_file: args.password_file,
+        program: args.program,
+        witness: args.witness,
+        binary: args.binary.unwrap_or(program),
+        inventory: Inventory(operator.clusters),
+        home: operator.home,
+    };
+    let plan = move || {
+        let (probe, wording, questions) =
+            (init::probe()?, RedisFamily.wording(), Prompts::new(operator.asks));
+        let deployment = deploy::plan(
+            &options,
+            &init::context(&*probe, &wording, &[], &questions),
+            &progress::on_stderr(),
+        )?;
+        if !args.json {
+            print(&plan_text(&deployment))?;
+        }
+        confirm(&questions, args.yes || args.dry_run).map(|()| deployment)
+    };
+    let deployment = interruptible(plan, "nothing was changed").await?;
+    let (name, nodes) = (deployment.cluster.name.clone(), deployment.nodes.clone());
+    if args.dry_run {
+        return print(&if args.json {
+            format!("{:#}\n", json!({ "cluster": name, "nodes": nodes }))
+        } else {
+            "dry run: nothing was changed\n".to_owned()
+        });
+    }
+    let state = "the servers keep running, and some hosts may have a sidecar: run the command again, or undo it with segue remove";
+    let findings = interruptible(move || Ok(deployment.apply(&progress::on_stderr())?), state).await?;
+    let is_ready = findings.iter().all(|finding| finding.result != Outcome::Failed);
+    let checked = if args.json {
+        print(&format!(
+            "{:#}\n",
+            json!({ "cluster": name, "nodes": nodes, "ok": is_ready, "checks": findings })
+        ))?;
+        is_ready.then_some(()).ok_or_else(|| Failure::failed("a check has failed"))
+    } else {
+        laptop::print_findings(&findings, nodes.len(), false)
+            .and_then(|()| print("next: segue upgrade start --to RELEASE --watch\n"))
+    };
+    checked.map_err(|failure| Failure {
+        message: failure.message + "\nsegue: the sidecars are installed; fix that, and run the command again",
+        ..failure
+    })
+}
+
+fn plan_text(deployment: &Deployment) -> String {
+    let row = |node: &Planned| {
+        let role = node.is_master.map_or("witness", |is_master| if is_master { "master" } else { "replica" });
+        let changes = node.changes.iter().map(|change| match change {
+            Change::Install => "install",
+            Change::UpdateSegue => "update Segue",
+            Change::AddPeers => "add new nodes",
+            Change::RenewCertificate => "renew certificate",
+            Change::ReplaceCa => "replace mesh CA",
+        });
+        let [id, ssh, release] =
+            [&node.id, &node.ssh, node.release.as_deref().unwrap_or("-")].map(escape_control);
+        [id, ssh, role.to_owned(), release, changes.collect::<Vec<_>>().join(", ")]
+    };
+    let rows: Vec<_> = deployment.nodes.iter().map(row).collect();
+    let mut text = format!(
+        "\ncluster {}\n{}\n",
+        deployment.cluster.name,
+        table(["NODE", "HOST", "ROLE", "RELEASE", "PLAN"].map(|it| (it, Align::Left)), &rows)
+    );
+    if deployment.nodes.iter().any(|node| node.changes.contains(&Change::Install)) {
+        text += "Installing adds /usr/bin/segue, /etc/segue, the user segue, its systemd units\n\
+                 and nftables rules. The hosts connect to each other on port 9902. No server\nrestarts.\n";
+    }
+    if rows.len() == 2 {
+        text += "Two sidecars can't agree on anything while one is down: consider --witness HOST.\n";
+    }
+    text
+}
+
+fn confirm(questions: &Prompts, is_confirmed: bool) -> Result<(), Failure> {
+    let is_yes = || {
+        questions.ask("Continue? [y/N]").is_some_and(|answer| ["y", "yes"].contains(&&*answer.to_lowercase()))
+    };
+    (is_confirmed || !questions.is_interactive() || is_yes())
+        .then_some(())
+        .ok_or_else(|| Failure::failed("cancelled; nothing was changed"))
+}
+
+/// Runs blocking work until a signal arrives. `state` describes what an interruption leaves.
+async fn interruptible<T: Send + 'static>(
+    work: impl FnOnce() -> Result<T, Failure> + Send + 'static,
+    state: &str,
+) -> Result<T, Failure> {
+    let (sender, result) = oneshot::channel();
+    let finished = async {
+        thread::spawn(move || sender.send(work()).is_ok());
+        let result = result.await.map_err(Failure::failed)?;
+        tokio::time::sleep(SIGNAL_TIME_MAX).await;
+        result
+    };
+    tokio::select! {
+        // First, so that the signals are handled before anything is started.
+        biased;
+        _ = shutdown_signal() => Err(Failure::failed(format_args!("interrupted; {state}"))),
+        result = finished => result,
+    }
+}
+
+/// Runs `segue remove`.
+///
+/// # Errors
+/// A host can't be reached, or the cluster still needs Segue.
+pub async fn remove(args: RemoveArgs, operator: Operator) -> Result<(), Failure> {
+    let inventory = Inventory(operator.clusters);
+    let cluster = inventory.get(args.cluster.as_deref())?;
+    let (name, hosts) = (
+        cluster.name.clone(),
+        cluster.hosts.iter().map(|host| &*host.ssh.host).collect::<Vec<_>>().join(", "),
+    );
+    if !args.json {
+        print(&format!("cluster {name}: removing Segue from {hosts}\n"))?;
+    }
+    let work = move || {
+        let questions = Prompts::new(operator.asks);
+        confirm(&questions, args.yes)?;
+        Ok(deploy::remove((&inventory, &cluster), args.full_sync, &questions, &progress::on_stderr())?)
+    };
+    let packaged =
+        interruptible(work, "the servers keep running: run the command again to complete the removal")
+            .await?;
+    print(&match &*packaged {
+        _ if args.json => format!("{:#}\n", json!({ "cluster": name, "packaged": packaged })),
+        [] => "Segue is removed; snapshots from before an upgrade stay\n".to_owned(),
+        nodes => format!("Segue is removed, except for its package on {}\n", nodes.join(", ")),
+    })
+}
+
+/// Runs `segue ui` until ctrl-c.
+///
+/// # Errors
+/// No sidecar can be reached, or the tunnel breaks.
+pub async fn ui(args: &UiArgs, operator: &Operator) -> Result<(), Failure> {
+    let cluster = Inventory(operator.clusters.clone()).get(args.cluster.as_deref())?;
+    let address = TcpListener::bind((Ipv4Addr::LOCALHOST, args.port.unwrap_or_default()))
+        .and_then(|free| free.local_addr());
+    let address = address.map_err(|error| {
+        Failure::failed(format_args!("cannot use the local port ({error}): choose another --port"))
+    })?;
+    let (host, shell) =
+        laptop::tunnel(&cluster.select(args.node.as_deref())?, &AdminAddress::Tcp(address.into()), operator)
+            .await?;
+    let url = format!("http://{address}/");
+    print(&format!("{url} shows cluster {} through {}; ctrl-c closes the tunnel\n", cluster.name, host.id))?;
+    if operator.has_display {
+        let _has_no_browser = tokio::process::Command::new("xdg-open")
+            .arg(url)
+            .stdout(Stdio::null())
+            .stderr(Stdio::null())
+            .spawn();
+    }
+    interruptible(move || Ok(shell.wait()), "").await.map_or(Ok(()), |lost| Err(lost.into()))
+}
+
+/// Runs `segue remote`, which answers one request on standard input.
+///
+/// # Errors
+/// The request fails.
+pub async fn answer() -> Result<(), Failure> {
+    // The parser's message could quote a secret.
+    let request = serde_json::from_reader(io::stdin())
+        .map_err(|_| Failure::failed("the request comes from another version of Segue"))?;
+    let answer = node::answer(request, inspect, sample::text)
+        .await
+        .map_err(|error| Failure::failed(format_args!("{error:#}")))?;
+    print(&format!("{answer}\n"))
+}

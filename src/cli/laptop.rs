@@ -1,0 +1,289 @@
+//! Leads the operator's commands to a cluster that was deployed from this machine.
+//!
+//! Commands that query a sidecar run here, through an SSH tunnel. `check --live` and `rehearse` run on the hosts.
+
+use std::{
+    collections::BTreeSet,
+    io::{self, Write},
+    path::{Path, PathBuf},
+};
+
+use clap::{Arg, ArgMatches, CommandFactory, FromArgMatches, parser::ValueSource};
+use segue_ops::{
+    Error,
+    check::{NO_ACTION, Outcome},
+    client::{self, Sidecar},
+    deploy::{Cluster, Finding, Fleet, Host, Inventory, Shell},
+};
+
+use super::{
+    AdminAddress, AdminArgs, CheckArgs, Cli, Command, Exit, Failure, SYSTEM_CONFIG, Terminal, audit,
+    brief::fit,
+    init::questions::Prompts,
+    losses, print, progress, status,
+    table::escape_control,
+    tap, translate,
+    upgrade::{self, Until, UpgradeCommand},
+};
+
+/// The operator's environment.
+#[derive(Clone, Debug)]
+pub struct Operator {
+    pub user: Option<String>,
+    pub home: Option<PathBuf>,
+    /// The directory in which deployed clusters are remembered.
+    pub clusters: PathBuf,
+    /// True if there is a terminal for questions.
+    pub asks: bool,
+    pub has_display: bool,
+    pub terminal: Terminal,
+}
+
+/// Returns the whole command line: [`Cli`], with `--cluster` and `--node` wherever they apply. `--to` and `--scratch` of `rehearse`
+/// are optional here, because [`defaults`](super::rehearse::defaults) supplies them.
+#[must_use]
+pub fn command() -> clap::Command {
+    fn with_target(command: clap::Command, is_top: bool) -> clap::Command {
+        let has_admin = command.get_arguments().any(|argument| argument.get_id() == "admin");
+        if !(has_admin || is_top && ["check", "rehearse"].contains(&command.get_name())) {
+            return command.mut_subcommands(|inner| with_target(inner, false));
+        }
+        let option = |name: &'static str, help| {
+            Arg::new(name)
+                .long(name)
+                .value_name("NAME")
+                .help(help)
+                .conflicts_with_all(["config"].into_iter().chain(has_admin.then_some("admin")))
+        };
+        command
+            .arg(option("cluster", "Cluster that was deployed from this machine [default: the only one]"))
+            .arg(option("node", "Node of that cluster to run this on"))
+    }
+    let optional = |argument: Arg| argument.required(false);
+    Cli::command()
+        .mut_subcommands(|command| with_target(command, true))
+        .mut_subcommand("rehearse", |it| it.mut_arg("to", optional).mut_arg("scratch", optional))
+}
+
+pub struct Target {
+    cluster: Cluster,
+    node: Option<String>,
+}
+
+impl Target {
+    /// Returns `None` for a command that concerns this host: it specifies a sidecar, the host has one, or no cluster was deployed.
+    ///
+    /// # Errors
+    /// The cluster is unknown or ambiguous.
+    pub fn of(given: &ArgMatches, operator: &Operator) -> Result<Option<Self>, Failure> {
+        let (mut name, mut own) = ("", given);
+        while let Some(inner) = own.subcommand() {
+            (name, own) = inner;
+        }
+        let value = |id| own.try_get_one::<String>(id).ok().flatten();
+        let is_given =
+            |id: &str| own.ids().any(|it| it == id) && own.value_source(id) == Some(ValueSource::CommandLine);
+        let (inventory, cluster, node) =
+            (Inventory(operator.clusters.clone()), value("cluster"), value("node"));
+        let definition = command();
+        let subcommand = given.subcommand_name().and_then(|name| definition.find_subcommand(name));
+        let subcommand = subcommand.map(|outer| outer.find_subcommand(name).unwrap_or(outer));
+        let has_option = |id: &str| {
+            subcommand.is_some_and(|it| it.get_arguments().any(|argument| argument.get_id() == id))
+        };
+        let applies = has_option("cluster") && has_option("config");
+        let is_local = is_given("admin")
+            || is_given("config")
+            || Path::new(SYSTEM_CONFIG).exists()
+            || inventory.names().is_empty();
+        if !applies || is_local && cluster.is_none() && node.is_none() {
+            return Ok(None);
+        }
+        Ok(Some(Self { cluster: inventory.get(cluster.map(String::as_str))?, node: node.cloned() }))
+    }
+
+    /// Runs the command.
+    ///
+    /// # Errors
+    /// No host can be reached, or the command fails.
+    pub async fn run(self, given: &ArgMatches, operator: &Operator) -> Result<(), Failure> {
+        let hosts = self.cluster.select(self.node.as_deref())?;
+        let fleet = || Fleet::open(&hosts, &Prompts::new(operator.asks));
+        if let Some(("rehearse", own)) = given.subcommand() {
+            return rehearse(fleet(), own);
+        }
+        let mut command = Cli::from_arg_matches(given).map_err(Failure::failed)?.command;
+        if let Command::Check(CheckArgs { live, to, json, .. }) = &command {
+            if !live {
+                return Err(
+                    Error::invalid("add --live to check the cluster, or --config to check a file").into()
+                );
+            }
+            let (mut fleet, mut findings) = fleet();
+            findings.extend(fleet.check(to.as_ref()));
+            return print_findings(&findings, hosts.len(), *json);
+        }
+        let directory = tempfile::tempdir().map_err(Failure::failed)?;
+        let socket = AdminAddress::Unix(directory.path().join("admin"));
+        let (host, _tunnel) = tunnel(&hosts, &socket, operator).await?;
+        let _closed = writeln!(io::stderr(), "cluster {}, through {}", self.cluster.name, host.id);
+        admin_of(&mut command).into_iter().for_each(|admin| admin.admin = Some(socket.clone()));
+        match command {
+            Command::Status(args) => status::run(&args, operator.terminal).await,
+            Command::Losses(args) => losses::run(&args).await,
+            Command::Tap(args) => tap::run(&args).await,
+            Command::Audit(args) => audit::run(&args).await,
+            Command::Translate(args) => translate::run(&args, operator.user.clone()).await,
+            Command::Upgrade(mut args) => {
+                // The operator's next command depends on the outcome.
+                match &mut args.command {
+                    UpgradeCommand::Finalize(args) => args.waiting.wait = true,
+                    UpgradeCommand::Rollback(args) => args.waiting.wait = true,
+                    _ => {}
+                }
+                upgrade::run_until(&args, operator.user.clone(), operator.terminal, Until::Decision).await
+            }
+            _ => Err(Failure::failed("this command runs only on a node")),
+        }
+    }
+}
+
+fn admin_of(command: &mut Command) -> Option<&mut AdminArgs> {
+    Some(match command {
+        Command::Status(args) => &mut args.admin,
+        Command::Losses(args) => &mut args.admin,
+        Command::Tap(args) => &mut args.admin,
+        Command::Audit(args) => &mut args.admin,
+        Command::Translate(args) => &mut args.admin,
+        Command::Upgrade(args) => match &mut args.command {
+            UpgradeCommand::Plan(args) => &mut args.admin,
+            UpgradeCommand::Start(args) => &mut args.request.admin,
+            UpgradeCommand::Status(args) | UpgradeCommand::Explain(args) => &mut args.admin,
+            UpgradeCommand::Pause(args) | UpgradeCommand::Abort(args) | UpgradeCommand::Report(args) => {
+                &mut args.admin
+            }
+            UpgradeCommand::Resume(args) | UpgradeCommand::Finalize(args) => &mut args.action.admin,
+            UpgradeCommand::Rollback(args) => &mut args.action.admin,
+        },
+        _ => return None,
+    })
+}
+
+/// Forwards a local address to the first host whose sidecar answers.
+pub(super) async fn tunnel<'a>(
+    hosts: &[&'a Host],
+    local: &AdminAddress,
+    operator: &Operator,
+) -> Result<(&'a Host, Shell), Failure> {
+    let mut reasons = Vec::new();
+    for host in hosts {
+        let forward = format!("{local}:127.0.0.1:{}", host.admin_port);
+        match Shell::open(&host.ssh, &["-o", "StreamLocalBindUnlink=yes", "-L", &forward], operator.asks) {
+            Ok(shell) if client::get(&Sidecar::at(local.clone(), None), "/livez").await.is_ok() => return Ok((host, shell)),
+            Ok(_) => reasons.push(format!(
+                "the sidecar on {} doesn't answer: start it with segue deploy, and check that sshd has AllowTcpForwarding",
+                host.ssh.host
+            )),
+            Err(error) => reasons.push(error.to_string()),
+        }
+    }
+    Err(Failure::failed(reasons.join("\nsegue: ")))
+}
+
+fn rehearse((mut fleet, failures): (Fleet, Vec<Finding>), given: &ArgMatches) -> Result<(), Failure> {
+    let _closed = failures.iter().try_for_each(|failure| writeln!(io::stderr(), "segue: {}", failure.text));
+    let option = |id: &str| Some(format!("--{id}={}", given.get_raw(id)?.next()?.display()));
+    let options = ["to", "scratch", "reference", "keys", "dir"].into_iter().filter_map(option);
+    let arguments: Vec<_> = options.chain(given.get_flag("json").then(|| "--json".to_owned())).collect();
+    let output = fleet.rehearse(&arguments, &progress::on_stderr())?;
+    print(&output.stdout)?;
+    match output.code {
+        0 => Ok(()),
+        code => {
+            Err(Failure { exit: if code == 2 { Exit::Usage } else { Exit::Failed }, message: output.stderr })
+        }
+    }
+}
+
+/// Prints each problem once, and a summary.
+pub(super) fn print_findings(findings: &[Finding], nodes: usize, json: bool) -> Result<(), Failure> {
+    let failures = findings.iter().filter(|finding| finding.result == Outcome::Failed).count();
+    if json {
+        print(&format!("{:#}\n", serde_json::json!({ "ok": failures == 0, "checks": findings })))?;
+    } else {
+        print(&problems(findings))?;
+    }
+    match (failures, findings.len()) {
+        (0, _) if json => Ok(()),
+        (0, all) => {
+            print(&format!("ready: {all} checks passed on {nodes} nodes and the paths between them\n"))
+        }
+        (_, all) => Err(Failure::failed(format_args!(
+            "{failures} of {all} checks failed on {nodes} nodes; an upgrade would fail"
+        ))),
+    }
+}
+
+fn problems(findings: &[Finding]) -> String {
+    let (mut text, mut shown) = (String::new(), BTreeSet::new());
+    for (outcome, label) in [(Outcome::Note, "note"), (Outcome::Failed, "FAILED")] {
+        for finding in findings.iter().filter(|it| it.result == outcome && shown.insert((label, &it.text))) {
+            let same = findings.iter().filter(|it| it.result == outcome && it.text == finding.text);
+            let places = same.map(|it| {
+                if it.from == it.node { it.node.clone() } else { format!("{} → {}", it.from, it.node) }
+            });
+            text += &format!(
+                "{label} {}: {}\n",
+                escape_control(&places.collect::<Vec<_>>().join(", ")),
+                escape_control(&finding.text)
+            );
+            text.extend(
+                finding
+                    .remedy
+                    .as_deref()
+                    .filter(|remedy| *remedy != NO_ACTION)
+                    .map(|remedy| format!("  what to do: {}\n", escape_control(remedy))),
+            );
+        }
+    }
+    fit(&text)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_commands_without_a_sidecar_of_their_own_go_to_the_cluster() {
+        let directory = tempfile::tempdir().unwrap();
+        let (terminal, clusters) = (Terminal { draws: false, colors: false }, directory.path().to_owned());
+        let operator =
+            Operator { user: None, home: None, clusters, asks: false, has_display: false, terminal };
+        let is_remote = |line: &str| {
+            Target::of(&command().get_matches_from(line.split(' ')), &operator).map(|it| it.is_some())
+        };
+        assert_eq!(is_remote("segue status"), Ok(false));
+        assert!(is_remote("segue status --cluster a").is_err());
+        std::fs::create_dir(directory.path().join("a")).unwrap();
+        std::fs::write(directory.path().join("a/cluster.json"), r#"{"hosts":[]}"#).unwrap();
+        for line in [
+            "segue status",
+            "segue upgrade report",
+            "segue check --live",
+            "segue rehearse",
+            "segue losses --node n1",
+        ] {
+            assert_eq!(is_remote(line), Ok(true), "{line}");
+        }
+        for line in [
+            "segue status --admin a:1",
+            "segue check --config a",
+            "segue run",
+            "segue leave",
+            "segue remove",
+            "segue ui --node n1",
+        ] {
+            assert_eq!(is_remote(line), Ok(false), "{line}");
+        }
+    }
+}

@@ -1,0 +1,156 @@
+//! The default view of `segue status`: the cluster first, and of one sidecar only what needs attention.
+
+use std::collections::BTreeSet;
+
+use indicatif::BinaryBytes;
+use segue_api::{
+    Status,
+    upgrade::{LinkState, NodeRole, UpgradeNode, UpgradeStatus},
+};
+
+use super::{
+    brief::{fit, names},
+    render,
+    table::{Align, escape_control, table},
+    upgrade,
+};
+
+/// Number of nodes that are listed, so that the view fits 24 lines.
+const ROWS_MAX: usize = 12;
+/// Number and age up to which refusals are shown.
+const REFUSALS_MAX: usize = 2;
+const REFUSAL_AGE_S_MAX: u64 = 60;
+
+pub(super) fn of_cluster(cluster: &UpgradeStatus, own: &Status, now_unix_s: u64) -> String {
+    let (nodes, members) = (&cluster.nodes, &cluster.mesh.members);
+    let releases: BTreeSet<_> = nodes.iter().filter_map(|node| node.release.as_ref()).collect();
+    let answering = members.iter().filter(|member| member.reachable).count();
+    let mut text: String = upgrade::alarm(cluster).into_iter().map(|line| line + "\n").collect();
+    let releases = if releases.is_empty() { "no release reported yet".to_owned() } else { names(releases) };
+    text += &format!("{releases}; {answering} of {} sidecars answer\n", members.len());
+    if cluster.transaction.is_some() {
+        text += &format!("{}\n", upgrade::headline(cluster));
+    }
+    let mut listed: Vec<_> = nodes.iter().collect();
+    if nodes.len() > ROWS_MAX {
+        listed.sort_by_key(|node| (node.reachable && node.in_sync, node.role != NodeRole::Master));
+    }
+    let rows: Vec<_> = listed.into_iter().take(ROWS_MAX).map(row).collect();
+    let [node, server, role, release, replication] =
+        ["NODE", "SERVER", "ROLE", "RELEASE", "REPLICATION"].map(|it| (it, Align::Left));
+    text += &format!("\n{}", table([node, server, role, release, ("LAG", Align::Right), replication], &rows));
+    if nodes.len() > ROWS_MAX {
+        text += &format!("and {} more: segue upgrade status --details\n", nodes.len() - ROWS_MAX);
+    }
+    text += "\n";
+    if nodes.iter().any(|node| link(node) == Some(LinkState::Bypassing)) {
+        text += "A link that is older than the sidecars bypasses them until it reconnects, as it does in an upgrade.\n";
+    }
+    let obstacles = upgrade::obstacles(cluster).len();
+    if obstacles > 0 {
+        text += &format!("open problems or decisions: {obstacles}; see segue upgrade explain\n");
+    }
+    let (id, translation) = (escape_control(&own.node.id), &own.translation);
+    text += &format!(
+        "translation on {id}: {}\n{}",
+        render::settings(translation),
+        render::peer_settings(translation)
+    );
+    let own = attention(own.clone(), now_unix_s);
+    text += &(render::certificates(&own.certificates, now_unix_s) + &render::config_problems(&own));
+    text.extend(
+        own.limits.iter().map(|it| {
+            format!("{id} has reached its limit {} {} times\n", escape_control(&it.limit), it.hits)
+        }),
+    );
+    let recent =
+        own.refusals.iter().filter(|it| now_unix_s.saturating_sub(it.at_unix_s) <= REFUSAL_AGE_S_MAX);
+    let refusals: String =
+        recent.take(REFUSALS_MAX).map(|refusal| render::refusal(refusal, now_unix_s)).collect();
+    if refusals.is_empty() { fit(&text) } else { format!("{}refused by {id}:\n{refusals}", fit(&text)) }
+}
+
+pub(super) fn of_node(status: Status, now_unix_s: u64) -> String {
+    render::brief_status(&attention(status, now_unix_s), now_unix_s)
+}
+
+/// Drops the connections of clients, limits that were never reached, and certificates that will last.
+fn attention(mut status: Status, now_unix_s: u64) -> Status {
+    status.links.retain(|link| !matches!(&*link.verdict, "client" | "handshake"));
+    status.limits.retain(|limit| limit.hits > 0);
+    status
+        .certificates
+        .retain(|it| it.ends_at_unix_s.saturating_sub_unsigned(render::RENEWAL_TIME_S + now_unix_s) <= 0);
+    status
+}
+
+fn link(node: &UpgradeNode) -> Option<LinkState> {
+    node.replication.as_ref()?.link
+}
+
+fn row(node: &UpgradeNode) -> [String; 6] {
+    let known = |text: Option<&str>| text.map_or_else(|| "-".to_owned(), escape_control);
+    let replication = node.replication.as_ref();
+    let source = replication.and_then(|it| it.source.as_deref()).or(node.follows.as_deref());
+    let source = source.map(|source| format!("{}, ", escape_control(source))).unwrap_or_default();
+    let state = match link(node) {
+        _ if !node.reachable => "doesn't answer".to_owned(),
+        None if node.role != NodeRole::Secondary => "-".to_owned(),
+        Some(LinkState::Translated) => source + "translated",
+        Some(LinkState::PassedThrough) => source + "passed through",
+        Some(LinkState::Bypassing) => source + "bypasses Segue",
+        Some(LinkState::Down) => source + "down",
+        Some(LinkState::Unknown) | None => source + "not reported",
+    };
+    let role = match node.role {
+        NodeRole::Master => "master",
+        NodeRole::Secondary => "replica",
+        NodeRole::Witness => "witness",
+        NodeRole::Unknown => "-",
+    };
+    let lag = replication.and_then(|it| it.lag_bytes).map(|bytes| format!("{:.0}", BinaryBytes(bytes)));
+    [
+        escape_control(&node.id),
+        known(node.store.as_deref()),
+        role.to_owned(),
+        known(node.release.as_deref()),
+        known(lag.as_deref()),
+        state,
+    ]
+}
+
+#[cfg(test)]
+mod tests {
+    use segue_api::upgrade::Replication;
+
+    use super::*;
+
+    #[test]
+    fn a_large_cluster_fits_a_terminal_with_its_troubles_first() {
+        let mut cluster = upgrade::tests::upgrading();
+        let replica = |number| UpgradeNode {
+            id: format!("n{number}"),
+            store: Some("10.100.100.100:6379".to_owned()),
+            release: Some("valkey-8.1".to_owned()),
+            role: NodeRole::Secondary,
+            reachable: true,
+            in_sync: number != 777,
+            replication: Some(Replication {
+                at_ms: 0,
+                offset: 0,
+                lag_bytes: Some(900 << 10),
+                source: Some("n1".to_owned()),
+                link: Some(if number == 777 { LinkState::Bypassing } else { LinkState::PassedThrough }),
+            }),
+            ..cluster.nodes[0].clone()
+        };
+        let replicas: Vec<_> = (4..=1000).map(replica).collect();
+        cluster.nodes.extend(replicas);
+        let text = of_cluster(&cluster, &render::tests::idle(), 0);
+        assert!(text.lines().count() <= 23 && text.lines().all(|line| line.chars().count() <= 80), "{text}");
+        assert!(
+            text.lines().any(|line| line.starts_with("n777") && line.ends_with("n1, bypasses Segue")),
+            "{text}"
+        );
+    }
+}

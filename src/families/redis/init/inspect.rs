@@ -1,0 +1,168 @@
+//! Finds the server on this host, with its login and TLS files, for `segue deploy`.
+
+use std::{
+    net::SocketAddr,
+    path::{Path, PathBuf},
+    time::Duration,
+};
+
+use anyhow::{Context, Result, bail, ensure};
+use segue_base::{accounts::user_name, tls::Files};
+use segue_config::{Credentials, Secret, StoreAddress};
+use segue_hosts::{process::Process, systemd::Unit};
+use segue_ops::{
+    deploy::node::{Found, Login, Search, Server},
+    init::tls,
+};
+use segue_store::driver::ConnectOptions;
+
+use crate::{
+    describe::describe,
+    files::ConfigFiles,
+    node::{PRODUCTS, is_sentinel},
+};
+
+const ANSWER_TIME_MAX: Duration = Duration::from_secs(5);
+const DEFAULT_PORT: u16 = 6379;
+
+/// The settings of a process that can't be queried yet: its unit's command line and its config files.
+struct Settings {
+    words: Vec<String>,
+    files: ConfigFiles,
+}
+
+impl Settings {
+    fn of(process: Process) -> Result<Self> {
+        let pid = process.pid;
+        let unit = Unit::of(process)
+            .with_context(|| format!("process {pid} has no systemd unit: use segue init instead"))?;
+        let words = unit.words()?;
+        let file = words.get(1).map(Path::new).filter(|file| file.is_file());
+        let file =
+            file.with_context(|| format!("{} specifies no config file: use segue init instead", unit.0))?;
+        let dir = process.link("cwd").unwrap_or_default();
+        let (files, _) = process.account()?.run(|| ConfigFiles::locate(file, &dir))?;
+        Ok(Self { words, files })
+    }
+
+    fn get(&self, name: &str) -> Option<String> {
+        let given = self
+            .words
+            .windows(2)
+            .rfind(|pair| pair[0].strip_prefix("--") == Some(name))
+            .map(|pair| pair[1].clone());
+        given.or_else(|| String::from_utf8(self.files.value(name)?).ok()).filter(|value| !value.is_empty())
+    }
+
+    fn path(&self, name: &str) -> Result<PathBuf> {
+        Ok(self.files.dir.join(
+            self.get(name)
+                .with_context(|| format!("the server uses TLS without {name}: use segue init instead"))?,
+        ))
+    }
+}
+
+/// Returns the server on this host, or the master of its Sentinel.
+///
+/// # Errors
+/// The host has no server, several, or one that systemd doesn't run.
+pub async fn inspect(search: &Search) -> Result<Found> {
+    let is_ours = |process: &Process| {
+        let program = process.link("exe").unwrap_or_default();
+        PRODUCTS.iter().any(|product| {
+            program.file_name().is_some_and(|name| name.to_string_lossy().starts_with(product))
+        })
+    };
+    let listening = Process::all().filter(is_ours).filter(|process| !process.addresses().is_empty());
+    let (sentinels, servers): (Vec<_>, Vec<_>) = listening.partition(|process| is_sentinel(*process));
+    let has_port = |process: &&Process| {
+        search.port.is_none_or(|port| process.addresses().iter().any(|it| it.port() == port))
+    };
+    let sentinel = sentinels.iter().find(has_port);
+    match (servers.iter().find(has_port), sentinel, search.port) {
+        (Some(server), ..) => {
+            ensure!(
+                servers.len() == 1,
+                "{} servers run here, and segue deploy supports one per host: use segue init",
+                servers.len()
+            );
+            let manager_password = sentinels.iter().find_map(|it| Settings::of(*it).ok()?.get("requirepass"));
+            log_in(*server, search, manager_password).await
+        }
+        (None, Some(sentinel), _) if search.port.is_some() || search.may_guess => {
+            monitored(&Settings::of(*sentinel)?)
+        }
+        (.., Some(port)) => bail!("no server or Sentinel listens on port {port}"),
+        _ => bail!("no Redis or Valkey server is running: start it, or specify another host"),
+    }
+}
+
+/// Reads the master from a Sentinel's config, which it keeps current. That needs no login.
+fn monitored(sentinel: &Settings) -> Result<Found> {
+    let lines =
+        sentinel.files.directives().filter(|line| line.name == "sentinel" && line.keyword(1) == "monitor");
+    let masters: Vec<_> =
+        lines.filter_map(|line| StoreAddress::from_parts(&line.keyword(3), &line.keyword(4))).collect();
+    let [master] = &*masters else {
+        bail!("the Sentinel monitors {} masters: specify the host of a server with --store", masters.len());
+    };
+    Ok(Found::Manager(master.clone()))
+}
+
+async fn log_in(process: Process, search: &Search, manager_password: Option<String>) -> Result<Found> {
+    let (settings, account) = (Settings::of(process)?, process.account()?);
+    let uses_tls = ["tls-replication", "tls-cluster"]
+        .iter()
+        .any(|name| settings.get(name).is_some_and(|it| it.eq_ignore_ascii_case("yes")));
+    let port = settings
+        .get(if uses_tls { "tls-port" } else { "port" })
+        .and_then(|port| port.parse().ok())
+        .unwrap_or(DEFAULT_PORT);
+    let address: Option<SocketAddr> = process.addresses().into_iter().find(|address| address.port() == port);
+    let address = address
+        .with_context(|| format!("the server doesn't listen on port {port}, which its config specifies"))?;
+    // The server's user controls these paths, so root doesn't read them.
+    let read_keys = || {
+        let (certificate, key) = (settings.path("tls-cert-file")?, settings.path("tls-key-file")?);
+        let keys = tls::keys(&Files { certificate, key, ca: settings.path("tls-ca-cert-file")? })?;
+        Ok((tls::copies(&keys)?.into_iter().map(|(name, text, _)| (name, text)).collect(), keys))
+    };
+    let (tls_files, keys): (Option<Vec<_>>, _) =
+        uses_tls.then(|| account.run(read_keys)).transpose()?.unzip();
+    let own = [(None, settings.get("requirepass")), (settings.get("masteruser"), settings.get("masterauth"))];
+    let own = own
+        .into_iter()
+        .filter_map(|(username, password)| Some(Some(Login { username, password: password? })));
+    for login in search.logins.iter().cloned().chain(own.filter(|_| search.may_guess)) {
+        let credentials = login.clone().map(|Login { username, password }| Credentials {
+            username,
+            password_file: PathBuf::new(),
+            password: Secret::new(password),
+        });
+        let options = ConnectOptions {
+            address: address.into(),
+            credentials,
+            keys: keys.clone(),
+            mark: None,
+            limit: ANSWER_TIME_MAX,
+            bytes_max: None,
+        };
+        match describe(&options).await {
+            Err(error) if error.is_refused_login() => {}
+            described => {
+                let description =
+                    described.with_context(|| format!("the server at {address} doesn't answer"))?;
+                let (user, tls_files) = (user_name(account.uid), tls_files.unwrap_or_default());
+                return Ok(Found::Server(Box::new(Server {
+                    description,
+                    port,
+                    user,
+                    login,
+                    manager_password,
+                    tls_files,
+                })));
+            }
+        }
+    }
+    Ok(Found::Locked)
+}

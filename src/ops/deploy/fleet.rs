@@ -1,0 +1,190 @@
+//! Commands that run on all hosts of a deployed cluster.
+
+use std::{
+    thread,
+    time::{Duration, Instant},
+};
+
+use segue_api::upgrade::{NodeRole, UpgradeStatus};
+use segue_core::Release;
+use serde::{Deserialize, Serialize};
+
+use super::{
+    discover::ask,
+    inventory::{Cluster, Host, Inventory},
+    node::Request,
+    ssh::{Output, Shell, quote},
+};
+use crate::{
+    Error, Event, Progress,
+    check::Outcome,
+    init::{Questions, set_up::PROGRAM},
+};
+
+/// Time for new sidecars to elect a leader and to register.
+const MESH_TIME_MAX: Duration = Duration::from_secs(30);
+const POLL_PERIOD: Duration = Duration::from_millis(250);
+
+/// A root shell on each host, with the name of its node.
+pub struct Fleet(pub(super) Vec<(String, Shell)>);
+
+/// A [`Finding`](crate::check::Finding) of one node's check.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Finding {
+    /// The node that ran the check.
+    #[serde(default)]
+    pub from: String,
+    pub check: String,
+    pub node: String,
+    pub result: Outcome,
+    pub text: String,
+    pub remedy: Option<String>,
+}
+
+impl Finding {
+    fn failure(node: &str, check: &str, text: String) -> Self {
+        let (from, node, check) = (node.to_owned(), node.to_owned(), check.to_owned());
+        Self { from, check, node, result: Outcome::Failed, text, remedy: None }
+    }
+}
+
+impl Fleet {
+    /// Logs in to one host after the other, because each may prompt. Also returns a finding for each host that refuses.
+    #[must_use]
+    pub fn open(hosts: &[&Host], questions: &dyn Questions) -> (Self, Vec<Finding>) {
+        let (mut shells, mut failures, mut password) = (Vec::new(), Vec::new(), None);
+        for Host { id, ssh, .. } in hosts {
+            let shell = Shell::open(ssh, &[], questions.is_interactive());
+            match shell.and_then(|mut shell| shell.become_root(&mut password, questions).map(|()| shell)) {
+                Ok(shell) => shells.push((id.clone(), shell)),
+                Err(error) => failures.push(Finding::failure(id, "ssh", error.to_string())),
+            }
+        }
+        (Self(shells), failures)
+    }
+
+    /// Runs a job on all hosts at once.
+    pub(super) fn each<T: Send>(&mut self, job: impl Fn(&str, &mut Shell) -> T + Sync) -> Vec<T> {
+        thread::scope(|scope| {
+            let jobs: Vec<_> = self.0.iter_mut().map(|(id, shell)| scope.spawn(|| job(id, shell))).collect();
+            jobs.into_iter()
+                .map(|job| job.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
+                .collect()
+        })
+    }
+
+    /// Runs `segue check --live` on every node, which covers every path between them.
+    pub fn check(&mut self, to: Option<&Release>) -> Vec<Finding> {
+        #[derive(Deserialize)]
+        struct Answer {
+            checks: Vec<Finding>,
+        }
+        let to = to.map(|to| format!("--to {}", quote(&to.to_string()))).unwrap_or_default();
+        let check = |id: &str, shell: &mut Shell| {
+            let output =
+                shell.run(&format!("{PROGRAM} check --live --json {to}")).map_err(|error| error.to_string());
+            let answer =
+                output.and_then(|output| serde_json::from_str(&output.stdout).map_err(|_| output.reason()));
+            match answer {
+                Ok(Answer { checks }) => {
+                    checks.into_iter().map(|it| Finding { from: id.to_owned(), ..it }).collect()
+                }
+                Err(why) => {
+                    vec![Finding::failure(id, "sidecar", format!("{why}; run segue deploy to repair it"))]
+                }
+            }
+        };
+        self.each(check).concat()
+    }
+
+    /// Returns the view of the first sidecar that answers.
+    pub(super) fn status(&mut self) -> Option<UpgradeStatus> {
+        let ask = |(_, shell): &mut (String, Shell)| {
+            let output =
+                shell.run(&format!("{PROGRAM} upgrade status --json --config /etc/segue/segue.toml"));
+            serde_json::from_str(&output.ok()?.stdout).ok()
+        };
+        self.0.iter_mut().find_map(ask)
+    }
+
+    /// Waits until an upgrade could start. Returns a finding if the mesh doesn't form.
+    pub(super) fn await_mesh(&mut self) -> Option<Finding> {
+        let (until, count) = (Instant::now() + MESH_TIME_MAX, self.0.len());
+        let is_formed = |status: UpgradeStatus| {
+            status.mesh.leader.is_some() && status.nodes.iter().filter(|node| node.reachable).count() >= count
+        };
+        while !self.status().is_some_and(is_formed) {
+            if Instant::now() >= until {
+                let text = "the sidecars have not formed a mesh; see segue upgrade explain".to_owned();
+                return Some(Finding::failure(&self.0.first()?.0, "mesh", text));
+            }
+            thread::sleep(POLL_PERIOD);
+        }
+        None
+    }
+
+    /// Runs `segue rehearse` on a replica, preferably on an upgraded one.
+    ///
+    /// # Errors
+    /// The connection is lost.
+    pub fn rehearse(&mut self, arguments: &[String], progress: &Progress) -> Result<Output, Error> {
+        let nodes = self.status().map(|status| status.nodes).unwrap_or_default();
+        let rank = |id: &str| {
+            let node = nodes.iter().find(|node| node.id == id && node.in_sync)?;
+            Some((
+                node.part.as_ref().is_some_and(|part| part.generation == "new"),
+                node.role == NodeRole::Secondary,
+            ))
+        };
+        let best = self.0.iter_mut().max_by_key(|(id, _)| rank(id));
+        let (id, shell) = best.ok_or_else(|| Error::failed("no host can be reached"))?;
+        progress(Event::Step(format!("rehearsing on {id}")));
+        let arguments: Vec<_> = arguments.iter().map(|argument| quote(argument)).collect();
+        shell.run(&format!("{PROGRAM} rehearse {}", arguments.join(" ")))
+    }
+}
+
+/// Links the servers directly again, removes Segue from all hosts, and forgets the cluster. Returns the nodes on which a package of
+/// Segue stays installed.
+///
+/// # Errors
+/// A host can't be reached, or the cluster still needs Segue. Nothing is removed then.
+pub fn remove(
+    (inventory, cluster): (&Inventory, &Cluster),
+    accepts_full_sync: bool,
+    questions: &dyn Questions,
+    progress: &Progress,
+) -> Result<Vec<String>, Error> {
+    let (mut fleet, failures) = Fleet::open(&cluster.select(None)?, questions);
+    if let Some(failure) = failures.into_iter().next() {
+        return Err(Error::Aborted { cause: failure.text, state: "nothing was removed" });
+    }
+    // Nothing depends on a sidecar that doesn't run.
+    let options = if accepts_full_sync { "--full-sync" } else { "" };
+    let leave = format!("! systemctl --quiet is-active segue || {PROGRAM} leave {options}");
+    let mut refused = Vec::new();
+    for (id, shell) in &mut fleet.0 {
+        if shell.run(&leave)?.code != 0 {
+            refused.push((id, shell));
+        }
+    }
+    // A master refuses as long as replicas connect to its sidecar.
+    for (id, shell) in refused {
+        let output = shell.run(&leave)?;
+        if output.code != 0 {
+            return Err(Error::Aborted {
+                cause: format!("{id}: {}", output.reason()),
+                state: "nothing was removed",
+            });
+        }
+    }
+    let packaged = fleet.each(|id, shell| {
+        let is_packaged =
+            shell.run(&format!("test -e {PROGRAM}"))?.code == 0 && ask(shell, PROGRAM, &Request::Remove)?;
+        progress(Event::Step(format!("{id}: removed")));
+        Ok(is_packaged.then(|| id.to_owned()))
+    });
+    let packaged = packaged.into_iter().collect::<Result<Vec<_>, Error>>()?;
+    inventory.forget(&cluster.name)?;
+    Ok(packaged.into_iter().flatten().collect())
+}

@@ -1,0 +1,146 @@
+//! The clusters that were deployed from this machine. Each has a directory with its hosts and the CA of its mesh, but no password.
+
+use std::{
+    fs,
+    path::{Path, PathBuf},
+};
+
+use segue_base::atomic_file;
+use serde::{Deserialize, Serialize};
+
+use super::ssh::Destination;
+use crate::{Error, init::create_folder};
+
+const FILE: &str = "cluster.json";
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Cluster {
+    #[serde(skip)]
+    pub name: String,
+    pub hosts: Vec<Host>,
+    /// The value of `--program`, for nodes that join later.
+    pub program: Option<String>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Host {
+    /// Name of its node.
+    pub id: String,
+    /// The name or address by which the other nodes know it.
+    pub address: String,
+    pub ssh: Destination,
+    pub admin_port: u16,
+}
+
+impl Cluster {
+    /// Returns one node's host, or all.
+    ///
+    /// # Errors
+    /// The cluster has no such node.
+    pub fn select(&self, node: Option<&str>) -> Result<Vec<&Host>, Error> {
+        let selected: Vec<_> =
+            self.hosts.iter().filter(|host| node.is_none_or(|node| host.id == node)).collect();
+        if selected.is_empty() {
+            let known = self.hosts.iter().map(|host| &*host.id).collect::<Vec<_>>().join(", ");
+            return Err(Error::invalid(format_args!(
+                "{} has no node {}, only {known}",
+                self.name,
+                node.unwrap_or_default()
+            )));
+        }
+        Ok(selected)
+    }
+}
+
+/// The directory of all clusters.
+#[derive(Clone, Debug)]
+pub struct Inventory(pub PathBuf);
+
+impl Inventory {
+    #[must_use]
+    pub fn names(&self) -> Vec<String> {
+        let entries = fs::read_dir(&self.0).into_iter().flatten().flatten();
+        let clusters = entries.filter(|entry| entry.path().join(FILE).exists());
+        let mut names: Vec<_> = clusters.filter_map(|entry| entry.file_name().into_string().ok()).collect();
+        names.sort();
+        names
+    }
+
+    /// Returns a cluster, or the only one.
+    ///
+    /// # Errors
+    /// There is no such cluster, there are several, or its file is damaged.
+    pub fn get(&self, name: Option<&str>) -> Result<Cluster, Error> {
+        let names = self.names();
+        let known = names.join(", ");
+        let name = match (name, &*names) {
+            (_, []) => {
+                Err("no cluster was deployed from this machine: run segue deploy --store HOST".to_owned())
+            }
+            (None, [only]) => Ok(only),
+            (None, _) => Err(format!(
+                "several clusters were deployed from this machine: add --cluster with one of {known}"
+            )),
+            (Some(name), _) => names
+                .iter()
+                .find(|it| *it == name)
+                .ok_or_else(|| format!("there is no cluster {name}, only {known}")),
+        };
+        let name = name.map_err(Error::Invalid)?.clone();
+        let file = self.directory(&name).join(FILE);
+        let cluster: Option<Cluster> = atomic_file::read_json(&file).map_err(Error::cannot("read", &file))?;
+        Ok(Cluster { name, ..cluster.unwrap_or_default() })
+    }
+
+    pub(super) fn directory(&self, name: &str) -> PathBuf {
+        self.0.join(name)
+    }
+
+    pub(super) fn save(&self, cluster: &Cluster) -> Result<(), Error> {
+        let directory = self.directory(&cluster.name);
+        let saved = create_folder(&directory)
+            .and_then(|()| atomic_file::write_json(&directory, &directory.join(FILE), cluster));
+        saved.map_err(Error::cannot("write", &directory))
+    }
+
+    pub(super) fn forget(&self, name: &str) -> Result<(), Error> {
+        let directory = self.directory(name);
+        fs::remove_dir_all(&directory).map_err(Error::cannot("remove", &directory))
+    }
+}
+
+/// Parses the name of a cluster, which becomes that of a directory.
+///
+/// # Errors
+/// It is no plain file name.
+pub fn parse_name(text: &str) -> Result<String, String> {
+    let is_plain =
+        Path::new(text).file_name().is_some_and(|name| name == text) && !text.contains(char::is_control);
+    is_plain
+        .then(|| text.to_owned())
+        .ok_or_else(|| "expected a name without a slash, such as sessions".to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_name_is_needed_only_among_several_clusters() {
+        let directory = tempfile::tempdir().unwrap();
+        let inventory = Inventory(directory.path().join("segue"));
+        let get = |name| inventory.get(name).map_or_else(|error| error.to_string(), |cluster| cluster.name);
+        let add =
+            |name: &str| inventory.save(&Cluster { name: name.to_owned(), ..Cluster::default() }).unwrap();
+        assert!(get(None).contains("segue deploy"));
+        add("b");
+        assert_eq!(get(None), "b");
+        add("a");
+        assert!(
+            get(None).ends_with("--cluster with one of a, b")
+                && get(Some("..")).starts_with("there is no cluster")
+        );
+        assert_eq!(get(Some("a")), "a");
+        assert!(["", ".", "..", "a/b", "a/"].iter().all(|name| parse_name(name).is_err()));
+    }
+}

@@ -1,0 +1,91 @@
+//! The members in a sidecar's existing config. A rerun keeps that file with the operator's edits, and only adds new nodes to it.
+
+use anyhow::{Context, Result};
+use segue_config::StoreAddress;
+use serde::Deserialize;
+use toml::{Spanned, Value};
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub struct Members {
+    pub node: Member,
+    pub peer: Vec<Member>,
+    pub admin: Admin,
+    intercept: Intercept,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub struct Member {
+    pub id: String,
+    pub store: Option<StoreAddress>,
+    mesh: Option<StoreAddress>,
+    pub witness: bool,
+    pub username: Option<String>,
+}
+
+#[derive(Default, Deserialize)]
+pub struct Admin {
+    pub listen: Option<StoreAddress>,
+}
+
+#[derive(Default, Deserialize)]
+struct Intercept {
+    include: Option<Spanned<Vec<String>>>,
+}
+
+impl Member {
+    pub fn address(&self) -> Option<&StoreAddress> {
+        self.store.as_ref().or(self.mesh.as_ref())
+    }
+}
+
+impl Members {
+    pub fn parse(config: &str) -> Result<Self> {
+        toml::from_str(config).context("/etc/segue/segue.toml is invalid; correct or delete it")
+    }
+}
+
+/// Adds the peers that only the `fresh` config has to an `existing` one, and intercepts their hosts too.
+pub fn add_joined(existing: &str, fresh: &str) -> Result<String> {
+    let (old, new) = (Members::parse(existing)?, Members::parse(fresh)?);
+    let tables = fresh.split("\n\n").filter(|table| table.starts_with("[[peer]]"));
+    let joined = tables.zip(&new.peer).filter(|(_, peer)| old.peer.iter().all(|known| known.id != peer.id));
+    let joined: String = joined.map(|(table, _)| format!("\n{table}\n")).collect();
+    let mut text = existing.to_owned();
+    // An empty list includes everybody.
+    if let (Some(include), Some(all)) =
+        (old.intercept.include.filter(|it| !it.get_ref().is_empty()), new.intercept.include)
+        && !joined.is_empty()
+    {
+        let (span, mut hosts) = (include.span(), include.into_inner());
+        let missing: Vec<_> = all.into_inner().into_iter().filter(|host| !hosts.contains(host)).collect();
+        hosts.extend(missing);
+        text.replace_range(span, &Value::from(hosts).to_string());
+    }
+    Ok(text + &joined)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_node_joins_and_the_operators_edits_stay() {
+        let peer = |number| format!("[[peer]]\nid = \"n{number}\"\nstore = \"10.0.0.{number}:6379\"");
+        let fresh = format!(
+            "[node]\nid = \"n1\"\n\n{}\n\n{}\n\n[intercept]\ninclude = [\"10.0.0.2\", \"10.0.0.3\"]\n",
+            peer(2),
+            peer(3)
+        );
+        let edited = format!(
+            "# é\r\n[node]\r\nid = 'n1'\r\n{}\r\n[intercept]\r\ninclude = [\r\n'10.0.0.2', '10.9.0.0/16'] # mine",
+            peer(2)
+        );
+        let merged = add_joined(&edited, &fresh).unwrap();
+        let expected =
+            format!("include = [\"10.0.0.2\", \"10.9.0.0/16\", \"10.0.0.3\"] # mine\n{}\n", peer(3));
+        assert!(merged.starts_with("# é\r\n") && merged.ends_with(&expected), "{merged}");
+        assert_eq!(add_joined(&merged, &fresh).unwrap(), merged);
+    }
+}

@@ -1,0 +1,355 @@
+//! `segue deploy`: sets up the sidecars of a running cluster over SSH. Every step can be repeated.
+//!
+//! | module | holds |
+//! |---|---|
+//! | here | the plan, and its application |
+//! | `ssh`, `routes` | a shell on a host, and the way there |
+//! | `discover` | finds all hosts from one of them |
+//! | [`node`] | the requests that run on a host |
+//! | `members` | the nodes in an existing config |
+//! | `inventory` | the clusters that this machine remembers |
+//! | `fleet` | check, rehearsal and removal on all hosts |
+
+mod discover;
+mod fleet;
+mod inventory;
+mod members;
+pub mod node;
+mod routes;
+mod ssh;
+
+use std::{collections::BTreeMap, fs, path::PathBuf};
+
+use segue_config::{ADMIN_DEFAULT, Credentials, Secret, StoreAddress};
+use segue_hosts::command::{run, tool};
+use serde::Serialize;
+
+use crate::{
+    Error, Event, Progress,
+    init::{self, Access, CA_FOLDER, CONFIG_FILE, Context, Node, keys::MeshCa, set_up::PROGRAM},
+};
+use discover::{Discovery, Visited, ask};
+pub use fleet::{Finding, Fleet, remove};
+pub use inventory::{Cluster, Host, Inventory, parse_name};
+use node::{Login, Request};
+pub use ssh::{Destination, Shell};
+
+/// Options of `segue deploy`; its help describes them.
+pub struct Options {
+    pub host: Option<String>,
+    pub port: Option<u16>,
+    pub user: Option<String>,
+    pub cluster: Option<String>,
+    pub username: Option<String>,
+    pub password_file: Option<PathBuf>,
+    pub program: Option<String>,
+    pub witness: Option<String>,
+    pub binary: PathBuf,
+    pub inventory: Inventory,
+    /// The directory with `.ssh`.
+    pub home: Option<PathBuf>,
+}
+
+/// A deployment that has changed nothing yet.
+pub struct Deployment {
+    pub cluster: Cluster,
+    pub nodes: Vec<Planned>,
+    pub plan: init::Plan,
+    fleet: Fleet,
+    jobs: BTreeMap<String, Job>,
+    inventory: Inventory,
+}
+
+#[derive(Clone, Debug, Serialize)]
+pub struct Planned {
+    pub id: String,
+    pub ssh: String,
+    /// Absent for a witness, as are the next two.
+    pub store: Option<String>,
+    pub release: Option<String>,
+    pub is_master: Option<bool>,
+    pub changes: Vec<Change>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Change {
+    Install,
+    UpdateSegue,
+    AddPeers,
+    RenewCertificate,
+    /// The host's mesh has a CA that this machine lacks.
+    ReplaceCa,
+}
+
+struct Job {
+    upload: Option<String>,
+    files: Vec<(String, String)>,
+}
+
+/// Discovers the cluster, and works out what each host needs.
+///
+/// # Errors
+/// A host refuses the login or lacks something.
+pub fn plan(options: &Options, context: &Context<'_>, progress: &Progress) -> Result<Deployment, Error> {
+    let known = remembered(options)?;
+    let first = match (&options.host, known.iter().flat_map(|cluster| &cluster.hosts).next()) {
+        (Some(host), _) => Destination { host: host.clone(), user: options.user.clone(), jump: None },
+        (None, Some(Host { ssh, .. })) => {
+            Destination { user: options.user.clone().or(ssh.user.clone()), ..ssh.clone() }
+        }
+        (None, None) => return Err(Error::invalid("specify a host of the cluster with --store")),
+    };
+    let binary = fs::read(&options.binary).map_err(Error::cannot("read", &options.binary))?;
+    let listed = run(tool("sha256sum", &[]).stdin(fs::File::open(&options.binary).map_err(Error::failed)?))
+        .map_err(Error::failed)?;
+    let password = options.password_file.as_deref().map(init::password).transpose()?;
+    let login =
+        password.map(|it| Login { username: options.username.clone(), password: it.reveal().to_owned() });
+    let (checksum, questions) = (listed.split(' ').next().unwrap_or_default(), context.questions);
+    let mut discovery = Discovery {
+        options,
+        known: known.as_ref(),
+        binary: &binary,
+        checksum,
+        questions,
+        progress,
+        sudo_password: None,
+    };
+    let name = options
+        .cluster
+        .clone()
+        .or(known.as_ref().map(|it| it.name.clone()))
+        .unwrap_or_else(|| first.host.clone());
+    let hosts = name_hosts(discovery.run(first, login)?)?;
+    let program = options.program.clone().or(known.and_then(|cluster| cluster.program));
+    let cluster = Cluster { name: parse_name(&name).map_err(Error::Invalid)?, hosts: Vec::new(), program };
+    let plan = sidecars(&hosts, &cluster, context)?;
+    let ca = MeshCa::read(&options.inventory.directory(&name).join(CA_FOLDER)).ok().map(|ca| ca.certificate);
+    let (fleet, inventory) = (Fleet(Vec::new()), options.inventory.clone());
+    let mut deployment =
+        Deployment { cluster, nodes: Vec::new(), plan, fleet, jobs: BTreeMap::new(), inventory };
+    hosts
+        .into_iter()
+        .try_for_each(|(id, address, host)| deployment.add((id, address), host, ca.as_deref(), context))?;
+    let disrupts = deployment
+        .nodes
+        .iter()
+        .flat_map(|it| &it.changes)
+        .any(|it| matches!(it, Change::AddPeers | Change::ReplaceCa));
+    if disrupts && deployment.fleet.status().and_then(|status| status.transaction).is_some_and(|it| !it.over)
+    {
+        return Err(Error::failed(
+            "an upgrade is running, so the mesh can't change: finalize it or roll it back first",
+        ));
+    }
+    Ok(deployment)
+}
+
+/// Returns the cluster that the options refer to, if it was deployed before.
+fn remembered(options: &Options) -> Result<Option<Cluster>, Error> {
+    let (inventory, name) = (&options.inventory, options.cluster.as_ref());
+    let Some(host) = &options.host else { return inventory.get(name.map(String::as_str)).map(Some) };
+    let has_host =
+        |cluster: &Cluster| cluster.hosts.iter().any(|it| it.ssh.host == *host || it.address == *host);
+    let mut clusters = inventory.names().into_iter().filter_map(|name| inventory.get(Some(&name)).ok());
+    Ok(clusters.find(|cluster| {
+        name.map_or_else(|| has_host(cluster) || cluster.name == *host, |name| cluster.name == *name)
+    }))
+}
+
+/// Returns each host with its node's name and its address. Existing configs determine both, and new nodes get the next numbers.
+fn name_hosts(mut hosts: Vec<Visited>) -> Result<Vec<(String, String, Visited)>, Error> {
+    let members = hosts.iter().flat_map(|host| host.members.peer.iter().chain([&host.members.node]));
+    let mut taken: BTreeMap<_, _> =
+        members.filter_map(|it| Some((it.id.clone(), it.address()?.host().to_owned()))).collect();
+    hosts.sort_by_key(|host| {
+        (
+            host.server().is_none(),
+            host.address.as_ref().map(|it| (it.parse::<std::net::IpAddr>().ok(), it.clone())),
+        )
+    });
+    let name = |host: Visited| {
+        let Some(address) = taken.get(&host.members.node.id).cloned().or(host.address.clone()) else {
+            return Err(Error::failed(format_args!(
+                "the server on {} has no replica on another host, and an upgrade needs one",
+                host.shell.destination.host
+            )));
+        };
+        let prefix = if host.server().is_some() { 'n' } else { 'w' };
+        let known = taken.iter().find(|(_, known)| **known == address).map(|(id, _)| id.clone());
+        let id = known
+            .or_else(|| (1..).map(|number| format!("{prefix}{number}")).find(|id| !taken.contains_key(id)))
+            .unwrap_or_default();
+        taken.insert(id.clone(), address.clone());
+        Ok((id, address, host))
+    };
+    hosts.into_iter().map(name).collect()
+}
+
+/// Plans the sidecars as `segue init` does, always under systemd and with interception, so that no server is reconfigured.
+fn sidecars(
+    hosts: &[(String, String, Visited)],
+    cluster: &Cluster,
+    context: &Context<'_>,
+) -> Result<init::Plan, Error> {
+    let servers = || hosts.iter().filter_map(|(id, address, host)| Some((id, address, host.server()?)));
+    let node = |(id, address, server): (&String, &String, &node::Server)| {
+        let address = StoreAddress::from_parts(address, &server.port.to_string())?;
+        Some(Node { id: id.clone(), address, description: server.description.clone() })
+    };
+    let nodes: Vec<_> = servers().filter_map(node).collect();
+    let Some(((.., first), Node { address, .. })) = servers().next().zip(nodes.first()) else {
+        return Err(Error::failed("no host has a server"));
+    };
+    let options = init::Options {
+        store: address.clone(),
+        username: None,
+        password_file: None,
+        manager_password_file: None,
+        tls: None,
+        out: PathBuf::new(),
+        program: cluster.program.clone(),
+        hooks: Vec::new(),
+        systemd: true,
+        store_user: Some(first.user.clone()),
+        links: false,
+        witness: hosts
+            .iter()
+            .find(|(.., host)| host.server().is_none())
+            .map(|(_, address, _)| address.clone()),
+        ports: None,
+    };
+    let credentials = first.login.clone().map(|Login { username, password }| Credentials {
+        username,
+        password_file: PathBuf::new(),
+        password: Secret::new(password),
+    });
+    let manager_password =
+        servers().find_map(|(.., server)| server.manager_password.clone()).map(Secret::new);
+    let access =
+        Access { credentials, manager_password, keys: None, has_own_keys: !first.tls_files.is_empty() };
+    // A witness has to be visited, so it is too late to ask for one.
+    let mut plan = init::Plan::new(&options, nodes, access, &Context { questions: &Silence, ..*context })?;
+    // This machine may resolve the names differently, or not at all.
+    let neighbours = || hosts.iter().flat_map(|(.., host)| &host.inspection.neighbours);
+    for member in plan.members.iter_mut().filter(|member| member.store.is_some()) {
+        member.addresses =
+            neighbours().filter(|it| it.host == member.host).flat_map(|it| it.ips.clone()).collect();
+    }
+    Ok(plan)
+}
+
+struct Silence;
+
+impl init::Questions for Silence {
+    fn is_interactive(&self) -> bool {
+        false
+    }
+
+    fn ask(&self, _: &str) -> Option<String> {
+        None
+    }
+
+    fn ask_secretly(&self, _: &str) -> Option<String> {
+        None
+    }
+}
+
+impl Deployment {
+    fn add(
+        &mut self,
+        (id, address): (String, String),
+        host: Visited,
+        ca: Option<&str>,
+        context: &Context<'_>,
+    ) -> Result<(), Error> {
+        let member = self.plan.members.iter().find(|member| member.host == address);
+        let member = member.ok_or_else(|| Error::failed(format_args!("{address} has no server")))?;
+        let mut files: Vec<_> =
+            self.plan.files(member, context)?.into_iter().map(|(name, text, _)| (name, text)).collect();
+        files.extend(host.server().iter().flat_map(|server| server.tls_files.clone()));
+        let mut changes = vec![Change::Install];
+        if let (Some(existing), Some((_, config))) =
+            (&host.inspection.config, files.iter_mut().find(|(name, _)| name == CONFIG_FILE))
+        {
+            *config = members::add_joined(existing, config).map_err(Error::failed)?;
+            let certificate = if host.inspection.mesh_ca.as_deref() == ca {
+                Change::RenewCertificate
+            } else {
+                Change::ReplaceCa
+            };
+            let (update, join) = (
+                host.upload.is_some().then_some(Change::UpdateSegue),
+                (config != existing).then_some(Change::AddPeers),
+            );
+            changes = update.into_iter().chain(join).chain([certificate]).collect();
+            // The operator may have adapted the scripts.
+            files.retain(|(name, _)| !name.ends_with(".sh"));
+        }
+        let description = host.server().map(|server| &server.description);
+        self.nodes.push(Planned {
+            id: id.clone(),
+            ssh: host.shell.destination.to_string(),
+            store: member.store.as_ref().map(ToString::to_string),
+            release: description.map(|it| format!("{}-{}", it.version.store, it.version.version)),
+            is_master: description.map(|it| it.is_master),
+            changes,
+        });
+        let admin_port = host.members.admin.listen.as_ref().map_or(ADMIN_DEFAULT.port(), StoreAddress::port);
+        self.cluster.hosts.push(Host {
+            id: id.clone(),
+            address,
+            ssh: host.shell.destination.clone(),
+            admin_port,
+        });
+        self.jobs.insert(id.clone(), Job { upload: host.upload, files });
+        self.fleet.0.push((id, host.shell));
+        Ok(())
+    }
+
+    /// Sets up all hosts at once, and returns the findings of the check that follows.
+    ///
+    /// # Errors
+    /// A host could not be set up. The others may have been.
+    pub fn apply(mut self, progress: &Progress) -> Result<Vec<Finding>, Error> {
+        // First, so that an interrupted deployment can be completed or removed.
+        self.inventory.save(&self.cluster)?;
+        let directory = self.inventory.directory(&self.cluster.name).join(CA_FOLDER);
+        let ca = MeshCa::read(&directory).or_else(|_| {
+            let _absent = fs::remove_dir_all(&directory);
+            init::create_folder(&directory).map_err(Error::cannot("create", &directory))?;
+            MeshCa::create(&directory)
+        })?;
+        for (id, job) in &mut self.jobs {
+            // The config goes last, because it marks a host as set up.
+            job.files.splice(..0, ca.files(id)?.map(|(name, text, _)| (name, text)));
+            job.files.sort_by_key(|(name, _)| name == CONFIG_FILE);
+        }
+        let install = |id: &str, shell: &mut Shell| {
+            let Some(Job { upload, files }) = self.jobs.get(id) else { return Ok(()) };
+            progress(Event::Step(format!("{id}: installing")));
+            upload
+                .as_deref()
+                .map(|upload| shell.run(&format!("mv {} {PROGRAM}", ssh::quote(upload))))
+                .transpose()?;
+            ask::<()>(shell, PROGRAM, &Request::Install(files.clone()))?;
+            progress(Event::Step(format!("{id}: the sidecar is running")));
+            Ok::<_, Error>(())
+        };
+        let failures: Vec<_> =
+            self.fleet.each(install).into_iter().filter_map(Result::err).map(|it| it.to_string()).collect();
+        if !failures.is_empty() {
+            return Err(Error::Aborted {
+                cause: failures.join("\n"),
+                state: "run the command again to complete the deployment",
+            });
+        }
+        progress(Event::Step("checking all nodes and the paths between them".to_owned()));
+        let mut findings = self.fleet.check(None);
+        if findings.iter().all(|finding| finding.result != crate::check::Outcome::Failed) {
+            findings.extend(self.fleet.await_mesh());
+        }
+        Ok(findings)
+    }
+}

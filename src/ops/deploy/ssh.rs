@@ -1,0 +1,314 @@
+//! A shell on another host, through the system's `ssh`.
+//!
+//! One connection serves all commands, so the operator authenticates once per host. Commands and their input travel on the shell's
+//! standard input, which keeps secrets off every command line.
+
+use std::{
+    fmt,
+    io::{self, BufRead, BufReader, Read, Write},
+    process::{Child, ChildStdin, ChildStdout, Command, Stdio},
+    thread::{self, JoinHandle},
+};
+
+use segue_hosts::command::tail;
+use serde::{Deserialize, Serialize};
+
+use crate::{Error, escape_control, init::Questions};
+
+/// Line that separates the parts of the shell's output.
+const MARK: &str = "--segue-4f1c9a7e--";
+const OPTIONS: [&str; 4] =
+    ["ConnectTimeout=10", "ServerAliveInterval=10", "RemoteCommand=none", "RequestTTY=no"];
+
+/// The arguments with which `ssh` reaches a host.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Destination {
+    /// An alias of the SSH config, a host name or an address.
+    pub host: String,
+    pub user: Option<String>,
+    /// Jump hosts, for a host that the SSH config doesn't cover.
+    pub jump: Option<String>,
+}
+
+impl fmt::Display for Destination {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.user.iter().try_for_each(|user| write!(f, "{user}@"))?;
+        f.write_str(&self.host)
+    }
+}
+
+impl Destination {
+    pub(super) fn command(&self, options: &[&str]) -> Command {
+        let mut ssh = Command::new("ssh");
+        ssh.args(self.user.iter().flat_map(|user| ["-l", user]));
+        ssh.args(self.jump.iter().flat_map(|jump| ["-J", jump]));
+        ssh.args(options).arg("--").arg(&self.host);
+        ssh
+    }
+}
+
+#[derive(Debug, Default, PartialEq, Eq)]
+pub struct Output {
+    pub code: u8,
+    pub stdout: String,
+    pub stderr: String,
+}
+
+impl Output {
+    /// Returns the error message of a command that has failed.
+    #[must_use]
+    pub fn reason(&self) -> String {
+        let lines = self.stderr.lines().map(|line| escape_control(line.trim_start_matches("segue: ")));
+        lines.collect::<Vec<_>>().join("\n")
+    }
+}
+
+/// The connection closes when this value is dropped.
+pub struct Shell {
+    pub destination: Destination,
+    ssh: Child,
+    input: Option<ChildStdin>,
+    output: BufReader<ChildStdout>,
+    /// Yields the messages of `ssh` once it has exited.
+    errors: Option<JoinHandle<String>>,
+    has_upload: bool,
+}
+
+impl Shell {
+    /// Connects with further `options` of ssh. Unless `may_prompt`, ssh asks for no password and confirms no host key.
+    ///
+    /// # Errors
+    /// The message has the reason from ssh, and a remedy.
+    pub fn open(destination: &Destination, options: &[&str], may_prompt: bool) -> Result<Self, Error> {
+        let settings = OPTIONS.into_iter().chain((!may_prompt).then_some("BatchMode=yes"));
+        let options: Vec<_> = settings.flat_map(|it| ["-o", it]).chain(options.iter().copied()).collect();
+        Self::start(destination.command(&options).arg("sh"), destination)
+    }
+
+    fn start(command: &mut Command, destination: &Destination) -> Result<Self, Error> {
+        let started = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn();
+        let mut ssh = started
+            .map_err(|error| Error::failed(format_args!("cannot run ssh ({error}): install OpenSSH")))?;
+        let (Some(output), Some(mut errors)) = (ssh.stdout.take(), ssh.stderr.take()) else {
+            return Err(Error::failed("ssh has no pipes"));
+        };
+        let errors = thread::spawn(move || {
+            let mut bytes = Vec::new();
+            let _partial = errors.read_to_end(&mut bytes);
+            String::from_utf8_lossy(&bytes).into_owned()
+        });
+        let (destination, input, output) = (destination.clone(), ssh.stdin.take(), BufReader::new(output));
+        let mut shell = Self { destination, ssh, input, output, errors: Some(errors), has_upload: false };
+        // This also skips whatever the login scripts print.
+        match shell.say(&format!("PATH=$PATH:/usr/sbin:/sbin; echo; echo {MARK}")) {
+            Ok(()) => Ok(shell),
+            Err(_) => Err(refusal(&shell.destination.clone(), &shell.close())),
+        }
+    }
+
+    /// Makes this a shell of root. `password` is the one that sudo has accepted on another host.
+    ///
+    /// # Errors
+    /// sudo refuses.
+    pub fn become_root(
+        &mut self,
+        password: &mut Option<String>,
+        questions: &dyn Questions,
+    ) -> Result<(), Error> {
+        if self.run("id -u")?.stdout.trim() == "0" {
+            return Ok(());
+        }
+        let shell = format!("sh -c 'echo {MARK}; exec sh'");
+        let mut tried = self.run("sudo -n sh -c true")?;
+        if tried.code == 0 {
+            return self.say(&format!("exec sudo -n {shell}")).map_err(|_| self.lost());
+        }
+        let question = format!("Password for sudo on {}:", self.destination);
+        for candidate in password
+            .take()
+            .into_iter()
+            .chain(std::iter::once_with(|| questions.ask_secretly(&question)).flatten())
+        {
+            tried = self.run(&format!("printf '%s\\n' {} | sudo -kS -p '' sh -c true", quote(&candidate)))?;
+            if tried.code == 0 {
+                let started = self.say(&format!("echo {MARK}; exec sudo -kS -p '' {shell}"));
+                return started.and_then(|()| self.say(password.insert(candidate))).map_err(|_| self.lost());
+            }
+        }
+        let prompt =
+            if questions.is_interactive() { "" } else { ", run this in a terminal to enter its password" };
+        Err(Error::failed(format_args!(
+            "{} can't become root ({}): grant that user sudo{prompt}, or use --ssh root",
+            self.destination,
+            escape_control(&tail(&tried.stderr))
+        )))
+    }
+
+    /// Runs a script without input.
+    ///
+    /// # Errors
+    /// The connection is lost.
+    pub fn run(&mut self, script: &str) -> Result<Output, Error> {
+        let line = format!(
+            "{{ errors=$({{ {script}\n}} 2>&1 >&3 3>&- </dev/null); }} 3>&1; printf '\\n{MARK}\\n%s\\n%s\\n{MARK}\\n' \
+             $? \"$errors\"\n"
+        );
+        let mut exchange = || {
+            self.send(&mut line.as_bytes())?;
+            let (mut stdout, rest) = (self.receive()?, self.receive()?);
+            stdout.pop();
+            let (code, stderr) = rest.split_once('\n').unwrap_or_default();
+            io::Result::Ok(Output {
+                code: code.parse().unwrap_or(u8::MAX),
+                stdout,
+                stderr: stderr.trim().to_owned(),
+            })
+        };
+        exchange().map_err(|_| self.lost())
+    }
+
+    /// Copies a program to a new file in a directory, and returns its path. The shell removes that file when it exits.
+    ///
+    /// # Errors
+    /// The file can't be written, or the connection is lost.
+    pub fn upload(&mut self, program: &[u8], directory: &str) -> Result<String, Error> {
+        let bytes = program.len();
+        self.has_upload = true;
+        // The shell must have read this line before the content is sent. If the file can't be written, the rest is discarded.
+        let receive = format!(
+            "new={}/.segue-$$; trap 'rm -f \"$new\"' EXIT; trap exit HUP PIPE TERM; echo {MARK}; head -c {bytes} | \
+             {{ failure=$(cat 2>&1 >\"$new\") || {{ echo \"$failure\"; cat >/dev/null; }}; }}; echo {MARK}",
+            quote(directory)
+        );
+        let sent = self.say(&receive).and_then(|()| self.send(&mut &*program)).and_then(|()| self.receive());
+        let failure = sent.map_err(|_| self.lost())?;
+        let placed = self.run("chmod 755 \"$new\" && printf %s \"$new\"")?;
+        if failure.is_empty() && placed.code == 0 {
+            return Ok(placed.stdout);
+        }
+        let why = escape_control(&tail(&(failure + &placed.stderr)));
+        Err(Error::failed(format_args!("cannot write to {directory} on {}: {why}", self.destination)))
+    }
+
+    /// Waits until the connection is lost.
+    pub fn wait(mut self) -> Error {
+        let _closed = self.receive();
+        self.lost()
+    }
+
+    /// Sends a line, and waits for the mark.
+    fn say(&mut self, line: &str) -> io::Result<()> {
+        self.send(&mut format!("{line}\n").as_bytes())?;
+        self.receive().map(drop)
+    }
+
+    fn send(&mut self, bytes: &mut dyn Read) -> io::Result<()> {
+        let input = self.input.as_mut().ok_or(io::ErrorKind::BrokenPipe)?;
+        io::copy(bytes, input).and_then(|_| input.flush())
+    }
+
+    /// Returns the lines up to the next mark.
+    fn receive(&mut self) -> io::Result<String> {
+        let mut text = Vec::new();
+        loop {
+            let start = text.len();
+            if self.output.read_until(b'\n', &mut text)? == 0 {
+                return Err(io::ErrorKind::UnexpectedEof.into());
+            } else if text[start..].trim_ascii_end() == MARK.as_bytes() {
+                return Ok(String::from_utf8_lossy(&text[..start]).into_owned());
+            }
+        }
+    }
+
+    /// Returns the last messages of ssh.
+    fn close(&mut self) -> String {
+        self.input = None;
+        let _exited = self.ssh.wait();
+        escape_control(&tail(&self.errors.take().and_then(|errors| errors.join().ok()).unwrap_or_default()))
+    }
+
+    fn lost(&mut self) -> Error {
+        let why = self.close();
+        Error::failed(format_args!("the SSH connection to {} was lost: {why}", self.destination))
+    }
+}
+
+impl Drop for Shell {
+    /// Lets the shell remove its upload. A tunnel would outlive its shell as long as a connection uses it.
+    fn drop(&mut self) {
+        self.input = None;
+        let _has_exited = (!self.has_upload).then(|| self.ssh.kill());
+        let _exited = self.ssh.wait();
+    }
+}
+
+/// Explains why ssh has not connected. It exits with 255 for every cause, so only its words identify that.
+fn refusal(destination: &Destination, why: &str) -> Error {
+    let remedy = if why.contains("Host key verification failed") {
+        format!("verify its host key by connecting once with ssh {destination}")
+    } else if why.contains("Permission denied") {
+        "specify the user with --ssh, and authorize your key for that user".to_owned()
+    } else {
+        format!(
+            "check that the host is up. If it needs a jump host or has another name, give it an entry in ~/.ssh/config that \
+             matches {}",
+            destination.host
+        )
+    };
+    Error::failed(format_args!(
+        "cannot connect to {destination} over SSH ({}): {remedy}",
+        why.trim_start_matches("ssh: ")
+    ))
+}
+
+/// Returns a text as one word of a shell.
+#[must_use]
+pub fn quote(text: &str) -> String {
+    format!("'{}'", text.replace('\'', r"'\''"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn local(script: &str) -> Result<Shell, Error> {
+        Shell::start(
+            Command::new("sh").args(["-c", script]),
+            &Destination { host: "db1".to_owned(), ..Destination::default() },
+        )
+    }
+
+    #[test]
+    fn text_stays_text_and_both_streams_return() {
+        let mut shell = local("printf 'a banner'; exec sh").unwrap();
+        for text in ["", "a\n\n", "it's $(false) `x` \\n \"é\"\n}"] {
+            let output = shell.run(&format!("cat; printf %s {}; echo no >&2; exit 3", quote(text))).unwrap();
+            assert_eq!(output, Output { code: 3, stdout: text.to_owned(), stderr: "no".to_owned() });
+        }
+    }
+
+    #[test]
+    fn an_upload_arrives_intact_and_ends_with_its_shell() {
+        let (directory, program) =
+            (tempfile::tempdir().unwrap(), Vec::from_iter((0..=u8::MAX).cycle().take(300_000)));
+        let mut shell = local("exec sh").unwrap();
+        let missing = shell.upload(&program, "/nonexistent").unwrap_err().to_string();
+        assert!(missing.starts_with("cannot write to /nonexistent on db1: "), "{missing}");
+        let file = shell.upload(&program, directory.path().to_str().unwrap()).unwrap();
+        assert_eq!(std::fs::read(file).unwrap(), program);
+        drop(shell);
+        assert_eq!(directory.path().read_dir().unwrap().count(), 0);
+    }
+
+    #[test]
+    fn each_refusal_of_ssh_has_its_remedy() {
+        for (why, remedy) in [
+            ("Host key verification failed.", "connecting once with ssh db1"),
+            ("admin@db1: Permission denied (publickey).", "--ssh"),
+            ("ssh: connect to host db1 port 22: Connection timed out", "check that the host is up"),
+        ] {
+            let error = local(&format!("echo '{why}' >&2; exit 255")).err().unwrap().to_string();
+            assert!(error.contains(why.trim_start_matches("ssh: ")) && error.contains(remedy), "{error}");
+        }
+    }
+}

@@ -1,0 +1,276 @@
+//! The whole job from a machine that reaches two of the hosts by SSH, the third through a jump host, and no server.
+//!
+//! With `SEGUE_ARTIFACT=FILE`, that binary, `.deb` or `.rpm` is installed on the laptop in place of the tests' own build.
+
+use std::{collections::BTreeSet, env};
+
+use super::*;
+
+const PASSWORD: &str = "pa$$;w&o|rd`";
+const DEPLOY: &str = "segue deploy --store db1 --ssh admin";
+/// Paths that the new server release, its data and the system's own records may change.
+const MAY_DIFFER: [&str; 10] = [
+    "valkey",
+    "redis",
+    "/var/lib/dpkg/",
+    "/var/lib/apt/",
+    "/var/cache/",
+    "/var/lib/systemd/",
+    "/etc/ld.so.cache",
+    "/var/lib/rpm/",
+    "/etc/systemd/system/sentinel.service",
+    ".sudo_as_admin_successful",
+];
+const ACCOUNTS: [&str; 6] =
+    ["/etc/passwd", "/etc/shadow", "/etc/group", "/etc/gshadow", "/etc/subuid", "/etc/subgid"];
+
+struct Site {
+    laptop: Machine,
+    machines: Vec<Machine>,
+    clients: Host,
+    _folder: tempfile::TempDir,
+    _network: segue_lab::netns::Network,
+}
+
+impl Site {
+    fn start() -> Result<Self> {
+        let (network, root, folder) = (network(HOSTS + 2)?, root()?, tempfile::tempdir()?);
+        let (clients, hosts) = network.hosts.split_last().context("no host")?;
+        let boot = |host: &Host| Machine::boot(host, &root, folder.path().join(host.ipv4()));
+        let mut machines = hosts.iter().map(boot).collect::<Result<Vec<_>>>()?;
+        let laptop = machines.pop().context("no laptop")?;
+        let key =
+            laptop.run("ssh-keygen -q -t ed25519 -N '' -f ~/.ssh/id_ed25519 && cat ~/.ssh/id_ed25519.pub")?;
+        let (mut config, mut known) = (String::new(), String::new());
+        for (number, machine) in (1..).zip(&machines) {
+            machine.start_store("apt", &machines[0].host)?;
+            let host_key = machine.run(&format!(
+                "useradd -m admin && mkdir ~admin/.ssh && echo '{key}' >~admin/.ssh/authorized_keys && usermod -p '*' admin && \
+                 echo 'admin ALL=(ALL) NOPASSWD: ALL' >/etc/sudoers.d/admin && echo \"127.0.1.1 $(hostname)\" >>/etc/hosts && \
+                 systemctl start ssh && cat /etc/ssh/ssh_host_ed25519_key.pub"
+            ))?;
+            config += &format!("Host db{number}\n  HostName {}\n", machine.host.ipv4());
+            known += &format!("{} {host_key}", machine.host.ipv4());
+        }
+        fs::write(laptop.path("/root/.ssh/config"), config + "  ProxyJump admin@db1\n")?;
+        fs::write(laptop.path("/root/.ssh/known_hosts"), known)?;
+        let [one, two] = [0, 1].map(|number| machines[number].host.ipv4());
+        laptop.filter(&format!(
+            "oif != lo ip daddr != {{ {one}, {two} }} drop; oif != lo tcp dport != 22 drop"
+        ))?;
+        let artifact =
+            PathBuf::from(env::var_os("SEGUE_ARTIFACT").unwrap_or(env!("CARGO_BIN_EXE_segue").into()));
+        let (file, install) = match artifact.extension().and_then(|extension| extension.to_str()) {
+            Some("deb") => {
+                ("/root/segue.deb", "apt-get -q install -y --no-install-recommends /root/segue.deb")
+            }
+            Some("rpm") => ("/root/segue.rpm", "rpm --install --nodeps /root/segue.rpm"),
+            _ => ("/usr/bin/segue", "true"),
+        };
+        copy(&artifact, &laptop.path(file)).and_then(|()| laptop.run(install))?;
+        machines[0].await_secondaries()?;
+        Ok(Self { laptop, machines, clients: clients.clone(), _folder: folder, _network: network })
+    }
+
+    /// Runs a command on the laptop, and checks its exit code and parts of its output.
+    fn expect(&self, command: &str, code: u8, parts: &[&str]) -> Result<String> {
+        let output =
+            self.laptop.run(&format!("export USER=operator; {{ {command}; }} 2>&1; echo \"exit $?\""))?;
+        println!("$ {command}\n{output}");
+        let words = output.split_whitespace().collect::<Vec<_>>().join(" ");
+        ensure!(
+            words.ends_with(&format!("exit {code}")) && parts.iter().all(|part| words.contains(part)),
+            "expected {code}, {parts:?}"
+        );
+        Ok(output)
+    }
+
+    /// Waits until the status has a part. Outside an upgrade, nodes report every few seconds.
+    fn await_status(&self, part: &str) -> Result<()> {
+        wait_for(SETTLE_TIME_MAX, || Ok(self.laptop.run("segue status")?.contains(part).then_some(())))?;
+        let status = self.expect("segue status", 0, &[part])?;
+        ensure!(status.lines().count() <= 24 && status.lines().all(|line| line.chars().count() <= 80));
+        Ok(())
+    }
+
+    fn files(&self) -> Result<Vec<BTreeSet<String>>> {
+        let list = "find / -xdev \\( -path /var/log -o -path /tmp/'systemd-*' -o -path /var/tmp/'systemd-*' \\) -prune -o -type d -print -o \
+                    -printf '%p %s %T@ %m\\n'; nft list ruleset; grep -h segue /etc/passwd /etc/group; ps -eo comm | grep segue || :";
+        self.machines
+            .iter()
+            .map(|machine| Ok(machine.run(list)?.lines().map(str::to_owned).collect()))
+            .collect()
+    }
+
+    /// Checks that nothing has changed, except for the files of the packages that were added and for paths with one of these parts.
+    fn assert_same_files(&self, before: &[BTreeSet<String>], allowed: &[&str]) -> Result<()> {
+        for ((machine, before), now) in self.machines.iter().zip(before).zip(self.files()?) {
+            let added = machine
+                .run("find /var/lib/dpkg/info -name '*.list' -newer /etc/sudoers.d/admin -exec cat {} +")?;
+            let added: BTreeSet<_> = added.lines().collect();
+            let is_allowed = |line: &str| {
+                let is_packaged = added.contains(line.split(' ').next().unwrap_or_default());
+                !line.contains("segue")
+                    && (is_packaged || allowed.iter().chain(&ACCOUNTS).any(|part| line.contains(part)))
+            };
+            let changed: Vec<_> =
+                before.symmetric_difference(&now).filter(|line| !is_allowed(line)).collect();
+            ensure!(changed.is_empty(), "{}: {changed:#?}", machine.host.ipv4());
+        }
+        Ok(())
+    }
+}
+
+impl Machine {
+    /// Replaces the rules for outgoing packets.
+    fn filter(&self, rules: &str) -> Result<()> {
+        let table =
+            format!("table ip test {{ chain out {{ type filter hook output priority -300; {rules}; }}; }}");
+        self.run(&format!(
+            "nft destroy table ip test{}",
+            if rules.is_empty() { String::new() } else { format!(" && nft '{table}'") }
+        ))
+        .map(drop)
+    }
+}
+
+#[test]
+#[ignore = "too long for every change: boots four Debian hosts, and installs packages"]
+fn five_commands_upgrade_a_cluster_and_leave_no_trace() -> Result<()> {
+    let site = Site::start()?;
+    let before = site.files()?;
+    let addresses = site.machines.iter().map(|machine| machine.host.address(STORE_PORT)).collect();
+    let writers = site.clients.enter(|| Ok(Writers::start(addresses, WRITES_PER_S)))?;
+
+    site.expect(DEPLOY, 0, &["n3 admin@db3 replica redis-7.0.15 install", "ready:"])?;
+    site.await_status("n1, bypasses Segue")?;
+    for machine in &site.machines {
+        machine.run("printf '[upgrade.hooks]\\nevent = [\"logger\", \"-t\", \"event\"]\\n' >>/etc/segue/segue.toml && systemctl reload segue")?;
+    }
+    site.expect("segue check --live --to valkey-8.1", 0, &["ready:"])?;
+    site.expect("segue upgrade start --to valkey-8.1 --watch --hold-before-master >log 2>&1 & until grep -q 'barrier\\|^segue:' log; do sleep 1; done; tail log", 0, &[])?;
+    site.await_status("n1, passed through")?;
+    site.expect("segue remove", 1, &["is not over", "nothing was removed"])?;
+    site.expect(
+        "segue upgrade resume --wait && sleep 2 && ! pgrep -x segue && tail -n 3 log",
+        0,
+        &["a rollback is possible"],
+    )?;
+    site.await_status("translated")?;
+    site.expect("segue rehearse", 0, &["redis-7.0", "different 0"])?;
+    site.expect("segue upgrade finalize", 0, &["Success"])?;
+    let parts =
+        ["| operator | finalize |", "| redis-7.0.15 | valkey-8.1.", "3 of 3 nodes", "before-upgrade.rdb"];
+    let report = site.expect("segue upgrade report >change.md && cat change.md", 0, &parts)?;
+    let page = "segue ui --port 8080 >ui 2>&1 & until grep -qs . ui; do sleep 0.1; done; \
+                bash -c 'exec 3<>/dev/tcp/127.0.0.1/8080; printf \"GET / HTTP/1.0\\r\\n\\r\\n\" >&3; grep title\\> <&3'; kill $!";
+    site.expect(page, 0, &["<title>Segue</title>"])?;
+    let events: Vec<_> = site
+        .machines
+        .iter()
+        .map(|it| it.run("journalctl -qo cat -t event | cut -d'\"' -f4 | xargs"))
+        .collect::<Result<_>>()?;
+    assert_eq!(events.concat().trim(), "started paused upgraded done");
+    site.expect("segue remove && test ! -e ~/.local/state/segue/db1", 0, &["Segue is removed"])?;
+
+    let master = site.machines.iter().find(|machine| machine.is_master()).context("there is no master")?;
+    master.await_secondaries()?;
+    let history = writers.stop()?;
+    let lost = master.host.enter(|| history.lost(STORE_PORT))?;
+    println!("{} writes, longest pause {:?}", history.writes.len(), history.longest_pause);
+    ensure!(lost.is_empty(), "{} of {} acknowledged writes are lost", lost.len(), history.writes.len());
+    for machine in &site.machines {
+        let backups = machine.run(
+            "find /etc /var/lib -xdev -name 'before-*' -o -name 'aside*' -o -name '*.orig' -o -name '*.bak'",
+        )?;
+        ensure!(backups.lines().all(|backup| report.contains(backup)), "the report doesn't list {backups}");
+    }
+    site.assert_same_files(&before, &MAY_DIFFER)
+}
+
+#[test]
+#[ignore = "too long for every change: boots four Debian hosts"]
+fn each_obstacle_to_a_deployment_is_explained_and_a_rerun_completes_it() -> Result<()> {
+    let site = Site::start()?;
+    let [n1, n2, n3] = &site.machines[..] else { unreachable!("three hosts were asked for") };
+    for machine in &site.machines {
+        fs::write(machine.path("/run/password"), PASSWORD)?;
+        machine.run(
+            "export REDISCLI_AUTH=\"$(cat /run/password)\"; env -u REDISCLI_AUTH redis-cli config set masterauth \"$REDISCLI_AUTH\" \
+             requirepass \"$REDISCLI_AUTH\" && redis-cli config rewrite && redis-cli -p 26379 sentinel set mymaster auth-pass \"$REDISCLI_AUTH\"",
+        )?;
+    }
+    let before = site.files()?;
+
+    n3.run("systemctl stop ssh")?;
+    site.expect(DEPLOY, 1, &["cannot connect to admin@db3 over SSH", "check that the host is up"])?;
+    n3.run("systemctl start ssh")?;
+    n2.run("mv /etc/sudoers.d/admin /etc/sudoers.d/admin.off")?;
+    site.expect(DEPLOY, 1, &["admin@db2 can't become root", "grant that user sudo"])?;
+    n2.run("mv /etc/sudoers.d/admin.off /etc/sudoers.d/admin")?;
+    site.expect(
+        &format!("echo wrong >password; {DEPLOY} --password-file password"),
+        1,
+        &["db1 rejects the password in password"],
+    )?;
+    site.expect(
+        "segue deploy --store db2:26379 --ssh admin --dry-run",
+        0,
+        &["n1 admin@db1 master", "nothing was changed"],
+    )?;
+    site.assert_same_files(&before, &["/var/lib/redis", "sentinel.conf", "/var/lib/rpm/", ".sudo_as"])?;
+
+    // A terminal signals the whole process group.
+    let interrupt = |at: &str| {
+        format!(
+            ": >log; setsid env --default-signal {DEPLOY} >log 2>&1 & until grep -q -e '{at}' -e ^segue: log; do sleep 0.02; done; kill -INT -$!; wait $!; code=$?; cat log; (exit $code)"
+        )
+    };
+    site.expect(&interrupt("inspecting admin@db2"), 1, &["interrupted; nothing was changed"])?;
+    site.expect(&interrupt("installing"), 1, &["interrupted; the servers keep running"])?;
+    n3.filter(&format!("ip daddr {} tcp flags syn drop", n2.host.ipv4()))?;
+    site.expect(DEPLOY, 1, &["FAILED n3 → n2", "9902 in the firewall", "6379 in the firewall"])?;
+    n3.filter("")?;
+    site.expect(DEPLOY, 0, &["renew certificate", "ready:"])?;
+
+    // A rerun renews the certificates without a restart, and an update replaces the process.
+    let (pid, end) = (|| n1.run("systemctl show --value -p MainPID segue"), n1.certificate_end()?);
+    let first = pid()?;
+    site.expect("segue deploy", 0, &["ready:"])?;
+    wait_for(SETTLE_TIME_MAX, || Ok((n1.certificate_end()? > end).then_some(())))?
+        .context("the certificate is the old one")?;
+    assert_eq!(pid()?, first);
+    site.expect("cp /usr/bin/segue newer && echo >>newer && ./newer deploy", 0, &["update Segue", "ready:"])?;
+    assert_ne!(pid()?, first);
+    // A colleague's laptop doesn't have the CA.
+    site.expect(
+        "rm -r ~/.local/state/segue && ./newer deploy --store db1 --ssh admin",
+        0,
+        &["replace mesh CA", "ready:"],
+    )?;
+
+    // The laptop becomes a fourth node.
+    site.laptop.filter("")?;
+    site.laptop.start_store("apt", &n1.host)?;
+    fs::write(site.laptop.path("/run/password"), PASSWORD)?;
+    site.laptop.run(&format!(
+        "redis-cli config set masterauth \"$(cat /run/password)\" requirepass \"$(cat /run/password)\" && useradd -m -p '*' admin && \
+         install -D ~/.ssh/id_ed25519.pub ~admin/.ssh/authorized_keys && echo 'admin ALL=(ALL) NOPASSWD: ALL' >/etc/sudoers.d/admin && \
+         systemctl start ssh && echo \"{} $(cat /etc/ssh/ssh_host_ed25519_key.pub)\" >>~/.ssh/known_hosts",
+        site.laptop.host.ipv4()
+    ))?;
+    let has_joined = || {
+        Ok(n1
+            .run("REDISCLI_AUTH=$(cat /run/password) redis-cli info replication")?
+            .matches("online")
+            .nth(2)
+            .map(drop))
+    };
+    wait_for(SETTLE_TIME_MAX, has_joined)?.context("the fourth server doesn't replicate")?;
+    site.expect("./newer deploy", 0, &["add new nodes", "n4 admin@10.77.0.4 replica", "on 4 nodes"])?;
+    site.expect("./newer status --cluster db1", 0, &["4 of 4 sidecars answer"])?;
+    n1.run("systemctl stop segue")?;
+    site.expect("./newer status --cluster db1", 0, &["through n2"])?;
+    site.expect("./newer remove", 0, &["Segue is removed"])?;
+    site.assert_same_files(&before, &MAY_DIFFER)
+}
