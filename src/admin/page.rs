@@ -28,7 +28,7 @@ const SCRIPT: &str = "text/javascript; charset=utf-8";
 const ICON: &str = "image/svg+xml";
 
 /// Path, type and text of each file.
-const FILES: [(&str, &str, &str); 11] = [
+const FILES: [(&str, &str, &str); 12] = [
     ("/", HTML, include_str!("page/index.html")),
     ("/page/page.css", CSS, include_str!("page/page.css")),
     ("/page/cluster.css", CSS, include_str!("page/cluster.css")),
@@ -36,6 +36,7 @@ const FILES: [(&str, &str, &str); 11] = [
     ("/page/main.js", SCRIPT, include_str!("page/main.js")),
     ("/page/view.js", SCRIPT, include_str!("page/view.js")),
     ("/page/cluster.js", SCRIPT, include_str!("page/cluster.js")),
+    ("/page/charts.js", SCRIPT, include_str!("page/charts.js")),
     ("/page/upgrade.js", SCRIPT, include_str!("page/upgrade.js")),
     ("/page/links.js", SCRIPT, include_str!("page/links.js")),
     ("/page/records.js", SCRIPT, include_str!("page/records.js")),

@@ -34,7 +34,8 @@ fn an_operator_upgrades_the_cluster_in_a_browser() -> Result<()> {
     let lab = Lab::start(&plan)?;
     let browser = Browser::start(1280, 900)?;
     browser.open(&format!("http://{}/", lab.nodes[0].sidecar.admin()))?;
-    browser.await_text("#cluster", &["n1", "master", "n2", "n3", "in sync", "redis-6.0", "same"])?;
+    browser
+        .await_text("#cluster", &["n1", "master", "n2", "n3", "in sync", "redis-6.0", "passed through"])?;
     browser.await_text("#upgrade", &["No upgrade was started yet"])?;
     assert_readable(&browser, "idle")?;
 
@@ -87,6 +88,10 @@ fn an_operator_upgrades_the_cluster_in_a_browser() -> Result<()> {
     change_the_translation_of_a_peer(&browser)?;
     answer_by_keyboard(&browser, "Finalize…", "Finalize the upgrade")?;
     browser.await_text("#upgrade", &["All nodes run redis-8.0, and all links use it"])?;
+    browser.await_text("#steps .timeline", &["n1", "n2", "n3"])?;
+    browser.await_text("#cluster", &["passed through", "Write rate", "B/s"])?;
+    let text = browser.text("main");
+    ensure!(!text.contains('`') && !text.contains("release unknown"), "{text}");
     // The refused start above is an error for the browser, too.
     let errors: Vec<_> =
         browser.errors()?.into_iter().filter(|error| !error.contains("/v1/upgrade/start")).collect();
@@ -100,8 +105,8 @@ fn losses_verdicts_and_releases_are_seen_in_a_browser() -> Result<()> {
     let cluster = cluster::Plan { loss: "degrade", ..cluster::Plan::new("redis-8.0", "redis-6.0") }.link()?;
     let browser = Browser::start(1280, 900)?;
     browser.open(&format!("http://{}/", cluster.sidecar.admin()))?;
-    browser.await_text("#cluster .link", &["rewrite"])?;
-    browser.await_text("#losses", &["nothing was left out"])?;
+    browser.await_text("#cluster .link", &["translated"])?;
+    ensure!(browser.text("#losses").is_empty(), "the page has an empty card");
     let colour = |selector: &str| browser.style(selector, "color");
     let verdict = colour("#cluster .verdict")?;
     ensure!(verdict != colour("body")?, "the verdict has no colour of its own");

@@ -1,5 +1,6 @@
 // Nodes, and the replication links between them.
 
+import { lag, tiles } from "/page/charts.js";
 import { bytes, counted, h, title } from "/page/view.js";
 
 /** Number of replicas from which they stand in several columns. */
@@ -12,7 +13,18 @@ const NO_REFUSAL = {
   "foreign-orders": "gets foreign orders whom to follow",
   "no-master": "sees no master",
 };
-const ROLES = { master: "master", secondary: "secondary", witness: "witness", unknown: "role unknown" };
+/** Verdict and text for each state of a link that the sidecars report. */
+const LINKS = {
+  translated: { verdict: "rewrite", text: "translated" },
+  "passed-through": { verdict: "same", text: "passed through" },
+  bypassing: {
+    verdict: "bypass",
+    text: "bypasses Segue",
+    detail: "The link passes no sidecar. If it is older than the sidecars, that changes when it reconnects.",
+  },
+  down: { verdict: "refused", text: "down" },
+};
+const ROLES = { master: "master", secondary: "replica", witness: "witness", unknown: "role unknown" };
 
 export function cluster(known) {
   const nodes = known.mesh?.nodes ?? linked(known);
@@ -38,8 +50,8 @@ export function cluster(known) {
   return [
     title(
       "cluster",
-      "Nodes and links",
-      h("small", null, `${counted(nodes.length, "node")}, ${releases.join(", ") || "release unknown"}`),
+      "Cluster",
+      h("small", null, [counted(nodes.length, "node"), ...releases].join(" · ")),
     ),
     !known.mesh &&
       h("p", { class: "note" }, "Without a mesh, only this node and the other ends of its links are known."),
@@ -50,29 +62,8 @@ export function cluster(known) {
         { class: "witnesses" },
         witnesses.map((node) => h("li", { key: node.id }, box(node, context))),
       ),
-    legend(),
+    known.mesh && tiles(known.mesh),
   ];
-}
-
-function legend() {
-  const entries = [
-    ["same", "same", "bytes pass unchanged"],
-    ["rewrite", "rewrite", "translated for the replica"],
-    ["refused", "refused", "closed, with the reason below"],
-    ["unseen", "not seen", "only the master's sidecar knows the verdict"],
-  ];
-  return h(
-    "ul",
-    { class: "legend", "aria-label": "Meaning of the lines" },
-    entries.map(([verdict, name, meaning]) =>
-      h(
-        "li",
-        null,
-        h("span", { class: "line", "data-verdict": verdict, "aria-hidden": "true" }),
-        h("span", null, h("b", null, name), `: ${meaning}`),
-      ),
-    ),
-  );
 }
 
 /** Returns the trees of nodes that follow each other, each below the store that follows none. */
@@ -81,7 +72,7 @@ function forest(members, context) {
   const only = masters.length === 1 ? masters[0].id : undefined;
   const isHere = new Set(members.map((node) => node.id));
   const parent = (node) => {
-    const followed = node.follows ?? (node.role === "master" ? undefined : only);
+    const followed = node.replication?.source ?? node.follows ?? (node.role === "master" ? undefined : only);
     return isHere.has(followed) && followed !== node.id ? followed : undefined;
   };
   const children = (id) => members.filter((node) => parent(node) === id && !context.shown.has(node.id));
@@ -124,7 +115,7 @@ function line(replica, master, context) {
 }
 
 /** Returns the verdict of the link by which a replica follows a master. */
-function link(replica, master, { known, links }) {
+function link(replica, master, { links }) {
   const refused = [
     [master, replica],
     [replica, master],
@@ -135,25 +126,9 @@ function link(replica, master, { known, links }) {
     return { verdict: "refused", text: `refused: ${refused.reason}`, detail: refused.detail };
   }
   const open = links.get(`${replica.id} ${master.id}`);
-  if (open?.verdict === "rewrite") {
-    return {
-      verdict: "rewrite",
-      text: ["rewrite", open.target && h("span", { class: "target" }, ` to ${open.target}`)],
-    };
-  }
-  if (open) {
-    return open.verdict === "same"
-      ? { verdict: "same", text: "same" }
-      : { verdict: "unseen", text: "being decided" };
-  }
-  if (known.status.node.id === master.id) {
-    return { verdict: "none", text: "no link" };
-  }
-  return {
-    verdict: "unseen",
-    text: "not seen",
-    detail: `The sidecar of ${master.id} knows the verdict of this link.`,
-  };
+  const own = { rewrite: LINKS.translated, same: LINKS["passed-through"] }[open?.verdict];
+  const silent = replica.reachable ? { verdict: "unseen", text: "not reported" } : LINKS.down;
+  return LINKS[replica.replication?.link] ?? own ?? silent;
 }
 
 function openLinks(links) {
@@ -172,37 +147,38 @@ function box(node, { known, releases }) {
   const member = known.mesh?.mesh.members.find((member) => member.id === node.id);
   const silent = member && !member.reachable;
   const isWorkedOn = Boolean(node.part?.heading);
+  const behind = node.replication?.lag_bytes ?? node.behind_bytes;
   const states = [
     ROLES[node.role] ?? node.role,
     node.reachable &&
       node.role === "secondary" &&
       (node.in_sync ? "in sync" : h("b", { class: "warn" }, "not in sync")),
-    node.reachable && node.behind_bytes > 0 && `${bytes(node.behind_bytes)} behind`,
+    node.reachable && behind > 0 && `${bytes(behind)} behind`,
     !node.reachable &&
       node.store &&
       h(
         "b",
         { class: isWorkedOn ? "warn" : "bad" },
-        isWorkedOn ? "store is down for its upgrade" : "store does not answer",
+        isWorkedOn ? "down for its upgrade" : "server does not answer",
       ),
     silent && h("b", { class: "bad" }, "sidecar does not answer"),
   ].filter(Boolean);
-  const isOwn = node.id === known.status.node.id;
   return h(
     "article",
-    { class: "node", "data-release": kind(node.release, releases, known), "aria-label": `Node ${node.id}` },
+    { class: `node ${node.role}`, "data-release": kind(node.release, releases, known), "aria-label": `Node ${node.id}` },
     h(
       "p",
       { class: "name" },
       h("b", null, node.id),
-      isOwn && h("small", null, " this node"),
-      node.store && h("span", { class: "release" }, node.release ?? "release unknown"),
+      known.mesh && h("small", null, node.store),
+      node.release && h("span", { class: "release" }, node.release),
     ),
     h(
       "p",
       { class: "state" },
       states.map((state, number) => [number > 0 && ", ", state]),
     ),
+    node.role === "secondary" && lag(node.id),
     node.part?.blocked && h("p", { class: "bad" }, `blocked: ${node.part.blocked}`),
     node.problems.map((problem) => h("p", { class: "bad" }, describe(problem))),
   );

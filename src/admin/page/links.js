@@ -1,6 +1,6 @@
 // The links of this node, and the ones that it has refused.
 
-import { bytes, clock, counted, duration, h, remedy, table, title } from "/page/view.js";
+import { bytes, clock, counted, duration, h, prose, remedy, table, title } from "/page/view.js";
 
 const LINKS_SHOWN_MAX = 16;
 /** Largest number of links in the list that opens, because a sidecar may have thousands. */
@@ -20,25 +20,21 @@ const HEADINGS = [
 ];
 
 export function links({ status }) {
-  const clients = status.links.filter((link) => link.verdict === "client");
-  const others = status.links.filter((link) => link.verdict !== "client");
+  // A connection that never replicates, such as a Sentinel's, stays in its handshake.
+  const isClient = (link) => ["client", "handshake"].includes(link.verdict);
+  const [clients, others] = [status.links.filter(isClient), status.links.filter((link) => !isClient(link))];
+  if (others.length === 0 && status.limits.every((limit) => limit.hits === 0)) {
+    return null;
+  }
   const list = (label, some) => table(label, HEADINGS, some.map(row));
   const more = others.slice(LINKS_SHOWN_MAX, LINKS_LISTED_MAX);
   const hidden = [
     others.length > LINKS_LISTED_MAX && counted(others.length - LINKS_LISTED_MAX, "more link"),
-    clients.length > 0 && counted(clients.length, "link of ordinary clients", "links of ordinary clients"),
+    clients.length > 0 && counted(clients.length, "client connection"),
   ].filter(Boolean);
   return [
-    title("links", `Links of ${status.node.id}`, h("small", null, counted(status.links.length, "open link"))),
-    others.length > 0
-      ? list("Links", others.slice(0, LINKS_SHOWN_MAX))
-      : h(
-          "p",
-          { class: "quiet" },
-          status.node.store
-            ? "No store follows this one through its sidecar."
-            : "A witness has no store, and so no links.",
-        ),
+    title("links", `Links of ${status.node.id}`, h("small", null, counted(others.length, "replication link"))),
+    others.length > 0 && list("Links", others.slice(0, LINKS_SHOWN_MAX)),
     more.length > 0 &&
       h("details", null, h("summary", null, `${more.length} more`), list("More links", more)),
     hidden.length > 0 &&
@@ -46,7 +42,7 @@ export function links({ status }) {
         "p",
         { class: "quiet" },
         `Not listed: ${hidden.join(", ")}. `,
-        h("code", null, "segue status"),
+        h("code", null, "segue status --details"),
         " lists all.",
       ),
     status.limits
@@ -77,7 +73,7 @@ export function links({ status }) {
 function row(link) {
   const end = ({ peer, address, release, tls }) => [
     peer && h("b", null, `${peer} `),
-    `${release?.release ?? "release unknown"} `,
+    release && `${release.release} `,
     h("small", null, [address, tls].filter(Boolean).join(", ")),
   ];
   const verdict = link.verdict === "rewrite" && link.target ? `rewrite to ${link.target}` : link.verdict;
@@ -138,13 +134,16 @@ export function refusals(known) {
             : "within the last minute",
         ),
       ),
-      h("p", null, each.detail, "."),
+      h("p", null, prose(each.detail), "."),
       remedy(advice(each, known)),
     );
   const older = all.slice(REFUSALS_SHOWN_MAX);
+  if (all.length === 0) {
+    return null;
+  }
   return [
-    title("refusals", "Refused links", h("small", null, all.length === 0 ? "none" : "newest first")),
-    all.length > 0 && h("ul", { class: "entries" }, all.slice(0, REFUSALS_SHOWN_MAX).map(item)),
+    title("refusals", "Refused links", h("small", null, "newest first")),
+    h("ul", { class: "entries" }, all.slice(0, REFUSALS_SHOWN_MAX).map(item)),
     older.length > 0 &&
       h(
         "details",

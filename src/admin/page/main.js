@@ -2,11 +2,13 @@
 //
 // view.js      draws elements
 // cluster.js   nodes and the links between them
+// charts.js    lag and write rate over time, and the timeline of an upgrade
 // upgrade.js   the upgrade: its state, its buttons, its steps
 // links.js     the links of this node, and refused ones
 // records.js   losses, the translation and the audit log
 // changes.js   asks before a change, and sends it
 
+import { record } from "/page/charts.js";
 import { cluster } from "/page/cluster.js";
 import { links, refusals } from "/page/links.js";
 import { audit, losses, translation } from "/page/records.js";
@@ -86,12 +88,8 @@ async function poll() {
 
 function show(newest) {
   const { node } = newest.status;
-  draw(place("node"), node.id);
-  const release = node.release?.release ?? "release unknown";
-  const store = node.store
-    ? `${node.protocol} store at ${node.store}, ${release}`
-    : "witness without a store";
-  draw(place("about"), `${store} · Segue ${node.version}, up ${duration(node.uptime_s * 1000)}`);
+  draw(place("about"), `${node.version} on ${node.id}, up ${duration(node.uptime_s * 1000)}`);
+  record(newest);
   for (const [id, section] of Object.entries(SECTIONS)) {
     const content = section(newest);
     place(id).hidden = !content;

@@ -1,13 +1,18 @@
 // What was left out, how links are translated, and who changed what.
 
 import { changeTranslation } from "/page/changes.js";
-import { clock, counted, duration, facts, h, table, title } from "/page/view.js";
+import { clock, counted, duration, facts, h, prose, table, title } from "/page/view.js";
 
 const LOSSES_SHOWN_MAX = 20;
 const ENTRIES_SHOWN_MAX = 8;
+/** Time before a certificate expires from which the page warns. */
+const RENEWAL_MS = 14 * 24 * 60 * 60 * 1000;
 
 export function losses({ losses, tables, now }) {
   const { total, counts, recent } = losses;
+  if (total === 0 && !losses.shadow) {
+    return null;
+  }
   const kinds = [...new Set(counts.map((each) => each.kind))].filter((kind) => tables.losses[kind]);
   const where = (loss) => (loss.key === null ? "" : ` (key "${loss.key}" in database ${loss.db})`);
   return [
@@ -17,9 +22,7 @@ export function losses({ losses, tables, now }) {
       h(
         "small",
         null,
-        total === 0
-          ? "nothing was left out"
-          : `${counted(total, "loss", "losses")} since this sidecar started`,
+        `${counted(total, "loss", "losses")} since this sidecar started`,
       ),
     ),
     counts.length > 0 &&
@@ -34,7 +37,7 @@ export function losses({ losses, tables, now }) {
         ]),
       ),
     kinds.map((kind) =>
-      h("p", { key: kind, class: "remedy" }, h("b", null, `${kind}: `), tables.losses[kind]),
+      h("p", { key: kind, class: "remedy" }, h("b", null, `${kind}: `), prose(tables.losses[kind])),
     ),
     losses.shadow &&
       h(
@@ -99,6 +102,11 @@ export function translation(known) {
     (config.warnings ?? []).map((warning) =>
       h("p", { key: warning, class: "warn" }, "The config has a problem in line ", warning),
     ),
+    (certificates ?? [])
+      .filter(({ ends_at_unix_s: end }) => end * 1000 - known.now < RENEWAL_MS)
+      .map(({ table: owner, ends_at_unix_s: end }) =>
+        h("p", { class: "warn" }, `A ${owner} certificate expires on `, clock(end * 1000), " UTC. Renew it."),
+      ),
     facts(
       ["Mode of this node", mode + ends(modeEnds)],
       [
@@ -116,10 +124,6 @@ export function translation(known) {
         ]
           .filter(Boolean)
           .join(", "),
-      ]),
-      ...(certificates ?? []).map(({ table, key, ends_at_unix_s: end }) => [
-        `End of [${table}] ${key}`,
-        [clock(end * 1000), " UTC"],
       ]),
       ["Pinned by an upgrade", spoken && pin(spoken, mode)],
       [
@@ -173,12 +177,11 @@ export function audit({ audit: recorded, mesh, now }) {
     what: forced ? `${what}, forced` : what,
     why,
   }));
+  if (changes.length === 0 && journal.length === 0) {
+    return null;
+  }
   return [
-    title(
-      "audit",
-      "Audit log",
-      h("small", null, changes.length === 0 ? "nobody has changed anything yet" : "times in UTC"),
-    ),
+    title("audit", "Audit log", h("small", null, "times in UTC")),
     log(changes, now),
     journal.length > 0 && [
       h("h3", null, "Journal of the upgrades"),
@@ -200,7 +203,7 @@ function log(entries, now) {
       " ",
       h("b", null, who),
       " ",
-      h("span", null, what),
+      h("span", null, prose(what)),
       " ",
       why && h("span", { class: "quiet" }, why),
     );

@@ -1,7 +1,8 @@
 // The upgrade of the whole cluster: its state and what it waits for, then the steps of each node.
 
 import { verbs } from "/page/changes.js";
-import { clock, counted, duration, facts, h, remedy, title } from "/page/view.js";
+import { timeline } from "/page/charts.js";
+import { clock, counted, duration, facts, h, prose, remedy, title } from "/page/view.js";
 
 const AHEAD = ["preflight", "rolling", "soaking", "upgraded", "finalizing", "done"];
 const BACK = ["rolling-back", "rolled-back"];
@@ -30,7 +31,7 @@ export function headline({ mesh, meshError }) {
 export function upgrade(known) {
   const { mesh, meshError } = known;
   if (!mesh) {
-    return [title("upgrade", "Upgrade"), h("p", { class: "note" }, "Not available here: ", meshError, ".")];
+    return [title("upgrade", "Upgrade"), h("p", { class: "note" }, "Not available here: ", prose(meshError ?? ""), ".")];
   }
   const transaction = mesh.transaction;
   const isOn = transaction && !transaction.over;
@@ -124,7 +125,7 @@ function state(transaction, mesh) {
     ladder,
     !over &&
       h("progress", { max: Math.max(all, 1), value: transaction.steps_done, "aria-label": "Steps done" }),
-    reason && h("p", { class: phase === "failed" && "bad" }, "Reason: ", reason, "."),
+    reason && h("p", { class: phase === "failed" && "bad" }, "Reason: ", prose(reason), "."),
     meanings[phase] && h("p", null, meanings[phase]),
     phase === "upgraded" &&
       transaction.until_ms &&
@@ -136,7 +137,7 @@ function pause({ paused }) {
   return h(
     "div",
     { class: "alarm" },
-    h("p", null, h("b", null, `Paused (${paused.cause}): `), paused.why, "."),
+    h("p", null, h("b", null, `Paused (${paused.cause}): `), prose(paused.why), "."),
     remedy(paused.advice),
   );
 }
@@ -149,7 +150,7 @@ function blocked(mesh) {
       h(
         "div",
         { key: node.id, class: "alarm" },
-        h("p", null, h("b", null, `${node.id} is blocked: `), node.part.blocked, "."),
+        h("p", null, h("b", null, `${node.id} is blocked: `), prose(node.part.blocked), "."),
         remedy("repair that, then resume the upgrade, or roll it back"),
       ),
     );
@@ -179,7 +180,7 @@ function now(transaction, mesh) {
     "div",
     { class: "now" },
     lines.length > 0 && h("ul", { "aria-label": "Steps under way" }, lines),
-    next && h("p", null, h("b", null, when), next),
+    next && h("p", null, h("b", null, when), prose(next)),
   );
 }
 
@@ -188,7 +189,7 @@ function details(transaction, mesh) {
   const isPossible = !over && phase !== "finalizing";
   const cost =
     losses === 0
-      ? "no data"
+      ? "nothing"
       : own === losses
         ? `${counted(losses, "loss", "losses")}: content that only the new release holds`
         : `${counted(losses, "loss", "losses")} stay lost${own > 0 ? `, ${own} of them only because of the rollback` : ""}`;
@@ -204,7 +205,7 @@ function details(transaction, mesh) {
       "Longest pause for writes",
       transaction.longest_pause_ms === null ? "none yet" : `${transaction.longest_pause_ms} ms`,
     ],
-    ["A rollback costs", isPossible ? cost : null],
+    ["A rollback would lose", isPossible ? cost : null],
     ["Losses since the start", over ? losses : null],
     ["Snapshots from before", transaction.snapshots.length > 0 ? transaction.snapshots.join("; ") : "none"],
   );
@@ -215,7 +216,7 @@ function agreement({ mesh, managers, node }) {
   return h(
     "p",
     { class: silent.length > 0 || !mesh.leader ? "warn" : "quiet" },
-    mesh.leader ? `${mesh.leader} leads; ` : "Nobody leads, so the upgrade can't go on; ",
+    !mesh.leader && "The sidecars have no leader, so an upgrade can't continue; ",
     `${mesh.members.length - silent.length} of ${counted(mesh.members.length, "sidecar")} answer ${node}`,
     silent.length > 0 && `, silent: ${silent.join(", ")}`,
     managers.length > 0 && `; watched by ${managers.join(", ")}`,
@@ -239,8 +240,9 @@ export function steps(known) {
     );
   });
   return [
-    title("steps", "Steps", h("small", null, "in the order of the upgrade")),
-    h("ol", { class: batches.length > MANY ? "batches many" : "batches" }, batches),
+    title("steps", "Timeline"),
+    timeline(known.mesh),
+    !transaction.over && h("ol", { class: batches.length > MANY ? "batches many" : "batches" }, batches),
   ];
 }
 

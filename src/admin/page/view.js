@@ -3,7 +3,7 @@
 // Text from outside becomes a text node or an attribute, never markup.
 
 const SVG = "http://www.w3.org/2000/svg";
-const SVG_TAGS = new Set(["svg", "path"]);
+const SVG_TAGS = new Set(["svg", "path", "rect", "title"]);
 
 /** Returns an element as a value. Attributes that begin with `on` are handlers, and `key` identifies it in a list. */
 export function h(tag, attributes, ...children) {
@@ -130,7 +130,12 @@ export function facts(...pairs) {
 
 /** Returns a remedy, which the commands show in the same words. */
 export function remedy(text) {
-  return text && h("p", { class: "remedy" }, h("b", null, "What to do: "), text);
+  return text && h("p", { class: "remedy" }, h("b", null, "What to do: "), prose(text));
+}
+
+/** Returns a message of Segue with the commands in it set as code. */
+export function prose(text) {
+  return text.split(/`([^`]+)`/).map((part, number) => (number % 2 === 1 ? h("code", null, part) : part));
 }
 
 /** Formats a time in its two largest units, as the commands do. */
