@@ -48,7 +48,7 @@ pub fn write(name: &str, layers: &[&Path], entrypoint: &[&str], archive: &Path) 
         "config.v1+json",
         json!({
             "os": "linux",
-            "architecture": "amd64",
+            "architecture": if cfg!(target_arch = "aarch64") { "arm64" } else { "amd64" },
             "config": { "Entrypoint": entrypoint, "Env": ["PATH=/usr/local/bin:/usr/sbin:/usr/bin"] },
             "rootfs": { "type": "layers", "diff_ids": digests },
         }),

@@ -1,4 +1,4 @@
-//! The Debian package of Segue, made by cargo-deb from the description in the root package's Cargo.toml.
+//! The packages of Segue. cargo-deb makes the Debian package from the root package's Cargo.toml, and the RPM has the same files.
 
 use std::{
     env, fs,
@@ -37,6 +37,21 @@ pub fn make(program: &Path, profile: &str, arguments: &[&str]) -> Result<PathBuf
     printed.lines().rev().find(is_package).map(PathBuf::from).context("cargo-deb named no package")
 }
 
+/// Repacks the files of a Debian package as an RPM in a directory.
+///
+/// # Errors
+/// `rpmbuild` is missing, or fails.
+pub fn rpm(deb: &Path, directory: &Path) -> Result<()> {
+    let work = tempfile::tempdir()?;
+    let files = work.path().join("files");
+    run(Command::new("dpkg-deb").arg("--extract").arg(deb).arg(&files))?;
+    let macros = [("_topdir", work.path()), ("_rpmdir", directory), ("_sourcedir", &files)];
+    let mut build = Command::new("rpmbuild");
+    build.args(macros.map(|(name, path)| format!("--define={name} {}", path.display())));
+    build.arg(concat!("--define=segue_version ", env!("CARGO_PKG_VERSION")));
+    run(build.args(["--quiet", "-bb"]).arg(workspace().join("config/packaging/segue.spec")))
+}
+
 /// Returns the folder of the `cargo-deb` program, which is installed into `target` once.
 fn cargo_deb() -> Result<PathBuf> {
     let root = workspace().join("target/tools");
@@ -49,7 +64,7 @@ fn cargo_deb() -> Result<PathBuf> {
     Ok(tools)
 }
 
-fn run(command: &mut Command) -> Result<()> {
+pub fn run(command: &mut Command) -> Result<()> {
     let status = command.stdin(Stdio::null()).status().with_context(|| format!("cannot run {command:?}"))?;
     ensure!(status.success(), "{command:?} failed: {status}");
     Ok(())
