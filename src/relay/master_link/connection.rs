@@ -115,7 +115,7 @@ pub async fn run(
             Event::Broken(why) => Err(why.to_owned()),
         };
         if let Err(why) = result {
-            connection.count_closed(&why);
+            connection.close(&why);
             break Outcome::Ended(EndReason::Ended);
         }
     };
@@ -238,8 +238,8 @@ impl Connection<'_> {
         Ok(())
     }
 
-    fn count_closed(&self, why: &str) {
-        self.context.metrics.master_link_moves.with_label_values(&["closed"]).inc();
+    fn close(&self, why: &str) {
+        super::close(self.context, self.link);
         if let Some(unsaid) = self.context.log_allowed(&format!("closed {why}")) {
             tracing::warn!(link = self.link.id, client = %self.link.dialer_address(), why, unsaid, "a client's connection is closed instead of carried");
         }

@@ -182,11 +182,17 @@ async fn await_change(context: &RelayContext, master: &PeerName) {
 async fn disconnect_strays(context: &RelayContext) -> Option<PeerName> {
     let links = links(context);
     let master = context.master.find_now(&context.directory).await?;
-    for link in links.iter().filter(|link| !leads_to(context, link, &master) && !link.end.is_cancelled()) {
-        context.metrics.master_link_moves.with_label_values(&["closed"]).inc();
-        link.end.cancel();
-    }
+    links.iter().filter(|link| !leads_to(context, link, &master)).for_each(|link| close(context, link));
     Some(master)
+}
+
+/// Ends a link that can't be carried. Its connection and the watcher may both get here, and it is counted once.
+fn close(context: &RelayContext, link: &Link) {
+    let _exclusive = link.info();
+    if !link.end.is_cancelled() {
+        link.end.cancel();
+        context.metrics.master_link_moves.with_label_values(&["closed"]).inc();
+    }
 }
 
 fn leads_to(context: &RelayContext, link: &Link, node: &PeerName) -> bool {
