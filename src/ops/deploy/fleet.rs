@@ -5,7 +5,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use segue_api::upgrade::{NodeRole, UpgradeStatus};
+use segue_api::upgrade::{NodeRole, UpgradeNode, UpgradeStatus};
 use segue_core::Release;
 use serde::{Deserialize, Serialize};
 
@@ -23,6 +23,8 @@ use crate::{
 
 /// Time for new sidecars to elect a leader and to register.
 const MESH_TIME_MAX: Duration = Duration::from_secs(30);
+/// Time for replicas to reconnect through a new sidecar, before they are checked.
+const RECONNECT_TIME_MAX: Duration = Duration::from_secs(10);
 const POLL_PERIOD: Duration = Duration::from_millis(250);
 
 /// A root shell on each host, with the name of its node.
@@ -107,20 +109,34 @@ impl Fleet {
         self.0.iter_mut().find_map(ask)
     }
 
+    /// Waits until the replicas have reconnected, because a sidecar that starts to intercept closes their links.
+    pub(super) fn await_replicas(&mut self) {
+        self.await_nodes(RECONNECT_TIME_MAX, |node| node.in_sync || node.role != NodeRole::Secondary);
+    }
+
     /// Waits until an upgrade could start. Returns a finding if the mesh doesn't form.
     pub(super) fn await_mesh(&mut self) -> Option<Finding> {
-        let (until, count) = (Instant::now() + MESH_TIME_MAX, self.0.len());
-        let is_formed = |status: UpgradeStatus| {
-            status.mesh.leader.is_some() && status.nodes.iter().filter(|node| node.reachable).count() >= count
+        if self.await_nodes(MESH_TIME_MAX, |_| true) {
+            return None;
+        }
+        let text = "the sidecars have not formed a mesh; see segue upgrade explain".to_owned();
+        Some(Finding::failure(&self.0.first()?.0, "mesh", text))
+    }
+
+    /// Waits until the mesh has a leader, and every node is reachable and ready. Returns false after the timeout.
+    fn await_nodes(&mut self, time_max: Duration, is_ready: fn(&UpgradeNode) -> bool) -> bool {
+        let (until, count) = (Instant::now() + time_max, self.0.len());
+        let are_ready = |status: UpgradeStatus| {
+            let ready = status.nodes.iter().filter(|node| node.reachable && is_ready(node));
+            status.mesh.leader.is_some() && ready.count() >= count
         };
-        while !self.status().is_some_and(is_formed) {
+        while !self.status().is_some_and(are_ready) {
             if Instant::now() >= until {
-                let text = "the sidecars have not formed a mesh; see segue upgrade explain".to_owned();
-                return Some(Finding::failure(&self.0.first()?.0, "mesh", text));
+                return false;
             }
             thread::sleep(POLL_PERIOD);
         }
-        None
+        true
     }
 
     /// Runs `segue rehearse` on a replica, preferably on an upgraded one.

@@ -346,6 +346,7 @@ impl Deployment {
             });
         }
         progress(Event::Step("checking all nodes and the paths between them".to_owned()));
+        self.fleet.await_replicas();
         let mut findings = self.fleet.check(None);
         if findings.iter().all(|finding| finding.result != crate::check::Outcome::Failed) {
             findings.extend(self.fleet.await_mesh());
