@@ -32,8 +32,8 @@ pub(crate) fn for_refused_loss(kind: &str) -> Option<&'static str> {
         }
         "script" => "set `lua-replicate-commands yes` on the master, or upgrade the replica",
         "slot-import" => "complete the slot migration",
-        "geo-any" | "geo-box" | "geo-polygon" | "slot-migration" | "slot-trim" | "unknown-command"
-        | "unknown-form" => {
+        "geo-any" | "geo-box" | "geo-polygon" | "geo-wide" | "slot-migration" | "slot-trim"
+        | "unknown-command" | "unknown-form" => {
             "avoid this command until the replica is upgraded; each time, the replica returns by itself with a full sync"
         }
         _ => return None,
@@ -156,7 +156,7 @@ pub(crate) fn for_loss(kind: &str) -> Option<&'static str> {
         "function-library" => {
             "call the functions on the master, or upgrade the replica; if it lacks their engine, load that module there"
         }
-        "geo-any" | "geo-box" | "geo-polygon" => {
+        "geo-any" | "geo-box" | "geo-polygon" | "geo-wide" => {
             "read the destination key from the master; the replica gets it with its next link"
         }
         "missing-key" => "read these keys from the master; the replica gets them with its next link",

@@ -38,6 +38,7 @@ mod nodes;
 mod page;
 mod pairs;
 mod readme;
+mod recomputed;
 mod referee;
 mod refusals;
 mod rehearse;

@@ -71,7 +71,7 @@ const NOT_PROVOKED: [(&str, &str); 10] = [
 ];
 
 /// Kinds of losses for which the tests of this module refuse a replica.
-const PROVOKED_LOSSES: [&str; 16] = [
+const PROVOKED_LOSSES: [&str; 17] = [
     "array",
     "database",
     "disabled-command",
@@ -79,6 +79,7 @@ const PROVOKED_LOSSES: [&str; 16] = [
     "geo-any",
     "geo-box",
     "geo-polygon",
+    "geo-wide",
     "hash-field-ttl",
     "module-aux",
     "module-command",
@@ -318,6 +319,7 @@ const WITHOUT_FORM: [WithoutForm; 3] = [
         commands: &[
             ("geo-box", "GEOSEARCHSTORE near places FROMMEMBER a BYBOX 50 50 km"),
             ("geo-any", "GEORADIUS places 13 52 500 km COUNT 1 ANY STORE near"),
+            ("geo-wide", "GEORADIUS places 13 52 4600 km STORE near"),
         ],
     },
     WithoutForm {

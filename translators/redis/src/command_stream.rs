@@ -344,8 +344,9 @@ impl CommandStream {
                 }
                 self.db = db.or(self.db);
             }
-            // A PING only keeps the link alive. A blank line does the same and is shorter.
-            b"PING" if self.map.shift() > 0 && !self.in_transaction => {
+            // A PING only keeps the link alive. A blank line does the same and is shorter, but the replica acknowledges it only
+            // with the next command, so an idle link needs every other PING.
+            b"PING" if self.map.shift() > 0 && !self.in_transaction && self.applied == self.map.replica() => {
                 self.absorb_shift(raw.len(), 1, "ping", out);
                 return Ok(());
             }

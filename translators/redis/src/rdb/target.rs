@@ -36,8 +36,16 @@ pub struct Target {
 }
 
 /// Losses of a command alone: it stores nothing, or its result is data that every release can hold.
-const OF_COMMANDS: [&str; 7] =
-    [DISABLED, "geo-any", "geo-box", "geo-polygon", "shard-message", "slot-migration", "slot-trim"];
+const OF_COMMANDS: [&str; 8] = [
+    DISABLED,
+    "geo-any",
+    "geo-box",
+    "geo-polygon",
+    "geo-wide",
+    "shard-message",
+    "slot-migration",
+    "slot-trim",
+];
 
 impl Target {
     /// Creates the target for a snapshot that `from` wrote. `None` stands for any release.

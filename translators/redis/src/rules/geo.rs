@@ -8,21 +8,33 @@ use super::{
         Keys,
         Use::{Read, Replace},
     },
-    numbers::{HEX_REFUSED, hexadecimal},
+    numbers::{HEX_REFUSED, float, hexadecimal},
     options::{self, CommandOption, End, Options, Place, Start, between, option},
     rule::rule,
     spec::{FIRST, Spec, spec},
+    word,
 };
 use crate::{
     releases::{
         Pair, Since,
         since::{common, redis_patch, valkey},
     },
-    resp::Command,
+    resp::{Command, integer},
 };
 
 /// Storing the result of a search deletes the destination if the source is missing.
 pub const GEO_STORE_DELETES: Since = redis_patch(6, 2, 6).redict(7, 2).valkey(7, 2);
+/// A search finds every member in its area, unless that comes close to a pole. Older releases miss some at its edge.
+const FINDS_ALL: Since = redis_patch(6, 2, 7).redict(7, 2).valkey(7, 2);
+const WIDER_SEARCH: &str =
+    "DEL destination; a wider search, from which sorted set commands remove the surplus";
+/// Factor by which the radius of a search grows, so that an older release looks at every member of the original one.
+const WIDENING: f64 = 1.5;
+/// Largest radius whose result is certain, as a fraction of the distance to the pole; precisely, a ratio of their sines.
+const POLE_FRACTION_MAX: f64 = 0.92;
+/// The highest latitude of a member, in degrees.
+const LATITUDE_MAX: f64 = 85.051_128_78;
+const EARTH_RADIUS_METERS: f64 = 6_372_797.560_856;
 
 #[rustfmt::skip]
 pub const COMMANDS: &[Spec] = &[
@@ -43,9 +55,9 @@ pub const COMMANDS: &[Spec] = &[
                 .replaced_by("the same with the unit in lower case", lower_unit),
             rule("georadius-any", "GEORADIUS … COUNT n ANY STORE …", common(6, 2)).arguments(9).when(has_any)
                 .replaced_by("nothing, because the result differs between servers", any).losing(&["geo-any"]),
-            rule("georadius-store", "GEORADIUS … STORE|STOREDIST destination", GEO_STORE_DELETES)
-                .measured().sent_from(GEO_STORE_DELETES).arguments(8).when(has_store)
-                .replaced_by("DEL destination first, because a missing source deletes it only from 6.2.6 on", store),
+            rule("georadius-store", "GEORADIUS … STORE|STOREDIST destination", FINDS_ALL)
+                .measured().sent_from(common(6, 2)).arguments(8).when(has_store)
+                .replaced_by(WIDER_SEARCH, store_circle).losing(&["geo-wide", "geo-any"]),
         ]),
     spec("GEORADIUSBYMEMBER", FIRST)
         .keys(&[(Read, Keys::At(1)), (Replace, Keys::Behind(&["STORE", "STOREDIST"]))])
@@ -58,9 +70,9 @@ pub const COMMANDS: &[Spec] = &[
                 .replaced_by("the same with the unit in lower case", lower_unit),
             rule("georadius-any", "GEORADIUSBYMEMBER … COUNT n ANY STORE …", common(6, 2)).arguments(8).when(has_any)
                 .replaced_by("nothing, because the result differs between servers", any).losing(&["geo-any"]),
-            rule("georadius-store", "GEORADIUSBYMEMBER … STORE|STOREDIST destination", GEO_STORE_DELETES)
-                .measured().sent_from(GEO_STORE_DELETES).arguments(7).when(has_store)
-                .replaced_by("DEL destination first, because a missing source deletes it only from 6.2.6 on", store),
+            rule("georadius-store", "GEORADIUSBYMEMBER … STORE|STOREDIST destination", FINDS_ALL)
+                .measured().sent_from(common(6, 2)).arguments(7).when(has_store)
+                .replaced_by(WIDER_SEARCH, store_circle).losing(&["geo-wide", "geo-any"]),
         ]),
     spec("GEOSEARCHSTORE", common(6, 2))
         .keys(&[(Replace, Keys::At(1)), (Read, Keys::At(2))])
@@ -76,11 +88,11 @@ pub const COMMANDS: &[Spec] = &[
                 .replaced_by("nothing, because no other store has a search by polygon", lose_polygon)
                 .losing(&["geo-polygon"]),
             rule("geosearchstore", "GEOSEARCHSTORE destination source … BYRADIUS|BYBOX …", common(6, 2)).arguments(8)
-                .replaced_by("DEL destination; GEORADIUS … STORE; nothing for BYBOX and ANY", geosearchstore)
-                .losing(&["geo-box", "geo-any"]),
-            rule("georadius-store", "GEOSEARCHSTORE destination source …", GEO_STORE_DELETES)
-                .measured().sent_from(GEO_STORE_DELETES).arguments(8)
-                .replaced_by("DEL destination first, because a missing source deletes it only from 6.2.6 on", search_store),
+                .replaced_by("as GEORADIUS … STORE; nothing for BYBOX and ANY", geosearchstore)
+                .losing(&["geo-box", "geo-any", "geo-wide"]),
+            rule("georadius-store", "GEOSEARCHSTORE destination source …", FINDS_ALL)
+                .measured().sent_from(FINDS_ALL).arguments(8)
+                .replaced_by("GEORADIUS … STORE; for BYBOX, DEL destination first", search_store).losing(&["geo-wide", "geo-any"]),
         ]),
 ];
 
@@ -130,15 +142,88 @@ fn any(radius: &Command, to: &mut Rewriting<'_>) {
     lose_any(to, destination(radius));
 }
 
-fn has_store(radius: &Command, _: &Pair) -> bool {
-    destination(radius).is_some()
+fn has_store(radius: &Command, pair: &Pair) -> bool {
+    // Both ends of a link within 6.2.0 to 6.2.5 miss the same members.
+    destination(radius).is_some() && (GEO_STORE_DELETES.has(pair.from) || !common(6, 2).has(pair.to))
 }
 
-fn store(radius: &Command, to: &mut Rewriting<'_>) {
-    if let (Some(destination), Some(source)) = (destination(radius), radius.get(1)) {
-        delete_first(to, destination, source);
-        to.emit_final(radius.clone());
+/// Rewrites `GEORADIUS` or `GEORADIUSBYMEMBER`, so that a release that misses members stores the complete result.
+fn store_circle(search: &Command, to: &mut Rewriting<'_>) {
+    let (Some(destination), Some(source), Some(unit)) = (destination(search), search.get(1), unit_at(search))
+    else {
+        return;
+    };
+    let last = |words: &[&str]| options::of(search).find_map(|options| options.find_last(search, words));
+    let has = |words: &[&str]| {
+        last(words).is_some_and(|place| words.first().is_some_and(|it| is_word(search, place.at, it)))
+    };
+    if has(&["ANY"]) {
+        return lose_any(to, Some(destination));
     }
+    let latitude = is_word(search, 0, "GEORADIUS").then_some(3);
+    let radius = float(search, unit - 1)
+        .filter(|_| is_certain(latitude_at(search, latitude), angle(search, unit - 1, unit)));
+    let stores_distances = has(&["STOREDIST", "STORE"]);
+    // The distances would replace the positions before they are copied.
+    let Some(radius) = radius.filter(|_| stores_distances || destination != source) else {
+        return lose_wide(to, destination);
+    };
+    let mut wider: Command = search.iter().take(unit - 1).cloned().collect();
+    wider.extend([(radius * WIDENING).to_string().into(), word(search, unit).to_ascii_lowercase().into()]);
+    wider.extend(command(["STOREDIST".into(), destination.into()]));
+    delete_first(to, destination, source);
+    to.emit_final(wider);
+    to.emit_final(command([
+        "ZREMRANGEBYSCORE".into(),
+        destination.into(),
+        format!("({radius}").into(),
+        "+inf".into(),
+    ]));
+    if let Some(count) = last(&["COUNT"]).and_then(|place| integer(search.get(place.value_at())?)) {
+        let [first, end] = if has(&["DESC", "ASC"]) { [0, -1 - count] } else { [count, -1] };
+        to.emit_final(command([
+            "ZREMRANGEBYRANK".into(),
+            destination.into(),
+            first.to_string().into(),
+            end.to_string().into(),
+        ]));
+    }
+    if !stores_distances {
+        let mut positions = command([
+            "ZINTERSTORE".into(),
+            destination.into(),
+            "2".into(),
+            destination.into(),
+            source.into(),
+        ]);
+        positions.extend(command(["WEIGHTS".into(), "0".into(), "1".into()]));
+        to.emit_final(positions);
+    }
+}
+
+/// Returns the distance of the center from the equator, in radians. For a member, that is the largest one possible.
+fn latitude_at(search: &Command, at: Option<usize>) -> f64 {
+    at.and_then(|at| float(search, at)).unwrap_or(LATITUDE_MAX).abs().to_radians()
+}
+
+/// Returns a distance on the earth, in radians.
+fn angle(search: &Command, at: usize, unit: usize) -> f64 {
+    let meters = match &*word(search, unit) {
+        b"KM" => 1000.0,
+        b"MI" => 1609.34,
+        b"FT" => 0.3048,
+        _ => 1.0,
+    };
+    float(search, at).unwrap_or(f64::INFINITY) * meters / EARTH_RADIUS_METERS
+}
+
+/// Returns whether newer releases find every member of a circle. Close to a pole, they miss some, and not the same as older ones.
+fn is_certain(latitude: f64, radius: f64) -> bool {
+    radius < std::f64::consts::FRAC_PI_2 && radius.sin() <= POLE_FRACTION_MAX * latitude.cos()
+}
+
+fn lose_wide(to: &mut Rewriting<'_>, destination: &Bytes) {
+    to.lose("geo-wide", "a search whose result differs between these releases", Some(destination));
 }
 
 /// Returns the key under which a search is stored. If there are several, stores use the last one.
@@ -147,11 +232,22 @@ fn destination(radius: &Command) -> Option<&Bytes> {
     radius.get(place.value_at())
 }
 
+/// Rewrites `GEOSEARCHSTORE` for a release that has it, but sizes the searched area by the shape's diagonal alone.
 fn search_store(search: &Command, to: &mut Rewriting<'_>) {
-    if let [_, destination, source, ..] = search.as_slice() {
-        delete_first(to, destination, source);
-        to.emit_final(search.clone());
+    let find = |word| GEOSEARCHSTORE_OPTIONS.find(search, word);
+    let ([_, destination, source, ..], Some(shape), None) = (search.as_slice(), find("BYBOX"), find("ANY"))
+    else {
+        return geosearchstore(search, to);
+    };
+    let latitude = latitude_at(search, find("FROMLONLAT").map(Place::value_at));
+    let [east, north] = [1, 2].map(|at| angle(search, shape.at + at, shape.value_at()) / 2.0);
+    let (diagonal, corner) =
+        (east.hypot(north), 2.0 * ((east / 2.0).sin() / (latitude + north).cos()).asin());
+    if !(is_certain(latitude, diagonal) && corner <= diagonal / latitude.cos()) {
+        return lose_wide(to, destination);
     }
+    delete_first(to, destination, source);
+    to.emit_final(search.clone());
 }
 
 /// Deletes the destination first. A search of a missing key does that itself from 6.2.6 on; older releases keep it.
@@ -214,8 +310,7 @@ fn geosearchstore(search: &Command, to: &mut Rewriting<'_>) {
     older.extend(radius);
     older.extend(options);
     older.extend(command([store.into(), destination.into()]));
-    delete_first(to, destination, source);
-    to.emit_final(older);
+    store_circle(&older, to);
 }
 
 /// Returns the places of the center and the size of a search.

@@ -41,6 +41,12 @@ fn to_decimal(of: &Command, to: &mut Rewriting<'_>) {
     to.emit(rewritten);
 }
 
+/// Returns the number in this argument, which may be hexadecimal.
+pub(super) fn float(of: &Command, at: usize) -> Option<f64> {
+    let number = of.get(at)?;
+    std::str::from_utf8(decimal(number).as_ref().unwrap_or(number)).ok()?.parse().ok()
+}
+
 /// Returns the places of the numbers that may have a fraction.
 fn places(of: &Command) -> Vec<usize> {
     of.first().and_then(|name| commands::find(name)).map(|spec| (spec.floats)(of)).unwrap_or_default()

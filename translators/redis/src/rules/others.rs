@@ -5,7 +5,7 @@ use super::{
     key_uses::{Keys, Use::Change},
     nothing,
     options::{End, Start, between, option},
-    rule::rule,
+    rule::{Rule, rule},
     spec::{FIRST, Spec, spec},
 };
 use crate::{
@@ -54,15 +54,15 @@ pub const COMMANDS: &[Spec] = &[
                 .replaced_by("nothing; the keys in slots that moved away stay", trim_slots).losing(&["slot-trim"]),
         ]),
     // A master lets its replicas set a slot before it does so itself.
-    spec("CLUSTER", valkey(8, 0))
+    spec("CLUSTER", redis(8, 4).valkey(8, 0))
         .keys(&[])
         .in_no_database()
         .rules(&[
             rule("slots-set", "CLUSTER SETSLOT slot …", valkey(8, 0)).measured().arguments(3).when(sets_slot)
                 .replaced_by("nothing; the replica learns about the slot on the cluster bus", nothing),
-            rule("slots-sync", "CLUSTER SYNCSLOTS …", valkey(9, 0)).measured().arguments(2).when(syncs_slots)
-                .replaced_by("nothing; the replica does not learn that slots are moving", sync_slots)
-                .losing(&["slot-migration"]),
+            // The two products have different commands of this name.
+            slots_sync("CLUSTER SYNCSLOTS … of Redis", redis(8, 4)),
+            slots_sync("CLUSTER SYNCSLOTS … of Valkey", valkey(9, 0)),
         ]),
     spec("VADD", VECTOR_SETS)
         .options(&[between(Start::Somewhere, End::Last, &[
@@ -144,6 +144,12 @@ pub const COMMANDS: &[Spec] = &[
                 .replaced_by("nothing, because the key was left out", nothing),
         ]),
 ];
+
+const fn slots_sync(form: &'static str, since: Since) -> Rule {
+    let rule = rule("slots-sync", form, since).measured().sent_from(since).arguments(2).when(syncs_slots);
+    rule.replaced_by("nothing; the replica does not learn that slots are moving", sync_slots)
+        .losing(&["slot-migration"])
+}
 
 fn sets_slot(cluster: &Command, _: &Pair) -> bool {
     is_word(cluster, 1, "SETSLOT")

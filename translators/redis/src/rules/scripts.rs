@@ -276,8 +276,20 @@ pub const XDELEX: &str = concat!("redis.replicate_commands() ", xdelex!());
 pub const XACKDEL: &str = concat!("redis.replicate_commands() ", xackdel!());
 
 /// KEYS: stream. ARGV: MAXLEN or MINID, the threshold, DELREF or ACKED. With ACKED, skips entries that a
-/// group still needs.
-pub const TRIM_REFERENCES: &str = concat!("redis.replicate_commands() ", trim_references!());
+/// group still needs. Uses XDEL only after a skipped entry, because unlike trimming it changes `max-deleted-entry-id`.
+pub const TRIM_REFERENCES: &str = concat!(
+    "redis.replicate_commands() ",
+    references!(),
+    "local n=ARGV[1]=='MAXLEN' and redis.call('XLEN',k)-tonumber(ARGV[2]) local from,first,hole='-',0 \
+     repeat local page,last=redis.call('XRANGE',k,from,'+','COUNT',100),nil \
+     for _,e in ipairs(page) do local id=e[1] \
+     if (n and n<=0) or (not n and not earlier(id,ARGV[2])) then last=nil break end \
+     if id~=from then last=id if ARGV[3]=='DELREF' then forget(id) end \
+     if ARGV[3]=='ACKED' and held(id) then hole=true else n=n and n-1 \
+     if hole then redis.call('XDEL',k,id) else first=first+1 end end end end \
+     from=last until not last \
+     if first>0 then redis.call('XTRIM',k,'MAXLEN',redis.call('XLEN',k)-first) end"
+);
 
 /// KEYS: stream. ARGV: the last ID to remove.
 pub const XTRIM_UP_TO: &str = "local n=#redis.call('XRANGE',KEYS[1],'-',ARGV[1]) \
@@ -315,6 +327,7 @@ pub const EARLIER: &[&str] = &[
     xdelex!(),
     xackdel!(),
     trim_references!(),
+    concat!("redis.replicate_commands() ", trim_references!()),
 ];
 
 /// All scripts, with the names by which tests show them.

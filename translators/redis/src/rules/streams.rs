@@ -42,7 +42,8 @@ pub const COMMANDS: &[Spec] = &[
                 .losing(&["stream-idempotence"]),
             rule("xadd-references", "XADD key … KEEPREF|DELREF|ACKED …", TRIM_REFERENCES)
                 .arguments(6).when(has_references)
-                .replaced_by("XADD without the option; for DELREF and ACKED, then a script: XACK and XDEL of the trimmed entries", xadd_references),
+                .replaced_by("XADD without the option; for DELREF and ACKED, then a script: XACK and XTRIM", xadd_references)
+                .losing(&["stream-counters"]),
             rule("xadd-nomkstream", "XADD key NOMKSTREAM …", common(6, 2)).arguments(6).when(has_nomkstream)
                 .replaced_by("XADD without the option; the stream exists on the master", drop_nomkstream),
             rule("xadd-limit", "XADD key MAXLEN|MINID = n LIMIT n …", common(6, 2)).arguments(8).when(has_limit)
@@ -55,7 +56,8 @@ pub const COMMANDS: &[Spec] = &[
         .rules(&[
             rule("xtrim-references", "XTRIM key MAXLEN|MINID n KEEPREF|DELREF|ACKED", TRIM_REFERENCES)
                 .arguments(5).when(has_references)
-                .replaced_by("XTRIM without the option; for DELREF and ACKED, a script: XACK and XDEL of the trimmed entries", xtrim_references),
+                .replaced_by("XTRIM without the option; for DELREF and ACKED, a script: XACK and XTRIM", xtrim_references)
+                .losing(&["stream-counters"]),
             rule("xtrim-limit", "XTRIM key MAXLEN|MINID = n LIMIT n", common(6, 2)).arguments(6).when(has_limit)
                 .replaced_by("XTRIM without the option", drop_limit),
             rule("xtrim-minid", "XTRIM key MINID [=] id", common(6, 2)).arguments(4).when(has_minid)
@@ -186,35 +188,37 @@ fn has_references(of: &Command, _: &Pair) -> bool {
 
 /// Rewrites the treatment of references. `KEEPREF` is dropped, because older releases always keep references.
 fn xadd_references(xadd: &Command, to: &mut Rewriting<'_>) {
-    let (Some(place), Some(key)) = (find(xadd, &REFERENCES), xadd.get(1)) else { return };
+    let Some(place) = find(xadd, &REFERENCES) else { return };
     let plain = without(xadd, place.at, place.length);
     let trim = find(&plain, &["MAXLEN", "MINID"]);
     let (Some(trim), false) = (trim, is_word(xadd, place.at, "KEEPREF")) else { return to.emit(plain) };
-    let arguments = trim_arguments(&plain, trim, word(xadd, place.at));
     let untrimmed = without(&plain, trim.at, trim.length);
     to.emit(match find(&untrimmed, &["LIMIT"]) {
         Some(limit) => without(&untrimmed, limit.at, limit.length),
         None => untrimmed,
     });
-    to.emit(eval(scripts::TRIM_REFERENCES, std::slice::from_ref(key), arguments));
+    trim_by_script(&plain, trim, word(xadd, place.at), to);
 }
 
 fn xtrim_references(xtrim: &Command, to: &mut Rewriting<'_>) {
-    let (Some(place), Some(key)) = (find(xtrim, &REFERENCES), xtrim.get(1)) else { return };
+    let Some(place) = find(xtrim, &REFERENCES) else { return };
     let plain = without(xtrim, place.at, place.length);
     match find(&plain, &["MAXLEN", "MINID"]) {
         Some(trim) if !is_word(xtrim, place.at, "KEEPREF") => {
-            let arguments = trim_arguments(&plain, trim, word(xtrim, place.at));
-            to.emit(eval(scripts::TRIM_REFERENCES, std::slice::from_ref(key), arguments));
+            trim_by_script(&plain, trim, word(xtrim, place.at), to)
         }
         _ => to.emit(plain),
     }
 }
 
-/// Returns `MAXLEN` or `MINID`, the threshold, and the treatment of references.
-fn trim_arguments(of: &Command, trim: Place, references: Vec<u8>) -> [Bytes; 3] {
-    let threshold = of.get(trim.value_at()).cloned().unwrap_or_default();
-    [Bytes::from(word(of, trim.at)), threshold, Bytes::from(references)]
+fn trim_by_script(of: &Command, trim: Place, references: Vec<u8>, to: &mut Rewriting<'_>) {
+    let (Some(key), Some(threshold)) = (of.get(1), of.get(trim.value_at())) else { return };
+    // Entries behind one that a group still needs can only be removed by XDEL.
+    if references == b"ACKED" && common(7, 0).has(to.pair.to) {
+        to.lose_bookkeeping("stream-counters", "a stream's max-deleted-id", Some(key));
+    }
+    let arguments = [word(of, trim.at).into(), threshold.clone(), references.into()];
+    to.emit(eval(scripts::TRIM_REFERENCES, std::slice::from_ref(key), arguments));
 }
 
 fn has_ids(of: &Command, _: &Pair) -> bool {

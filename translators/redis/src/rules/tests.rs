@@ -92,13 +92,8 @@ fn options_stand_where_the_replica_expects_them() {
 fn units_of_distance_are_in_lower_case() {
     let search = "GEOSEARCHSTORE d s FROMLONLAT 1 2 BYRADIUS 3 KM ASC";
     check("redis-7.0", search, &[search]);
-    check("redis-6.2", search, &["DEL d", "GEOSEARCHSTORE d s FROMLONLAT 1 2 BYRADIUS 3 km ASC"]);
-    check("redis-6.0", search, &["DEL d", "GEORADIUS s 1 2 3 km ASC STORE d"]);
-    check(
-        "redis-6.2",
-        "GEORADIUSBYMEMBER k KM 3 Mi STORE d",
-        &["DEL d", "GEORADIUSBYMEMBER k KM 3 mi STORE d"],
-    );
+    check("redis-6.2.14", search, &["GEOSEARCHSTORE d s FROMLONLAT 1 2 BYRADIUS 3 km ASC"]);
+    check("redis-6.2.14", "GEORADIUSBYMEMBER k KM 3 Mi STORE d", &["GEORADIUSBYMEMBER k KM 3 mi STORE d"]);
 }
 
 #[test]
@@ -120,9 +115,11 @@ fn numbers_are_decimal_for_stores_that_refuse_others() {
 /// Keys can have the names of options.
 #[test]
 fn the_destination_of_a_search_is_found_by_its_option() {
-    check("redis-6.0", "GEORADIUS s 1 2 3 km STORE ANY", &["DEL ANY", "GEORADIUS s 1 2 3 km STORE ANY"]);
-    let both = "GEORADIUS s 1 2 3 km STORE a STOREDIST store";
-    check("redis-6.0", both, &["DEL store", both]);
+    check(
+        "redis-6.0",
+        "GEORADIUS s 1 2 4 km STORE store STOREDIST ANY",
+        &["DEL ANY", "GEORADIUS s 1 2 6 km STOREDIST ANY", "ZREMRANGEBYSCORE ANY (4 +inf"],
+    );
 }
 
 #[test]
@@ -279,19 +276,29 @@ fn sorted_sets_and_geo() {
     check(
         "redis-6.0",
         "GEOSEARCHSTORE d s FROMLONLAT 15 37 BYRADIUS 200 km ASC COUNT 3 STOREDIST",
-        &["DEL d", "GEORADIUS s 15 37 200 km ASC COUNT 3 STOREDIST d"],
+        &[
+            "DEL d",
+            "GEORADIUS s 15 37 300 km STOREDIST d",
+            "ZREMRANGEBYSCORE d (200 +inf",
+            "ZREMRANGEBYRANK d 3 -1",
+        ],
     );
     check(
         "redis-6.0",
         "GEOSEARCHSTORE d s BYRADIUS 200 km FROMMEMBER m",
-        &["DEL d", "GEORADIUSBYMEMBER s m 200 km STORE d"],
+        &[
+            "DEL d",
+            "GEORADIUSBYMEMBER s m 300 km STOREDIST d",
+            "ZREMRANGEBYSCORE d (200 +inf",
+            "ZINTERSTORE d 2 d s WEIGHTS 0 1",
+        ],
     );
-    check(
-        "redis-6.0",
-        "GEOSEARCHSTORE s s BYRADIUS 200 km FROMMEMBER m",
-        &["GEORADIUSBYMEMBER s m 200 km STORE s"],
-    );
-    check("redis-6.0", "GEORADIUS s 1 2 3 km STORE d", &["DEL d", "GEORADIUS s 1 2 3 km STORE d"]);
+    check("redis-6.0", "GEOSEARCHSTORE s s BYRADIUS 200 km FROMMEMBER m", &["DEL s", "!geo-wide"]);
+    assert_eq!(rewritten_for("redis-6.0", "GEORADIUSBYMEMBER s m 505 km STORE d").len(), 4);
+    check("redis-6.0", "GEORADIUSBYMEMBER s m 507 km STORE d", &["DEL d", "!geo-wide"]);
+    let square = "GEOSEARCHSTORE d s FROMMEMBER m BYBOX 4 4 km";
+    check("redis-6.2.5", square, &["DEL d", square]);
+    check("redis-6.2.5", "GEOSEARCHSTORE d s FROMLONLAT 0 60 BYBOX 9000 9000 km", &["DEL d", "!geo-wide"]);
     check("redis-6.0", "GEOSEARCHSTORE d s FROMMEMBER m BYBOX 4 4 km", &["DEL d", "!geo-box"]);
     check(
         "redis-8.6",
@@ -449,7 +456,16 @@ fn a_command_without_an_older_form_is_a_loss() {
     check("redis-6.2", "FUNCTION DELETE lib", &[]);
     check("redis-6.2", "SPUBLISH c m", &["!shard-message"]);
     check("redis-7.0", "CLUSTER SETSLOT 7 NODE x", &[]);
-    check("redis-7.0", "CLUSTER SYNCSLOTS x", &["!slot-migration"]);
+    let sync = "CLUSTER SYNCSLOTS x";
+    for (from, same, others) in [
+        ("redis-8.10", "redis-8.6", ["redis-8.2", "valkey-9.1"]),
+        ("valkey-9.1", "valkey-9.0", ["valkey-8.1", "redis-8.10"]),
+    ] {
+        assert_eq!(rewritten_by(from, same, sync), [sync]);
+        others
+            .iter()
+            .for_each(|to| assert_eq!(rewritten_by(from, to, sync), ["!slot-migration"], "{from} {to}"));
+    }
     check("redis-7.4", "VADD k VALUES 1 1 e", &["!vector-set"]);
     check("redis-7.4", "VREM k e", &[]);
     check("redis-7.4", "JSON.SET k $ 1", &["!unknown-command"]);
