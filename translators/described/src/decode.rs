@@ -1,24 +1,27 @@
-//! Reads captured streams, for people and programs.
-//!
-//! The values are read from the description itself, not by the operations that translate. Tests compare the two.
+//! Splits captured streams into messages, for people and programs.
 
 use bytes::{Buf, BytesMut};
 use segue_core::{Limits, LossPolicy, Release, Side, TappedWord, tap::Excerpt};
 
 use crate::{
-    compile::{binary, unary},
-    constants::compare,
-    expression::{Expression, Operator, Term},
     message::{Judged, Memories, Outcome, Scene, judge, length},
-    model::{Content, Field, MESSAGE, Model, NumberType, Repeat, Size, Type},
+    model::MESSAGE,
     plan::{Piece, REQUEST},
     protocol::{Described, Description},
     questions::Questions,
-    remark::{Remark, wrong_checksums},
+    reader::{Parameters, read_value},
+    remark::Remark,
     stop::Failure,
     unframed::Unframed,
     value::Value,
 };
+
+/// Largest message that is decoded, in bytes.
+const MESSAGE_BYTES_MAX: usize = 1 << 30;
+/// Number of plausible messages in a row that confirm where messages start.
+const CONFIRMING_MESSAGES: usize = 8;
+/// Most messages that are read to confirm one possible start.
+const TRIED_MESSAGES_MAX: usize = 1024;
 
 /// A message of a captured stream, or a value behind one.
 #[derive(Clone, Debug, PartialEq)]
@@ -54,10 +57,19 @@ pub struct Decoder<'a> {
     hides_secrets: bool,
 }
 
+/// A message that may or may not have been sent.
+struct Tried {
+    bytes: usize,
+    /// An enum has a name for its kind. `None` if the protocol has no kinds.
+    is_named: Option<bool>,
+}
+
 #[derive(Default)]
 struct Stream {
     input: BytesMut,
     taken: u64,
+    /// The next message is not complete before this many bytes are there.
+    needed: usize,
     unframed: Option<Unframed>,
     memories: Memories,
     questions: Questions,
@@ -116,6 +128,63 @@ impl<'a> Decoder<'a> {
         if stream.is_broken { 0 } else { stream.input.len() }
     }
 
+    /// Finds a message boundary in the bytes of a stream whose start was not captured. `ends` are the offsets, in ascending order,
+    /// at which its TCP segments end.
+    ///
+    /// A boundary is the start of a segment from which several plausible messages follow, or as many as there are.
+    #[must_use]
+    pub fn first_boundary(&self, from: Side, bytes: &[u8], ends: &[usize]) -> Option<usize> {
+        let is_segment_end = |at: &usize| ends.binary_search(at).is_ok();
+        std::iter::once(&0).chain(ends).zip(ends).find_map(|(&start, first_end)| {
+            let (mut at, mut are_named, mut aligned) = (start, true, None);
+            let mut is_first_aligned = None;
+            for count in 1..=TRIED_MESSAGES_MAX {
+                let Some(message) = self.try_message(from, bytes.get(at..)?).ok()? else {
+                    break;
+                };
+                let end = at + message.bytes;
+                // Zeros and unknown kinds are what the inside of a message looks like.
+                if (message.is_named == Some(false) || bytes[at..end].iter().all(|byte| *byte == 0))
+                    && !(is_segment_end(&end) && (at == 0 || is_segment_end(&at)))
+                {
+                    return None;
+                }
+                at = end;
+                are_named &= message.is_named == Some(true);
+                aligned = aligned.or(Some(at).filter(is_segment_end));
+                if at >= *first_end {
+                    is_first_aligned.get_or_insert(is_segment_end(&at));
+                }
+                if count >= CONFIRMING_MESSAGES && (are_named || aligned.is_some()) {
+                    // Without kinds, only the segments are evidence.
+                    return if are_named || is_first_aligned == Some(true) { Some(start) } else { aligned };
+                }
+            }
+            (at > start
+                && is_segment_end(&at)
+                && (are_named || is_first_aligned == Some(true) || at == bytes.len()))
+            .then_some(start)
+        })
+    }
+
+    /// Reads a message without consuming it. Returns `None` if it is incomplete, and an error if it is damaged.
+    fn try_message(&self, from: Side, bytes: &[u8]) -> Result<Option<Tried>, ()> {
+        let release = self.releases[usize::from(from == Side::Listener)];
+        let plan = self.description.plan(release, release, from);
+        let (piece, limits) =
+            (&plan.message, &Limits { held_bytes_max: MESSAGE_BYTES_MAX, ..Limits::default() });
+        let scene = Scene { plan, piece, limits, on_loss: LossPolicy::Refuse, is_fixed: true };
+        let found = length(&scene, &mut Memories::default(), bytes).map_err(drop)?;
+        let Some(message) = found.and_then(|length| bytes.get(..length)) else { return Ok(None) };
+        let model = &self.description.model;
+        let parameters = Parameters { release: model.releases[release].number, from, request: 0 };
+        let (value, remarks) = read_value(model, MESSAGE, parameters, false, message).map_err(drop)?;
+        if remarks.iter().any(|remark| matches!(remark, Remark::WrongChecksum { .. })) {
+            return Err(());
+        }
+        Ok(Some(Tried { bytes: message.len(), is_named: piece.kind.map(|_| value.has_name()) }))
+    }
+
     /// Returns the next message, `Some(None)` for bytes that are none, or `None` if more bytes are needed.
     #[allow(clippy::option_option, reason = "the two say different things")]
     fn next(&mut self, from: Side) -> Result<Option<Option<Decoded>>, String> {
@@ -124,7 +193,7 @@ impl<'a> Decoder<'a> {
         let release = self.releases[at];
         let [dialer, listener] = &mut self.streams;
         let (stream, other) = if at == 0 { (dialer, listener) } else { (listener, dialer) };
-        if stream.input.is_empty() {
+        if stream.input.len() < stream.needed.max(1) {
             return Ok(None);
         }
         let plan = description.plan(release, release, from);
@@ -154,14 +223,22 @@ impl<'a> Decoder<'a> {
                 found
             }
         };
-        let limits = Limits { held_bytes_max: usize::MAX, ..Limits::default() };
+        let limits = Limits { held_bytes_max: MESSAGE_BYTES_MAX, ..Limits::default() };
         let scene = Scene { plan, piece, limits: &limits, on_loss: LossPolicy::Refuse, is_fixed: false };
         let position = stream.taken;
         let Stream { input, memories, questions, .. } = stream;
         // A message that is not complete must not count as a question yet.
         match length(&scene, memories, input).map_err(|failure| describe(&failure, position))? {
             Some(bytes) if bytes <= input.len() => {}
-            _ => return Ok(None),
+            Some(bytes) if bytes > MESSAGE_BYTES_MAX => {
+                return Err(format!(
+                    "byte {position}: the message has {bytes} bytes, and the limit is {MESSAGE_BYTES_MAX}"
+                ));
+            }
+            needed => {
+                stream.needed = needed.unwrap_or_default();
+                return Ok(None);
+            }
         }
         let judged = judge(&scene, memories, questions, &mut other.questions, input, &mut BytesMut::new());
         let Judged { outcome, follows, .. } = judged.map_err(|failure| describe(&failure, position))?;
@@ -176,18 +253,9 @@ impl<'a> Decoder<'a> {
         let release_number = description.model.releases[release].number;
         let request = stream.memories.body.slots[usize::from(REQUEST[0])];
         let raw = stream.input[..bytes].to_vec();
-        let mut reader = Reader {
-            model: &description.model,
-            data: &raw,
-            release: release_number,
-            from,
-            request,
-            hides_secrets: self.hides_secrets,
-            scopes: Vec::new(),
-            remarks: Vec::new(),
-        };
-        let value = reader.alone(kind).map_err(|error| format!("byte {position}: {error}"))?;
-        let remarks = reader.remarks;
+        let parameters = Parameters { release: release_number, from, request };
+        let (value, remarks) = read_value(&description.model, kind, parameters, self.hides_secrets, &raw)
+            .map_err(|error| format!("byte {position}: {error}"))?;
         let decoded = Decoded {
             from,
             position,
@@ -220,12 +288,10 @@ pub fn tapped_words(
     data: &[u8],
 ) -> Vec<TappedWord> {
     let model = &description.model;
-    let release = model.releases[release].number;
-    let (scopes, remarks) = (Vec::new(), Vec::new());
-    let mut reader = Reader { model, data, release, from, request, hides_secrets: true, scopes, remarks };
+    let parameters = Parameters { release: model.releases[release].number, from, request };
     let mut words = vec![TappedWord::Plain(Excerpt::new(model.types[piece.of].name.as_bytes()))];
-    match reader.alone(piece.of) {
-        Ok(value) => add_words(&value, "", &mut words),
+    match read_value(model, piece.of, parameters, true, data) {
+        Ok((value, _)) => add_words(&value, "", &mut words),
         // Nobody knows where in the message they are.
         Err(_) if model.has_secrets() => words.push(TappedWord::Secret),
         Err(_) => words.push(TappedWord::Value(Excerpt::new(data))),
@@ -266,6 +332,7 @@ impl Stream {
     fn skip(&mut self, bytes: usize) {
         self.input.advance(bytes);
         self.taken += bytes as u64;
+        self.needed = 0;
     }
 }
 
@@ -276,280 +343,4 @@ fn describe(failure: &Failure, position: u64) -> String {
         Failure::TooLarge { what, limit, max } => format!("{what} is larger than {limit} = {max} bytes"),
     };
     format!("byte {position}: {what}")
-}
-
-/// Reads the values of one message.
-struct Reader<'a> {
-    model: &'a Model,
-    data: &'a [u8],
-    release: i128,
-    from: Side,
-    request: i128,
-    hides_secrets: bool,
-    /// The parts around the present place, from the message inwards.
-    scopes: Vec<Scope>,
-    remarks: Vec<Remark>,
-}
-
-struct Scope {
-    kind: usize,
-    fields: Vec<(String, Value)>,
-}
-
-/// The bytes that are left of a part.
-#[derive(Clone, Copy)]
-struct Range {
-    begin: usize,
-    end: usize,
-}
-
-impl Range {
-    fn take<'a>(&mut self, data: &'a [u8], bytes: usize) -> Read<&'a [u8]> {
-        let begin = self.begin;
-        if bytes > self.end - begin {
-            return Err("the part ends too early".to_owned());
-        }
-        self.begin += bytes;
-        Ok(&data[begin..self.begin])
-    }
-
-    fn rest<'a>(&mut self, data: &'a [u8]) -> Read<&'a [u8]> {
-        self.take(data, self.end - self.begin)
-    }
-}
-
-type Read<T> = Result<T, String>;
-
-impl<'a> Reader<'a> {
-    fn alone(&mut self, kind: usize) -> Read<Value> {
-        if kind != MESSAGE {
-            self.scopes.push(Scope { kind: MESSAGE, fields: Vec::new() });
-        }
-        self.part(kind, &mut Range { begin: 0, end: self.data.len() })
-    }
-
-    fn part(&mut self, kind: usize, range: &mut Range) -> Read<Value> {
-        self.scopes.push(Scope { kind, fields: Vec::new() });
-        let model: &'a Model = self.model;
-        let fields = &model.types[kind].fields;
-        // The bytes of each field.
-        let data = self.data;
-        let mut spans = vec![&data[..0]; fields.len()];
-        for (field, span) in fields.iter().zip(&mut spans) {
-            let begin = range.begin;
-            if let Some(condition) = &field.condition
-                && self.number(condition, *range)? == 0
-            {
-                continue;
-            }
-            let is_hidden = self.hides_secrets && field.rules.is_secret;
-            let remarks = self.remarks.len();
-            let value = self.field(field, range).map_err(|error| format!("`{}`: {error}", field.id))?;
-            *span = &data[begin..range.begin];
-            if is_hidden {
-                self.remarks.truncate(remarks);
-            }
-            if let (Some(scope), Some(value)) = (self.scopes.last_mut(), value) {
-                let value = if is_hidden { Value::Secret(Box::new(value)) } else { value };
-                scope.fields.push((field.id.clone(), value));
-            }
-        }
-        let values = self.scopes.pop().map(|scope| scope.fields).unwrap_or_default();
-        self.remarks.extend(wrong_checksums(fields, &values, &spans));
-        Ok(Value::Part(values))
-    }
-
-    fn field(&mut self, field: &'a Field, range: &mut Range) -> Read<Option<Value>> {
-        let count = match &field.repeat {
-            Repeat::Once => return self.element(field, range),
-            Repeat::ToEnd => None,
-            Repeat::Count(count) => Some(self.number(count, *range)?),
-        };
-        let mut values = Vec::new();
-        while count.map_or(range.begin < range.end, |count| (values.len() as i128) < count) {
-            values.extend(self.element(field, range)?);
-        }
-        Ok(Some(Value::List(values)))
-    }
-
-    /// Returns `None` if the `type` has no case for what is there.
-    fn element(&mut self, field: &'a Field, range: &mut Range) -> Read<Option<Value>> {
-        let mut content = &field.content;
-        while let Content::Switch(switch) = content {
-            let on = self.value(&switch.on, *range)?;
-            let mut chosen = switch.default.as_ref();
-            for (value, content) in &switch.cases {
-                if same(&self.value(value, *range)?, &on) {
-                    chosen = Some(content);
-                    break;
-                }
-            }
-            match chosen {
-                Some(chosen) => content = chosen,
-                None if matches!(field.size, Size::Own) => return Ok(None),
-                None => content = &Content::Bytes,
-            }
-        }
-        let size = match &field.size {
-            Size::Own => return self.content(field, content, range).map(Some),
-            Size::ToEnd => range.end - range.begin,
-            Size::Of(size) => {
-                let size = self.number(size, *range)?;
-                usize::try_from(size)
-                    .ok()
-                    .filter(|size| *size <= range.end - range.begin)
-                    .ok_or("the size is wrong")?
-            }
-        };
-        let mut inner = Range { begin: range.begin, end: range.begin + size };
-        range.begin += size;
-        let value = self.content(field, content, &mut inner)?;
-        if inner.begin < inner.end {
-            let bytes = inner.rest(self.data)?.to_vec();
-            self.remarks.push(Remark::Undescribed { field: field.id.clone(), bytes });
-        }
-        Ok(Some(value))
-    }
-
-    fn content(&mut self, field: &Field, content: &'a Content, range: &mut Range) -> Read<Value> {
-        Ok(match content {
-            Content::Number(number) => {
-                self.named(field, *number, range.take(self.data, usize::from(number.bytes))?)
-            }
-            Content::Constant(bytes) => {
-                let begin = range.begin;
-                let sent = range.take(self.data, bytes.len())?;
-                compare(begin, bytes, sent)?;
-                Value::Bytes(sent.to_vec())
-            }
-            Content::Bytes => Value::Bytes(range.rest(self.data)?.to_vec()),
-            Content::Text => Value::Text(String::from_utf8_lossy(range.rest(self.data)?).into_owned()),
-            Content::TerminatedText => {
-                let rest = &self.data[range.begin..range.end];
-                let end = rest.iter().position(|byte| *byte == 0).ok_or("the text has no end")?;
-                let text = range.take(self.data, end + 1)?;
-                Value::Text(String::from_utf8_lossy(&text[..end]).into_owned())
-            }
-            Content::Part(kind) => self.part(*kind, range)?,
-            Content::Switch(_) => Value::Bytes(Vec::new()),
-        })
-    }
-
-    fn named(&self, field: &Field, number: NumberType, bytes: &[u8]) -> Value {
-        let value = number.decode(bytes);
-        if number.is_float {
-            return Value::Fraction(match number.bytes {
-                4 => f64::from(f32::from_bits(value as u32)),
-                _ => f64::from_bits(value as u64),
-            });
-        }
-        match field.values.and_then(|values| self.model.enums[values].value(value)) {
-            Some(known) => Value::Named(value, known.id),
-            None => Value::Number(value),
-        }
-    }
-
-    fn number(&self, expression: &Expression, range: Range) -> Read<i128> {
-        match self.value(expression, range)? {
-            Value::Number(number) | Value::Named(number, _) => Ok(number),
-            _ => Err("a number is expected".to_owned()),
-        }
-    }
-
-    fn value(&self, expression: &Expression, range: Range) -> Read<Value> {
-        self.value_in(expression, self.scopes.len().saturating_sub(1), range)
-    }
-
-    /// Returns the value of an expression as the part at this depth sees it.
-    fn value_in(&self, expression: &Expression, depth: usize, range: Range) -> Read<Value> {
-        let number = |part: &Expression| match self.value_in(part, depth, range)? {
-            Value::Number(number) | Value::Named(number, _) => Ok(number),
-            _ => Err("a number is expected".to_owned()),
-        };
-        let computed = match &expression.term {
-            Term::Number(value) => Some(*value),
-            Term::Bool(value) => Some(i128::from(*value)),
-            Term::Text(text) => return Ok(Value::Text(text.clone())),
-            Term::Path(names) => return self.path(names, depth, range),
-            Term::EnumValue(names) => {
-                let kind = self.scopes.get(depth).map_or(MESSAGE, |scope| scope.kind);
-                let (value, owner) = names.split_last().ok_or("a name is missing")?;
-                let found = self.model.find_enum(kind, owner);
-                let values = found.and_then(|found| self.model.enums.get(found)).map(|found| &found.values);
-                values
-                    .and_then(|values| values.iter().find(|known| known.id == value))
-                    .map(|known| known.number)
-            }
-            Term::Property(inner, _) => Some(number(inner)?),
-            Term::Unary(operator, inner) => unary(*operator, number(inner)?),
-            Term::Binary(operator, left, right) => match operator {
-                Operator::And if number(left)? == 0 => Some(0),
-                Operator::Or if number(left)? != 0 => Some(1),
-                Operator::Equal | Operator::Unequal => {
-                    let is_same =
-                        same(&self.value_in(left, depth, range)?, &self.value_in(right, depth, range)?);
-                    Some(i128::from(is_same == (*operator == Operator::Equal)))
-                }
-                _ => binary(*operator, number(left)?, number(right)?),
-            },
-            Term::Choice(parts) => {
-                let [condition, first, second] = &**parts;
-                let chosen = if number(condition)? != 0 { first } else { second };
-                return self.value_in(chosen, depth, range);
-            }
-        };
-        computed.map(Value::Number).ok_or_else(|| "a calculation has no result".to_owned())
-    }
-
-    fn path(&self, names: &[String], mut depth: usize, range: Range) -> Read<Value> {
-        let mut names = names.iter().map(String::as_str).peekable();
-        while let Some(name) = names.next() {
-            match name {
-                "_root" => depth = 0,
-                "_parent" => depth = depth.checked_sub(1).ok_or("the message has no `_parent`")?,
-                "_io" => return Ok(Value::Number(i128::from(range.begin >= range.end))),
-                _ => {
-                    let scope = self.scopes.get(depth).ok_or("there is no such part")?;
-                    let kind: &Type = &self.model.types[scope.kind];
-                    let parameter = match name {
-                        _ if scope.kind != MESSAGE => None,
-                        "release" => Some(self.release),
-                        "from_dialer" => Some(i128::from(self.from == Side::Dialer)),
-                        "request" => Some(self.request),
-                        _ => None,
-                    };
-                    let field = || {
-                        let found = scope.fields.iter().find(|(id, _)| id == name);
-                        found.map(|(_, value)| value.revealed().clone())
-                    };
-                    let instance = kind.instances.iter().find(|(id, _)| id == name);
-                    let mut value = match (field(), parameter, instance) {
-                        (Some(value), ..) => value,
-                        (None, Some(parameter), _) => Value::Number(parameter),
-                        (None, None, Some((_, instance))) => self.value_in(instance, depth, range)?,
-                        _ => return Err(format!("there is no `{name}`")),
-                    };
-                    for name in names.by_ref().filter(|name| *name != "to_i") {
-                        let inner = value.get(name).ok_or_else(|| format!("there is no `{name}`"))?;
-                        value = inner.revealed().clone();
-                    }
-                    return Ok(value);
-                }
-            }
-        }
-        Err("a name is missing".to_owned())
-    }
-}
-
-/// Compares two values as Kaitai does: a value of an enum by its number.
-fn same(one: &Value, other: &Value) -> bool {
-    match (one, other) {
-        (Value::Number(one) | Value::Named(one, _), Value::Number(other) | Value::Named(other, _)) => {
-            one == other
-        }
-        (Value::Text(text), Value::Bytes(bytes)) | (Value::Bytes(bytes), Value::Text(text)) => {
-            text.as_bytes() == &**bytes
-        }
-        _ => one == other,
-    }
 }

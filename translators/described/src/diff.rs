@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, fmt};
 use segue_core::{Release, Side};
 
 use crate::{
-    compile::outline,
+    compile::{Form, outline},
     protocol::Described,
     show::{ShownMessage, show},
 };
@@ -46,8 +46,11 @@ pub fn diff(old: &Described, new: &Described) -> Vec<Difference> {
         };
         for side in Side::BOTH {
             let (old, new) = (outline(&before.model, at, side), outline(&now.model, there, side));
-            let what = old.iter().filter_map(|(place, old)| first_difference(place, old, new.get(place)?));
-            for what in what {
+            let places =
+                [0, 1].map(|naming| BTreeMap::from_iter(new.iter().map(|form| (&form[naming].place, form))));
+            let same_place =
+                |old: &[Form; 2]| places[0].get(&old[0].place).or(places[1].get(&old[1].place)).copied();
+            for what in old.iter().filter_map(|old| first_difference(old, same_place(old)?)) {
                 let difference = Difference::Form { release: release.clone(), what };
                 if !found.contains(&difference) {
                     found.push(difference);
@@ -73,16 +76,24 @@ pub fn diff(old: &Described, new: &Described) -> Vec<Difference> {
     found
 }
 
-fn first_difference(place: &str, old: &[(String, String)], new: &[(String, String)]) -> Option<String> {
-    let wherein = if place.is_empty() { String::new() } else { format!(" in {place}") };
-    // Another name for a field says nothing about its form.
-    let differs = (0..old.len().max(new.len()))
-        .find(|at| old.get(*at).map(|(_, form)| form) != new.get(*at).map(|(_, form)| form))?;
-    let text = |fields: &[(String, String)]| match fields.get(differs) {
-        Some((name, form)) => format!("`{name}` ({form})"),
+/// Compares a form by names and by positions: another name for a field changes nothing, but another place for a name does.
+fn first_difference(old: &[Form; 2], new: &[Form; 2]) -> Option<String> {
+    let [before, now] = [old, new].map(|[named, _]| &named.fields);
+    let differs = |at: &usize| {
+        let encodings =
+            |forms: &[Form; 2]| forms.each_ref().map(|form| Some(form.fields.get(*at)?.1.clone()));
+        let is_moved = before.get(*at).and_then(|(name, _)| now.iter().position(|(other, _)| other == name));
+        is_moved.is_some_and(|place| place != *at)
+            || encodings(old).iter().zip(&encodings(new)).all(|(old, new)| old != new)
+    };
+    let at = (0..before.len().max(now.len())).find(differs)?;
+    let text = |fields: &[(String, String)]| match fields.get(at) {
+        Some((name, encoding)) => format!("`{name}` ({encoding})"),
         None => "nothing".to_owned(),
     };
-    Some(format!("{}{wherein} has become {}", text(old), text(new)))
+    let place = &old[0].place;
+    let wherein = if place.is_empty() { String::new() } else { format!(" in {place}") };
+    Some(format!("{}{wherein} has become {}", text(before), text(now)))
 }
 
 fn by_name(shown: Vec<ShownMessage>) -> BTreeMap<String, String> {

@@ -360,4 +360,11 @@ impl Expression {
             Term::Number(_) | Term::Bool(_) | Term::Text(_) | Term::EnumValue(_) => {}
         }
     }
+
+    /// Returns whether the expression uses `_io.eof`.
+    pub fn tests_end(&self) -> bool {
+        let mut found = false;
+        self.visit_paths(&mut |names| found |= names == ["_io", "eof"]);
+        found
+    }
 }

@@ -10,13 +10,14 @@
 //! | `read`, `model` | the description, and how it is read |
 //! | `diagnostic` | mistakes in a description, with their place and their mend |
 //! | `compile`, `plan` | the operations for a pair of releases, and how they follow from the description |
-//! | `translate`, `message`, `checksum` | carries them out on a message |
+//! | `growth` | how operations change the size of what they translate |
+//! | `translate`, `message`, `number`, `checksum` | runs them on a message |
 //! | `stop` | why a message was not translated |
 //! | `constants` | bytes that every message has |
 //! | `shortcut`, `recipe`, `steps`, `template` | the same for messages that begin with their kind and length |
 //! | `session`, `questions`, `unframed` | one connection |
 //! | `protocol` | the description as a [`segue_core::Protocol`] |
-//! | `decode`, `remark` | the messages of captures, for people |
+//! | `decode`, `reader`, `remark` | the messages of captures, for people |
 //! | `show` | what a pair of releases does to each message |
 
 #![cfg_attr(
@@ -32,13 +33,16 @@ mod diagnostic;
 mod diff;
 mod expression;
 mod fuzz;
+mod growth;
 mod message;
 mod model;
 mod named;
+mod number;
 mod plan;
 mod protocol;
 mod questions;
 mod read;
+mod reader;
 mod recipe;
 mod remark;
 mod session;

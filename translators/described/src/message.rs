@@ -110,7 +110,7 @@ pub fn judge(
         run.has_question = true;
     }
     let follows = plan.and_then(|plan| plan.unframed.iter().position(|part| is(&run, &part.after)));
-    let applied = run.apply(&piece.body).and_then(|()| if run.edits > 0 { run.finish() } else { Ok(()) });
+    let applied = run.translate(&piece.body);
     let is_whole = input.len() == total;
     let outcome = match applied {
         Ok(()) if run.edits == 0 => Outcome::Same(total),
@@ -149,6 +149,14 @@ pub fn length(scene: &Scene<'_>, memories: &mut Memories, input: &[u8]) -> Resul
 
 /// Returns the length of the message, or how many bytes must be there to know it.
 fn find_end(scene: &Scene<'_>, memory: &mut Memory, input: &[u8]) -> Result<Result<usize, usize>, Failure> {
+    let found = search_end(scene, memory, input);
+    if !matches!(found, Ok(Err(_))) {
+        memory.reached.clear();
+    }
+    found
+}
+
+fn search_end(scene: &Scene<'_>, memory: &mut Memory, input: &[u8]) -> Result<Result<usize, usize>, Failure> {
     scene.piece.constants.check(input).map_err(Failure::Malformed)?;
     if let Some(frame) = &scene.piece.frame {
         return Ok(frame.read(input));
@@ -159,6 +167,7 @@ fn find_end(scene: &Scene<'_>, memory: &mut Memory, input: &[u8]) -> Result<Resu
     // Nothing is written.
     let mut out = BytesMut::new();
     let mut run = Run::new(input, usize::MAX, memory, &mut out, scene.on_loss, usize::MAX);
+    run.is_search = true;
     match run.apply(&scene.piece.measure) {
         Ok(()) if run.position() > 0 => Ok(Ok(run.position())),
         Err(Stop::Incomplete(needed)) if needed > held_bytes_max => Err(too_large(held_bytes_max)),

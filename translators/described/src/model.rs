@@ -2,7 +2,7 @@
 
 use segue_core::{Release, Side};
 
-use crate::{diagnostic::Place, expression::Expression};
+use crate::{diagnostic::Place, expression::Expression, number::NumberType};
 
 #[derive(Debug)]
 pub struct Model {
@@ -47,6 +47,8 @@ pub struct Field {
     pub repeat: Repeat,
     pub size: Size,
     pub content: Content,
+    /// Set by `pad-right`, and by `strz` with a `size`.
+    pub fill: Option<Fill>,
     /// The enum in [`Model::enums`] that names the values.
     pub values: Option<usize>,
     pub rules: Rules,
@@ -56,6 +58,8 @@ pub struct Field {
 pub enum Repeat {
     Once,
     Count(Expression),
+    /// The condition holds for the last element, which it calls `_`.
+    Until(Expression),
     ToEnd,
 }
 
@@ -80,6 +84,31 @@ pub enum Content {
     Switch(Box<Switch>),
 }
 
+impl Content {
+    /// Returns the content, or every case of a switch.
+    pub fn cases(&self) -> Vec<&Self> {
+        match self {
+            Self::Switch(switch) => switch
+                .cases
+                .iter()
+                .map(|(_, case)| case)
+                .chain(&switch.default)
+                .flat_map(Self::cases)
+                .collect(),
+            content => vec![content],
+        }
+    }
+
+    pub fn is_raw(&self) -> bool {
+        matches!(self, Self::Bytes | Self::Text)
+    }
+
+    /// Returns whether every case is a number that satisfies the predicate.
+    pub fn is_number(&self, is: fn(&NumberType) -> bool) -> bool {
+        self.cases().iter().all(|case| matches!(case, Self::Number(number) if is(number)))
+    }
+}
+
 #[derive(Clone, Debug)]
 pub struct Switch {
     pub on: Expression,
@@ -87,14 +116,23 @@ pub struct Switch {
     pub default: Option<Content>,
 }
 
-/// The form of a number on the wire.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct NumberType {
-    /// 1 to 8.
-    pub bytes: u8,
-    pub is_signed: bool,
-    pub is_little: bool,
-    pub is_float: bool,
+/// The filler that brings a text or bytes to their size.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Fill {
+    pub byte: u8,
+    /// The first such byte ends the content, whatever follows it.
+    pub is_terminator: bool,
+}
+
+impl Fill {
+    /// Returns the bytes without the filler.
+    pub fn content(self, bytes: &[u8]) -> &[u8] {
+        let end = match self.is_terminator {
+            true => bytes.iter().position(|byte| *byte == self.byte).unwrap_or(bytes.len()),
+            false => bytes.iter().rposition(|byte| *byte != self.byte).map_or(0, |last| last + 1),
+        };
+        &bytes[..end]
+    }
 }
 
 /// The `-segue` keys of a field.
@@ -116,6 +154,7 @@ pub struct Rules {
 #[derive(Debug)]
 pub enum DefaultValue {
     Expression(Expression),
+    Float(f64),
     Bytes(Vec<u8>),
 }
 
@@ -161,11 +200,20 @@ impl ChecksumAlgorithm {
     pub const ALL: [(&'static str, Self); 3] =
         [("crc-32", Self::Crc32), ("crc-32c", Self::Crc32c), ("crc-64", Self::Crc64)];
 
+    pub fn name(self) -> &'static str {
+        Self::ALL.iter().find(|(_, algorithm)| *algorithm == self).map_or("", |(name, _)| name)
+    }
+
     pub const fn bytes(self) -> u8 {
         match self {
             Self::Crc32 | Self::Crc32c => 4,
             Self::Crc64 => 8,
         }
+    }
+
+    /// Returns the checksum in a field, which may have a signed type.
+    pub const fn unsigned(self, value: i128) -> u64 {
+        value as u64 & u64::MAX >> (64 - 8 * self.bytes())
     }
 }
 
@@ -247,9 +295,47 @@ pub struct Unframed {
     pub until: Vec<u8>,
 }
 
+/// A field or an instance that an expression uses, with the type that it belongs to.
+pub enum Referent<'a> {
+    Field(usize, usize),
+    Instance(usize, &'a Expression),
+}
+
 impl Model {
     pub fn has_secrets(&self) -> bool {
         self.types.iter().flat_map(|kind| &kind.fields).any(|field| field.rules.is_secret)
+    }
+
+    /// Finds what a path in an expression of this type can refer to. Through a switch or `_parent`, there can be several.
+    pub fn resolve(&self, from: usize, names: &[String]) -> Vec<Referent<'_>> {
+        let parts = |field: &Field| -> Vec<usize> {
+            let part = |case: &Content| if let Content::Part(kind) = case { Some(*kind) } else { None };
+            field.content.cases().into_iter().filter_map(part).collect()
+        };
+        let (mut kinds, mut found) = (vec![from], Vec::new());
+        for name in names {
+            let mut inner = Vec::new();
+            for kind in kinds {
+                let Type { fields, instances, .. } = &self.types[kind];
+                if name == "_root" {
+                    inner.push(MESSAGE);
+                } else if name == "_parent" {
+                    let holds = |outer: &usize| {
+                        self.types[*outer].fields.iter().any(|field| parts(field).contains(&kind))
+                    };
+                    inner.extend((0..self.types.len()).filter(holds));
+                } else if let Some((_, value)) = instances.iter().find(|(id, _)| id == name) {
+                    found.push(Referent::Instance(kind, value));
+                } else if let Some(at) = fields.iter().position(|field| field.id == *name) {
+                    found.push(Referent::Field(kind, at));
+                    inner.extend(parts(&fields[at]));
+                }
+            }
+            inner.sort_unstable();
+            inner.dedup();
+            kinds = inner;
+        }
+        found
     }
 
     /// Finds an enum by its name, from the type where it is used outwards.

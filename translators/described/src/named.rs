@@ -1,4 +1,4 @@
-//! Gives a description another name than its file does.
+//! Adjusts a description that was just read.
 
 use std::sync::Arc;
 
@@ -11,6 +11,16 @@ impl Described {
         // Nobody else has a protocol that was just read.
         if let Some(description) = Arc::get_mut(&mut self.0) {
             description.name = intern(name);
+        }
+        self
+    }
+
+    /// Returns the protocol with only the interpreter, for tests and benchmarks of the fast paths.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn without_fast_paths(mut self) -> Self {
+        for plan in Arc::get_mut(&mut self.0).into_iter().flat_map(|description| &mut description.plans) {
+            (plan.message.frame, plan.message.shortcuts) = (None, None);
         }
         self
     }

@@ -4,7 +4,8 @@
 use crate::{
     constants::Constants,
     expression::{Operator, Unary},
-    model::{ChecksumAlgorithm, LossRule, NumberType},
+    model::{ChecksumAlgorithm, Fill, LossRule},
+    number::NumberType,
     shortcut::{Length, Shortcuts},
 };
 
@@ -71,8 +72,10 @@ pub type Slot = u16;
 pub const REQUEST: [Slot; 2] = [0, 1];
 /// The slot of numbers that nothing needs.
 pub const UNUSED: Slot = 2;
+/// The slot of the size or count that was written, in the expressions of [`Back::Solve`].
+pub const RESULT: Slot = 3;
 /// The first slot that a field can have.
-pub const SLOT_FIRST: usize = 3;
+pub const SLOT_FIRST: usize = 4;
 
 #[derive(Debug)]
 pub struct HeadField {
@@ -108,14 +111,18 @@ pub enum Op {
     KeepText,
     /// Keeps a number whose value is needed.
     Load(Load),
+    /// Bit fields that share their bytes, and whether all of them stay the same.
+    Bits(Vec<Op>, bool),
     /// Remembers where a text of this size begins. It is kept or left out by the next operation.
     Locate(Slot, Option<Expr>),
     Number(Box<Number>),
     /// Writes bytes that the sender doesn't have. The name says of which fields.
     Insert(Box<[u8]>, Name),
     InsertNumber(Box<InsertNumber>),
-    /// Writes the number of a list or the size of a part that the sender doesn't have, which is empty.
-    SetEmpty(Back),
+    /// Gives the size or the count of a field without content this value: 0 for empty, or the sender's value for null.
+    SetLength(Back, Expr, Name),
+    /// Refuses a message whose new length requires this field, for which there is no value.
+    Unfounded(Name),
     /// Replaces these bytes by others, which mean the same.
     Replace(Box<[u8]>, Box<[u8]>),
     /// Reads content that the receiver doesn't have.
@@ -123,7 +130,7 @@ pub enum Op {
     /// Inside [`Self::Drop`]: a number, and its slot.
     PassNumber(NumberType, Slot, Harmless),
     /// Inside [`Self::Drop`]: everything up to the end of the part. These bytes can be left out without a loss.
-    PassRest(Box<[u8]>),
+    PassRest(Box<[u8]>, Option<Fill>),
     /// Inside [`Self::Drop`]: a text with a zero byte.
     PassText(Box<[u8]>),
     If(Expr, Vec<Op>),
@@ -142,6 +149,11 @@ pub enum Op {
 pub enum Harmless {
     All,
     Only(i128),
+    /// Any value in the bits of `length`, and in all other bits those of `rest`.
+    Masked {
+        length: i128,
+        rest: i128,
+    },
     None,
 }
 
@@ -163,9 +175,20 @@ pub struct Number {
     pub values: Option<ValueMap>,
     pub announced: Option<Announcement>,
     /// Written in place of a value that the receiver can't hold.
-    pub default: Option<Expr>,
+    pub default: Option<i128>,
     pub loss: LossRule,
+    /// The number is a length that [`Back::Solve`] determines.
+    pub is_settled: bool,
     pub name: Name,
+}
+
+impl Number {
+    /// Returns whether the receiver can get another value than was sent, apart from a length.
+    pub fn alters(&self) -> bool {
+        self.values.iter().flat_map(ValueMap::outcomes).any(|outcome| matches!(outcome, Outcome::Becomes(..)))
+            || self.announced.as_ref().is_some_and(|announced| announced.write.is_some())
+            || self.default.is_some() && self.loss != LossRule::Refuse
+    }
 }
 
 /// Names a field in messages.
@@ -201,6 +224,10 @@ impl ValueMap {
         }
     }
 
+    pub fn outcomes(&self) -> impl Iterator<Item = &Outcome> {
+        self.values.iter().map(|(_, outcome)| outcome).chain(self.ranges.iter().map(|(.., outcome)| outcome))
+    }
+
     pub fn changes_nothing(&self) -> bool {
         self.passes_unknown
             && self.ranges.is_empty()
@@ -223,19 +250,34 @@ pub struct Announcement {
 pub struct InsertNumber {
     pub write: NumberType,
     pub value: Expr,
-    pub slot: Option<Slot>,
+    pub slot: Slot,
+    /// The number is a length that [`Back::Solve`] determines.
+    pub is_settled: bool,
     pub name: Name,
 }
 
-/// The way to compute a number again that depends on the written content.
+/// The way to make the receiver's size or count of a field agree with the content that was written.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Back {
-    /// Nothing depends on it.
+    /// They always agree.
     Free,
-    /// The result must be this.
-    Exact(Expr),
-    /// The result is the number of this slot, times `times`, plus `plus`.
+    /// Patches the number of this slot, which nothing else depends on. The size is the number times `times`, plus `plus`.
     Length { slot: Slot, number: NumberType, times: i128, plus: i128 },
+    /// Gives these slots new values, computed from [`RESULT`], unless the expression already equals the size.
+    Solve(Expr, Vec<(Slot, Expr)>),
+    /// Pads or trims the content.
+    Fit(Box<Fit>),
+    /// Checks that this condition holds for the last element of the list, and for no other.
+    Last(Expr),
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub struct Fit {
+    pub size: Expr,
+    pub fill: Fill,
+    pub is_text: bool,
+    /// The rule for trimming bytes that are not filler.
+    pub loss: LossRule,
 }
 
 #[derive(Debug, PartialEq)]
@@ -252,7 +294,21 @@ pub struct Presence {
     pub target: Expr,
     pub both: Vec<Op>,
     pub dropped: Vec<Op>,
+    /// Operations for a field that was not sent: if the receiver expects it, or in any case for [`Cause::OwnLength`].
     pub inserted: Vec<Op>,
+    pub cause: Cause,
+    pub name: Name,
+}
+
+/// The reason why the conditions of a field can differ between the sender and the receiver.
+#[derive(Debug, PartialEq)]
+pub enum Cause {
+    Content,
+    /// The receiver's condition reads a settled length.
+    Length,
+    /// The condition reads the field's own size or count. The field is written if it was sent; otherwise, the receiver may expect
+    /// it only if this expression is 0.
+    OwnLength(Expr),
 }
 
 #[derive(Debug, PartialEq)]
@@ -277,15 +333,21 @@ pub struct Sized {
     /// `None` for a part that goes to the end of the one around it.
     pub size: Option<Expr>,
     pub back: Back,
+    /// The two releases express the size differently, so the message changes even if the content does not.
+    pub differs: bool,
     pub content: Vec<Op>,
     pub name: Name,
 }
 
 #[derive(Debug, PartialEq)]
 pub struct Repeat {
-    /// `None` for a list that goes to the end of its part.
+    /// Without this and `until`, the list goes to the end of its part.
     pub count: Option<Expr>,
+    /// The condition that holds for the last element.
+    pub until: Option<Expr>,
     pub back: Back,
+    /// The two releases express the count differently.
+    pub differs: bool,
     pub element: Vec<Op>,
     /// Reads an element without a trace, for one that the receiver has nothing for.
     pub skip: Vec<Op>,
@@ -304,6 +366,13 @@ pub struct Checksum {
     pub target: Option<(Slot, NumberType)>,
 }
 
+impl Checksum {
+    /// Returns whether both releases have the checksum, so that it stays right as long as nothing changes.
+    pub fn is_kept(&self) -> bool {
+        self.source.is_some() && self.target.is_some()
+    }
+}
+
 /// An expression whose fields are slots.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Expr {
@@ -311,6 +380,10 @@ pub enum Expr {
     Slot(Slot),
     /// `_io.eof`, of the sender's bytes.
     AtEnd,
+    /// `_io.pos`, in the sender's bytes.
+    Read,
+    /// `_io.pos`, in the receiver's bytes.
+    Written,
     /// The position of a text in this list, or -1.
     TextOf(Slot, Box<[Box<[u8]>]>),
     Unary(Unary, Box<Self>),
@@ -318,7 +391,72 @@ pub enum Expr {
     Choice(Box<[Self; 3]>),
 }
 
+impl Expr {
+    pub fn binary(operator: Operator, left: Self, right: Self) -> Self {
+        Self::Binary(operator, Box::new((left, right)))
+    }
+
+    pub fn constant(&self) -> Option<i128> {
+        if let Self::Constant(value) = self { Some(*value) } else { None }
+    }
+
+    /// Returns the expression with each of its operands replaced.
+    pub fn map(&self, operand: &mut impl FnMut(&Self) -> Self) -> Self {
+        match self {
+            Self::Unary(operator, inner) => Self::Unary(*operator, Box::new(inner.map(operand))),
+            Self::Binary(operator, sides) => {
+                Self::binary(*operator, sides.0.map(operand), sides.1.map(operand))
+            }
+            Self::Choice(parts) => Self::Choice(Box::new(parts.each_ref().map(|part| part.map(operand)))),
+            leaf => operand(leaf),
+        }
+    }
+
+    /// Returns whether any operand satisfies the predicate.
+    pub fn has(&self, is: &mut impl FnMut(&Self) -> bool) -> bool {
+        match self {
+            Self::Unary(_, inner) => inner.has(is),
+            Self::Binary(_, sides) => sides.0.has(is) || sides.1.has(is),
+            Self::Choice(parts) => parts.iter().any(|part| part.has(is)),
+            leaf => is(leaf),
+        }
+    }
+
+    pub fn slots(&self) -> Vec<Slot> {
+        let mut slots = Vec::new();
+        self.has(&mut |operand| {
+            slots.extend(if let Self::Slot(slot) = operand { Some(*slot) } else { None });
+            false
+        });
+        slots
+    }
+
+    /// Returns the slot, the factor and the addend of an expression that has at most one operator.
+    pub fn linear(&self) -> Option<(Slot, i128, i128)> {
+        let Self::Binary(operator, sides) = self else {
+            return if let Self::Slot(slot) = self { Some((*slot, 1, 0)) } else { None };
+        };
+        match (operator, &**sides) {
+            (Operator::Subtract, (Self::Slot(slot), Self::Constant(minus))) => Some((*slot, 1, -minus)),
+            (_, (Self::Slot(slot), Self::Constant(by)) | (Self::Constant(by), Self::Slot(slot))) => {
+                match operator {
+                    Operator::Add => Some((*slot, 1, *by)),
+                    Operator::Multiply if *by != 0 => Some((*slot, *by, 0)),
+                    _ => None,
+                }
+            }
+            _ => None,
+        }
+    }
+}
+
 impl Op {
+    /// Returns whether this is padding that depends only on its position. It changes only if something before it does.
+    pub fn is_alignment(&self) -> bool {
+        matches!(self, Self::Sized(sized) if matches!(&sized.back, Back::Fit(fit)
+            if !sized.differs && fit.size.slots().is_empty() && fit.size.has(&mut |operand| *operand == Expr::Written)))
+    }
+
     /// Returns whether the operation leaves every message as it is.
     pub fn is_same(&self) -> bool {
         match self {
@@ -330,11 +468,14 @@ impl Op {
             | Self::KeepText
             | Self::Load(_)
             | Self::Locate(..)
-            | Self::Mark(_)
-            | Self::Checksum(_) => true,
+            | Self::Mark(_) => true,
+            Self::Checksum(checksum) => checksum.is_kept(),
+            Self::Bits(_, is_same) => *is_same,
             Self::If(_, ops) => is_same(ops),
             Self::Switch(cases) => cases.cases.iter().all(|(_, ops)| is_same(ops)) && is_same(&cases.default),
-            Self::Sized(sized) => sized.back == Back::Free && is_same(&sized.content),
+            Self::Sized(sized) => {
+                (sized.back == Back::Free || self.is_alignment()) && is_same(&sized.content)
+            }
             Self::Repeat(repeat) => {
                 !repeat.is_dropped && repeat.back == Back::Free && is_same(&repeat.element)
             }
@@ -348,7 +489,7 @@ impl Op {
         is(self)
             || match self {
                 Self::Drop(dropped) => any(&dropped.content),
-                Self::If(_, ops) => any(ops),
+                Self::If(_, ops) | Self::Bits(ops, _) => any(ops),
                 Self::Presence(presence) => {
                     any(&presence.both) || any(&presence.dropped) || any(&presence.inserted)
                 }
@@ -365,7 +506,7 @@ impl Op {
         match self {
             Self::Load(load) => load.is_exported,
             Self::Locate(..) => true,
-            Self::If(_, ops) => any(ops),
+            Self::If(_, ops) | Self::Bits(ops, _) => any(ops),
             Self::Switch(cases) => cases.cases.iter().any(|(_, ops)| any(ops)) || any(&cases.default),
             Self::Sized(sized) => any(&sized.content),
             _ => false,
@@ -374,7 +515,7 @@ impl Op {
 
     /// Returns whether the bytes can be kept without a look at them, once their end is known.
     pub fn is_opaque(&self) -> bool {
-        self.is_same() && !self.is_exported()
+        self.is_same() && !self.is_exported() && !self.has(Self::is_alignment)
     }
 }
 

@@ -28,7 +28,7 @@ pub struct Description {
     pub model: Model,
     releases: Vec<Release>,
     /// Sorted by the sender's release, then the receiver's, then the side that sends.
-    plans: Vec<Plan>,
+    pub plans: Vec<Plan>,
 }
 
 impl Described {
@@ -114,7 +114,8 @@ impl Description {
 
     /// Returns whether messages of this side can tell its release.
     pub fn announces(&self, side: Side) -> bool {
-        self.plan(0, 0, side).message.body.iter().any(announces)
+        let announces = |op: &Op| matches!(op, Op::Number(number) if number.announced.is_some());
+        self.plan(0, 0, side).message.body.iter().any(|op| op.has(announces))
     }
 
     /// Returns whether nothing differs between two releases, in both directions.
@@ -130,26 +131,13 @@ impl Description {
 /// Returns whether the operations read up to the end of a part, which a message doesn't have.
 fn has_no_end(ops: &[Op]) -> bool {
     ops.iter().any(|op| match op {
-        Op::KeepRest | Op::PassRest(_) | Op::Locate(_, None) => true,
+        Op::KeepRest | Op::PassRest(..) | Op::Locate(_, None) => true,
         Op::If(_, ops) => has_no_end(ops),
         Op::Switch(cases) => cases.cases.iter().any(|(_, ops)| has_no_end(ops)) || has_no_end(&cases.default),
         Op::Sized(sized) => sized.size.is_none() && sized.back == Back::Free,
-        Op::Repeat(repeat) => repeat.count.is_none() || has_no_end(&repeat.element),
+        Op::Repeat(repeat) => repeat.count.is_none() && repeat.until.is_none() || has_no_end(&repeat.element),
         _ => false,
     })
-}
-
-fn announces(op: &Op) -> bool {
-    let any = |ops: &[Op]| ops.iter().any(announces);
-    match op {
-        Op::Number(number) => number.announced.is_some(),
-        Op::If(_, ops) => any(ops),
-        Op::Switch(cases) => cases.cases.iter().any(|(_, ops)| any(ops)) || any(&cases.default),
-        Op::Sized(sized) => any(&sized.content),
-        Op::Repeat(repeat) => any(&repeat.element),
-        Op::Presence(presence) => any(&presence.both),
-        _ => false,
-    }
 }
 
 impl Protocol for Described {

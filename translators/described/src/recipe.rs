@@ -8,7 +8,8 @@ use bytes::BytesMut;
 use crate::{
     compile::{binary, unary},
     expression::Operator,
-    model::{LossRule, NumberType},
+    model::LossRule,
+    number::NumberType,
     plan::{Back, Dropped, Expr, Harmless, Number, Op, Outcome, Slot, UNUSED, ValueMap},
     shortcut,
     steps::{self, Length, Part, REGISTERS_MAX, Register, Step, WORD_BYTES},
@@ -90,7 +91,7 @@ pub fn constant(expression: &Expr, known: &Known) -> Option<i128> {
             let [condition, first, second] = &**parts;
             constant(if constant(condition, known)? != 0 { first } else { second }, known)
         }
-        Expr::AtEnd | Expr::TextOf(..) => None,
+        Expr::AtEnd | Expr::Read | Expr::Written | Expr::TextOf(..) => None,
     }
 }
 
@@ -170,15 +171,7 @@ impl Writer<'_> {
     }
 
     fn length(&self, size: &Expr) -> Option<Length> {
-        let (slot, plus) = match size {
-            Expr::Slot(slot) => (*slot, 0),
-            Expr::Binary(operator, sides) => match (operator, &**sides) {
-                (Operator::Add, (Expr::Slot(slot), Expr::Constant(plus))) => (*slot, *plus),
-                (Operator::Subtract, (Expr::Slot(slot), Expr::Constant(minus))) => (*slot, -minus),
-                _ => return None,
-            },
-            _ => return None,
-        };
+        let (slot, 1, plus) = size.linear()? else { return None };
         Some(Length { register: self.register(slot)?, plus: i64::try_from(plus).ok()? })
     }
 
@@ -189,7 +182,7 @@ impl Writer<'_> {
             Some(_) if number.is_signed || number.is_float => return None,
             Some(register) => steps.push(Step::Read(0, number, register)),
         }
-        steps.push(Step::Copy(usize::from(number.bytes)));
+        steps.push(Step::Copy(number.fixed()?));
         Some(())
     }
 
@@ -224,7 +217,7 @@ impl Writer<'_> {
                     steps.push(Step::Skip(bytes.len()));
                     write(by, steps);
                 }
-                Op::Drop(dropped) => drop(dropped, steps)?,
+                Op::Drop(dropped) => self.drop(dropped, steps)?,
                 Op::If(condition, ops) => {
                     if constant(condition, self.known)? != 0 {
                         self.follow(ops, steps)?;
@@ -241,13 +234,13 @@ impl Writer<'_> {
                         Back::Length { slot, number, times: 1, plus } => {
                             Some((self.register(*slot)?, *number, i64::try_from(*plus).ok()?))
                         }
-                        Back::Exact(_) | Back::Length { .. } => return None,
+                        _ => return None,
                     };
                     let mut inner = Vec::new();
                     self.follow(&sized.content, &mut inner)?;
                     steps.push(Step::Part(Box::new(Part { length, steps: inner, back })));
                 }
-                Op::Repeat(repeat) if !repeat.is_dropped => {
+                Op::Repeat(repeat) if !repeat.is_dropped && repeat.until.is_none() && !repeat.differs => {
                     let count = match &repeat.count {
                         Some(Expr::Slot(count)) => Some(self.register(*count)?),
                         Some(_) => return None,
@@ -292,7 +285,7 @@ impl Writer<'_> {
 
     fn number(&self, number: &Number, steps: &mut Vec<Step>) -> Option<()> {
         let (read, write) = (number.read, number.write);
-        if number.announced.is_some() {
+        if number.announced.is_some() || number.is_settled || read.fixed().and(write.fixed()).is_none() {
             return None;
         }
         let Some(values) = &number.values else {
@@ -320,6 +313,32 @@ impl Writer<'_> {
             },
             None if read.is_signed || read.is_float => return None,
             None => steps.extend([Step::Check(0, read, unchanged_values(values)), Step::Copy(bytes)]),
+        }
+        Some(())
+    }
+
+    fn drop(&self, dropped: &Dropped, steps: &mut Vec<Step>) -> Option<()> {
+        for op in &dropped.content {
+            let step = match op {
+                Op::Keep(bytes) => Step::Skip(*bytes),
+                Op::Constant(bytes) => {
+                    demand(bytes, steps);
+                    Step::Skip(bytes.len())
+                }
+                Op::PassNumber(number, slot, harmless) if self.register(*slot).is_none() => {
+                    let bytes = number.fixed()?;
+                    match harmless {
+                        _ if dropped.loss == LossRule::Silent => Step::Skip(bytes),
+                        Harmless::All => Step::Skip(bytes),
+                        Harmless::Only(value) if !number.is_signed => {
+                            Step::Expect(*number, u64::try_from(*value).ok()?)
+                        }
+                        _ => return None,
+                    }
+                }
+                _ => return None,
+            };
+            steps.push(step);
         }
         Some(())
     }
@@ -406,34 +425,10 @@ fn write(bytes: &[u8], steps: &mut Vec<Step>) {
 /// Adds steps that compare the next bytes with a constant. Other bytes are left to the operations, which report them.
 fn demand(constant: &[u8], steps: &mut Vec<Step>) {
     for (word, part) in constant.chunks(WORD_BYTES).enumerate() {
-        let number =
-            NumberType { bytes: part.len() as u8, is_signed: false, is_little: true, is_float: false };
+        let number = NumberType::unsigned(part.len() as u8, true);
         let value = u64::from_le_bytes(steps::word(part, 0));
         steps.push(Step::Demand(word * WORD_BYTES, number, value));
     }
-}
-
-fn drop(dropped: &Dropped, steps: &mut Vec<Step>) -> Option<()> {
-    for op in &dropped.content {
-        let step = match op {
-            Op::Keep(bytes) => Step::Skip(*bytes),
-            Op::Constant(bytes) => {
-                demand(bytes, steps);
-                Step::Skip(bytes.len())
-            }
-            Op::PassNumber(number, _, harmless) => match harmless {
-                _ if dropped.loss == LossRule::Silent => Step::Skip(usize::from(number.bytes)),
-                Harmless::All => Step::Skip(usize::from(number.bytes)),
-                Harmless::Only(value) if !number.is_signed && !number.is_float => {
-                    Step::Expect(*number, u64::try_from(*value).ok()?)
-                }
-                _ => return None,
-            },
-            _ => return None,
-        };
-        steps.push(step);
-    }
-    Some(())
 }
 
 /// Returns whether a step always reads something.

@@ -32,7 +32,7 @@ pub fn wrong_checksums(fields: &[Field], values: &[(String, Value)], spans: &[&[
     let wrong = |field: &Field| {
         let checksum = field.rules.checksum.as_ref()?;
         let sent = values.iter().find_map(|(id, value)| match value {
-            Value::Number(sent) if *id == field.id => u64::try_from(*sent).ok(),
+            Value::Number(sent) if *id == field.id => Some(checksum.algorithm.unsigned(*sent)),
             _ => None,
         })?;
         let mut digest = digest_of(checksum.algorithm);

@@ -5,9 +5,9 @@
 
 use crate::{
     constants::Constants,
-    expression::Operator,
     message::LOOK_BYTES,
-    model::{EnumValue, NumberType},
+    model::EnumValue,
+    number::NumberType,
     plan::{AnswerPlan, Expr, HeadField, Op, Outcome, REQUEST, Slot, ValueMap},
     questions::Question,
     recipe::{Known, Recipe, constant, unchanged_values},
@@ -47,20 +47,10 @@ impl Length {
                 Op::Keep(kept) => bytes += kept,
                 Op::Load(load) => {
                     loads.push((load.slot, bytes, load.number));
-                    bytes += usize::from(load.number.bytes);
+                    bytes += load.number.fixed()?;
                 }
                 Op::KeepSized(size) if found.is_none() => {
-                    let (slot, plus) = match size {
-                        Expr::Slot(slot) => (*slot, 0),
-                        Expr::Binary(operator, sides) => match (operator, &**sides) {
-                            (Operator::Add, (Expr::Slot(slot), Expr::Constant(plus))) => (*slot, *plus),
-                            (Operator::Subtract, (Expr::Slot(slot), Expr::Constant(minus))) => {
-                                (*slot, -minus)
-                            }
-                            _ => return None,
-                        },
-                        _ => return None,
-                    };
+                    let (slot, 1, plus) = size.linear()? else { return None };
                     let (_, offset, number) = loads.iter().find(|(known, ..)| *known == slot)?;
                     found = Some((*offset, *number, plus, bytes));
                 }
@@ -309,10 +299,11 @@ fn find_kind(body: &[Op], kind: Slot) -> Option<(At, Option<(Slot, &ValueMap)>)>
             }
             _ => return None,
         };
+        let bytes = number.fixed()?;
         if slot == kind {
             return Some((At { offset, number }, there));
         }
-        offset += usize::from(number.bytes);
+        offset += bytes;
     }
     None
 }
@@ -381,7 +372,8 @@ impl GuardFinder<'_> {
     fn follow(&mut self, ops: &[Op], is_outer: bool) -> Option<()> {
         for op in ops {
             match op {
-                Op::Mark(_) | Op::Locate(..) | Op::Checksum(_) => {}
+                Op::Mark(_) | Op::Locate(..) => {}
+                Op::Checksum(checksum) if checksum.is_kept() => {}
                 // Without a question, the session does not come here.
                 Op::NeedQuestion(_) => {}
                 Op::Constant(bytes) => {
@@ -393,8 +385,11 @@ impl GuardFinder<'_> {
                     self.advance(bytes.len());
                 }
                 Op::Keep(bytes) => self.advance(*bytes),
-                Op::Load(load) => self.advance(usize::from(load.number.bytes)),
+                Op::Load(load) if load.number.fixed().is_some() => {
+                    self.advance(usize::from(load.number.bytes))
+                }
                 Op::Number(number) if number.read == number.write && number.announced.is_none() => {
+                    let bytes = number.read.fixed()?;
                     if let Some(values) = &number.values {
                         match self.known.iter().find(|(slot, _)| *slot == number.source) {
                             Some((_, value)) => match values.get(*value) {
@@ -409,12 +404,12 @@ impl GuardFinder<'_> {
                             }),
                         }
                     }
-                    self.advance(usize::from(number.read.bytes));
+                    self.advance(bytes);
                 }
                 Op::Switch(cases) if constant(&cases.on, self.known).is_some() => {
                     self.follow(cases.get(constant(&cases.on, self.known)?), is_outer)?;
                 }
-                Op::Sized(sized) => {
+                Op::Sized(sized) if !sized.differs => {
                     // Only the end of the part that gives the message its length is known without a look at it.
                     if !is_outer || self.offset != Some(self.length.begin) {
                         self.offset = None;

@@ -2,12 +2,12 @@
 
 use std::fmt;
 
-use segue_core::{Grade, Release, Side};
+use segue_core::{Grade, Limits, Release, Side};
 
 use crate::{
-    compile::number_name,
+    growth::{can_vanish, growth},
     model::LossRule,
-    plan::{Announcement, Number, Op, Outcome, Piece, Slot},
+    plan::{Announcement, Back, Expr, Number, Op, Outcome, Piece, Repeat, Sized, Slot},
     protocol::{Described, Description},
 };
 
@@ -79,7 +79,7 @@ fn kinds(
     side: Side,
 ) -> Vec<(String, Vec<ShownChange>)> {
     let changes = |kind| {
-        let mut walk = Walk { description, kind, changes: Vec::new(), is_over: false };
+        let mut walk = Walk { description, kind, changes: Vec::new(), is_over: false, resizes: 0 };
         walk.ops(&piece.body);
         walk.changes
     };
@@ -98,6 +98,8 @@ struct Walk<'a> {
     changes: Vec<ShownChange>,
     /// The message is left out.
     is_over: bool,
+    /// Number of operations so far that can change the size of the message.
+    resizes: usize,
 }
 
 impl Walk<'_> {
@@ -119,8 +121,12 @@ impl Walk<'_> {
             if self.is_over {
                 return;
             }
+            let is_leaf =
+                !matches!(op, Op::If(..) | Op::Presence(_) | Op::Switch(_) | Op::Sized(_) | Op::Repeat(_));
+            self.resizes += usize::from(is_leaf && growth(std::slice::from_ref(op)) != Some(0));
             match op {
                 Op::Number(number) => self.number(number),
+                Op::Unfounded(name) => self.refuse(format!("a message whose new length requires {name}")),
                 Op::Insert(_, name) => self.add(format!("adds {name}"), LossRule::Silent),
                 Op::InsertNumber(number) => self.add(format!("adds {}", number.name), LossRule::Silent),
                 Op::Replace(..) => self.add("replaces a constant".to_owned(), LossRule::Silent),
@@ -131,25 +137,80 @@ impl Walk<'_> {
                     };
                     self.add(what, dropped.loss);
                 }
-                Op::If(_, ops) => self.ops(ops),
+                Op::If(_, ops) | Op::Bits(ops, _) => self.ops(ops),
                 Op::Presence(presence) => {
                     [&presence.both, &presence.dropped, &presence.inserted]
                         .into_iter()
                         .for_each(|ops| self.ops(ops));
                 }
                 Op::Switch(cases) => match (&cases.on, self.kind) {
-                    (crate::plan::Expr::Slot(slot), Some((kind, value))) if *slot == kind => {
-                        self.ops(cases.get(value))
-                    }
+                    (Expr::Slot(slot), Some((kind, value))) if *slot == kind => self.ops(cases.get(value)),
                     _ => {
                         cases.cases.iter().for_each(|(_, ops)| self.ops(ops));
                         self.ops(&cases.default);
                     }
                 },
-                Op::Sized(sized) => self.ops(&sized.content),
-                Op::Repeat(repeat) => self.ops(&repeat.element),
+                Op::Sized(sized) => self.sized(sized),
+                Op::Repeat(repeat) => self.list(repeat),
                 _ => {}
             }
+        }
+    }
+
+    fn refuse(&mut self, what: String) {
+        self.add(format!("refuses {what}"), LossRule::Refuse);
+    }
+
+    fn sized(&mut self, sized: &Sized) {
+        let (before, name) = (self.resizes, &sized.name);
+        self.ops(&sized.content);
+        let is_resized = self.resizes > before || sized.differs;
+        let constant = |size: Option<&Expr>| size.and_then(Expr::constant);
+        match &sized.back {
+            Back::Fit(fit) if is_resized || before > 0 && constant(Some(&fit.size)).is_none() => {
+                self.resizes += 1;
+                let sizes = constant(sized.size.as_ref()).zip(fit.size.constant());
+                let only_grows = sizes
+                    .zip(growth(&sized.content))
+                    .is_some_and(|((old, new), bits)| 8 * (new - old) >= bits);
+                match only_grows || constant(sized.size.as_ref()) == Some(0) && sized.content.is_empty() {
+                    true => self.add(format!("pads {name} to its size"), LossRule::Silent),
+                    false => self.add(format!("pads or trims {name} to its size"), fit.loss),
+                }
+            }
+            Back::Length { number, times, .. } if is_resized => {
+                let is_ample =
+                    *number.range().end() >= Limits::default().held_bytes_max as i128 && *times == 1;
+                let is_new = constant(sized.size.as_ref()) == Some(0);
+                if !is_ample && !is_new {
+                    self.refuse(format!("a size of {name} that its length can't express"));
+                } else if sized.differs && !is_new {
+                    self.add(format!("converts the length of {name}"), LossRule::Silent);
+                }
+            }
+            Back::Solve(..) if is_resized || before > 0 => {
+                self.refuse(format!("a size of {name} that its length can't express"))
+            }
+            _ => {}
+        }
+    }
+
+    fn list(&mut self, list: &Repeat) {
+        let (before, name) = (self.resizes, &list.name);
+        self.ops(&list.element);
+        let is_shortened = can_vanish(&list.element);
+        self.resizes += usize::from(is_shortened);
+        // A change in one element moves the padding of the next.
+        if before == 0 && self.resizes > 0 {
+            self.ops(&list.element);
+        }
+        match list.back {
+            Back::Last(_) => self.refuse(format!("a list {name} that would end at another element")),
+            Back::Length { times: 1, .. } if !list.differs => {}
+            Back::Length { .. } | Back::Solve(..) if is_shortened || list.differs => {
+                self.refuse(format!("a number of {name} that the count can't express"));
+            }
+            _ => {}
         }
     }
 
@@ -157,6 +218,9 @@ impl Walk<'_> {
         let name = &number.name;
         if let Some(values) = &number.values {
             let kind = self.kind.filter(|(slot, _)| *slot == number.source);
+            if kind.is_none() && !values.passes_unknown {
+                self.refuse(format!("a value of {name} that its enum lacks"));
+            }
             for (value, outcome) in &values.values {
                 if kind.is_some_and(|(_, kind)| kind != *value) {
                     continue;
@@ -189,8 +253,12 @@ impl Walk<'_> {
             self.add(format!("tells the receiver its own release in {name} ({write})"), LossRule::Silent);
         }
         if number.read != number.write {
-            let rule = if number.read.bytes > number.write.bytes { number.loss } else { LossRule::Silent };
-            let (read, write) = (number_name(number.read), number_name(number.write));
+            let (read, write) = (number.read, number.write);
+            let rule = match number.default {
+                _ if write.holds(read) => LossRule::Silent,
+                Some(_) => number.loss,
+                None => LossRule::Refuse,
+            };
             self.add(format!("writes {name} as {write} in place of {read}"), rule);
         }
     }

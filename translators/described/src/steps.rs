@@ -5,10 +5,7 @@
 
 use bytes::BytesMut;
 
-use crate::{
-    checksum::checksum,
-    model::{ChecksumAlgorithm, NumberType},
-};
+use crate::{checksum::checksum, model::ChecksumAlgorithm, number::NumberType};
 
 /// Size of a word. What it has too much is written over by what follows.
 pub const WORD_BYTES: usize = 8;
@@ -473,42 +470,4 @@ pub fn word(input: &[u8], from: usize) -> [u8; WORD_BYTES] {
         }
     }
     word
-}
-
-/// Numbers without a sign.
-impl NumberType {
-    /// Returns the number at this place, or `None` if the input ends before it.
-    #[inline(always)]
-    pub fn load(self, input: &[u8], from: usize) -> Option<u64> {
-        match input.get(from..).and_then(<[u8]>::first_chunk) {
-            Some(word) => Some(self.of_word(*word)),
-            None => self.load_last(input, from),
-        }
-    }
-
-    /// Does the same where less than a word is left.
-    #[cold]
-    fn load_last(self, input: &[u8], from: usize) -> Option<u64> {
-        (from + usize::from(self.bytes) <= input.len()).then(|| self.of_word(word(input, from)))
-    }
-
-    /// Returns the number that a word begins with.
-    #[inline(always)]
-    pub fn of_word(self, word: [u8; WORD_BYTES]) -> u64 {
-        let surplus = 64 - 8 * u32::from(self.bytes);
-        match self.is_little {
-            true => u64::from_le_bytes(word) << surplus >> surplus,
-            false => u64::from_be_bytes(word) >> surplus,
-        }
-    }
-
-    /// Returns a number as its first bytes, or `None` if it does not fit.
-    #[inline(always)]
-    pub fn store(self, value: u64) -> Option<[u8; WORD_BYTES]> {
-        let surplus = 64 - 8 * u32::from(self.bytes);
-        if value << surplus >> surplus != value {
-            return None;
-        }
-        Some(if self.is_little { value.to_le_bytes() } else { (value << surplus).to_be_bytes() })
-    }
 }

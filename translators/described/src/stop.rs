@@ -40,8 +40,12 @@ pub fn too_large<T>(max: usize) -> Result<T, Stop> {
     Err(Stop::Failed(Box::new(failure)))
 }
 
+pub fn refusal(what: impl Into<String>, mend: &'static str) -> Stop {
+    Stop::Failed(Box::new(Failure::Refused { what: what.into(), mend }))
+}
+
 pub fn refused<T>(what: impl Into<String>, mend: &'static str) -> Result<T, Stop> {
-    Err(Stop::Failed(Box::new(Failure::Refused { what: what.into(), mend })))
+    Err(refusal(what, mend))
 }
 
 /// Advice for a description that does not mention content that the receiver can't hold.
@@ -50,7 +54,11 @@ pub mod mend {
     pub const UNKNOWN: &str = "add the value to the enum, or `-segue-unknown: pass` to the field";
     pub const TOO_LARGE: &str = "if another value may take its place, add that as `-segue-default`, and `-segue-loss` or `-segue-omit`";
     pub const DEFAULT: &str = "give the field a `-segue-default` that fits into its type";
-    pub const SIZE: &str = "if a part of it may be left out, add `-segue-loss` or `-segue-omit` there";
+    pub const SIZE: &str =
+        "the receiver's format can't express this size; compare the description with that format";
+    pub const SHARED: &str = "fields that share a length must keep the same size in both releases";
+    pub const LAST: &str = "give the value that ends the list a replacement with `-segue-as`";
+    pub const ADD: &str = "give the field a `-segue-default`";
     pub const QUESTION: &str =
         "let `-segue-answers` say which messages are answers, such as `answer: kind == kinds::reply`";
 }

@@ -6,7 +6,8 @@
 
 use crate::{
     checksum::checksum,
-    model::{ChecksumAlgorithm, NumberType},
+    model::ChecksumAlgorithm,
+    number::NumberType,
     shortcut::Length,
     steps::{Part, Register, Step, WORD_BYTES, word},
 };
@@ -347,7 +348,7 @@ mod tests {
     const SUM: (ChecksumAlgorithm, NumberType) = (ChecksumAlgorithm::Crc32c, number(4, false));
 
     const fn number(bytes: u8, is_little: bool) -> NumberType {
-        NumberType { bytes, is_signed: false, is_little, is_float: false }
+        NumberType::unsigned(bytes, is_little)
     }
 
     fn bytes_of(number: NumberType, value: usize) -> Vec<u8> {

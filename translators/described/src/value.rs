@@ -31,6 +31,14 @@ impl Value {
         }
     }
 
+    /// Returns whether the value, or one inside it, is named by an enum.
+    pub(crate) fn has_name(&self) -> bool {
+        match self {
+            Self::Part(fields) => fields.iter().any(|(_, value)| value.has_name()),
+            value => matches!(value, Self::Named(..)),
+        }
+    }
+
     /// Returns the value to compute with, also of a secret.
     pub(crate) fn revealed(&self) -> &Self {
         match self {

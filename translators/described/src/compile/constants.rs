@@ -43,7 +43,9 @@ impl Compiler<'_, '_> {
             match (content, &field.size, size) {
                 _ if !matches!(field.repeat, Repeat::Once) => return false,
                 (_, _, Some(size)) => *offset = offset.saturating_add(size),
-                (Some(Content::Number(number)), Size::Own, _) => *offset += usize::from(number.bytes),
+                (Some(Content::Number(number)), Size::Own, _) if number.fixed().is_some() => {
+                    *offset += usize::from(number.bytes)
+                }
                 (Some(Content::Constant(bytes)), Size::Own, _) => {
                     found.push((*offset, bytes.as_slice().into()));
                     *offset += bytes.len();

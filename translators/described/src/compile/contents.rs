@@ -1,20 +1,26 @@
-//! Contents of fields: lists, parts with a size, and types that switch.
+//! Contents of fields: parts with a size, and types that switch.
 
 use std::collections::BTreeMap;
 
-use super::{Bound, Compiler, Kind, VIEWS, View, parts::At};
+use super::{
+    Bound, Compiler, Kind, View,
+    inverse::{is_fixed, is_padding},
+    lengths::Extent,
+    parts::{At, Optional},
+};
 use crate::{
     expression::Term,
-    model::{Content, DefaultValue, Field, Repeat, Size, Switch},
-    plan::{self, Back, Cases, Expr, Harmless, Op, Outcome, REQUEST, Slot, is_same, tidy, tidy_to_end},
+    growth::{growth, resizes},
+    model::{Content, DefaultValue, Field, Fill, Size, Switch},
+    plan::{self, Back, Cases, Expr, Op, Outcome, REQUEST, Slot, is_same, tidy, tidy_to_end},
 };
 
 /// Content of a field with a size if no case of its `type` applies.
 static BYTES: Content = Content::Bytes;
 /// Content of a field without a size if no case of its `type` applies.
 static NOTHING: Content = Content::Constant(Vec::new());
-/// Most bytes and elements that are made up for a receiver.
-const MADE_UP_MAX: i128 = 4096;
+/// Largest default that a plan stores with its padding. Larger ones are padded for each message.
+const PADDED_DEFAULT_BYTES_MAX: usize = 4096;
 
 /// The values that the switches of both forms see, by the value of an expression.
 type Pairs = BTreeMap<i128, (i128, i128)>;
@@ -40,147 +46,107 @@ impl<'a> ReadySwitch<'a> {
 }
 
 impl<'a> Compiler<'a, '_> {
-    /// Returns the operations for a field that can be a list.
-    pub(super) fn repeated(&mut self, source: Option<At>, target: Option<At>) -> Vec<Op> {
-        let count = |view, at: Option<At>, this: &mut Self| {
-            let at = at?;
-            match &this.field(view, at).repeat {
-                Repeat::Once => None,
-                Repeat::ToEnd => Some(None),
-                Repeat::Count(count) => Some(Some(this.number(view, at.frame, count))),
-            }
-        };
-        let counts = (count(View::Source, source, self), count(View::Target, target, self));
-        let back =
-            |count: &Option<Expr>, this: &Self| count.as_ref().map_or(Back::Free, |count| this.back(count));
-        let Some(at) = source.or(target) else { return Vec::new() };
-        let name = self.name(if source.is_some() { View::Source } else { View::Target }, at);
-        let ops = match counts {
-            (None, None) => return self.sized(source, target),
-            (Some(count), None) if target.is_none() => {
-                let element = tidy(self.sized(source, None));
-                vec![Op::Repeat(Box::new(plan::Repeat {
-                    count,
-                    back: Back::Free,
-                    element,
-                    skip: Vec::new(),
-                    is_dropped: true,
-                    name,
-                }))]
-            }
-            (None, Some(count)) if source.is_none() => match back(&count, self) {
-                Back::Free => Vec::new(),
-                Back::Exact(Expr::Constant(count)) if (0..=MADE_UP_MAX).contains(&count) => {
-                    (0..count).flat_map(|_| self.sized(None, target)).collect()
-                }
-                back => vec![Op::SetEmpty(back)],
-            },
-            (Some(count), Some(other)) => {
-                let skip = if self.is_measure { Vec::new() } else { self.skip(source) };
-                let element = tidy(self.sized(source, target));
-                let is_opaque = element.iter().all(Op::is_opaque);
-                match (&count, &element[..]) {
-                    _ if count != other || !is_same(&element) => {
-                        let back = back(&other, self);
-                        vec![Op::Repeat(Box::new(plan::Repeat {
-                            count,
-                            back,
-                            element,
-                            skip,
-                            is_dropped: false,
-                            name,
-                        }))]
-                    }
-                    (None, _) if is_opaque => vec![Op::KeepRest],
-                    (Some(count), [Op::Keep(bytes)]) => vec![Op::KeepList(count.clone(), *bytes)],
-                    _ => vec![Op::Repeat(Box::new(plan::Repeat {
-                        count,
-                        back: Back::Free,
-                        element,
-                        skip,
-                        is_dropped: false,
-                        name,
-                    }))],
-                }
-            }
-            _ => {
-                let field = self.field(View::Source, at);
-                self.error(
-                    field.place,
-                    format!(
-                        "`{}` is a list in one of two types that are translated into each other",
-                        field.id
-                    ),
-                    "give one of the fields another name",
-                );
-                Vec::new()
-            }
-        };
-        for (view, at) in VIEWS.into_iter().zip([source, target]) {
-            if let Some(at) = at {
-                self.bind(view, at.frame, at.field, Bound::Other);
-            }
-        }
-        ops
-    }
-
-    fn skip(&mut self, source: Option<At>) -> Vec<Op> {
-        let is_dropping = std::mem::replace(&mut self.is_dropping, true);
-        let skip = tidy(self.sized(source, None));
-        self.is_dropping = is_dropping;
-        skip
-    }
-
     /// Returns the operations for one element, which can have a size.
-    fn sized(&mut self, source: Option<At>, target: Option<At>) -> Vec<Op> {
-        let size = |view, at: Option<At>, this: &mut Self| match &this.field(view, at?).size {
-            Size::Of(size) => Some(this.number(view, at?.frame, size)),
-            Size::Own | Size::ToEnd => None,
-        };
-        let sizes = (size(View::Source, source, self), size(View::Target, target, self));
-        let held = |view, at: At, this: &Self| Held { at, content: &this.field(view, at).content };
-        let source_held = source.map(|at| held(View::Source, at, self));
-        let target_held = target.map(|at| held(View::Target, at, self));
-        let located = self.locate(source, target, &sizes.0);
-        let content = self.content(source_held, target_held);
-        let is_rest = |view, at: Option<At>, this: &Self| {
-            at.is_some_and(|at| matches!(this.field(view, at).size, Size::ToEnd))
-        };
-        let mut ops: Vec<Op> = located.into_iter().collect();
-        let Some(at) = target.or(source) else { return ops };
-        let name = self.name(if target.is_some() { View::Target } else { View::Source }, at);
-        match sizes {
-            (None, None) if is_rest(View::Source, source, self) && is_rest(View::Target, target, self) => {
-                ops.extend(tidy_to_end(content));
-                // What the type does not describe belongs to the field all the same.
-                if ops.last() != Some(&Op::KeepRest) {
-                    ops.push(Op::KeepRest);
-                }
-            }
-            (None, None) => ops.extend(content),
-            (size, other) => {
-                let content = if target.is_some() { tidy_to_end(content) } else { tidy(content) };
-                if source.is_some() && target.is_some() && size == other && is_same(&content) {
-                    ops.push(match size {
-                        Some(size) if content.iter().all(Op::is_opaque) => keep(size),
-                        size => Op::Sized(Box::new(plan::Sized { size, back: Back::Free, content, name })),
-                    });
-                } else {
-                    let back = other.as_ref().map_or(Back::Free, |size| self.back(size));
-                    let size = if source.is_some() { size } else { Some(Expr::Constant(0)) };
-                    ops.push(Op::Sized(Box::new(plan::Sized { size, back, content, name })));
-                }
-            }
+    pub(super) fn sized(&mut self, source: Option<At>, target: Option<At>) -> Vec<Op> {
+        let pair = [(View::Source, source), (View::Target, target)];
+        let fields = pair.map(|(view, at)| at.map(|at| self.field(view, at)));
+        let Some(field) = fields[1].or(fields[0]) else { return Vec::new() };
+        let [size, other] = pair.map(|(view, at)| self.size(view, at?));
+        let is_bounded = !matches!(field.size, Size::Own);
+        if fields[0].is_some_and(|sent| matches!(sent.size, Size::Own) == is_bounded) {
+            self.error(
+                field.place,
+                format!(
+                    "`{}` has a size in only one of two types that are translated into each other",
+                    field.id
+                ),
+                "give one of the fields another name",
+            );
         }
+        let extent = other.map(|other| self.extent(size.as_ref(), other, field.content.is_raw()));
+        let mut ops: Vec<Op> = self.locate(source, target, &size).into_iter().collect();
+        let own = extent.as_ref().filter(|extent| !extent.differs).and_then(|extent| extent.target.linear());
+        let enclosing = std::mem::replace(&mut self.lengths.enclosing, own.map(|(slot, ..)| slot));
+        let optional = self.optional.take_if(|_| is_bounded);
+        let held =
+            |at: Option<At>, field: Option<&'a Field>| Some(Held { at: at?, content: &field?.content });
+        let mut content = self.content(held(source, fields[0]), held(target, fields[1]));
+        self.lengths.enclosing = enclosing;
+        if !is_bounded {
+            ops.extend(content);
+            return ops;
+        }
+        self.optional = optional;
+        if let ([Op::PassRest(_, fill)], Some(size)) = (&mut content[..], &size) {
+            *fill = field.fill.or((is_fixed(size) || is_padding(size)).then(Fill::default));
+        }
+        // A field that goes to the end of its part needs no bounds of its own, unless positions count from its start.
+        let needs_start = self.uses.has_positions() && !field.content.is_raw();
+        if size.is_none() && extent.is_none() && !needs_start && (target.is_some() || field.content.is_raw())
+        {
+            let is_kept = source.is_some() && target.is_some();
+            ops.extend(if is_kept { tidy_to_end(content) } else { content });
+            // What the type does not describe belongs to the field all the same.
+            if is_kept && ops.last() != Some(&Op::KeepRest) {
+                ops.push(Op::KeepRest);
+            }
+            return ops;
+        }
+        let size = if source.is_some() { size } else { Some(Expr::Constant(0)) };
+        let differs = extent.as_ref().is_some_and(|extent| extent.differs);
+        let back = match extent.zip(target) {
+            Some((extent, at)) => self.size_back(size.as_ref(), extent, &content, at),
+            None => Back::Free,
+        };
+        let content = match back {
+            Back::Fit(_) => without_rest(tidy(content)),
+            _ if target.is_some() => tidy_to_end(content),
+            _ => tidy(content),
+        };
+        let is_kept = source.is_some() && target.is_some() && content.iter().all(Op::is_opaque);
+        ops.push(match size {
+            Some(size) if is_kept && back == Back::Free => keep(size),
+            size => {
+                let name = target.map(|at| self.name(View::Target, at));
+                let name = name.or_else(|| Some(self.name(View::Source, source?))).unwrap_or_default();
+                Op::Sized(Box::new(plan::Sized { size, back, differs, content, name }))
+            }
+        });
         ops
+    }
+
+    pub(super) fn size(&mut self, view: View, at: At) -> Option<Expr> {
+        let field = self.field(view, at);
+        let Size::Of(expression) = &field.size else { return None };
+        self.allows_position = field.content.is_raw();
+        let size = self.number(view, at.frame, expression);
+        self.allows_position = false;
+        if size.has(&mut |operand| matches!(operand, Expr::Read | Expr::Written)) && !is_padding(&size) {
+            // Compiled again for the diagnostic.
+            self.number(view, at.frame, expression);
+        }
+        Some(size)
+    }
+
+    /// Returns the way to keep the receiver's size true for this content.
+    fn size_back(&mut self, size: Option<&Expr>, extent: Extent, content: &[Op], at: At) -> Back {
+        let added =
+            size.and_then(Expr::constant).zip(extent.target.constant()).map(|(old, new)| 8 * (new - old));
+        if added.is_some() && added == growth(content) {
+            return Back::Free;
+        }
+        let back = self.back(extent, resizes(content), at, false);
+        if matches!((&back, self.bound(View::Target, at)), (Back::Fit(_), Bound::Text(_))) {
+            self.bind(View::Target, at.frame, at.field, Bound::Other);
+        }
+        back
     }
 
     /// Remembers where a text stands that an expression compares.
     fn locate(&mut self, source: Option<At>, target: Option<At>, size: &Option<Expr>) -> Option<Op> {
         let at = source?;
         let field = self.field(View::Source, at);
-        let is_text = matches!(field.content, Content::Text | Content::Bytes);
-        if !is_text || !self.uses.named.contains(&field.id) {
+        if !field.content.is_raw() || field.fill.is_some() || !self.uses.named.contains(&field.id) {
             return None;
         }
         let slot = self.slot(View::Source, at.frame, at.field);
@@ -221,7 +187,7 @@ impl<'a> Compiler<'a, '_> {
                         self.error(
                             place,
                             "the type depends on a value that differs between releases in a way that can't be followed",
-                            "let `switch-on` name a field with an `enum`, and nothing else",
+                            "let `switch-on` name a single field with an `enum`, not a length or a calculation",
                         );
                     }
                     return Vec::new();
@@ -248,7 +214,8 @@ impl<'a> Compiler<'a, '_> {
     /// Returns what tells the contents of both forms: an expression, and by its value those that both switches see.
     fn pair_values(&self, own: &ReadySwitch<'_>, other: &ReadySwitch<'_>) -> Option<(Expr, Pairs)> {
         let all = own.cases.iter().chain(&other.cases).map(|(value, _)| *value);
-        if own.on == other.on {
+        let is_translated = matches!(&own.on, Expr::Slot(slot) if self.translated.contains_key(slot));
+        if own.on == other.on && !is_translated {
             return Some((own.on.clone(), all.map(|value| (value, (value, value))).collect()));
         }
         let (Expr::Slot(slot), Expr::Slot(there)) = (&own.on, &other.on) else { return None };
@@ -268,7 +235,18 @@ impl<'a> Compiler<'a, '_> {
         let (_, map) = self.translated.get(slot).filter(|(target, _)| target == there)?;
         let changed =
             map.values.iter().filter(|(_, outcome)| *outcome != Outcome::Same).map(|(value, _)| *value);
-        let pairs = all.chain(changed).filter_map(|value| match map.get(value) {
+        let mut singles = Vec::new();
+        for (min, max, outcome) in &map.ranges {
+            match outcome {
+                Outcome::Becomes(..) if min == max => singles.push(*min),
+                // A whole range would lead to that case.
+                Outcome::Becomes(there, ..) if other.cases.iter().any(|(case, _)| case == there) => {
+                    return None;
+                }
+                _ => {}
+            }
+        }
+        let pairs = all.chain(changed).chain(singles).filter_map(|value| match map.get(value) {
             Some(Outcome::Becomes(there, ..)) => Some((value, (value, *there))),
             // The message or the element ends before its content is looked at.
             Some(Outcome::Gone(..)) => None,
@@ -278,7 +256,7 @@ impl<'a> Compiler<'a, '_> {
     }
 
     /// Returns a field with the content that it has in this release, if that is known.
-    fn settle(&self, view: View, held: Held<'a>) -> Held<'a> {
+    pub(super) fn settle(&self, view: View, held: Held<'a>) -> Held<'a> {
         let Content::Switch(switch) = held.content else { return held };
         let kind = self.frame(view, held.at.frame).kind;
         if self.known(view, kind, &switch.on).is_none() {
@@ -337,11 +315,18 @@ impl<'a> Compiler<'a, '_> {
         values.dedup();
         let ends = [(View::Source, source), (View::Target, target)];
         let mut bounds: Vec<Vec<Option<Bound>>> = Vec::new();
+        let (owned, before, mut optional) = (self.lengths.owned.clone(), self.optional, None);
         let mut compile = |value, this: &mut Self| {
             let (source, target) = contents(value);
             let selected = std::mem::replace(&mut this.selected, value);
+            let reads = this.lengths.reads.len();
             let ops = this.content(source, target);
             this.selected = selected;
+            this.lengths.owned.clone_from(&owned);
+            optional = Optional::either(optional, std::mem::replace(&mut this.optional, before));
+            if let Some(length) = this.lengths.enclosing.filter(|_| !resizes(&ops)) {
+                this.lengths.forget_reads(reads, length);
+            }
             bounds.push(
                 ends.iter()
                     .map(|(view, held)| {
@@ -354,6 +339,7 @@ impl<'a> Compiler<'a, '_> {
         let cases: Vec<(i128, Vec<Op>)> =
             values.into_iter().map(|value| (value, compile(Some(value), self))).collect();
         let default = compile(None, self);
+        self.optional = optional;
         // A field has one value for expressions only if it is a number in every case.
         for (end, (view, held)) in ends.into_iter().enumerate() {
             let Some(Held { at, .. }) = held else { continue };
@@ -384,7 +370,6 @@ impl<'a> Compiler<'a, '_> {
     }
 
     fn leaf_of_both(&mut self, source: Held<'a>, target: Held<'a>) -> Vec<Op> {
-        let is_raw = |content: &Content| matches!(content, Content::Bytes | Content::Text);
         match (source.content, target.content) {
             (Content::Number(read), Content::Number(write)) => {
                 self.number_of_both(source.at, target.at, *read, *write)
@@ -401,7 +386,7 @@ impl<'a> Compiler<'a, '_> {
                 self.bind(View::Target, target.at.frame, target.at.field, Bound::Part(target_frame));
                 self.part(Some(source_frame), Some(target_frame))
             }
-            (one, other) if is_raw(one) && is_raw(other) => vec![Op::KeepRest],
+            (one, other) if one.is_raw() && other.is_raw() => vec![Op::KeepRest],
             (one, other) => {
                 let field = self.field(View::Source, source.at);
                 let (from, to) = (self.release_name(View::Source), self.release_name(View::Target));
@@ -436,21 +421,10 @@ impl<'a> Compiler<'a, '_> {
     }
 
     fn leaf_of_sender(&mut self, source: Held<'a>) -> Vec<Op> {
-        let field = self.field(View::Source, source.at);
         match source.content {
-            Content::Number(number) => {
-                let slot = self.slot(View::Source, source.at.frame, source.at.field);
-                self.bind(
-                    View::Source,
-                    source.at.frame,
-                    source.at.field,
-                    Bound::Number(slot, self.kind_of_field(field)),
-                );
-                let harmless = if self.is_computed(field) { Harmless::All } else { self.harmless(source.at) };
-                vec![Op::PassNumber(*number, slot, harmless)]
-            }
+            Content::Number(number) => self.number_of_sender(source.at, *number),
             Content::Bytes | Content::Text => {
-                vec![Op::PassRest(self.default_bytes(View::Source, source.at).into())]
+                vec![Op::PassRest(self.default_bytes(View::Source, source.at).into(), None)]
             }
             Content::TerminatedText => vec![Op::PassText(self.default_bytes(View::Source, source.at).into())],
             Content::Constant(bytes) => vec![self.constant(bytes)],
@@ -463,24 +437,31 @@ impl<'a> Compiler<'a, '_> {
         }
     }
 
-    /// Returns the default of a text. One whose size is always the same is filled with zeros.
+    /// Returns the default of a text. One of a constant size is padded to that size.
     fn default_bytes(&mut self, view: View, at: At) -> Vec<u8> {
         let field = self.field(view, at);
-        match &field.rules.default {
+        let mut bytes = match &field.rules.default {
             Some(DefaultValue::Bytes(bytes)) => bytes.clone(),
             Some(DefaultValue::Expression(value)) => {
                 self.error(value.place, "the default of a text is a text", "put it into quotes");
                 Vec::new()
             }
-            None => {
-                let kind = self.frame(view, at.frame).kind;
-                let size = match &field.size {
-                    Size::Of(size) => self.known(view, kind, size).unwrap_or_default(),
-                    Size::Own | Size::ToEnd => 0,
-                };
-                vec![0; usize::try_from(size.min(MADE_UP_MAX)).unwrap_or_default()]
+            Some(DefaultValue::Float(_)) | None => Vec::new(),
+        };
+        let Size::Of(size) = &field.size else { return bytes };
+        let size = self.known(view, self.frame(view, at.frame).kind, size);
+        match size.and_then(|size| usize::try_from(size).ok()) {
+            Some(size) if size < bytes.len() => self.error(
+                field.place,
+                format!("the default of `{}` is longer than its {size} bytes", field.id),
+                "use a shorter one",
+            ),
+            Some(size @ ..=PADDED_DEFAULT_BYTES_MAX) => {
+                bytes.resize(size, field.fill.unwrap_or_default().byte)
             }
+            _ => {}
         }
+        bytes
     }
 
     fn leaf_of_receiver(&mut self, target: Held<'a>) -> Vec<Op> {
@@ -491,11 +472,16 @@ impl<'a> Compiler<'a, '_> {
             }
             Content::Bytes | Content::Text | Content::TerminatedText => {
                 let mut bytes = self.default_bytes(View::Target, target.at);
+                let (rules, mut name) =
+                    (&self.field(View::Target, target.at).rules, self.name(View::Target, target.at));
+                if let (Some(DefaultValue::Bytes(text)), false) = (&rules.default, rules.is_secret) {
+                    name = format!("{name} = \"{}\"", text.escape_ascii()).into();
+                }
                 if matches!(target.content, Content::TerminatedText) {
                     bytes.push(0);
                 }
                 self.bind(View::Target, target.at.frame, target.at.field, Bound::Other);
-                vec![Op::Insert(bytes.into(), self.name(View::Target, target.at))]
+                vec![Op::Insert(bytes.into(), name)]
             }
             Content::Part(kind) => {
                 let frame = self.frame_of(View::Target, target.at.frame, target.at.field, *kind);
@@ -516,6 +502,20 @@ fn needs_question(switch: &ReadySwitch<'_>, content: &Content) -> bool {
 
 fn fallback(field: &Field) -> &'static Content {
     if matches!(field.size, Size::Own) { &NOTHING } else { &BYTES }
+}
+
+/// Removes the operations that keep the rest of a part, so that it can be trimmed.
+fn without_rest(mut ops: Vec<Op>) -> Vec<Op> {
+    let strip = |ops: &mut Vec<Op>| *ops = without_rest(std::mem::take(ops));
+    match ops.last_mut() {
+        Some(Op::KeepRest) => ops.truncate(ops.len() - 1),
+        Some(Op::If(_, inner)) => strip(inner),
+        Some(Op::Switch(cases)) => {
+            cases.cases.iter_mut().map(|(_, ops)| ops).chain([&mut cases.default]).for_each(strip)
+        }
+        _ => {}
+    }
+    ops
 }
 
 fn keep(size: Expr) -> Op {

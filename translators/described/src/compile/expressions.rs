@@ -1,17 +1,18 @@
-//! Expressions: what they mean for a pair of releases, and how a length is computed back.
+//! Compiles expressions for a pair of releases.
 
 use segue_core::Side;
 
 use super::{Bound, Compiler, FrameAt, Kind, View};
 use crate::{
+    diagnostic::Place,
     expression::{Expression, Operator, Term, Unary},
     model::{Content, MESSAGE, Switch},
-    plan::{Back, Expr, REQUEST},
+    plan::{Expr, REQUEST},
     read::nearest,
 };
 
 /// Most instances that use each other.
-const INSTANCES_MAX: usize = 8;
+pub(super) const INSTANCES_MAX: usize = 8;
 
 impl<'a> Compiler<'a, '_> {
     /// Returns the value of an expression that depends on nothing but the release and the direction.
@@ -91,14 +92,14 @@ impl<'a> Compiler<'a, '_> {
     /// Compiles a condition.
     pub(super) fn condition(&mut self, view: View, frame: FrameAt, expression: &Expression) -> Expr {
         let (condition, kind) = self.expression(view, frame, expression);
-        if kind != Kind::Bool {
-            self.error(
-                expression.place,
-                "this is no condition",
-                "compare it with something: `flags & 0x80 != 0`",
-            );
-        }
+        self.expect_condition(expression.place, kind);
         condition
+    }
+
+    fn expect_condition(&mut self, place: Place, kind: Kind) {
+        if kind != Kind::Bool {
+            self.error(place, "this is no condition", "compare it with something: `flags & 0x80 != 0`");
+        }
     }
 
     /// Compiles an expression that gives a number.
@@ -111,7 +112,11 @@ impl<'a> Compiler<'a, '_> {
     }
 
     pub(super) fn expression(&mut self, view: View, frame: FrameAt, expression: &Expression) -> (Expr, Kind) {
-        self.expression_inside(view, frame, expression, 0)
+        let (value, kind) = self.expression_inside(view, frame, expression, 0);
+        if view == View::Target && !self.is_measure {
+            self.lengths.read(&value, frame, expression.place);
+        }
+        (value, kind)
     }
 
     fn expression_inside(
@@ -163,14 +168,26 @@ impl<'a> Compiler<'a, '_> {
                         "use `not` with conditions, and `-` and `~` with numbers",
                     );
                 }
-                (Expr::Unary(*operator, Box::new(inner)), expected)
+                let known = inner.constant().and_then(|value| unary(*operator, value));
+                (known.map_or_else(|| Expr::Unary(*operator, Box::new(inner)), Expr::Constant), expected)
             }
             Term::Binary(operator, left, right) => {
                 self.binary(view, frame, expression, *operator, [left, right], depth)
             }
             Term::Choice(parts) => {
                 let [condition, first, second] = &**parts;
-                let condition = self.condition(view, frame, condition);
+                // The other branch may use fields that this release lacks.
+                if let Some(known) = self.known(view, kind, condition) {
+                    return self.expression_inside(
+                        view,
+                        frame,
+                        if known != 0 { first } else { second },
+                        depth,
+                    );
+                }
+                let place = condition.place;
+                let (condition, found) = self.expression_inside(view, frame, condition, depth);
+                self.expect_condition(place, found);
                 let (first, kind) = self.expression_inside(view, frame, first, depth);
                 let (second, other) = self.expression_inside(view, frame, second, depth);
                 if kind != other {
@@ -239,6 +256,7 @@ impl<'a> Compiler<'a, '_> {
         // A side that is known to be true changes nothing.
         match (operator, &first, &second) {
             (Operator::And, Expr::Constant(1), _) | (Operator::Or, Expr::Constant(0), _) => (second, result),
+            (Operator::Or, Expr::Constant(1), _) => (first, result),
             (Operator::And, _, Expr::Constant(1)) | (Operator::Or, _, Expr::Constant(0)) => (first, result),
             (_, Expr::Constant(left), Expr::Constant(right)) => match binary(operator, *left, *right) {
                 Some(value) => (Expr::Constant(value), result),
@@ -285,6 +303,17 @@ impl<'a> Compiler<'a, '_> {
         if names == ["_io", "eof"] {
             return (Expr::AtEnd, Kind::Bool);
         }
+        if names == ["_io", "pos"] {
+            if !self.allows_position {
+                self.error(
+                    place,
+                    "`_io.pos` is supported only in the size of padding",
+                    "use it in a field without a `type`, as in `size: (4 - _io.pos) % 4`",
+                );
+            }
+            let is_moved = view == View::Target && self.releases[0] != self.releases[1];
+            return (if is_moved { Expr::Written } else { Expr::Read }, Kind::Number);
+        }
         let mut rest = names;
         while let [name, behind @ ..] = rest {
             rest = behind;
@@ -324,7 +353,10 @@ impl<'a> Compiler<'a, '_> {
                 let (value, kind) = self.expression_inside(view, frame, value, depth + 1);
                 return self.last(value, kind, rest, expression);
             }
-            let Some(at) = model.types[kind].fields.iter().position(|field| field.id == *name) else {
+            let element = self.last_element.filter(|at| name == "_" && at.frame == frame).map(|at| at.field);
+            let Some(at) =
+                element.or_else(|| model.types[kind].fields.iter().position(|field| field.id == *name))
+            else {
                 let known = model.types[kind].fields.iter().map(|field| &*field.id);
                 let mend = match nearest(name, known) {
                     Some(near) => format!("did you mean `{near}`?"),
@@ -339,6 +371,12 @@ impl<'a> Compiler<'a, '_> {
                 );
                 return nothing;
             };
+            if let [property, behind @ ..] = rest
+                && property == "value"
+                && model.types[kind].fields[at].content.is_number(|number| number.is_varint())
+            {
+                rest = behind;
+            }
             match self.frame(view, frame).bound[at].clone() {
                 Bound::Part(inner) if !rest.is_empty() => frame = inner,
                 Bound::Number(slot, kind) => return self.last(Expr::Slot(slot), kind, rest, expression),
@@ -389,31 +427,6 @@ impl<'a> Compiler<'a, '_> {
                 (value, kind)
             }
         }
-    }
-
-    /// Returns how the number of a length or a count follows from what was written.
-    pub(super) fn back(&self, size: &Expr) -> Back {
-        let length = |slot: &u16, times, plus| {
-            let number = *self.written.get(slot)?;
-            Some(Back::Length { slot: *slot, number, times, plus })
-        };
-        let found = match size {
-            Expr::Slot(slot) => length(slot, 1, 0),
-            Expr::Binary(operator, sides) => match (operator, &**sides) {
-                (
-                    Operator::Add,
-                    (Expr::Slot(slot), Expr::Constant(plus)) | (Expr::Constant(plus), Expr::Slot(slot)),
-                ) => length(slot, 1, *plus),
-                (Operator::Subtract, (Expr::Slot(slot), Expr::Constant(minus))) => length(slot, 1, -minus),
-                (
-                    Operator::Multiply,
-                    (Expr::Slot(slot), Expr::Constant(times)) | (Expr::Constant(times), Expr::Slot(slot)),
-                ) if *times != 0 => length(slot, *times, 0),
-                _ => None,
-            },
-            _ => None,
-        };
-        found.unwrap_or_else(|| Back::Exact(size.clone()))
     }
 }
 

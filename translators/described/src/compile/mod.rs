@@ -6,31 +6,44 @@
 //! | module | holds |
 //! |---|---|
 //! | this one | the plan, the frames and the slots |
+//! | `uses` | the fields that expressions use |
 //! | `parts` | parts, and fields that only one release has |
-//! | `contents` | what a field holds |
+//! | `lists`, `contents` | what a field holds |
+//! | `values`, `bits` | numbers, the values of enums, and bit fields |
+//! | `lengths`, `inverse`, `checksums` | fields that follow from others |
 //! | `constants` | bytes that every message begins with |
-//! | `values` | numbers, and the values of enums |
+//! | `expressions` | expressions |
 //! | `outline` | the form of one release as text |
-//! | `expressions` | expressions, and how a length is computed back |
 
+mod bits;
+mod checksums;
 mod constants;
 mod contents;
 mod expressions;
+mod inverse;
+mod lengths;
+mod lists;
 mod outline;
 mod parts;
+mod uses;
 mod values;
 
 pub use expressions::{binary, unary};
-pub use outline::{number_name, outline};
+pub use outline::{Form, outline};
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use segue_core::Side;
 
+use self::{
+    lengths::{Lengths, Settled},
+    parts::{At, Optional},
+    uses::Uses,
+};
 use crate::{
     diagnostic::{Diagnostics, Place},
     expression::Expression,
-    model::{Content, MESSAGE, Model, NumberType, Repeat, Size},
+    model::{Content, MESSAGE, Model, Repeat, Size},
     plan::{
         AnswerPlan, Expr, HeadField, Op, Piece, Plan, REQUEST, SLOT_FIRST, Slot, UnframedPlan, ValueMap,
         is_same, tidy, tidy_to_end,
@@ -86,17 +99,6 @@ enum Kind {
     Text,
 }
 
-/// Names that expressions use.
-#[derive(Default)]
-struct Uses {
-    /// Fields whose value something needs.
-    named: BTreeSet<String>,
-    /// Fields whose value something needs behind their own part.
-    exported: BTreeSet<String>,
-    /// Fields from which a size or a count is computed.
-    lengths: BTreeSet<String>,
-}
-
 struct Compiler<'a, 'd> {
     model: &'a Model,
     diagnostics: &'d mut Diagnostics,
@@ -114,8 +116,16 @@ struct Compiler<'a, 'd> {
     parts: BTreeMap<(View, FrameAt, usize, usize), FrameAt>,
     /// The slot of the receiver's number and the translation of its values, by the slot of the sender's number.
     translated: BTreeMap<Slot, (Slot, std::rc::Rc<ValueMap>)>,
-    /// The form of the numbers that a length may have to be written to.
-    written: BTreeMap<Slot, NumberType>,
+    lengths: Lengths,
+    settled: Settled,
+    /// The slots of the receiver's checksums.
+    checksum_slots: BTreeSet<Slot>,
+    /// The last field of the present part that the receiver expects unless the part ends.
+    optional: Option<Optional<'a>>,
+    /// The list whose element `_` refers to.
+    last_element: Option<At>,
+    /// The present expression may use `_io.pos`.
+    allows_position: bool,
     marks: usize,
     kind: Option<(Slot, usize)>,
     /// Types that contain the present one.
@@ -211,7 +221,26 @@ impl Plans {
         let measure = tidy(measuring.alone(kind));
         let slots = measuring.slots_next;
         let mut compiler = Compiler::new(model, &self.uses, releases, from, false, diagnostics);
-        let body = tidy_to_end(compiler.alone(kind));
+        let body = loop {
+            let body = tidy_to_end(compiler.alone(kind));
+            let mut settled = compiler.settled.clone();
+            settled.extend(compiler.lengths.to_settle());
+            if settled == compiler.settled {
+                break body;
+            }
+            compiler = Compiler {
+                settled,
+                ..Compiler::new(model, &self.uses, releases, from, false, compiler.diagnostics)
+            };
+        };
+        let read = compiler.lengths.reads.iter().find(|(slot, ..)| compiler.checksum_slots.contains(slot));
+        if let Some(&(.., place)) = read.filter(|_| !is_same(&body)) {
+            compiler.error(
+                place,
+                "this depends on a checksum, which changes with the message",
+                "test another field",
+            );
+        }
         let frame = Length::of(&measure);
         let constants = compiler.constants(kind);
         let values = compiler.kind.map_or(&[][..], |(_, values)| &model.enums[values].values);
@@ -248,71 +277,6 @@ impl Plan {
     }
 }
 
-impl Uses {
-    fn of(model: &Model) -> Self {
-        let mut uses = Self::default();
-        for kind in &model.types {
-            kind.instances.iter().for_each(|(_, value)| uses.add(value));
-            for field in &kind.fields {
-                field.condition.iter().for_each(|condition| uses.add(condition));
-                if let Repeat::Count(count) = &field.repeat {
-                    uses.add_length(count);
-                }
-                if let Size::Of(size) = &field.size {
-                    uses.add_length(size);
-                }
-                if let Some(crate::model::DefaultValue::Expression(value)) = &field.rules.default {
-                    uses.add(value);
-                }
-                uses.add_content(&field.content);
-            }
-        }
-        for unframed in &model.unframed {
-            uses.add_exported(&unframed.after);
-        }
-        if let Some(answers) = &model.answers {
-            let parts = [&answers.question, &answers.answer, &answers.by];
-            parts.into_iter().flatten().chain([&answers.kind]).for_each(|part| uses.add_exported(part));
-        }
-        uses
-    }
-
-    fn add_content(&mut self, content: &Content) {
-        if let Content::Switch(switch) = content {
-            self.add(&switch.on);
-            switch
-                .cases
-                .iter()
-                .map(|(_, content)| content)
-                .chain(&switch.default)
-                .for_each(|content| self.add_content(content));
-        }
-    }
-
-    fn add(&mut self, expression: &Expression) {
-        expression.visit_paths(&mut |names| {
-            self.named.extend(names.iter().cloned());
-            for pair in names.windows(2) {
-                if let [outer, inner] = pair
-                    && !["_root", "_parent"].contains(&&**outer)
-                {
-                    self.exported.insert(inner.clone());
-                }
-            }
-        });
-    }
-
-    fn add_length(&mut self, expression: &Expression) {
-        self.add(expression);
-        expression.visit_paths(&mut |names| self.lengths.extend(names.last().cloned()));
-    }
-
-    fn add_exported(&mut self, expression: &Expression) {
-        self.add(expression);
-        expression.visit_paths(&mut |names| self.exported.extend(names.iter().cloned()));
-    }
-}
-
 impl<'a, 'd> Compiler<'a, 'd> {
     fn new(
         model: &'a Model,
@@ -334,7 +298,12 @@ impl<'a, 'd> Compiler<'a, 'd> {
             slots_next: SLOT_FIRST,
             parts: BTreeMap::new(),
             translated: BTreeMap::new(),
-            written: BTreeMap::new(),
+            lengths: Lengths::default(),
+            settled: Settled::new(),
+            checksum_slots: BTreeSet::new(),
+            optional: None,
+            last_element: None,
+            allows_position: false,
             marks: 0,
             kind: None,
             open: Vec::new(),
@@ -377,6 +346,10 @@ impl<'a, 'd> Compiler<'a, 'd> {
 
     fn frame(&self, view: View, at: FrameAt) -> &Frame {
         &self.frames[view as usize][at]
+    }
+
+    fn bound(&self, view: View, at: At) -> &Bound {
+        &self.frame(view, at.frame).bound[at.field]
     }
 
     fn bind(&mut self, view: View, frame: FrameAt, field: usize, bound: Bound) {
@@ -442,7 +415,7 @@ impl<'a, 'd> Compiler<'a, 'd> {
                 content => Some(content),
             };
             match content {
-                Some(Content::Number(number)) => {
+                Some(Content::Number(number)) if number.fixed().is_some() => {
                     if let Some(slot) = self.slots.get(&(View::Source, frame, at)) {
                         found.push(HeadField { offset: *offset, number: *number, slot: *slot });
                     }

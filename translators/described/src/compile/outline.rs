@@ -1,47 +1,88 @@
 //! The form that one release gives to messages, as text. Two descriptions are compared by it.
 
-use std::collections::BTreeMap;
-
 use segue_core::Side;
 
-use super::{Compiler, Uses, View};
+use super::{Compiler, Uses, View, expressions::INSTANCES_MAX};
 use crate::{
     diagnostic::Diagnostics,
     expression::{Expression, Operator, Term, Unary},
-    model::{Answers, Content, MESSAGE, Model, NumberType, Repeat, Size},
+    model::{Answers, Content, DefaultValue, Field, MESSAGE, Model, Referent, Repeat, Size},
 };
 
-/// Fields with their forms, by the cases that lead to them.
-pub type Outline = BTreeMap<String, Vec<(String, String)>>;
-
-/// Returns the form of what this side sends in this release.
-pub fn outline(model: &Model, release: usize, from: Side) -> Outline {
-    let mut diagnostics = Diagnostics::default();
-    let uses = Uses::default();
-    let compiler = Compiler::new(model, &uses, [release, release], from, true, &mut diagnostics);
-    let mut outline = Outline::new();
-    compiler.outline(MESSAGE, "", "", &mut outline);
-    let behind = model.unframed.iter().flat_map(|unframed| [unframed.first, unframed.each]);
-    for kind in behind.flatten() {
-        compiler.outline(kind, &format!("`{}`", model.types[kind].name), "", &mut outline);
-    }
-    let answers = model.answers.as_ref().map(|answers| compiler.answers(answers)).unwrap_or_default();
-    outline.insert("`-segue-answers`".to_owned(), answers);
-    outline
+/// The fields of a message or of one case in it.
+pub struct Form {
+    /// The cases that lead to the fields.
+    pub place: String,
+    /// The name and the encoding of each field.
+    pub fields: Vec<(String, String)>,
 }
 
-impl Compiler<'_, '_> {
+/// Returns the forms of what this side sends in this release. Each comes twice: with the names of fields in places and encodings,
+/// and with their positions, which a renaming does not change.
+pub fn outline(model: &Model, release: usize, from: Side) -> Vec<[Form; 2]> {
+    let mut diagnostics = Diagnostics::default();
+    let uses = Uses::default();
+    let compiler = &Compiler::new(model, &uses, [release, release], from, true, &mut diagnostics);
+    let [named, numbered] = [false, true].map(|is_numbered| {
+        let mut outline = Outline { compiler, is_numbered, forms: Vec::new() };
+        outline.protocol();
+        outline.forms
+    });
+    named.into_iter().zip(numbered).map(Into::into).collect()
+}
+
+struct Outline<'c> {
+    compiler: &'c Compiler<'c, 'c>,
+    is_numbered: bool,
+    forms: Vec<Form>,
+}
+
+impl Outline<'_> {
+    fn protocol(&mut self) {
+        let model = self.compiler.model;
+        let message = self.add(String::new(), []);
+        self.part(MESSAGE, message, "");
+        for (at, unframed) in model.unframed.iter().enumerate() {
+            let after = ("after".to_owned(), self.text(MESSAGE, &unframed.after));
+            let until = ("until".to_owned(), format!("\"{}\"", unframed.until.escape_ascii()));
+            self.add(format!("entry {} of `-segue-unframed`", at + 1), [after, until]);
+            for kind in [unframed.first, unframed.each].into_iter().flatten() {
+                let form = self.add(format!("`{}`", model.types[kind].name), []);
+                self.part(kind, form, "");
+            }
+        }
+        let answers = model.answers.as_ref().map(|answers| self.answers(answers));
+        self.add("`-segue-answers`".to_owned(), answers.unwrap_or_default());
+        for values in model.enums.iter().filter(|values| values.name != "releases") {
+            let owner = &model.types[values.scope].name;
+            for value in values.values.iter().filter(|value| value.exists_in(self.compiler.releases[0])) {
+                let place = format!("`{}::{}` of `{owner}`", values.name, value.id);
+                self.add(place, [(value.id.to_owned(), value.number.to_string())]);
+            }
+        }
+    }
+
+    /// Adds a form, and returns its position.
+    fn add(&mut self, place: String, fields: impl Into<Vec<(String, String)>>) -> usize {
+        self.forms.push(Form { place, fields: fields.into() });
+        self.forms.len() - 1
+    }
+
+    fn known(&self, kind: usize, expression: &Expression) -> Option<i128> {
+        self.compiler.known(View::Source, kind, expression)
+    }
+
     /// Returns how answers find their questions.
     fn answers(&self, answers: &Answers) -> Vec<(String, String)> {
         let which = |condition: Option<&Expression>, side: Side| {
             let known = match condition {
-                Some(condition) => self.known(View::Source, MESSAGE, condition),
-                None => Some(i128::from(self.from == side)),
+                Some(condition) => self.known(MESSAGE, condition),
+                None => Some(i128::from(self.compiler.from == side)),
             };
             match (known, condition) {
                 (None, Some(condition)) => format!("messages with {}", self.text(MESSAGE, condition)),
-                (Some(0), _) => format!("no message of the {}", self.from),
-                _ => format!("every message of the {}", self.from),
+                (Some(0), _) => format!("no message of the {}", self.compiler.from),
+                _ => format!("every message of the {}", self.compiler.from),
             }
         };
         let by = answers.by.as_ref().map_or_else(|| "their order".to_owned(), |by| self.text(MESSAGE, by));
@@ -54,86 +95,143 @@ impl Compiler<'_, '_> {
         parts.map(|(key, form)| (key.to_owned(), form)).into()
     }
 
-    fn outline(&self, kind: usize, place: &str, path: &str, outline: &mut Outline) {
-        outline.entry(place.to_owned()).or_default();
-        for field in &self.model.types[kind].fields {
-            let condition = match &field.condition {
-                Some(condition) => match self.known(View::Source, kind, condition) {
-                    Some(0) => continue,
-                    Some(_) => String::new(),
-                    None => format!(" if {}", self.text(kind, condition)),
-                },
-                None => String::new(),
-            };
-            let name = format!("{path}{}", field.id);
-            let size = match &field.size {
-                Size::Own => String::new(),
-                Size::ToEnd => " to the end".to_owned(),
-                Size::Of(size) => format!(" of {} bytes", self.text(kind, size)),
-            };
-            let repeat = match &field.repeat {
-                Repeat::Once => String::new(),
-                Repeat::ToEnd => " repeated to the end".to_owned(),
-                Repeat::Count(count) => format!(" repeated {} times", self.text(kind, count)),
-            };
-            let around = format!("{size}{repeat}{condition}");
-            self.outline_content(kind, &field.content, place, &name, &around, outline);
+    fn part(&mut self, kind: usize, form: usize, path: &str) {
+        for (at, field) in self.compiler.model.types[kind].fields.iter().enumerate() {
+            if self.is_present(kind, field) {
+                let around = self.bounds(kind, field) + &self.rules(kind, field);
+                let name = (format!("{path}{}", field.id), self.name(kind, at));
+                self.content(kind, &field.content, form, &name, &around);
+            }
         }
     }
 
-    #[allow(clippy::too_many_arguments, reason = "each says another thing about the same field")]
-    fn outline_content(
-        &self,
+    fn is_present(&self, kind: usize, field: &Field) -> bool {
+        field.condition.as_ref().is_none_or(|condition| self.known(kind, condition) != Some(0))
+    }
+
+    fn name(&self, kind: usize, at: usize) -> String {
+        let fields = &self.compiler.model.types[kind].fields;
+        match self.is_numbered {
+            true => format!("#{}", fields[..at].iter().filter(|field| self.is_present(kind, field)).count()),
+            false => fields[at].id.clone(),
+        }
+    }
+
+    /// Describes whether a field is there, how often, and how long it is.
+    fn bounds(&self, kind: usize, field: &Field) -> String {
+        let size = match &field.size {
+            Size::Own => String::new(),
+            Size::ToEnd => " to the end".to_owned(),
+            Size::Of(size) => format!(" of {} bytes", self.text(kind, size)),
+        };
+        let fill = field.fill.map(|fill| {
+            format!(" {} {:#04x}", if fill.is_terminator { "ended by" } else { "padded with" }, fill.byte)
+        });
+        let repeat = match &field.repeat {
+            Repeat::Once => String::new(),
+            Repeat::ToEnd => " repeated to the end".to_owned(),
+            Repeat::Count(count) => format!(" repeated {} times", self.text(kind, count)),
+            Repeat::Until(until) => format!(" repeated until {}", self.text(kind, until)),
+        };
+        let condition = field.condition.as_ref().filter(|condition| self.known(kind, condition).is_none());
+        let condition = condition.map(|condition| format!(" if {}", self.text(kind, condition)));
+        format!("{size}{}{repeat}{}", fill.unwrap_or_default(), condition.unwrap_or_default())
+    }
+
+    /// Describes the `-segue` keys of a field whose effect `show` does not list in full.
+    fn rules(&self, kind: usize, field: &Field) -> String {
+        let (rules, mut parts) = (&field.rules, vec![String::new()]);
+        if let Some(checksum) = &rules.checksum {
+            let fields = &self.compiler.model.types[kind].fields;
+            let over = checksum.over.iter().filter(|at| self.is_present(kind, &fields[**at]));
+            let over: Vec<String> = over.map(|at| self.name(kind, *at)).collect();
+            parts.push(format!("{} over {}", checksum.algorithm.name(), over.join(", ")));
+        }
+        if let Some(own) = rules.announced.iter().find(|it| it.release == self.compiler.releases[0]) {
+            parts.push(format!("{} to {} for this release", own.min, own.max));
+        }
+        if let Some(DefaultValue::Expression(value)) = &rules.default
+            && self.known(kind, value).is_none()
+        {
+            parts.push(format!("by default {}", self.text(kind, value)));
+        }
+        parts.extend(rules.passes_unknown.then(|| "unknown values pass".to_owned()));
+        parts.join(", ")
+    }
+
+    /// Adds a field to a form. `name` is its path, and how expressions refer to it.
+    fn content(
+        &mut self,
         kind: usize,
         content: &Content,
-        place: &str,
-        name: &str,
+        form: usize,
+        name: &(String, String),
         around: &str,
-        outline: &mut Outline,
     ) {
-        let mut add = |form: &str| {
-            outline.entry(place.to_owned()).or_default().push((name.to_owned(), format!("{form}{around}")));
+        let encoding = match content {
+            Content::Number(number) => number.to_string(),
+            Content::Bytes | Content::Text => "bytes".to_owned(),
+            Content::TerminatedText => "text up to a zero".to_owned(),
+            Content::Constant(bytes) => format!("\"{}\"", bytes.escape_ascii()),
+            Content::Part(_) => "part".to_owned(),
+            Content::Switch(switch) if self.known(kind, &switch.on).is_some() => {
+                let case = self.compiler.known_case(View::Source, kind, switch);
+                return case.into_iter().for_each(|case| self.content(kind, case, form, name, around));
+            }
+            Content::Switch(switch) => format!("one of several types by {}", self.text(kind, &switch.on)),
         };
+        // A part without bounds counts by its fields, whatever its type is called.
+        if !matches!(content, Content::Part(_)) || !around.is_empty() {
+            self.forms[form].fields.push((name.0.clone(), format!("{encoding}{around}")));
+        }
         match content {
-            Content::Number(number) => add(&number_name(*number)),
-            Content::Bytes | Content::Text => add("bytes"),
-            Content::TerminatedText => add("text up to a zero"),
-            Content::Constant(bytes) => add(&format!("\"{}\"", bytes.escape_ascii())),
-            Content::Part(part) => {
-                // A part alone in its place counts by its fields, whatever its type is called.
-                if !around.is_empty() {
-                    add("part");
-                }
-                self.outline(*part, place, &format!("{name}."), outline);
-            }
+            Content::Part(part) => self.part(*part, form, &format!("{}.", name.0)),
             Content::Switch(switch) => {
-                if self.known(View::Source, kind, &switch.on).is_some() {
-                    if let Some(content) = self.known_case(View::Source, kind, switch) {
-                        self.outline_content(kind, content, place, name, around, outline);
-                    }
-                    return;
-                }
-                add(&format!("one of several types by {}", self.text(kind, &switch.on)));
-                for (value, content) in &switch.cases {
-                    let case = format!(
-                        "{place}{}{name} of {}",
-                        if place.is_empty() { "" } else { ", " },
-                        self.text(kind, value)
+                let field = if self.is_numbered {
+                    format!("#{}", self.forms[form].fields.len())
+                } else {
+                    name.0.clone()
+                };
+                let cases = switch.cases.iter().map(|(value, case)| (Some(value), case));
+                for (value, case) in cases.chain(switch.default.iter().map(|case| (None, case))) {
+                    let outer = &self.forms[form].place;
+                    let value =
+                        value.map_or_else(|| "any other value".to_owned(), |value| self.text(kind, value));
+                    let inner = self.add(
+                        format!("{outer}{}{field} of {value}", if outer.is_empty() { "" } else { ", " }),
+                        [],
                     );
-                    self.outline_content(kind, content, &case, name, "", outline);
+                    self.content(kind, case, inner, name, "");
                 }
             }
+            _ => {}
         }
     }
 
     /// Returns an expression with what is known of it put in.
     fn text(&self, kind: usize, expression: &Expression) -> String {
-        if let Some(known) = self.known(View::Source, kind, expression) {
+        self.text_inside(kind, expression, 0)
+    }
+
+    fn text_inside(&self, kind: usize, expression: &Expression, depth: usize) -> String {
+        if let Some(known) = self.known(kind, expression) {
             return known.to_string();
         }
-        let text = |part: &Expression| self.text(kind, part);
+        let text = |part: &Expression| self.text_inside(kind, part, depth);
         match &expression.term {
-            Term::Path(names) => names.join("."),
+            Term::Path(names) => match &self.compiler.model.resolve(kind, names)[..] {
+                [.., Referent::Instance(kind, value)] if depth < INSTANCES_MAX => {
+                    self.text_inside(*kind, value, depth + 1)
+                }
+                found @ [_, ..] if self.is_numbered => {
+                    let outwards = names.iter().filter(|name| name.starts_with('_')).cloned();
+                    let field = |it: &Referent<'_>| {
+                        if let Referent::Field(kind, at) = it { Some(self.name(*kind, *at)) } else { None }
+                    };
+                    outwards.chain(found.iter().filter_map(field)).collect::<Vec<_>>().join(".")
+                }
+                _ => names.join("."),
+            },
             Term::EnumValue(names) => names.join("::"),
             Term::Text(text) => format!("{text:?}"),
             Term::Number(number) => number.to_string(),
@@ -148,32 +246,18 @@ impl Compiler<'_, '_> {
                 format!("{sign}{}", text(inner))
             }
             Term::Binary(operator, left, right) => {
-                let is_true = |part: &Expression| self.known(View::Source, kind, part) == Some(1);
-                match operator {
-                    Operator::And if is_true(left) => text(right),
-                    Operator::And if is_true(right) => text(left),
+                match (operator, self.known(kind, left), self.known(kind, right)) {
+                    (Operator::And, Some(1), _) => text(right),
+                    (Operator::And, _, Some(1)) => text(left),
                     _ => format!("({} {} {})", text(left), operator.symbol(), text(right)),
                 }
             }
-            Term::Choice(parts) => {
-                let [condition, first, second] = &**parts;
-                format!("({} ? {} : {})", text(condition), text(first), text(second))
-            }
+            Term::Choice(parts) => match (self.known(kind, &parts[0]), &**parts) {
+                (Some(0), [.., chosen]) | (Some(_), [_, chosen, _]) => text(chosen),
+                (None, [condition, first, second]) => {
+                    format!("({} ? {} : {})", text(condition), text(first), text(second))
+                }
+            },
         }
     }
-}
-
-/// Returns the name of a number type in Kaitai.
-pub fn number_name(number: NumberType) -> String {
-    let kind = match (number.is_float, number.is_signed) {
-        (true, _) => 'f',
-        (false, true) => 's',
-        (false, false) => 'u',
-    };
-    let order = match (number.bytes, number.is_little) {
-        (1, _) => "",
-        (_, true) => "le",
-        (_, false) => "be",
-    };
-    format!("{kind}{}{order}", number.bytes)
 }

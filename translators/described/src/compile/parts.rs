@@ -1,9 +1,15 @@
 //! Parts, and fields that only one of the two releases has.
 
-use super::{Bound, Compiler, FrameAt, PARTS_MAX, VIEWS, View};
+use super::{
+    Bound, Compiler, FrameAt, PARTS_MAX, VIEWS, View,
+    bits::BitGroup,
+    checksums::Marks,
+    inverse::{is_guard, is_padding},
+};
 use crate::{
-    model::{Content, Field, LossRule, Model, NumberType},
-    plan::{Checksum, Dropped, Expr, Op, Presence},
+    expression::{Expression, Unary},
+    model::{Content, DefaultValue, Field, LossRule, Model, Repeat},
+    plan::{Cause, Dropped, Expr, Op, Presence},
 };
 
 /// A field in one of the two forms.
@@ -11,6 +17,21 @@ use crate::{
 pub(super) struct At {
     pub frame: FrameAt,
     pub field: usize,
+}
+
+/// A field that the receiver expects unless its part ends before it.
+#[derive(Clone, Copy)]
+pub(super) struct Optional<'a> {
+    id: &'a str,
+    /// The sender can have it too.
+    is_sent: bool,
+}
+
+impl Optional<'_> {
+    /// Returns the one that more fields must not follow.
+    pub fn either(one: Option<Self>, other: Option<Self>) -> Option<Self> {
+        one.into_iter().chain(other).min_by_key(|optional| optional.is_sent)
+    }
 }
 
 impl<'a> Compiler<'a, '_> {
@@ -37,17 +58,38 @@ impl<'a> Compiler<'a, '_> {
         }
         self.open.push(kind);
         let beside = std::mem::replace(&mut self.beside, source);
+        let is_inserting = std::mem::take(&mut self.is_inserting);
         let fields = VIEWS.map(|view| self.present(view, frames[view as usize]));
-        let marks = self.marks_of(kind, target, kinds[1] == Some(kind));
-        let mut ops = Vec::new();
+        self.is_inserting = is_inserting;
+        let (covered, written) = (self.covered(frames), self.lengths.order.len());
+        let (mut ops, mut marks, mut bits) = (Vec::new(), Marks::new(), BitGroup::default());
         for (source, target) in self.align(&fields, frames) {
-            let mark = target.and_then(|at| marks.iter().find(|(field, _)| *field == at.field));
-            ops.extend(mark.map(|(_, begin)| Op::Mark(*begin)));
+            let Some((view, at)) =
+                target.map(|at| (View::Target, at)).or(source.map(|at| (View::Source, at)))
+            else {
+                continue;
+            };
+            let field = self.field(view, at);
+            self.add_bits(&mut bits, [source, target], ops.len());
+            let mark = covered.contains(&&*field.id).then_some(self.marks);
+            if let Some(mark) = mark {
+                if bits.is_open() {
+                    let mend =
+                        "move the bit fields into a type of their own, and cover the field of that type";
+                    self.error(field.place, format!("a checksum covers the bit field `{}`", field.id), mend);
+                }
+                self.marks += 2;
+                marks.push((&field.id, mark));
+            }
+            ops.extend(mark.map(Op::Mark));
             ops.extend(self.present_field(source, target));
-            ops.extend(mark.map(|(_, begin)| Op::Mark(begin + 1)));
+            ops.extend(mark.map(|begin| Op::Mark(begin + 1)));
+            bits.close(&mut ops);
         }
-        if !self.is_measure {
-            self.add_checksums(kind, frames, &marks, &mut ops);
+        self.end_bits(&mut bits);
+        if !covered.is_empty() {
+            ops.extend(self.checksums(frames, &marks));
+            self.lengths.sealed.extend(&self.lengths.order[written..]);
         }
         self.beside = beside;
         self.open.pop();
@@ -118,10 +160,42 @@ impl<'a> Compiler<'a, '_> {
 
     /// Returns the operations for a field, with its conditions.
     fn present_field(&mut self, source: Option<At>, target: Option<At>) -> Vec<Op> {
+        let optional = target.and_then(|at| self.check_order(source.is_some(), at));
+        // Within an optional field, all fields before it are there.
+        let before = self.optional.take_if(|_| optional.is_some());
         let is_inserting = std::mem::replace(&mut self.is_inserting, source.is_none());
         let ops = self.conditional_field(source, target);
         self.is_inserting = is_inserting;
+        self.optional = Optional::either(self.optional, Optional::either(before, optional));
+        for (view, at) in VIEWS.into_iter().zip([source, target]) {
+            if let Some(at) = at.filter(|at| *self.bound(view, *at) == Bound::Pending) {
+                self.bind(view, at.frame, at.field, Bound::Other);
+            }
+        }
         ops
+    }
+
+    /// Reports a field that the receiver would take for an absent optional field before it. Returns it if it is optional itself.
+    fn check_order(&mut self, is_sent: bool, at: At) -> Option<Optional<'a>> {
+        let field = self.field(View::Target, at);
+        let is_optional = field.condition.as_ref().is_some_and(Expression::tests_end);
+        if let Some(before) = self.optional
+            && if is_sent { !before.is_sent } else { !is_optional }
+        {
+            self.error(
+                field.place,
+                format!(
+                    "{} would read `{}` as `{}` if that is absent",
+                    self.release_name(View::Target),
+                    field.id,
+                    before.id
+                ),
+                "move fields that test `_io.eof` to the end of their part, the newest last",
+            );
+        }
+        // If this number was sent, the part did not end before it.
+        self.optional.take_if(|_| is_sent && field.condition.is_none() && field.content.is_number(|_| true));
+        is_optional.then_some(Optional { id: &field.id, is_sent })
     }
 
     fn conditional_field(&mut self, source: Option<At>, target: Option<At>) -> Vec<Op> {
@@ -132,40 +206,124 @@ impl<'a> Compiler<'a, '_> {
             self.bind(View::Target, at.frame, at.field, Bound::Absent);
             return Vec::new();
         }
-        let mut condition = |view, at: Option<At>| {
-            let at = at?;
-            let field = self.field(view, at);
-            let kind = self.frame(view, at.frame).kind;
-            let condition = field.condition.as_ref()?;
-            match self.known(view, kind, condition) {
-                Some(_) => None,
-                None => Some(self.condition(view, at.frame, condition)),
-            }
+        let reads = self.lengths.reads.len();
+        let [sent, expected] = [(View::Source, source), (View::Target, target)].map(|(view, at)| {
+            let (frame, condition) = (at?.frame, self.field(view, at?).condition.as_ref()?);
+            let is_open = self.known(view, self.frame(view, frame).kind, condition).is_none();
+            is_open.then(|| self.condition(view, frame, condition))
+        });
+        if sent.is_none() && expected.is_none() {
+            return self.whole_field(source, target);
+        }
+        // The field may be absent, so it owns no length for sure.
+        let owned = self.lengths.owned.clone();
+        let length = target.and_then(|at| self.own_length(View::Target, at));
+        let guarded =
+            length.as_ref().filter(|length| expected.as_ref().is_some_and(|it| is_guard(it, length)));
+        let sent_length =
+            source.filter(|_| guarded.is_some()).and_then(|at| self.own_length(View::Source, at));
+        let sent_length = sent_length.filter(|length| sent.as_ref().is_some_and(|it| is_guard(it, length)));
+        let absent =
+            (sent_length.clone().or(source.is_none().then_some(Expr::Constant(0))), guarded.cloned(), target);
+        let absent = if let (Some(sent), Some(length), Some(at)) = absent {
+            self.absent_length(sent, length, at)
+        } else {
+            None
         };
-        let conditions = (condition(View::Source, source), condition(View::Target, target));
-        match conditions {
-            (None, None) => self.whole_field(source, target),
-            (Some(condition), None) if target.is_none() => when(condition, self.whole_field(source, None)),
-            (None, Some(condition)) if source.is_none() => when(condition, self.whole_field(None, target)),
-            (Some(one), Some(other)) if one == other => when(one, self.whole_field(source, target)),
-            (one, other) => {
-                let is_separate = std::mem::replace(&mut self.is_separate, true);
-                let dropped = self.whole_field(source, None);
+        let ops = match (source, target, sent, expected) {
+            (_, None, Some(sent), _) => when(sent, self.whole_field(source, None)),
+            (None, Some(at), _, Some(expected)) => match &self.field(View::Target, at).rules.default {
+                Some(DefaultValue::Bytes(text)) if guarded.is_some() && !text.is_empty() => {
+                    self.whole_field(None, target)
+                }
+                _ => {
+                    let absent =
+                        Op::If(Expr::Unary(Unary::Not, Box::new(expected.clone())), Vec::from_iter(absent));
+                    vec![absent, Op::If(expected, super::tidy(self.whole_field(None, target)))]
+                }
+            },
+            (_, _, Some(sent), Some(expected)) if sent == expected && absent.is_none() => {
+                // An absent field and an empty one have the same bytes.
+                if let Some((slot, ..)) = guarded.and_then(Expr::linear) {
+                    self.lengths.forget_reads(reads, slot);
+                }
+                when(sent, self.whole_field(source, target))
+            }
+            (Some(source), Some(target), sent, expected) => {
+                let conditions = [sent, expected].map(|condition| condition.unwrap_or(Expr::Constant(1)));
+                let mut presence = self.presence(source, target, conditions, length, sent_length.is_some());
+                presence.inserted.extend(absent);
+                vec![Op::Presence(Box::new(presence))]
+            }
+            _ => Vec::new(),
+        };
+        self.lengths.owned = owned;
+        ops
+    }
+
+    /// Returns the count of a list or the size of another field, unless that is padding.
+    fn own_length(&mut self, view: View, at: At) -> Option<Expr> {
+        let field = self.field(view, at);
+        match field.repeat {
+            Repeat::Once => self.size(view, at).filter(|size| !field.content.is_raw() || !is_padding(size)),
+            _ => self.count(view, at),
+        }
+    }
+
+    /// Compiles a field whose conditions can differ between the two forms. `length` is its own in the receiver's form, and
+    /// `is_guarded` says that both conditions only test for content.
+    fn presence(
+        &mut self,
+        source: At,
+        target: At,
+        [sent, expected]: [Expr; 2],
+        length: Option<Expr>,
+        is_guarded: bool,
+    ) -> Presence {
+        let field = self.field(View::Target, target);
+        let mut settled = expected.slots();
+        settled.retain(|slot| self.lengths.is_settled(*slot, &self.settled));
+        let is_alike = self.lengths.as_sent(&expected) == sent;
+        let cause = match length {
+            Some(length)
+                if is_guarded || is_alike && length.slots().iter().any(|slot| settled.contains(slot)) =>
+            {
+                // A type needs its bytes.
+                let may_be_empty = field.content.is_raw() || !matches!(field.repeat, Repeat::Once);
+                Cause::OwnLength(if may_be_empty { length } else { Expr::Constant(1) })
+            }
+            _ if settled.is_empty() => Cause::Content,
+            _ => Cause::Length,
+        };
+        let (mut dropped, mut inserted, name) = (Vec::new(), Vec::new(), self.name(View::Target, target));
+        let is_separate = self.is_separate;
+        if !matches!(cause, Cause::OwnLength(_)) {
+            self.is_separate = true;
+            dropped = self.whole_field(Some(source), None);
+            let is_padding =
+                field.content.is_raw() && self.size(View::Target, target).is_some_and(|it| is_padding(&it));
+            if cause == Cause::Length
+                && field.rules.default.is_none()
+                && !self.is_computed(field)
+                && !is_padding
+            {
+                inserted.push(Op::Unfounded(name.clone()));
+            } else {
+                let (owned, optional) = (self.lengths.owned.clone(), self.optional);
                 self.is_inserting = true;
-                let inserted = self.whole_field(None, target);
-                self.is_inserting = false;
-                let both = self.whole_field(source, target);
-                self.is_separate = is_separate;
-                let [source, target] = [one, other].map(|condition| condition.unwrap_or(Expr::Constant(1)));
-                vec![Op::Presence(Box::new(Presence { source, target, both, dropped, inserted }))]
+                inserted = self.whole_field(None, Some(target));
+                (self.is_inserting, self.lengths.owned, self.optional) = (false, owned, optional);
             }
         }
+        let both = self.whole_field(Some(source), Some(target));
+        self.is_separate = is_separate;
+        Presence { source: sent, target: expected, both, dropped, inserted, cause, name }
     }
 
     fn whole_field(&mut self, source: Option<At>, target: Option<At>) -> Vec<Op> {
         let (Some(at), None) = (source, target) else { return self.repeated(source, target) };
         let field = self.field(View::Source, at);
-        let loss = if self.is_computed(field) { LossRule::Silent } else { field.rules.loss };
+        let loss = if self.is_implied(field) { LossRule::Silent } else { field.rules.loss };
         // A field of a part that is left out as a whole follows the rule of the part, unless it has its own.
         if self.is_dropping && loss == LossRule::Refuse {
             return self.repeated(source, None);
@@ -177,87 +335,22 @@ impl<'a> Compiler<'a, '_> {
         vec![Op::Drop(Box::new(Dropped { content, loss, name }))]
     }
 
-    /// Returns whether the value of a field follows from other fields.
+    /// Returns whether the value of a field follows from other fields, at least in part.
     pub(super) fn is_computed(&self, field: &Field) -> bool {
+        self.is_implied(field) || self.uses.lengths.contains_key(&field.place)
+    }
+
+    /// Returns whether a field holds no information of its own.
+    pub(super) fn is_implied(&self, field: &Field) -> bool {
         field.rules.checksum.is_some()
             || matches!(field.content, Content::Constant(_))
-            || self.uses.lengths.contains(&field.id)
-                && matches!(field.content, Content::Number(_) | Content::Switch(_))
+            || self.uses.lengths.get(&field.place) == Some(&-1)
     }
 
     /// Names a field in messages.
     pub(super) fn name(&self, view: View, at: At) -> Box<str> {
         let kind = self.frame(view, at.frame).kind;
         format!("`{}` of `{}`", self.field(view, at).id, self.model.types[kind].name).into()
-    }
-
-    /// Returns the fields that a checksum of this type covers, each with the mark at its begin.
-    fn marks_of(&mut self, kind: usize, target: Option<FrameAt>, is_written: bool) -> Vec<(usize, usize)> {
-        if self.is_measure || target.is_none() || !is_written {
-            return Vec::new();
-        }
-        let checksums =
-            self.model.types[kind].fields.iter().filter_map(|field| field.rules.checksum.as_ref());
-        let mut covered: Vec<usize> = checksums.flat_map(|checksum| checksum.over.iter().copied()).collect();
-        covered.sort_unstable();
-        covered.dedup();
-        let first = self.marks;
-        self.marks += 2 * covered.len();
-        covered.into_iter().enumerate().map(|(at, field)| (field, first + 2 * at)).collect()
-    }
-
-    fn add_checksums(
-        &mut self,
-        kind: usize,
-        frames: [Option<FrameAt>; 2],
-        marks: &[(usize, usize)],
-        ops: &mut Vec<Op>,
-    ) {
-        let [Some(_) | None, Some(target)] = frames else { return };
-        for (at, field) in self.model.types[kind].fields.iter().enumerate() {
-            let Some(checksum) = &field.rules.checksum else { continue };
-            let Content::Number(number) = field.content else {
-                self.error(field.place, "a checksum is a number", "give it the type `u4` or `u8`");
-                continue;
-            };
-            if number.bytes != checksum.algorithm.bytes() {
-                let bytes = checksum.algorithm.bytes();
-                self.error(
-                    field.place,
-                    "the checksum has another size",
-                    format!("give it the type `u{bytes}`"),
-                );
-            }
-            let known = VIEWS.map(|view| match &field.condition {
-                None => Some(1),
-                Some(condition) => self.known(view, kind, condition),
-            });
-            let [Some(in_source), Some(in_target)] = known else {
-                self.error(
-                    field.place,
-                    "a checksum that depends on other fields is not supported",
-                    "let its `if` depend on nothing but the release",
-                );
-                continue;
-            };
-            let same_kind = frames[0].filter(|frame| self.frame(View::Source, *frame).kind == kind);
-            let source = same_kind.filter(|_| in_source == 1).map(|frame| self.slot(View::Source, frame, at));
-            let slot = match source {
-                Some(slot) if !self.is_separate => slot,
-                _ => self.slot(View::Target, target, at),
-            };
-            let target = (in_target == 1).then_some((slot, NumberType { ..number }));
-            let over = checksum.over.iter().filter_map(|field| {
-                let (_, begin) = marks.iter().find(|(covered, _)| covered == field)?;
-                Some((*begin, begin + 1))
-            });
-            ops.push(Op::Checksum(Box::new(Checksum {
-                algorithm: checksum.algorithm,
-                over: over.collect(),
-                source,
-                target,
-            })));
-        }
     }
 }
 

@@ -4,8 +4,9 @@ use std::rc::Rc;
 
 use super::{Bound, Compiler, Kind, View, parts::At};
 use crate::{
-    model::{Content, DefaultValue, EnumValue, Enumeration, Field, LossRule, MESSAGE, NumberType},
-    plan::{Announcement, Expr, Harmless, InsertNumber, Load, Number, Op, Outcome, UNUSED, ValueMap},
+    model::{Content, DefaultValue, EnumValue, Enumeration, Field, LossRule, MESSAGE},
+    number::{NumberType, Packing},
+    plan::{Announcement, Expr, Harmless, InsertNumber, Load, Name, Number, Op, Outcome, UNUSED, ValueMap},
 };
 
 /// Most values that stand for each other in a row.
@@ -13,7 +14,8 @@ const REPLACEMENTS_MAX: usize = 8;
 
 impl Compiler<'_, '_> {
     pub(super) fn kind_of_field(&self, field: &Field) -> Kind {
-        field.values.map_or(Kind::Number, Kind::Enum)
+        let is_flag = field.content.is_number(|number| number.packing == Packing::Bits(1));
+        field.values.map_or(if is_flag { Kind::Bool } else { Kind::Number }, Kind::Enum)
     }
 
     /// Returns the operation for a number that both releases have.
@@ -40,42 +42,45 @@ impl Compiler<'_, '_> {
                 return vec![Op::Keep(usize::from(read.bytes))];
             }
         }
-        let values = self.value_map(source);
-        let announced = self.announcement(field);
+        let default = self.constant_default(View::Target, target, write);
+        let mut number = Number {
+            read,
+            write,
+            source: UNUSED,
+            target: UNUSED,
+            values: self.value_map(source),
+            announced: self.announcement(field),
+            default: default.filter(|_| !write.holds(read) && !self.is_computed(there)),
+            loss: field.rules.loss,
+            is_settled: self.settled.contains(&there.place),
+            name: Name::default(),
+        };
         let is_needed = self.is_needed(field) || self.is_needed(there);
+        let is_plain = read == write && number.values.is_none() && number.announced.is_none();
+        if let Some(bytes) = read.fixed().filter(|_| is_plain && !is_needed) {
+            return vec![Op::Keep(bytes)];
+        }
+        if is_needed {
+            number.source = self.slot(View::Source, source.frame, source.field);
+            number.target = match number.alters() || number.is_settled || self.is_separate {
+                true => self.slot(View::Target, target.frame, target.field),
+                false => number.source,
+            };
+            self.lengths.write(number.target, there, write, (!number.alters()).then_some(number.source));
+        }
         let kind = self.kind_of_field(field);
-        let changes = values.is_some() || announced.is_some();
-        if read == write && !changes && !is_needed {
-            return vec![Op::Keep(usize::from(read.bytes))];
-        }
-        let source_slot =
-            if is_needed { self.slot(View::Source, source.frame, source.field) } else { UNUSED };
-        let target_slot = match is_needed && (changes || self.is_separate) {
-            true => self.slot(View::Target, target.frame, target.field),
-            false => source_slot,
-        };
-        self.bind(View::Source, source.frame, source.field, Bound::Number(source_slot, kind));
-        self.bind(View::Target, target.frame, target.field, Bound::Number(target_slot, kind));
-        self.written.insert(target_slot, write);
-        if read == write && !changes && source_slot == target_slot {
+        self.bind(View::Source, source.frame, source.field, Bound::Number(number.source, kind));
+        self.bind(View::Target, target.frame, target.field, Bound::Number(number.target, kind));
+        if is_plain && number.source == number.target {
             let is_exported = self.uses.exported.contains(&field.id);
-            return vec![Op::Load(Load { number: read, slot: source_slot, is_exported })];
+            return vec![Op::Load(Load { number: read, slot: number.source, is_exported })];
         }
-        if let Some(values) = &values {
-            self.translated.insert(source_slot, (target_slot, Rc::new(values.clone())));
+        if let Some(values) = &number.values {
+            self.translated.insert(number.source, (number.target, Rc::new(values.clone())));
         }
-        let default = match (&there.rules.default, read == write) {
-            (Some(DefaultValue::Expression(value)), false) => {
-                let kind = self.frame(View::Target, target.frame).kind;
-                self.known(View::Target, kind, value).map(Expr::Constant)
-            }
-            _ => None,
-        };
-        if read.bytes > write.bytes
-            && default.is_none()
-            && field.rules.loss != LossRule::Refuse
-            && !self.is_computed(field)
-        {
+        if let Some(default) = number.default {
+            self.expect_fit(there, write, default);
+        } else if read.bits() > write.bits() && number.loss != LossRule::Refuse && !self.is_computed(field) {
             self.error(
                 there.place,
                 format!(
@@ -86,21 +91,34 @@ impl Compiler<'_, '_> {
                 "add `-segue-default: VALUE`, a number that the receiver gets instead",
             );
         }
-        vec![Op::Number(Box::new(Number {
-            read,
-            write,
-            source: source_slot,
-            target: target_slot,
-            values,
-            announced,
-            default,
-            loss: field.rules.loss,
-            name: self.name(View::Source, source),
-        }))]
+        number.name = self.name(View::Source, source);
+        vec![Op::Number(Box::new(number))]
+    }
+
+    /// Returns the default of a number as it is written, if that depends on nothing but the release.
+    fn constant_default(&self, view: View, at: At, number: NumberType) -> Option<i128> {
+        match self.field(view, at).rules.default.as_ref()? {
+            DefaultValue::Expression(value) => {
+                let value = self.known(view, self.frame(view, at.frame).kind, value)?;
+                Some(if number.is_float { number.float_bits(value as f64) } else { value })
+            }
+            DefaultValue::Float(value) => Some(number.float_bits(*value)),
+            DefaultValue::Bytes(_) => None,
+        }
+    }
+
+    fn expect_fit(&mut self, field: &Field, number: NumberType, default: i128) {
+        if !number.range().contains(&default) {
+            self.error(
+                field.place,
+                format!("the default {default} does not fit into `{}`", field.id),
+                "use a smaller value, or a wider type",
+            );
+        }
     }
 
     fn is_needed(&self, field: &Field) -> bool {
-        self.uses.named.contains(&field.id) || field.rules.checksum.is_some()
+        self.uses.named.contains(&field.id) || field.rules.checksum.is_some() && !self.is_measure
     }
 
     /// Returns how the values of a field change, or `None` if they all pass.
@@ -170,73 +188,90 @@ impl Compiler<'_, '_> {
         })
     }
 
-    /// Returns which values of a number can be left out without a loss.
-    pub(super) fn harmless(&self, at: At) -> Harmless {
-        let kind = self.frame(View::Source, at.frame).kind;
-        match &self.field(View::Source, at).rules.default {
-            None => Harmless::Only(0),
-            Some(DefaultValue::Expression(value)) => {
-                self.known(View::Source, kind, value).map_or(Harmless::None, Harmless::Only)
-            }
-            Some(DefaultValue::Bytes(_)) => Harmless::None,
-        }
+    /// Returns the operation for a number that only the sender has.
+    pub(super) fn number_of_sender(&mut self, at: At, number: NumberType) -> Vec<Op> {
+        let field = self.field(View::Source, at);
+        let slot = self.slot(View::Source, at.frame, at.field);
+        let bound =
+            if number.is_float { Bound::Other } else { Bound::Number(slot, self.kind_of_field(field)) };
+        self.bind(View::Source, at.frame, at.field, bound);
+        let default = match field.rules.default {
+            Some(_) => self.constant_default(View::Source, at, number),
+            None => Some(0),
+        };
+        let harmless = match (self.uses.lengths.get(&field.place), default) {
+            _ if self.is_implied(field) => Harmless::All,
+            (Some(length), Some(rest)) => Harmless::Masked { length: *length, rest },
+            (_, default) => default.map_or(Harmless::None, Harmless::Only),
+        };
+        vec![Op::PassNumber(number, slot, harmless)]
     }
 
     /// Returns the operation for a number that only the receiver has.
     pub(super) fn number_of_receiver(&mut self, at: At, write: NumberType) -> Vec<Op> {
         let field = self.field(View::Target, at);
         let kind = self.kind_of_field(field);
-        let value = match &field.rules.default {
-            _ if self.is_computed(field) => Expr::Constant(0),
-            Some(DefaultValue::Expression(value)) => {
-                // The sender's fields tell more than those that were written from them.
-                let (view, frame) = match self.beside {
-                    Some(frame) => (View::Source, frame),
-                    None => (View::Target, at.frame),
-                };
-                self.expression(view, frame, value).0
-            }
-            Some(DefaultValue::Bytes(_)) => {
-                self.error(
-                    field.place,
-                    format!("the default of `{}` is a text, and the field is a number", field.id),
-                    "write the number without quotes",
-                );
-                Expr::Constant(0)
-            }
-            None => {
-                let sender = self.release_name(View::Source);
-                self.error(
-                    field.place,
-                    format!("`{}` has no value for what {sender} sends, which lacks the field", field.id),
-                    "add `-segue-default: VALUE`",
-                );
-                Expr::Constant(0)
-            }
-        };
-        let mut bytes = Vec::new();
+        let (value, is_computed) = (self.default_number(at, write), self.is_computed(field));
+        let mut name = self.name(View::Target, at);
         if let Expr::Constant(value) = value {
-            match write.encode(value) {
-                Some(encoded) => bytes.extend(encoded.into_iter().take(usize::from(write.bytes))),
-                None => {
-                    self.error(
-                        field.place,
-                        format!("the default {value} does not fit into `{}`", field.id),
-                        "use a smaller value, or a wider type",
-                    );
-                }
-            }
-            if !self.is_computed(field) && !self.is_separate {
-                self.bind(View::Target, at.frame, at.field, Bound::Known(value, kind));
-                let name = format!("{} = {value}", self.name(View::Target, at));
-                return vec![Op::Insert(bytes.into(), name.into())];
+            self.expect_fit(field, write, value);
+            if !is_computed {
+                name = match &field.rules.default {
+                    Some(DefaultValue::Float(value)) => format!("{name} = {value}").into(),
+                    _ => format!("{name} = {value}").into(),
+                };
             }
         }
         let slot = self.slot(View::Target, at.frame, at.field);
-        self.written.insert(slot, write);
-        self.bind(View::Target, at.frame, at.field, Bound::Number(slot, kind));
-        let name = self.name(View::Target, at);
-        vec![Op::InsertNumber(Box::new(InsertNumber { write, value, slot: Some(slot), name }))]
+        let known = value.constant().filter(|_| !is_computed && !self.is_separate);
+        let bound = match known {
+            _ if write.is_float => Bound::Other,
+            Some(value) => Bound::Known(value, kind),
+            None => Bound::Number(slot, kind),
+        };
+        self.bind(View::Target, at.frame, at.field, bound);
+        if let Some((value, bytes)) = known.zip(write.fixed()) {
+            return vec![Op::Insert(write.encode(value).unwrap_or_default()[..bytes].into(), name)];
+        }
+        self.lengths.write(slot, field, write, None);
+        let is_settled = self.settled.contains(&field.place);
+        vec![Op::InsertNumber(Box::new(InsertNumber { write, value, slot, is_settled, name }))]
+    }
+
+    /// Returns the value of a number that only the receiver has. For a length, it applies unless a field determines another one.
+    fn default_number(&mut self, at: At, write: NumberType) -> Expr {
+        let field = self.field(View::Target, at);
+        let id = &field.id;
+        let (why, mend) = match (&field.rules.default, self.constant_default(View::Target, at, write)) {
+            (Some(DefaultValue::Expression(value)), _) if !write.is_float => {
+                // The sender's fields tell more than those that were written from them.
+                return match self.beside {
+                    Some(frame) => self.expression(View::Source, frame, value).0,
+                    None => self.expression(View::Target, at.frame, value).0,
+                };
+            }
+            (_, Some(value)) => return Expr::Constant(value),
+            (None, _) if self.is_computed(field) || self.uses.sizing.contains(id) => {
+                return Expr::Constant(0);
+            }
+            (None, _) => (
+                format!(
+                    "`{id}` has no value for what {} sends, which lacks the field",
+                    self.release_name(View::Source)
+                ),
+                "add `-segue-default: VALUE`",
+            ),
+            (Some(DefaultValue::Bytes(_)), _) => (
+                format!("the default of `{id}` is a text, and the field is a number"),
+                "write the number without quotes",
+            ),
+            (Some(_), _) => (
+                format!("the default of the float `{id}` depends on other fields"),
+                "write a number such as `0.5`",
+            ),
+        };
+        self.error(field.place, why, mend);
+        Expr::Constant(0)
     }
 }
 
@@ -264,44 +299,4 @@ fn outcome(values: &Enumeration, value: &EnumValue, receiver: usize) -> Outcome 
 
 fn name(values: &Enumeration, value: &EnumValue) -> Box<str> {
     format!("`{}::{}`", values.name, value.id).into()
-}
-
-impl NumberType {
-    /// Returns the bytes of a value, behind which zeros stand. `None` if it does not fit.
-    pub fn encode(self, value: i128) -> Option<[u8; 8]> {
-        let bits = u32::from(self.bytes) * 8;
-        let (min, max) = match self.is_signed {
-            true => (-(1_i128 << (bits - 1)), (1_i128 << (bits - 1)) - 1),
-            false => (0, (1_i128 << bits) - 1),
-        };
-        if value < min || value > max {
-            return None;
-        }
-        let unsigned = (value & ((1_i128 << bits) - 1)) as u64;
-        Some(match self.is_little {
-            true => unsigned.to_le_bytes(),
-            false => (unsigned << (64 - bits)).to_be_bytes(),
-        })
-    }
-
-    /// Returns the value of as many bytes as the type has.
-    #[inline]
-    pub fn decode(self, bytes: &[u8]) -> i128 {
-        let unsigned = match (self.is_little, bytes) {
-            (_, &[a]) => u64::from(a),
-            (false, &[a, b]) => u64::from(u16::from_be_bytes([a, b])),
-            (true, &[a, b]) => u64::from(u16::from_le_bytes([a, b])),
-            (false, &[a, b, c, d]) => u64::from(u32::from_be_bytes([a, b, c, d])),
-            (true, &[a, b, c, d]) => u64::from(u32::from_le_bytes([a, b, c, d])),
-            (false, &[a, b, c, d, e, f, g, h]) => u64::from_be_bytes([a, b, c, d, e, f, g, h]),
-            (true, &[a, b, c, d, e, f, g, h]) => u64::from_le_bytes([a, b, c, d, e, f, g, h]),
-            _ => 0,
-        };
-        if self.is_signed {
-            let shift = 64 - 8 * u32::from(self.bytes);
-            i128::from((unsigned << shift).cast_signed() >> shift)
-        } else {
-            i128::from(unsigned)
-        }
-    }
 }

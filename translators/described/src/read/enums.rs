@@ -81,6 +81,18 @@ fn values(reader: &mut Reader<'_, '_>, model: &Model, entry: &Entry, is_releases
             );
             continue;
         };
+        if value.key.starts_with('0')
+            && i128::from_str_radix(&value.key, 8).is_ok_and(|octal| octal != number)
+        {
+            reader.error(
+                value.place,
+                format!(
+                    "`{}` is octal in YAML 1.1, which Kaitai's compiler reads, and decimal in YAML 1.2",
+                    value.key
+                ),
+                "write the number without a leading zero",
+            );
+        }
         let mut read = EnumValue {
             number,
             id: intern(id),

@@ -1,12 +1,13 @@
 //! Reads the fields of a type.
 
-use super::{Reader, enums::has_life, keys};
+use super::{Reader, VARINTS, enums::has_life, keys};
 use crate::{
     expression,
     model::{
-        Announced, Checksum, ChecksumAlgorithm, Content, DefaultValue, Field, Model, NumberType, Repeat,
-        Rules, Size, Switch, ValueRange,
+        Announced, Checksum, ChecksumAlgorithm, Content, DefaultValue, Field, Fill, Model, Repeat, Rules,
+        Size, Switch, ValueRange,
     },
+    number::{NumberType, Packing},
     yaml::{Node, Value},
 };
 
@@ -85,12 +86,13 @@ impl Reader<'_, '_> {
                 found
             }
         };
-        let rules = self.rules(model, node, ids, values.is_some());
+        let rules = self.rules(model, node, ids, &content, values.is_some());
         Some(Field {
             id: id.to_owned(),
             place,
             condition,
             repeat: self.repeat(node),
+            fill: self.fill(node, &size, &content),
             size,
             content,
             values,
@@ -113,27 +115,48 @@ impl Reader<'_, '_> {
 
     fn repeat(&mut self, node: &Node) -> Repeat {
         let Some(repeat) = node.get("repeat") else {
-            if let Some(count) = node.get("repeat-expr") {
-                self.error(count.place, "`repeat-expr` does nothing without `repeat`", "add `repeat: expr`");
+            for end in ["expr", "until"] {
+                if let Some(key) = node.get(&format!("repeat-{end}")) {
+                    let message = format!("`repeat-{end}` does nothing without `repeat`");
+                    self.error(key.place, message, format!("add `repeat: {end}`"));
+                }
             }
             return Repeat::Once;
         };
-        match (repeat.text(), node.get("repeat-expr")) {
-            (Some("eos"), _) => Repeat::ToEnd,
-            (Some("expr"), Some(count)) => self.expression(count).map_or(Repeat::Once, Repeat::Count),
-            (Some("expr"), None) => {
-                self.error(repeat.place, "the number of elements is missing", "add `repeat-expr: COUNT`");
-                Repeat::Once
+        let (key, end): (_, fn(_) -> _) = match repeat.text() {
+            Some("eos") => return Repeat::ToEnd,
+            Some("expr") => ("repeat-expr", Repeat::Count),
+            Some("until") => ("repeat-until", Repeat::Until),
+            other => {
+                let message = format!("`repeat: {}` is not supported", other.unwrap_or_default());
+                self.error(repeat.place, message, "write `repeat:` with `expr`, `until` or `eos`");
+                return Repeat::Once;
             }
-            _ => {
-                self.error(
-                    repeat.place,
-                    format!("`repeat: {}` is not supported", repeat.text().unwrap_or_default()),
-                    "use `repeat: expr` with a count, or `repeat: eos` in a part with a `size`",
-                );
-                Repeat::Once
-            }
+        };
+        let Some(expression) = node.get(key) else {
+            self.error(repeat.place, "the end of the list is missing", format!("add `{key}: EXPRESSION`"));
+            return Repeat::Once;
+        };
+        self.expression(expression).map_or(Repeat::Once, end)
+    }
+
+    /// Returns the filler of a field with a size.
+    fn fill(&mut self, node: &Node, size: &Size, content: &Content) -> Option<Fill> {
+        let is_terminator = node.get("type").and_then(Node::text) == Some("strz") && content.is_raw();
+        let Some(pad) = node.get("pad-right") else {
+            return is_terminator.then_some(Fill { byte: 0, is_terminator });
+        };
+        let byte = pad.text().and_then(expression::number).and_then(|byte| u8::try_from(byte).ok());
+        let byte = byte
+            .filter(|byte| content.is_raw() && matches!(size, Size::Of(_)) && (*byte == 0 || !is_terminator));
+        if byte.is_none() {
+            self.error(
+                pad.place,
+                "this padding is not supported",
+                "use a number from 0 to 255, for `str` or bytes with a `size`",
+            );
         }
+        byte.map(|byte| Fill { byte, is_terminator })
     }
 
     /// Returns the content of a field, and checks it against the field's size.
@@ -155,7 +178,10 @@ impl Reader<'_, '_> {
             }
             return Some(Content::Bytes);
         };
-        let content = self.content(model, at, kind, 0)?;
+        let content = match self.content(model, at, kind, 0)? {
+            Content::TerminatedText if matches!(size, Size::Of(_)) => Content::Text,
+            content => content,
+        };
         let has_encoding = self.has_encoding(node.get("encoding")) || self.drafts[at].encoding;
         self.check_content(&content, kind, size, has_encoding);
         Some(content)
@@ -174,8 +200,8 @@ impl Reader<'_, '_> {
             ),
             Content::TerminatedText if sized => self.error(
                 kind.place,
-                "`strz` with a `size` is not supported",
-                "use `type: str` with the `size`: the zero bytes then belong to the text",
+                "`strz` is not supported with `size-eos`, or as a case of a field with a size",
+                "use `str`: the zero bytes then belong to the text",
             ),
             Content::Switch(switch) => {
                 let contents = switch.cases.iter().map(|(_, content)| content).chain(&switch.default);
@@ -222,14 +248,17 @@ impl Reader<'_, '_> {
         if let Some(found) = model.find_type(at, &names) {
             return Some(Content::Part(found));
         }
-        let is_bits = name
-            .strip_prefix('b')
-            .is_some_and(|width| width.trim_end_matches(['l', 'e']).parse::<u8>().is_ok());
-        if is_bits {
+        let is_imported = self.imports.contains(&name);
+        let varint = is_imported.then(|| (Packing::Varint, name.ends_with("le")));
+        if let Some((packing, is_little)) = varint.or_else(|| bit_type(name, self.drafts[at].has_little_bits))
+        {
+            return Some(Content::Number(NumberType { packing, ..NumberType::unsigned(0, is_little) }));
+        }
+        if VARINTS.contains(&name) {
             self.error(
                 node.place,
-                format!("`{name}` has no whole bytes, which is not supported"),
-                "read a `u1` to `u8`, and test its bits: `flags & 0x80 != 0`",
+                format!("`{name}` is not imported"),
+                format!("add `imports: [/common/{name}]` to `meta`"),
             );
         } else if name.contains('(') {
             self.error(
@@ -287,9 +316,16 @@ impl Reader<'_, '_> {
         Some(switch)
     }
 
-    fn rules(&mut self, model: &Model, node: &Node, ids: &[&str], has_enum: bool) -> Rules {
+    fn rules(
+        &mut self,
+        model: &Model,
+        node: &Node,
+        ids: &[&str],
+        content: &Content,
+        has_enum: bool,
+    ) -> Rules {
         let loss = self.loss_rule(node);
-        let default = node.get("-segue-default").and_then(|value| self.default_value(value));
+        let default = node.get("-segue-default").and_then(|value| self.default_value(value, content));
         let passes_unknown = match node.get("-segue-unknown").map(|unknown| (unknown, unknown.text())) {
             None | Some((_, Some("refuse"))) => false,
             Some((unknown, Some("pass"))) => {
@@ -340,12 +376,21 @@ impl Reader<'_, '_> {
         found
     }
 
-    fn default_value(&mut self, node: &Node) -> Option<DefaultValue> {
-        match &node.value {
-            Value::List(_) => self.contents(node).map(DefaultValue::Bytes),
-            Value::Scalar { text, is_quoted: true } => Some(DefaultValue::Bytes(text.as_bytes().to_vec())),
-            _ => self.expression(node).map(DefaultValue::Expression),
+    fn default_value(&mut self, node: &Node, content: &Content) -> Option<DefaultValue> {
+        let Value::Scalar { text, is_quoted } = &node.value else {
+            return self.contents(node).map(DefaultValue::Bytes);
+        };
+        if let (true, Ok(float)) = (content.is_number(|number| number.is_float), text.parse()) {
+            return Some(DefaultValue::Float(float));
         }
+        // YAML needs quotes around some expressions, such as those with `: `.
+        if !is_quoted || content.is_number(|_| true) && !text.starts_with('"') {
+            return self.expression(node).map(DefaultValue::Expression);
+        }
+        // An expression has a text in a second pair of quotes, which are not part of it.
+        let inner =
+            text.strip_prefix('"').and_then(|rest| rest.strip_suffix('"')).filter(|it| !it.contains('"'));
+        Some(DefaultValue::Bytes(inner.unwrap_or(text).into()))
     }
 
     fn announced(&mut self, model: &Model, node: &Node) -> Vec<Announced> {
@@ -439,13 +484,25 @@ impl Reader<'_, '_> {
     }
 }
 
-/// Returns the form of a number type; the inner `None` if its byte order is unknown, the outer one if it is no number.
-fn number_type(written: &str, is_little: Option<bool>) -> Option<Option<NumberType>> {
-    let (name, order) = match (written.strip_suffix("le"), written.strip_suffix("be")) {
+/// Splits the byte or bit order off the name of a type.
+fn order_of(written: &str) -> (&str, Option<bool>) {
+    match (written.strip_suffix("le"), written.strip_suffix("be")) {
         (Some(name), _) => (name, Some(true)),
         (_, Some(name)) => (name, Some(false)),
-        _ => (written, is_little),
-    };
+        _ => (written, None),
+    }
+}
+
+/// Returns the width of a type from `b1` to `b64`, and whether its least significant bit comes first.
+fn bit_type(written: &str, is_little: bool) -> Option<(Packing, bool)> {
+    let (name, order) = order_of(written);
+    let bits = name.strip_prefix('b')?.parse().ok().filter(|bits| (1..=64).contains(bits))?;
+    Some((Packing::Bits(bits), order.unwrap_or(is_little)))
+}
+
+/// Returns the form of a number type; the inner `None` if its byte order is unknown, the outer one if it is no number.
+fn number_type(written: &str, is_little: Option<bool>) -> Option<Option<NumberType>> {
+    let (name, order) = order_of(written);
     let mut letters = name.chars();
     let kind = letters.next().filter(|kind| ['u', 's', 'f'].contains(kind))?;
     let bytes = match letters.as_str() {
@@ -458,11 +515,10 @@ fn number_type(written: &str, is_little: Option<bool>) -> Option<Option<NumberTy
     if bytes == 1 && name.len() < written.len() {
         return None;
     }
-    let order = if bytes == 1 { Some(false) } else { order };
+    let order = if bytes == 1 { Some(false) } else { order.or(is_little) };
     Some(order.map(|is_little| NumberType {
-        bytes,
         is_signed: kind == 's',
-        is_little,
         is_float: kind == 'f',
+        ..NumberType::unsigned(bytes, is_little)
     }))
 }

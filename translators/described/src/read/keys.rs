@@ -11,7 +11,6 @@ pub struct Keys {
     pub unsupported: &'static [(&'static str, &'static str)],
 }
 
-const IMPORTS: (&str, &str) = ("imports", "put the types into the same file, below `types`");
 const ENUM: (&str, &str) = ("enum", "leave it out, and compare the number with `enum::value.to_i`");
 
 pub const TOP: Keys = Keys {
@@ -25,6 +24,7 @@ pub const TOP: Keys = Keys {
         "types",
         "enums",
         "instances",
+        "to-string",
         "-segue-answers",
         "-segue-unframed",
     ],
@@ -32,7 +32,7 @@ pub const TOP: Keys = Keys {
 };
 pub const TYPE: Keys = Keys {
     of: "a type",
-    known: &["meta", "doc", "doc-ref", "seq", "types", "enums", "instances"],
+    known: &["meta", "doc", "doc-ref", "seq", "types", "enums", "instances", "to-string"],
     unsupported: &[
         ("params", "read the value by `_parent` or `_root`"),
         ("-segue-answers", "put the key on the top level"),
@@ -57,8 +57,9 @@ pub const META: Keys = Keys {
         "ks-opaque-types",
         "bit-endian",
         "tags",
+        "imports",
     ],
-    unsupported: &[IMPORTS],
+    unsupported: &[],
 };
 pub const FIELD: Keys = Keys {
     of: "a field",
@@ -75,6 +76,8 @@ pub const FIELD: Keys = Keys {
         "encoding",
         "repeat",
         "repeat-expr",
+        "repeat-until",
+        "pad-right",
         "-segue-default",
         "-segue-loss",
         "-segue-omit",
@@ -85,13 +88,11 @@ pub const FIELD: Keys = Keys {
         "-segue-secret",
     ],
     unsupported: &[
-        ("repeat-until", "use `repeat: expr` with a count, or `repeat: eos` in a part with a `size`"),
         ("process", "leave it out: a part that is compressed or encrypted passes as bytes"),
         ("terminator", "use `type: strz`, or a `size`"),
         ("consume", "use `type: strz`, or a `size`"),
         ("include", "use `type: strz`, or a `size`"),
         ("eos-error", "use `type: strz`, or a `size`"),
-        ("pad-right", "use a `size`: the padding then belongs to the text"),
         ("pos", "describe the fields in the order in which they are sent"),
         ("io", "describe the fields in the order in which they are sent"),
         ("value", "put the field into `instances`"),

@@ -28,10 +28,13 @@ const TYPES_MAX: usize = 10_000;
 /// Encodings whose texts are read right. Kaitai has many more.
 const ENCODINGS: [&str; 2] = ["UTF-8", "ASCII"];
 
+/// The types of Kaitai's format library that are built in.
+const VARINTS: [&str; 2] = ["vlq_base128_le", "vlq_base128_be"];
+
 /// Returns the model, or `None` if the file has mistakes.
 pub fn read(text: &str, diagnostics: &mut Diagnostics) -> Option<Model> {
     let root = yaml::read(text, diagnostics)?;
-    let mut reader = Reader { diagnostics, drafts: Vec::new() };
+    let mut reader = Reader { diagnostics, drafts: Vec::new(), imports: Vec::new() };
     let model = reader.model(&root);
     model.filter(|_| diagnostics.is_empty())
 }
@@ -40,12 +43,14 @@ pub fn read(text: &str, diagnostics: &mut Diagnostics) -> Option<Model> {
 struct Draft<'a> {
     node: &'a Node,
     is_little: Option<bool>,
+    has_little_bits: bool,
     encoding: bool,
 }
 
 struct Reader<'a, 'd> {
     diagnostics: &'d mut Diagnostics,
     drafts: Vec<Draft<'a>>,
+    imports: Vec<&'a str>,
 }
 
 impl<'a> Reader<'a, '_> {
@@ -118,6 +123,10 @@ impl<'a> Reader<'a, '_> {
         let (outer_little, outer_encoding) =
             outer.map_or((None, false), |outer| (outer.is_little, outer.encoding));
         let meta = |key| node.get("meta").and_then(|meta| meta.get(key));
+        let has_little_bits = match meta("bit-endian") {
+            Some(order) => order.text() == Some("le"),
+            None => outer.is_some_and(|outer| outer.has_little_bits),
+        };
         let is_little = match meta("endian").map(|endian| (endian, endian.text())) {
             None => outer_little,
             Some((_, Some("le"))) => Some(true),
@@ -132,7 +141,18 @@ impl<'a> Reader<'a, '_> {
             }
         };
         let encoding = self.has_encoding(meta("encoding")) || outer_encoding;
-        self.drafts.push(Draft { node, is_little, encoding });
+        for import in meta("imports").and_then(Node::list).unwrap_or_default() {
+            match import.text().and_then(|path| path.rsplit('/').next()).filter(|name| VARINTS.contains(name))
+            {
+                Some(name) => self.imports.push(name),
+                None => self.error(
+                    import.place,
+                    "only `vlq_base128_le` and `vlq_base128_be` can be imported",
+                    "put other types into the same file, below `types`",
+                ),
+            }
+        }
+        self.drafts.push(Draft { node, is_little, has_little_bits, encoding });
         model.types.push(Type {
             name: name.to_owned(),
             place,

@@ -1,33 +1,45 @@
-//! Carries out a plan on the bytes of a message.
+//! Runs a plan on the bytes of a message.
 //!
-//! Bytes that stay the same are copied late and in one piece: [`Run`] remembers from where on nothing was copied yet. What a
-//! plan keeps without a look need not have arrived, so that the beginning of a message can tell that it stays as it is.
+//! Unchanged bytes are copied late and in one piece: [`Run`] remembers where the uncopied input starts. Bytes that a plan keeps
+//! without reading them need not have arrived, so the start of a message can show that all of it passes unchanged.
+//!
+//! A length comes before the content that determines it. If nothing else depends on the length, it is patched in the output.
+//! Otherwise it is *settled*: the run notes the new value and translates the message again, so that every condition, padding and
+//! checksum sees it. Only a pass that changes no length is sent, and that pass has evaluated each of the receiver's expressions
+//! with the values that it wrote.
 
-use std::ops::Range;
+mod lengths;
+mod numbers;
+
+use std::collections::BTreeMap;
 
 use bytes::BytesMut;
 use segue_core::{Grade, Loss, LossPolicy};
 
 use crate::{
-    checksum::checksum_of,
     compile::{binary, unary},
     constants::compare,
     expression::Operator,
-    model::{LossRule, NumberType},
-    plan::{Back, Checksum, Dropped, Expr, Harmless, Number, Op, Outcome, Repeat, Sized},
-    stop::{Failure, Stop, malformed, mend, refused, too_large},
+    model::LossRule,
+    plan::{Dropped, Expr, Harmless, Op, Slot},
+    stop::{Failure, Stop, malformed, mend, refusal, refused, too_large},
 };
 
+/// Most passes over one message. Each level of nested varint lengths can need one.
+const PASSES_MAX: usize = 16;
 /// Most elements of a list that have no bytes. More would take time without any input.
-const EMPTY_ELEMENTS_MAX: usize = 1024;
+pub const EMPTY_ELEMENTS_MAX: usize = 1024;
 
 /// The values that operations leave for others.
 #[derive(Debug, Default)]
 pub struct Memory {
     pub slots: Vec<i128>,
-    /// Places of the numbers in the output, by their slots.
+    /// Position of each slot's number: in the input if it is settled, otherwise in the output.
     spots: Vec<usize>,
     marks: Vec<Mark>,
+    /// Progress of the search for the end of an incomplete message. The key is where a list or a text starts, with the address of
+    /// its operation; the value is the number of elements read and the position after them.
+    pub reached: BTreeMap<(usize, usize), (usize, usize)>,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -56,6 +68,8 @@ pub struct Run<'a> {
     /// Most bytes that the output may grow to.
     pub output_bytes_max: usize,
     position: usize,
+    /// The start of the present part, in the input and in the output.
+    begin: (usize, usize),
     /// The end of the present part.
     end: usize,
     /// Everything before this place is in the output, or left out.
@@ -74,6 +88,20 @@ pub struct Run<'a> {
     pub is_fixed: bool,
     /// The message answers a known question.
     pub has_question: bool,
+    /// The run only searches for the end of the message, and notes its progress in [`Memory::reached`].
+    pub is_search: bool,
+    /// Bits of the current input byte that were read, and of the last output byte that were written.
+    bits_read: usize,
+    bits_written: usize,
+    /// Bit fields are being written anew, including those that stay the same.
+    is_packing: bool,
+    /// The settled lengths that differ from the sender's, by input position and slot.
+    lengths: BTreeMap<(usize, Slot), i128>,
+    is_first_pass: bool,
+    /// No length has changed in this pass.
+    is_settled: bool,
+    /// A refusal that applies only if this pass turns out to be the last.
+    doubt: Option<Stop>,
 }
 
 impl<'a> Run<'a> {
@@ -85,6 +113,7 @@ impl<'a> Run<'a> {
         on_loss: LossPolicy,
         output_bytes_max: usize,
     ) -> Self {
+        let begin = out.len();
         Self {
             data,
             memory,
@@ -92,6 +121,7 @@ impl<'a> Run<'a> {
             on_loss,
             output_bytes_max,
             position: 0,
+            begin: (0, begin),
             end,
             copied: 0,
             edits: 0,
@@ -102,6 +132,14 @@ impl<'a> Run<'a> {
             announced: None,
             is_fixed: false,
             has_question: false,
+            is_search: false,
+            bits_read: 0,
+            bits_written: 0,
+            is_packing: false,
+            lengths: BTreeMap::new(),
+            is_first_pass: true,
+            is_settled: true,
+            doubt: None,
         }
     }
 
@@ -110,19 +148,35 @@ impl<'a> Run<'a> {
         self.position
     }
 
-    /// Copies what is left to copy.
-    pub fn finish(&mut self) -> Result<(), Stop> {
-        self.flush()
+    /// Translates the message. If [`Self::edits`] is not 0 afterwards, the output has all of it.
+    pub fn translate(&mut self, ops: &[Op]) -> Result<(), Stop> {
+        for _ in 0..PASSES_MAX {
+            self.apply(ops)?;
+            match self.doubt.take() {
+                _ if !self.is_settled => {}
+                Some(refusal) => return Err(refusal),
+                None if self.edits > 0 => return self.flush(),
+                None => return Ok(()),
+            }
+            self.out.truncate(self.begin.1);
+            self.losses.clear();
+            (self.position, self.copied, self.edits) = (0, 0, 0);
+            (self.is_first_pass, self.is_settled) = (false, true);
+        }
+        refused("a message whose fields need different values of one length", mend::SHARED)
+    }
+
+    /// Notes a reason to refuse the message that a later pass, with other lengths, may not find again.
+    fn doubt(&mut self, refusal: Stop) {
+        self.doubt.get_or_insert(refusal);
     }
 
     pub fn apply(&mut self, ops: &[Op]) -> Result<(), Stop> {
         for op in ops {
             match op {
                 Op::Keep(bytes) => self.advance(*bytes)?,
-                Op::Load(load) => {
-                    self.memory.spots[usize::from(load.slot)] = self.written();
-                    self.memory.slots[usize::from(load.slot)] = self.read(load.number)?;
-                }
+                Op::Load(load) => self.load(load)?,
+                Op::Bits(ops, is_same) => self.bits(ops, *is_same)?,
                 Op::Constant(expected) => self.constant(expected)?,
                 Op::KeepRest => self.position = self.end,
                 Op::KeepSized(size) => {
@@ -143,20 +197,11 @@ impl<'a> Run<'a> {
                 }
                 Op::Number(number) => self.number(number)?,
                 Op::Insert(bytes, _) => self.write(bytes)?,
-                Op::InsertNumber(number) => {
-                    let value = self.value(&number.value)?;
-                    let Some(bytes) = number.write.encode(value) else {
-                        let what = format!("the value {value} for {}, which is too narrow", number.name);
-                        return refused(what, mend::DEFAULT);
-                    };
-                    self.flush()?;
-                    if let Some(slot) = number.slot.map(usize::from) {
-                        self.memory.slots[slot] = value;
-                        self.memory.spots[slot] = self.out.len();
-                    }
-                    self.write(&bytes[..usize::from(number.write.bytes)])?;
+                Op::InsertNumber(number) => self.insert_number(number)?,
+                Op::SetLength(back, value, name) => self.write_back(back, self.value(value)?, name)?,
+                Op::Unfounded(name) => {
+                    self.doubt(refusal(format!("a length that requires {name}"), mend::ADD))
                 }
-                Op::SetEmpty(back) => self.compute_back(back, 0, "a list")?,
                 Op::Replace(expected, by) => {
                     self.flush()?;
                     self.constant(expected)?;
@@ -170,13 +215,20 @@ impl<'a> Run<'a> {
                     self.differs |= match harmless {
                         Harmless::All => false,
                         Harmless::Only(only) => value != *only,
+                        Harmless::Masked { length, rest } => (value ^ rest) & !length != 0,
                         Harmless::None => true,
                     };
                 }
-                Op::PassRest(default) => {
+                Op::PassRest(default, fill) => {
                     let size = self.end - self.position;
                     if size > 0 {
-                        self.differs |= size != default.len() || self.at(self.position, size)? != &**default;
+                        self.differs |= match fill {
+                            Some(fill) => {
+                                let content = fill.content(self.at(self.position, size)?);
+                                !content.is_empty() && content != fill.content(default)
+                            }
+                            None => size != default.len() || self.at(self.position, size)? != &**default,
+                        };
                     }
                     self.position = self.end;
                 }
@@ -191,14 +243,7 @@ impl<'a> Run<'a> {
                         self.apply(ops)?;
                     }
                 }
-                Op::Presence(presence) => {
-                    match (self.value(&presence.source)? != 0, self.value(&presence.target)? != 0) {
-                        (true, true) => self.apply(&presence.both)?,
-                        (true, false) => self.apply(&presence.dropped)?,
-                        (false, true) => self.apply(&presence.inserted)?,
-                        (false, false) => {}
-                    }
-                }
+                Op::Presence(presence) => self.presence(presence)?,
                 Op::Switch(cases) => {
                     let on = self.value(&cases.on)?;
                     self.apply(cases.get(on))?;
@@ -251,21 +296,21 @@ impl<'a> Run<'a> {
         compare(begin, expected, self.at(begin, expected.len())?).or_else(malformed)
     }
 
-    #[inline]
-    fn read(&mut self, number: NumberType) -> Result<i128, Stop> {
-        let (begin, bytes) = (self.position, usize::from(number.bytes));
-        self.advance(bytes)?;
-        Ok(number.decode(self.at(begin, bytes)?))
-    }
-
     /// Passes a text and the zero byte behind it.
     fn text(&mut self) -> Result<(), Stop> {
         let there = self.data.len().min(self.end);
-        let text = self.data.get(self.position..there).unwrap_or_default();
+        let key = (self.position, 0);
+        let searched = self.memory.reached.get(&key).map_or(self.position, |(_, searched)| *searched);
+        let text = self.data.get(searched..there).unwrap_or_default();
         match text.iter().position(|byte| *byte == 0) {
-            Some(length) => self.advance(length + 1),
+            Some(length) => self.advance(searched - self.position + length + 1),
             None if there == self.end => malformed("a text has no end"),
-            None => Err(Stop::Incomplete(self.data.len() + 1)),
+            None => {
+                if self.is_search {
+                    self.memory.reached.insert(key, (0, there.max(searched)));
+                }
+                Err(Stop::Incomplete(self.data.len() + 1))
+            }
         }
     }
 
@@ -287,66 +332,6 @@ impl<'a> Run<'a> {
         self.out.extend_from_slice(bytes);
         self.edits += 1;
         Ok(())
-    }
-
-    fn number(&mut self, number: &Number) -> Result<(), Stop> {
-        let spot = self.written();
-        let begin = self.position;
-        let value = self.read(number.read)?;
-        let mut there = value;
-        if let Some(announced) = &number.announced {
-            // A value between two releases counts as the older one.
-            let known = announced.releases.iter().rev().find(|(first, _)| value >= *first);
-            if let Some((_, release)) = known.or(announced.releases.first()) {
-                self.announced = Some(*release);
-                if *release != announced.sender && !self.is_fixed {
-                    return Err(Stop::Learned(*release));
-                }
-            }
-            there = announced.write.unwrap_or(value);
-        }
-        if let Some(values) = &number.values {
-            match values.get(value) {
-                Some(Outcome::Same) => {}
-                Some(Outcome::Becomes(instead, loss, name)) => {
-                    self.lose(*loss, name)?;
-                    there = *instead;
-                }
-                Some(Outcome::Gone(loss, name)) => {
-                    self.lose(*loss, name)?;
-                    return Err(Stop::Gone);
-                }
-                None if values.passes_unknown => {}
-                None => {
-                    let what = format!("the value {value} of {}, which its enum lacks", number.name);
-                    return refused(what, mend::UNKNOWN);
-                }
-            }
-        }
-        self.memory.slots[usize::from(number.source)] = value;
-        if number.read == number.write && there == value {
-            self.memory.slots[usize::from(number.target)] = there;
-            self.memory.spots[usize::from(number.target)] = spot;
-            return Ok(());
-        }
-        let bytes = match (number.write.encode(there), &number.default) {
-            (Some(bytes), _) => bytes,
-            (None, Some(default)) if number.loss != LossRule::Refuse => {
-                self.lose(number.loss, &number.name)?;
-                there = self.value(default)?;
-                number.write.encode(there).unwrap_or_default()
-            }
-            (None, _) => {
-                let what = format!("the value {there} of {}, which is narrower there", number.name);
-                return refused(what, mend::TOO_LARGE);
-            }
-        };
-        self.memory.slots[usize::from(number.target)] = there;
-        let end = std::mem::replace(&mut self.position, begin);
-        self.flush()?;
-        (self.position, self.copied) = (end, end);
-        self.memory.spots[usize::from(number.target)] = self.out.len();
-        self.write(&bytes[..usize::from(number.write.bytes)])
     }
 
     fn drop(&mut self, dropped: &Dropped) -> Result<(), Stop> {
@@ -382,138 +367,6 @@ impl<'a> Run<'a> {
         Ok(())
     }
 
-    fn sized(&mut self, sized: &Sized) -> Result<(), Stop> {
-        let size = match &sized.size {
-            Some(size) => self.size(size)?,
-            None => self.end - self.position,
-        };
-        let begin = self.position;
-        self.advance(size)?;
-        let outer = std::mem::replace(&mut self.end, self.position);
-        self.position = begin;
-        let written = self.written();
-        self.apply(&sized.content)?;
-        // What the type does not describe stays in the part.
-        self.differs |= self.is_dropping && self.position < self.end;
-        self.position = self.end;
-        self.end = outer;
-        if self.is_dropping {
-            return Ok(());
-        }
-        let there = self.written() - written;
-        self.compute_back(&sized.back, there, &sized.name)
-    }
-
-    fn repeat(&mut self, repeat: &Repeat) -> Result<(), Stop> {
-        let count = match &repeat.count {
-            Some(count) => Some(self.size(count)?),
-            None => None,
-        };
-        let (mut read, mut written, mut empty) = (0_usize, 0_usize, 0);
-        while count.map_or(self.position < self.end, |count| read < count) {
-            let begin = (self.position, self.end);
-            let (copied, length, edits) = (self.copied, self.out.len(), self.edits);
-            match self.apply(&repeat.element) {
-                Ok(()) => written += 1,
-                Err(Stop::Gone) => {
-                    // Takes back what was written of the element, and passes the rest of it.
-                    self.out.truncate(length);
-                    (self.position, self.end) = begin;
-                    (self.copied, self.edits) = (copied, edits + 1);
-                    self.flush()?;
-                    (self.is_dropping, self.is_skipping) = (true, true);
-                    self.apply(&repeat.skip)?;
-                    (self.is_dropping, self.is_skipping, self.differs) = (false, false, false);
-                    self.copied = self.position;
-                }
-                Err(stop) => return Err(stop),
-            }
-            read += 1;
-            empty += usize::from(self.position == begin.0);
-            if empty > EMPTY_ELEMENTS_MAX {
-                return malformed(format!(
-                    "{} has more than {EMPTY_ELEMENTS_MAX} elements without bytes",
-                    repeat.name
-                ));
-            }
-            if self.out.len() > self.output_bytes_max {
-                return too_large(self.output_bytes_max);
-            }
-        }
-        if repeat.is_dropped {
-            self.differs |= read > 0;
-            return Ok(());
-        }
-        if self.is_dropping { Ok(()) } else { self.compute_back(&repeat.back, written, &repeat.name) }
-    }
-
-    /// Writes the length or the count of what was written.
-    fn compute_back(&mut self, back: &Back, result: usize, name: &str) -> Result<(), Stop> {
-        let result = result as i128;
-        match back {
-            Back::Free => Ok(()),
-            Back::Exact(expected) => {
-                let expected = self.value(expected)?;
-                if expected == result {
-                    return Ok(());
-                }
-                let what =
-                    format!("{name}, which would have the size {result} there and must have {expected}");
-                refused(what, mend::SIZE)
-            }
-            Back::Length { slot, number, times, plus } => {
-                let slot = usize::from(*slot);
-                let value = (result - plus).checked_div_euclid(*times).unwrap_or_default();
-                if value == self.memory.slots[slot] {
-                    return Ok(());
-                }
-                let bytes = number.encode(value).filter(|_| value * times + plus == result);
-                let Some(bytes) = bytes else {
-                    return refused(
-                        format!("{name}, whose size {result} can't be written there"),
-                        mend::SIZE,
-                    );
-                };
-                self.patch(self.memory.spots[slot], &bytes[..usize::from(number.bytes)])
-            }
-        }
-    }
-
-    fn patch(&mut self, spot: usize, bytes: &[u8]) -> Result<(), Stop> {
-        self.flush()?;
-        self.edits += 1;
-        if let Some(place) = self.out.get_mut(spot..spot + bytes.len()) {
-            place.copy_from_slice(bytes);
-        }
-        Ok(())
-    }
-
-    fn checksum(&mut self, checksum: &Checksum) -> Result<(), Stop> {
-        let marks = |(begin, end): &(usize, usize)| [self.memory.marks[*begin], self.memory.marks[*end]];
-        let over = || checksum.over.iter().map(marks);
-        if checksum.source.is_some() && !over().any(|[begin, _]| begin.edits != self.edits) {
-            return Ok(());
-        }
-        if let Some(slot) = checksum.source {
-            let there = over().map(|[_, end]| end.input).max();
-            self.at(0, there.unwrap_or_default())?;
-            let ranges = over().map(|[begin, end]| begin.input..end.input);
-            let computed = i128::from(checksum_of(checksum.algorithm, self.data, ranges));
-            let sent = self.memory.slots[usize::from(slot)];
-            if sent != computed {
-                return malformed(format!(
-                    "the checksum {sent:#x} was sent, and the content has {computed:#x}"
-                ));
-            }
-        }
-        let Some((slot, number)) = checksum.target else { return Ok(()) };
-        let ranges: Vec<Range<usize>> = over().map(|[begin, end]| begin.output..end.output).collect();
-        self.flush()?;
-        let computed = checksum_of(checksum.algorithm, self.out, ranges.into_iter());
-        let bytes = number.encode(i128::from(computed)).unwrap_or_default();
-        self.patch(self.memory.spots[usize::from(slot)], &bytes[..usize::from(number.bytes)])
-    }
-
     fn size(&self, expression: &Expr) -> Result<usize, Stop> {
         let value = self.value(expression)?;
         match usize::try_from(value) {
@@ -528,6 +381,8 @@ impl<'a> Run<'a> {
             Expr::Constant(value) => Some(*value),
             Expr::Slot(slot) => Some(self.memory.slots[usize::from(*slot)]),
             Expr::AtEnd => Some(i128::from(self.position == self.end)),
+            Expr::Read => Some((self.position - self.begin.0) as i128),
+            Expr::Written => Some((self.written() - self.begin.1) as i128),
             Expr::TextOf(slot, texts) => {
                 let (begin, size) = unpack(self.memory.slots[usize::from(*slot)]);
                 let text = self.at(begin, size)?;

@@ -42,7 +42,7 @@ enums:
 
 /// The text to replace, its replacement, and the place, the message and the mend that follow.
 const MISTAKES: [(&str, &str, &str, &str, &str); 36] = [
-    ("type: u1", "type: b1", "25:15", "`b1` has no whole bytes", "flags & 0x80 != 0"),
+    ("type: u1", "type: b1", "24:13", "don't fill their last byte in example-2.0", "`b7`"),
     (
         "    seq:\n      - id: offset",
         "    sq:\n      - id: offset",
@@ -158,8 +158,8 @@ const MISTAKES: [(&str, &str, &str, &str, &str); 36] = [
         "type: u1",
         "type: u1\n        repeat: until",
         "26:17",
-        "`repeat: until` is not supported",
-        "`repeat: expr` with a count",
+        "the end of the list is missing",
+        "add `repeat-until: EXPRESSION`",
     ),
     (
         "type: u1",
@@ -249,15 +249,15 @@ fn an_unknown_release_is_reported_once() {
 
 #[test]
 fn a_mistake_is_shown_with_its_line() {
-    let text = CORRECT.replace("type: u1", "type: b1");
+    let text = CORRECT.replace("type: u1", "type: vlq_base128_le");
     let mistakes = Described::read("example.ksy", &text).unwrap_err();
     assert_eq!(
         mistakes[0].to_string(),
         "\
-example.ksy:25:15: `b1` has no whole bytes, which is not supported
+example.ksy:25:15: `vlq_base128_le` is not imported
    |
-25 |         type: b1
+25 |         type: vlq_base128_le
    |               ^
-   = read a `u1` to `u8`, and test its bits: `flags & 0x80 != 0`"
+   = add `imports: [/common/vlq_base128_le]` to `meta`"
     );
 }

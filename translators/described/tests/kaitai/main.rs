@@ -1,4 +1,4 @@
-//! Segue and the official tools of Kaitai read the same from the captures of all descriptions.
+//! Segue and the official tools of Kaitai read the same from the captures of all descriptions, and from generated messages.
 //!
 //! `cargo verify` fetches the tools and runs this test. A plain `cargo test` leaves it out.
 
@@ -6,17 +6,26 @@
 
 #[path = "../described/captures.rs"]
 mod captures;
+#[allow(dead_code, reason = "shared with the other test target")]
+#[path = "../described/link.rs"]
+mod link;
+#[allow(dead_code, reason = "shared with the other test target")]
+#[path = "../described/oracle/mod.rs"]
+mod oracle;
 
 use std::{
     env,
     io::Write,
-    path::{Path, PathBuf},
+    ops::Range,
+    path::PathBuf,
     process::{Command, Stdio},
 };
 
 use captures::{captured, descriptions, read, root};
+use oracle::Generated;
 use segue_core::Side;
 use segue_described::Decoded;
+use tempfile::TempDir;
 
 /// Names a folder with the official tools, in place of the one that `cargo verify` fills.
 const TOOLS: &str = "SEGUE_KAITAI";
@@ -32,59 +41,109 @@ fn tools() -> PathBuf {
     tools
 }
 
-#[test]
-fn the_official_tools_read_the_same() {
-    let tools = tools();
+/// Compiles descriptions into Python modules in a new directory.
+fn compile(files: &[PathBuf]) -> TempDir {
     let modules = tempfile::tempdir().unwrap();
     let compiled = Command::new("node")
         .arg(root().join("tests/kaitai/compile.js"))
-        .args(descriptions())
-        .env("NODE_PATH", tools.join("node_modules"))
+        .args(files)
+        .env("NODE_PATH", tools().join("node_modules"))
         .current_dir(&modules)
         .output()
         .unwrap();
     assert!(compiled.status.success(), "{}", String::from_utf8_lossy(&compiled.stderr));
+    modules
+}
+
+/// Returns the JSON that the compiled parsers make of each message.
+fn parse(modules: &TempDir, messages: Vec<String>) -> Vec<String> {
+    let mut python = Command::new("python3")
+        .arg(root().join("tests/kaitai/read.py"))
+        .env("PYTHONPATH", env::join_paths([&tools().join("python"), modules.path()]).unwrap())
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .spawn()
+        .unwrap();
+    let (mut stdin, count) = (python.stdin.take().unwrap(), messages.len());
+    let writer = std::thread::spawn(move || stdin.write_all(messages.join("\n").as_bytes()));
+    let output = String::from_utf8(python.wait_with_output().unwrap().stdout).unwrap();
+    assert_eq!(output.lines().count(), count);
+    writer.join().unwrap().unwrap();
+    output.lines().map(str::to_owned).collect()
+}
+
+/// Returns what the Python parser must know to read a message.
+fn question(
+    module: &str,
+    part: Option<&str>,
+    (release, from, request): (i128, Side, i128),
+    bytes: &[u8],
+) -> String {
+    let digits = bytes.iter().flat_map(|byte| [byte >> 4, byte & 15]);
+    let bytes: String = digits.filter_map(|digit| char::from_digit(digit.into(), 16)).collect();
+    let (part, from_dialer) = (serde_json::json!(part), from == Side::Dialer);
+    format!(
+        r#"{{"module":"{module}","type":{part},"release":{release},"from_dialer":{from_dialer},"request":{request},"bytes":"{bytes}"}}"#
+    )
+}
+
+#[test]
+fn the_official_tools_read_the_same() {
+    let modules = compile(&descriptions());
     for file in descriptions() {
-        let protocol = read(&file);
-        for (case, messages) in captured(&file, &protocol) {
-            let input: Vec<String> = messages.iter().map(|message| question(&file, message)).collect();
-            let python_path = env::join_paths([tools.join("python"), modules.path().to_owned()]).unwrap();
-            let mut python = Command::new("python3")
-                .arg(root().join("tests/kaitai/read.py"))
-                .env("PYTHONPATH", python_path)
-                .stdin(Stdio::piped())
-                .stdout(Stdio::piped())
-                .spawn()
-                .unwrap();
-            let mut stdin = python.stdin.take().unwrap();
-            let writer = std::thread::spawn(move || stdin.write_all(input.join("\n").as_bytes()));
-            let output = python.wait_with_output().unwrap();
-            writer.join().unwrap().unwrap();
-            let lines = String::from_utf8(output.stdout).unwrap();
-            assert_eq!(lines.lines().count(), messages.len(), "{case}");
-            for (message, line) in messages.iter().zip(lines.lines()) {
-                let theirs: serde_json::Value = serde_json::from_str(line).unwrap();
-                let ours: serde_json::Value = serde_json::from_str(&message.value.to_json()).unwrap();
-                assert_eq!(
-                    ours, theirs,
-                    "{case}: {} at byte {} of the {}",
-                    message.name, message.position, message.from
-                );
-            }
+        let module = file.file_stem().unwrap().to_str().unwrap();
+        let cases = captured(&file, &read(&file));
+        let messages = || cases.iter().flat_map(|(case, messages)| messages.iter().map(move |it| (case, it)));
+        let ask = |it: &Decoded| {
+            question(module, it.part.as_deref(), (it.release_number, it.from, it.request), &it.raw)
+        };
+        for ((case, message), line) in
+            messages().zip(parse(&modules, messages().map(|(_, it)| ask(it)).collect()))
+        {
+            let [ours, theirs] =
+                [message.value.to_json(), line].map(|json| json.parse::<serde_json::Value>().unwrap());
+            assert_eq!(
+                ours, theirs,
+                "{case}: {} at byte {} of the {}",
+                message.name, message.position, message.from
+            );
         }
     }
 }
 
-/// Returns what the Python parser must know to read a message.
-fn question(file: &Path, message: &Decoded) -> String {
-    let bytes: String = message.raw.iter().map(|byte| format!("{byte:02x}")).collect();
-    serde_json::json!({
-        "module": file.file_stem().unwrap().to_str().unwrap(),
-        "type": message.part,
-        "release": message.release_number,
-        "from_dialer": message.from == Side::Dialer,
-        "request": message.request,
-        "bytes": bytes,
-    })
-    .to_string()
+/// Translates messages of generated descriptions in both directions, and has the official parsers read the results. Returns
+/// their number.
+fn check_generated(seeds: Range<u64>, messages: usize) -> usize {
+    let (sources, mut files, mut questions, mut expected) =
+        (tempfile::tempdir().unwrap(), vec![], vec![], vec![]);
+    for seed in seeds {
+        let (mut generated, module) = (Generated::new(seed), format!("generated{seed}"));
+        files.push(sources.path().join(&module));
+        std::fs::write(sources.path().join(&module), &generated.text).unwrap();
+        for (release, message) in generated.translate(messages) {
+            questions.push(question(&module, None, (release as i128 + 1, Side::Dialer, 0), &message.bytes));
+            expected.push((seed, message.json));
+        }
+    }
+    for (found, (seed, expected)) in parse(&compile(&files), questions).iter().zip(&expected) {
+        assert_eq!(found, expected, "{}", Generated::new(*seed).text);
+    }
+    expected.len()
+}
+
+#[test]
+fn the_official_tools_read_generated_translations() {
+    assert_eq!(check_generated(0..20, 10), 400);
+}
+
+#[test]
+#[ignore = "takes several minutes"]
+fn a_million_translations_are_read_by_the_official_tools() {
+    let half = |first: u64| {
+        (first..first + 1000).step_by(100).map(|seed| check_generated(seed..seed + 100, 250)).sum::<usize>()
+    };
+    let cases = std::thread::scope(|scope| {
+        [0, 1000].map(|first| scope.spawn(move || half(first))).map(|it| it.join().unwrap())
+    });
+    assert_eq!(cases, [500_000; 2]);
 }
