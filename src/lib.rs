@@ -7,14 +7,18 @@ pub mod admin;
 pub mod cli;
 mod failure;
 mod legacy;
+mod program;
 pub mod registry;
 pub mod sidecar;
 
+pub use bytes;
+pub use program::{main, main_with};
 pub use segue_agent as agent;
 pub use segue_api as api;
 pub use segue_base::{accounts, atomic_file, boot_time, log_throttle, net, process, tls};
 pub use segue_config as config;
 pub use segue_consensus as consensus;
+pub use segue_core as protocol;
 pub use segue_intercept as intercept;
 pub use segue_relay as relay;
 

@@ -38,8 +38,8 @@ const DESCRIPTION_BYTES_MAX: u64 = 4 << 20;
 /// File in the state folder that notes a running command of `driver = "exec"`.
 const EXEC_NOTE: &str = "driver.running";
 
-/// The descriptions that [`add_described`] has read, by the names that the config has for them.
-static DESCRIBED: Mutex<BTreeMap<String, Arc<Described>>> = Mutex::new(BTreeMap::new());
+/// The protocols that [`add`] and [`add_described`] have registered, by their names in the config.
+static ADDED: Mutex<BTreeMap<&'static str, Arc<dyn Protocol>>> = Mutex::new(BTreeMap::new());
 
 /// Reason why there is no description.
 #[derive(Debug)]
@@ -114,15 +114,19 @@ pub fn description(name: &str, folder: &Path) -> Result<Described, DescriptionEr
 /// # Errors
 /// [`DescriptionError`].
 pub fn add_described(protocol: &str, folder: &Path) -> Result<(), DescriptionError> {
-    if is_described(protocol) && !described().contains_key(protocol) {
-        let read = Arc::new(description(protocol, folder)?);
-        DESCRIBED.lock().insert(protocol.to_owned(), read);
+    if is_described(protocol) && !is_added(protocol) {
+        add(Arc::new(description(protocol, folder)?));
     }
     Ok(())
 }
 
-fn described() -> BTreeMap<String, Arc<Described>> {
-    DESCRIBED.lock().clone()
+/// Registers a protocol for the rest of the process. Its servers are controlled by `driver = "exec"`.
+pub fn add(protocol: Arc<dyn Protocol>) {
+    ADDED.lock().insert(protocol.name(), protocol);
+}
+
+fn is_added(protocol: &str) -> bool {
+    ADDED.lock().contains_key(protocol)
 }
 
 /// Links that are copied unchanged may join servers of any kind. `driver = "redis"`, the default, fits those that answer as Redis
@@ -147,10 +151,10 @@ impl Family for PassthroughFamily {
     }
 }
 
-/// Servers of a described protocol, which only the operator's commands can control.
-struct DescribedFamily(Arc<Described>);
+/// Servers of an added protocol, which only the operator's commands can control.
+struct AddedFamily(Arc<dyn Protocol>);
 
-impl Family for DescribedFamily {
+impl Family for AddedFamily {
     fn protocol(&self) -> Arc<dyn Protocol> {
         self.0.clone()
     }
@@ -170,9 +174,8 @@ impl Family for DescribedFamily {
 
 fn families() -> impl Iterator<Item = Box<dyn Family>> {
     let built_in: [Box<dyn Family>; 2] = [Box::new(RedisFamily), Box::new(PassthroughFamily)];
-    built_in
-        .into_iter()
-        .chain(described().into_values().map(|protocol| Box::new(DescribedFamily(protocol)) as _))
+    let added = ADDED.lock().clone().into_values();
+    built_in.into_iter().chain(added.map(|protocol| Box::new(AddedFamily(protocol)) as _))
 }
 
 /// Returns the family whose protocol has this name.
@@ -207,7 +210,9 @@ pub(crate) fn store(
 #[must_use]
 pub fn probe(config: &Config, of_family: Option<Arc<dyn Probe>>) -> Option<Arc<dyn Probe>> {
     match config.upgrade.as_ref().map(|upgrade| &upgrade.driver) {
-        Some(DriverKind::Exec(commands)) if is_described(&config.node.protocol) => {
+        Some(DriverKind::Exec(commands))
+            if is_described(&config.node.protocol) || is_added(&config.node.protocol) =>
+        {
             Some(Arc::new(ExecProbe(commands.clone())))
         }
         _ => of_family,

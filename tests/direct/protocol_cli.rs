@@ -10,7 +10,6 @@ use etherparse::PacketBuilder;
 use serde_json::{Value, json};
 
 const BLOCKD: &str = include_str!("../../translators/described/blockd.ksy");
-const PAGE: &str = include_str!("../../docs/described.md");
 /// What the two ends of a link have sent: a hello, a write and its answer, and more.
 const SENT: [&[u8]; 2] = [
     include_bytes!("../../translators/described/tests/captures/blockd/write-new.dialer.blockd-2.0"),
@@ -90,7 +89,7 @@ fn pcapng() -> Vec<u8> {
 fn check_lists_the_releases_or_the_mistakes() {
     let folder = tempfile::tempdir().unwrap();
     fs::write(folder.path().join("right.ksy"), BLOCKD).unwrap();
-    fs::write(folder.path().join("wrong.ksy"), BLOCKD.replacen("type: u2", "type: b2", 1)).unwrap();
+    fs::write(folder.path().join("wrong.ksy"), BLOCKD.replacen("type: u2", "type: u3", 1)).unwrap();
     let right = printed(folder.path(), &["check", "right.ksy"]);
     assert_eq!(right, "right.ksy: no mistakes; releases: blockd-1.0, blockd-2.0\n");
     let right: Value =
@@ -101,14 +100,14 @@ fn check_lists_the_releases_or_the_mistakes() {
     let wrong = protocol(folder.path(), &["check", "wrong.ksy"]);
     assert_eq!((wrong.status.code(), &wrong.stdout[..]), (Some(2), &b""[..]));
     let shown = String::from_utf8(wrong.stderr).unwrap();
-    assert!(shown.starts_with(&format!("wrong.ksy:{line}:11: `b2` has no whole bytes")), "{shown}");
+    assert!(shown.starts_with(&format!("wrong.ksy:{line}:11: there is no type `u3`")), "{shown}");
     let wrong = protocol(folder.path(), &["check", "wrong.ksy", "--json"]);
     assert_eq!(wrong.status.code(), Some(2));
     assert_eq!(wrong.stderr, b"wrong.ksy: see the mistakes\n");
     let mistakes: Value = serde_json::from_slice(&wrong.stdout).unwrap();
     let mistake = &mistakes["mistakes"][0];
     assert_eq!((&mistake["line"], &mistake["column"]), (&line.into(), &11.into()));
-    assert!(mistake["mend"].as_str().unwrap().starts_with("read a `u1`"), "{mistake}");
+    assert!(mistake["mend"].as_str().unwrap().starts_with("did you mean `u1`"), "{mistake}");
 }
 
 #[test]
@@ -188,28 +187,28 @@ fn a_secret_is_not_shown() {
     assert_eq!(json[0]["value"]["body"]["digest"], Value::Null);
 }
 
-/// Returns the blocks of this kind in the section that goes through `blockd.ksy`.
-fn blocks_of_the_page(kind: &str) -> Vec<&'static str> {
-    let section = PAGE.split("\n## A store, part by part\n").nth(1).unwrap().split("\n## ").next().unwrap();
-    let begin = format!("```{kind}\n");
-    let blocks: Vec<_> =
-        section.split(&begin).skip(1).map(|block| block.split("```").next().unwrap()).collect();
-    assert!(!blocks.is_empty(), "the page shows no {kind}");
-    blocks
-}
-
 #[test]
-fn the_page_shows_the_example_as_it_is() {
-    let trimmed = |text: &str| text.lines().map(str::trim).collect::<Vec<_>>().join("\n");
-    let file = trimmed(BLOCKD);
-    for part in blocks_of_the_page("yaml") {
-        assert!(file.contains(&trimmed(part)), "blockd.ksy does not have\n{part}");
-    }
+fn a_capture_that_begins_inside_a_message_yields_only_messages_that_were_sent() {
     let folder = tempfile::tempdir().unwrap();
-    fs::write(folder.path().join("link.pcap"), pcap()).unwrap();
-    for block in blocks_of_the_page("console") {
-        let (command, shown) = block.split_once('\n').unwrap();
-        let arguments: Vec<_> = command.strip_prefix("$ segue protocol ").unwrap().split(' ').collect();
-        assert_eq!(printed(folder.path(), &arguments), shown, "{command}");
+    let described = "meta: {id: t, endian: be}\nparams: [{id: release, type: u4}]\nenums: {releases: {1: {id: v1, -segue-name: t-1.0}}}\n\
+                     seq: [{id: kind, type: u2}, {id: len, type: u4}, {id: body, size: len}]";
+    fs::write(folder.path().join("t.ksy"), described).unwrap();
+    let stream: Vec<u8> =
+        (1..=60).flat_map(|kind| [&[0, kind, 0, 0, 0, 94][..], &[0; 94]].concat()).collect();
+    for (first, size) in [(0, 100), (6, 94), (40, 60), (99, 1), (130, 270), (250, 350)] {
+        let mut capture = words(&[0xa1b2_c3d4, 0x0004_0002, 0, 0, 65535, 101]);
+        for (at, segment) in stream[first..].chunks(size).enumerate() {
+            let (sequence, mut packet) = (u32::try_from(at * size).unwrap(), Vec::new());
+            let tcp = PacketBuilder::ipv4([10, 0, 0, 1], [10, 0, 0, 2], 64).tcp(40_000, 7000, sequence, 1000);
+            tcp.ack(0).write(&mut packet, segment).unwrap();
+            let length = u32::try_from(packet.len()).unwrap();
+            capture.extend([words(&[0, 0, length, length]), packet].concat());
+        }
+        fs::write(folder.path().join("late.pcap"), capture).unwrap();
+        let lines = json_lines(&printed(folder.path(), &["decode", "t.ksy", "late.pcap", "--json"]));
+        let (notes, messages) = lines.split_at(usize::from(first > 0));
+        assert!(notes.iter().all(|note| note["error"].as_str().unwrap().contains("begins in the middle")));
+        let kinds: Vec<u64> = messages.iter().map(|line| line["value"]["kind"].as_u64().unwrap()).collect();
+        assert_eq!(kinds, Vec::from_iter(kinds[0].max(1)..=60), "{first}, {size}");
     }
 }

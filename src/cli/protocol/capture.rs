@@ -1,23 +1,30 @@
-//! Reads what the ends of a connection have sent, from a capture of packets.
+//! Reassembles the TCP streams in a packet capture, as the file is read.
 
 use std::{
-    fs,
-    io::Cursor,
+    collections::{BTreeMap, HashMap},
+    fmt,
+    fs::File,
+    io::{self, BufRead, BufReader, Read},
     net::{IpAddr, SocketAddr},
+    ops::ControlFlow,
     path::Path,
 };
 
-use bytes::{Buf, Bytes};
 use etherparse::{EtherType, LaxNetSlice, LaxSlicedPacket, TcpSlice, TransportSlice};
+use flate2::bufread::MultiGzDecoder;
 use pcap_parser::{Block, Linktype, PcapBlockOwned, PcapError, create_reader};
 use segue_core::Side;
 
-/// Largest capture that is read, in bytes.
-const CAPTURE_BYTES_MAX: u64 = 1 << 30;
-/// Memory for a packet, in bytes.
+/// Size of the buffer for a packet, in bytes.
 const PACKET_BYTES_MAX: usize = 1 << 20;
-/// Segments that may come before an earlier one.
-const EARLY_SEGMENTS_MAX: usize = 4096;
+/// Most bytes, over all connections, that wait for an earlier segment.
+const EARLY_BYTES_MAX: usize = 64 << 20;
+/// Memory that a waiting segment takes besides its bytes.
+const SEGMENT_OVERHEAD_BYTES: usize = 64;
+const GZIP: [u8; 3] = [0x1f, 0x8b, 8];
+/// First bytes of compressed formats that are not supported.
+const COMPRESSED: [(&[u8], &str); 3] =
+    [(b"\x28\xb5\x2f\xfd", "zstd"), (b"\xfd7zXZ\0", "xz"), (b"\x04\x22\x4d\x18", "lz4")];
 /// First bytes of the formats: pcap with times in µs and in ns, in both byte orders, and pcapng.
 const MARKS: [[u8; 4]; 5] = [
     [0xa1, 0xb2, 0xc3, 0xd4],
@@ -27,92 +34,171 @@ const MARKS: [[u8; 4]; 5] = [
     [0x0a, 0x0d, 0x0d, 0x0a],
 ];
 
-/// What the two ends of a connection have sent, in the order of the packets.
-#[derive(Debug, Default, PartialEq, Eq)]
+/// A TCP connection in a capture, or the unknown one of a file with raw bytes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Connection {
-    /// The addresses of the dialer and the listener; empty for bytes of an unknown connection.
-    pub name: String,
-    pub parts: Vec<(Side, Bytes)>,
-    /// Ends of which the capture lacks packets. What they have sent afterwards is left out.
-    pub incomplete: Vec<Side>,
+    /// Connections are numbered in the order of their first packets.
+    pub number: usize,
+    /// The dialer and the listener.
+    pub ends: Option<[SocketAddr; 2]>,
+    /// The capture includes the start of the connection.
+    pub has_start: bool,
 }
 
-/// Reads the connections to `port`, or all. What is no capture of packets counts as the bytes that `sender` has sent.
+impl fmt::Display for Connection {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.ends.map_or(Ok(()), |[dialer, listener]| write!(f, "{dialer} -> {listener}"))
+    }
+}
+
+#[derive(Debug, PartialEq, Eq)]
+pub enum Event<'a> {
+    /// The next bytes of one end: a TCP segment, or a piece of a raw file.
+    Sent(Side, &'a [u8]),
+    /// The capture lacks a packet of this end, so its later bytes are skipped.
+    Gap(Side),
+    Closed,
+}
+
+/// The receiver of a capture's events, which can stop the reading.
+pub type Sink<'a> = &'a mut dyn FnMut(&Connection, Event<'_>) -> ControlFlow<()>;
+
+/// Reads the connections to `port`, or all. A file that is no packet capture holds the bytes that `sender` sent. Returns true if
+/// the file is truncated.
 ///
 /// # Errors
-/// The file can't be read, is too large, or is a damaged capture.
-pub fn read(file: &Path, sender: Side, port: Option<u16>) -> Result<Vec<Connection>, String> {
-    let shown = file.display();
-    let size = fs::metadata(file).map_err(|error| format!("cannot read {shown}: {error}"))?.len();
-    if size > CAPTURE_BYTES_MAX {
-        return Err(format!(
-            "{shown} has {size} bytes, and {CAPTURE_BYTES_MAX} are possible; capture less, or only one port"
-        ));
+/// The file can't be read, or is a damaged capture.
+pub fn read(file: &Path, sender: Side, port: Option<u16>, sink: Sink<'_>) -> Result<bool, String> {
+    let unreadable = |error: io::Error| format!("cannot read {}: {error}", file.display());
+    let mut stored = BufReader::new(File::open(file).map_err(unreadable)?);
+    let start = stored.fill_buf().map_err(unreadable)?;
+    if let Some((_, format)) = COMPRESSED.iter().find(|(mark, _)| start.starts_with(mark)) {
+        return Err(format!("{} is compressed with {format}; decompress it, or use gzip", file.display()));
     }
-    let bytes = fs::read(file).map_err(|error| format!("cannot read {shown}: {error}"))?;
-    if !MARKS.iter().any(|mark| bytes.starts_with(mark)) {
-        return Ok(vec![Connection { parts: vec![(sender, bytes.into())], ..Connection::default() }]);
+    let bytes: Box<dyn Read + Send> =
+        if start.starts_with(&GZIP) { Box::new(MultiGzDecoder::new(stored)) } else { Box::new(stored) };
+    let mut is_cut = false;
+    let mut input = BufReader::new(Filling { bytes, is_cut: &mut is_cut });
+    let start = input.fill_buf().map_err(unreadable)?;
+    if MARKS.iter().any(|mark| start.starts_with(mark)) {
+        let mut streams = Streams { port, sink, open: HashMap::new(), count: 0, early_bytes: 0 };
+        let is_packet_cut = streams
+            .read(input)
+            .map_err(|error| format!("cannot read the capture {}: {error}", file.display()))?;
+        return Ok(is_packet_cut || is_cut);
     }
-    let mut streams = Streams { port, found: Vec::new() };
-    streams.read(&bytes).map_err(|error| format!("cannot read the capture {shown}: {error}"))?;
-    let found = streams.found.into_iter().map(Stream::finish);
-    Ok(found.filter(|found| !found.parts.is_empty()).collect())
+    let connection = Connection { number: 0, ends: None, has_start: true };
+    loop {
+        let bytes = input.fill_buf().map_err(unreadable)?;
+        let (length, event) =
+            (bytes.len(), if bytes.is_empty() { Event::Closed } else { Event::Sent(sender, bytes) });
+        if sink(&connection, event).is_break() || length == 0 {
+            drop(input);
+            return Ok(is_cut);
+        }
+        input.consume(length);
+    }
 }
 
-struct Streams {
+/// A reader that fills each buffer as far as it can, and ends where a compressed file is cut off.
+struct Filling<'a> {
+    bytes: Box<dyn Read + Send>,
+    is_cut: &'a mut bool,
+}
+
+impl Read for Filling<'_> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let mut filled = 0;
+        while let Some(rest) = buffer.get_mut(filled..).filter(|rest| !rest.is_empty() && !*self.is_cut) {
+            match self.bytes.read(rest) {
+                Ok(0) => break,
+                Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => *self.is_cut = true,
+                read => filled += read?,
+            }
+        }
+        Ok(filled)
+    }
+}
+
+struct Streams<'a> {
     port: Option<u16>,
-    found: Vec<Stream>,
+    sink: Sink<'a>,
+    /// The latest connection between each pair of addresses, the lower one first.
+    open: HashMap<[SocketAddr; 2], Stream>,
+    count: usize,
+    early_bytes: usize,
 }
 
 struct Stream {
-    /// The dialer and the listener.
-    ends: [SocketAddr; 2],
+    connection: Connection,
     sent: [Sent; 2],
-    parts: Vec<(Side, Bytes)>,
+    is_closed: bool,
 }
 
-/// What an end has sent.
+/// The state of one direction.
 #[derive(Default)]
 struct Sent {
-    /// Sequence number of the next byte.
-    next: Option<u32>,
-    /// Segments that came too early, with their sequence numbers.
-    early: Vec<(u32, Bytes)>,
+    /// Sequence number of the first byte.
+    first: Option<u32>,
+    /// Number of bytes that were passed on.
+    passed: u64,
+    /// Segments that wait for an earlier one, by their offset.
+    early: BTreeMap<u64, Vec<u8>>,
+    /// The offset up to which the end has sent bytes, whether or not the capture has them.
+    seen: u64,
+    has_finished: bool,
 }
 
-impl Streams {
-    fn read(&mut self, bytes: &[u8]) -> Result<(), String> {
-        let mut reader =
-            create_reader(PACKET_BYTES_MAX, Cursor::new(bytes)).map_err(|error| error.to_string())?;
-        let mut link = Linktype::ETHERNET;
-        loop {
-            match reader.next() {
-                Ok((length, block)) => {
-                    match block {
-                        PcapBlockOwned::LegacyHeader(header) => link = header.network,
-                        PcapBlockOwned::Legacy(packet) => self.packet(link, packet.data),
-                        PcapBlockOwned::NG(Block::InterfaceDescription(interface)) => {
-                            link = interface.linktype;
-                        }
-                        PcapBlockOwned::NG(Block::EnhancedPacket(packet)) => self.packet(link, packet.data),
-                        PcapBlockOwned::NG(Block::SimplePacket(packet)) => self.packet(link, packet.data),
-                        PcapBlockOwned::NG(_) => {}
-                    }
-                    reader.consume(length);
+impl Streams<'_> {
+    /// Returns true if the last packet is cut off.
+    fn read(&mut self, input: impl Read + Send) -> Result<bool, String> {
+        let mut reader = create_reader(PACKET_BYTES_MAX, input).map_err(|error| error.to_string())?;
+        let mut interfaces = Vec::new();
+        let result = loop {
+            let (length, block) = match reader.next() {
+                Ok(next) => next,
+                Err(PcapError::Incomplete(_)) => match reader.refill() {
+                    Ok(()) => continue,
+                    Err(error) => break Err(error.to_string()),
+                },
+                Err(PcapError::Eof) => break Ok(false),
+                Err(PcapError::UnexpectedEof) => break Ok(true),
+                Err(error) => break Err(error.to_string()),
+            };
+            let mut packet = None;
+            match block {
+                PcapBlockOwned::LegacyHeader(header) => interfaces = vec![header.network],
+                PcapBlockOwned::NG(Block::SectionHeader(_)) => interfaces.clear(),
+                PcapBlockOwned::NG(Block::InterfaceDescription(interface)) => {
+                    interfaces.push(interface.linktype)
                 }
-                Err(PcapError::Eof) => return Ok(()),
-                Err(PcapError::Incomplete(_)) => reader.refill().map_err(|error| error.to_string())?,
-                Err(error) => return Err(error.to_string()),
+                PcapBlockOwned::Legacy(it) => packet = Some((0, it.data, it.caplen)),
+                PcapBlockOwned::NG(Block::EnhancedPacket(it)) => {
+                    packet = Some((it.if_id, it.data, it.caplen))
+                }
+                PcapBlockOwned::NG(Block::SimplePacket(it)) => packet = Some((0, it.data, it.origlen)),
+                PcapBlockOwned::NG(_) => {}
             }
-        }
+            if let Some((interface, padded, bytes)) = packet
+                && let Some(link) = interfaces.get(interface as usize)
+                && self.packet(*link, padded.get(..bytes as usize).unwrap_or(padded)).is_break()
+            {
+                return Ok(false);
+            }
+            reader.consume(length);
+        };
+        let mut open: Vec<&mut Stream> = self.open.values_mut().collect();
+        open.sort_by_key(|stream| stream.connection.number);
+        let _stopped = open.into_iter().try_for_each(|stream| stream.close(self.sink, &mut self.early_bytes));
+        result
     }
 
-    /// Takes a packet. What is not TCP is skipped.
-    fn packet(&mut self, link: Linktype, data: &[u8]) {
+    /// Takes a packet. Anything but TCP is skipped.
+    fn packet(&mut self, link: Linktype, data: &[u8]) -> ControlFlow<()> {
         let Some(LaxSlicedPacket { net: Some(net), transport: Some(TransportSlice::Tcp(tcp)), .. }) =
             slice(link, data)
         else {
-            return;
+            return ControlFlow::Continue(());
         };
         let [from, to]: [IpAddr; 2] = match &net {
             LaxNetSlice::Ipv4(ip) => {
@@ -121,36 +207,50 @@ impl Streams {
             LaxNetSlice::Ipv6(ip) => {
                 [ip.header().source_addr().into(), ip.header().destination_addr().into()]
             }
-            LaxNetSlice::Arp(_) => return,
+            LaxNetSlice::Arp(_) => return ControlFlow::Continue(()),
         };
         let (from, to) =
             (SocketAddr::new(from, tcp.source_port()), SocketAddr::new(to, tcp.destination_port()));
-        if self.port.is_none_or(|port| [from.port(), to.port()].contains(&port)) {
-            self.segment(from, to, &tcp);
+        match self.port.is_none_or(|port| [from.port(), to.port()].contains(&port)) {
+            true => self.segment(from, to, &tcp),
+            false => ControlFlow::Continue(()),
         }
     }
 
-    fn segment(&mut self, from: SocketAddr, to: SocketAddr, tcp: &TcpSlice<'_>) {
-        let begins = tcp.syn() && !tcp.ack();
-        let is_known = |stream: &Stream| stream.ends == [from, to] || stream.ends == [to, from];
+    fn segment(&mut self, from: SocketAddr, to: SocketAddr, tcp: &TcpSlice<'_>) -> ControlFlow<()> {
+        let (key, dials) = ([from.min(to), from.max(to)], tcp.syn() && !tcp.ack());
+        let sequence = tcp.sequence_number().wrapping_add(tcp.syn().into());
         // The same ports may serve another connection later.
-        let known = self.found.iter().rposition(is_known).filter(|at| {
-            let has_data = self.found.get(*at).is_some_and(|stream| !stream.parts.is_empty());
-            !(begins && has_data)
-        });
-        let at = known.unwrap_or_else(|| {
-            let is_dialer = if tcp.syn() {
-                begins
-            } else {
-                self.port.map_or(from.port() > to.port(), |port| to.port() == port)
+        if dials
+            && self.open.get(&key).is_some_and(|known| known.sent[0].first != Some(sequence))
+            && let Some(mut earlier) = self.open.remove(&key)
+        {
+            earlier.close(self.sink, &mut self.early_bytes)?;
+        }
+        let stream = self.open.entry(key).or_insert_with(|| {
+            let is_dialer = match self.port {
+                _ if tcp.syn() => dials,
+                Some(port) => to.port() == port,
+                None => from.port() > to.port(),
             };
-            let ends = if is_dialer { [from, to] } else { [to, from] };
-            self.found.push(Stream { ends, sent: Default::default(), parts: Vec::new() });
-            self.found.len() - 1
+            self.count += 1;
+            let ends = Some(if is_dialer { [from, to] } else { [to, from] });
+            let connection = Connection { number: self.count, ends, has_start: tcp.syn() };
+            Stream { connection, sent: Default::default(), is_closed: false }
         });
-        if let Some(stream) = self.found.get_mut(at) {
-            let side = if stream.ends[0] == from { Side::Dialer } else { Side::Listener };
-            stream.take(side, tcp);
+        let is_dialer = stream.connection.ends.is_some_and(|[dialer, _]| dialer == from);
+        let side = if is_dialer { Side::Dialer } else { Side::Listener };
+        if stream.is_closed || tcp.payload().is_empty() && !tcp.syn() && !tcp.fin() {
+            return ControlFlow::Continue(());
+        }
+        let (connection, sent) = (&stream.connection, &mut stream.sent[usize::from(!is_dialer)]);
+        sent.has_finished |= tcp.fin();
+        sent.take(sequence, tcp.payload(), &mut self.early_bytes, |bytes| {
+            (self.sink)(connection, Event::Sent(side, bytes))
+        })?;
+        match stream.sent.iter().all(|sent| sent.has_finished && sent.passed == sent.seen) {
+            true => stream.close(self.sink, &mut self.early_bytes),
+            false => ControlFlow::Continue(()),
         }
     }
 }
@@ -171,52 +271,61 @@ fn slice(link: Linktype, data: &[u8]) -> Option<LaxSlicedPacket<'_>> {
 }
 
 impl Stream {
-    fn take(&mut self, side: Side, tcp: &TcpSlice<'_>) {
-        let Some(sent) = self.sent.get_mut(usize::from(side == Side::Listener)) else { return };
-        let sequence = tcp.sequence_number();
-        if tcp.syn() {
-            sent.next.get_or_insert(sequence.wrapping_add(1));
+    fn close(&mut self, sink: Sink<'_>, early_bytes: &mut usize) -> ControlFlow<()> {
+        if std::mem::replace(&mut self.is_closed, true) {
+            return ControlFlow::Continue(());
         }
-        if tcp.payload().is_empty() || sent.early.len() >= EARLY_SEGMENTS_MAX {
-            return;
+        for (side, sent) in
+            Side::BOTH.into_iter().zip(&mut self.sent).filter(|(_, sent)| sent.passed < sent.seen)
+        {
+            *early_bytes -= std::mem::take(&mut sent.early).values().map(|bytes| cost(bytes)).sum::<usize>();
+            sink(&self.connection, Event::Gap(side))?;
         }
-        sent.next.get_or_insert(sequence);
-        sent.early.push((sequence, Bytes::copy_from_slice(tcp.payload())));
-        while let Some(bytes) = sent.in_order() {
-            self.parts.push((side, bytes));
-        }
-    }
-
-    fn finish(self) -> Connection {
-        let [dialer, listener] = self.ends;
-        let [by_dialer, by_listener] = self.sent;
-        let incomplete = [(Side::Dialer, by_dialer), (Side::Listener, by_listener)];
-        let incomplete = incomplete.into_iter().filter(|(_, sent)| !sent.early.is_empty());
-        Connection {
-            name: format!("{dialer} -> {listener}"),
-            parts: self.parts,
-            incomplete: incomplete.map(|(side, _)| side).collect(),
-        }
+        sink(&self.connection, Event::Closed)
     }
 }
 
 impl Sent {
-    /// Returns the next bytes if they are there. Bytes that were sent again are left out.
-    fn in_order(&mut self) -> Option<Bytes> {
-        let next = self.next?;
-        // Sequence numbers go round, so only their distance tells which comes first.
-        let is_due = |(sequence, _): &(u32, Bytes)| next.wrapping_sub(*sequence) < 1 << 31;
-        while let Some(at) = self.early.iter().position(is_due) {
-            let (sequence, mut bytes) = self.early.swap_remove(at);
-            let known = usize::try_from(next.wrapping_sub(sequence)).unwrap_or(usize::MAX);
-            if known < bytes.len() {
-                bytes.advance(known);
-                self.next = Some(next.wrapping_add(u32::try_from(bytes.len()).unwrap_or_default()));
-                return Some(bytes);
+    /// Passes on the bytes that this segment makes contiguous. Retransmitted bytes are skipped.
+    fn take(
+        &mut self,
+        sequence: u32,
+        payload: &[u8],
+        early_bytes: &mut usize,
+        mut pass: impl FnMut(&[u8]) -> ControlFlow<()>,
+    ) -> ControlFlow<()> {
+        // Sequence numbers wrap around, so only their distance tells which comes first.
+        let next = self.first.get_or_insert(sequence).wrapping_add(self.passed as u32);
+        let distance = i64::from(sequence.wrapping_sub(next).cast_signed());
+        let payload = payload.get(usize::try_from(-distance).unwrap_or_default()..).unwrap_or_default();
+        let offset = self.passed + u64::try_from(distance).unwrap_or_default();
+        if payload.is_empty() {
+            return ControlFlow::Continue(());
+        }
+        self.seen = self.seen.max(offset + payload.len() as u64);
+        if *early_bytes < EARLY_BYTES_MAX || offset == self.passed {
+            let waiting = self.early.entry(offset).or_insert_with(|| {
+                *early_bytes += SEGMENT_OVERHEAD_BYTES;
+                Vec::new()
+            });
+            let more = payload.get(waiting.len()..).unwrap_or_default();
+            *early_bytes += more.len();
+            waiting.extend_from_slice(more);
+        }
+        while let Some(due) = self.early.first_entry().filter(|first| *first.key() <= self.passed) {
+            let (offset, bytes) = due.remove_entry();
+            *early_bytes -= cost(&bytes);
+            if let Some(new @ [_, ..]) = bytes.get((self.passed - offset) as usize..) {
+                self.passed += new.len() as u64;
+                pass(new)?;
             }
         }
-        None
+        ControlFlow::Continue(())
     }
+}
+
+fn cost(segment: &[u8]) -> usize {
+    segment.len() + SEGMENT_OVERHEAD_BYTES
 }
 
 #[cfg(test)]
@@ -252,57 +361,91 @@ mod tests {
         capture
     }
 
-    fn read_capture(packets: &[Vec<u8>], port: Option<u16>) -> Vec<Connection> {
+    /// Returns the events of a file as text, and whether the file is truncated.
+    fn events(content: &[u8], port: Option<u16>) -> Result<(Vec<String>, bool), String> {
         let file = tempfile::NamedTempFile::new().unwrap();
-        fs::write(file.path(), capture(packets)).unwrap();
-        read(file.path(), Side::Dialer, port).unwrap()
+        std::fs::write(file.path(), content).unwrap();
+        let mut found = Vec::new();
+        let is_cut = read(file.path(), Side::Listener, port, &mut |connection, event| {
+            found.push(match event {
+                Event::Sent(side, bytes) => format!("{side} {}", bytes.escape_ascii()),
+                Event::Gap(side) => format!("{side} gap"),
+                Event::Closed => format!("closed {connection} {}", connection.has_start),
+            });
+            ControlFlow::Continue(())
+        })?;
+        Ok((found, is_cut))
     }
 
     #[test]
-    fn segments_are_put_in_order_and_repeated_bytes_left_out() {
+    fn segments_are_reordered_and_retransmissions_skipped() {
         let last = u32::MAX;
-        let found = read_capture(
-            &[
-                packet(DIALER, LISTENER, last - 2, true, b""),
-                packet(LISTENER, DIALER, 7, true, b""),
-                packet(DIALER, LISTENER, 1, false, b"defg"),
-                packet(DIALER, LISTENER, last - 1, false, b"abc"),
-                packet(DIALER, LISTENER, last - 1, false, b"abc"),
-                packet(LISTENER, DIALER, 8, false, b"x"),
-                packet(DIALER, LISTENER, 50, false, b"behind a gap"),
-            ],
-            None,
-        );
-        let [connection] = &found[..] else { panic!("{found:?}") };
-        assert_eq!(connection.name, "10.0.0.1:40000 -> 10.0.0.2:9420");
-        let part = |side, text: &'static str| (side, Bytes::from_static(text.as_bytes()));
-        let expected = [part(Side::Dialer, "abc"), part(Side::Dialer, "defg"), part(Side::Listener, "x")];
-        assert_eq!(connection.parts, expected);
-        assert_eq!(connection.incomplete, [Side::Dialer]);
-    }
-
-    #[test]
-    fn a_port_selects_connections_and_tells_the_listener() {
         let packets = [
-            packet(LISTENER, DIALER, 5, false, b"answer"),
-            packet(DIALER, ([10, 0, 0, 2], 22), 5, false, b"other"),
+            packet(DIALER, LISTENER, last - 2, true, b""),
+            packet(LISTENER, DIALER, 7, true, b""),
+            packet(DIALER, LISTENER, 0, false, b"cdefg"),
+            packet(DIALER, LISTENER, last - 1, false, b"abc"),
+            // A second interface has seen the start as well.
+            packet(DIALER, LISTENER, last - 2, true, b""),
+            packet(DIALER, LISTENER, last - 1, false, b"abc"),
+            packet(LISTENER, DIALER, 8, false, b"x"),
+            packet(DIALER, LISTENER, 50, false, b"after a gap"),
+            packet(DIALER, LISTENER, 900, true, b""),
+            packet(DIALER, LISTENER, 901, false, b"again"),
         ];
-        let found = read_capture(&packets, Some(9420));
-        assert_eq!(found.len(), 1);
-        assert_eq!(found[0].parts, [(Side::Listener, Bytes::from_static(b"answer"))]);
-        assert_eq!(read_capture(&packets, None).len(), 2);
+        let closed = "closed 10.0.0.1:40000 -> 10.0.0.2:9420 true";
+        let expected =
+            ["dialer abc", "dialer defg", "listener x", "dialer gap", closed, "dialer again", closed];
+        assert_eq!(events(&capture(&packets), None).unwrap().0, expected);
     }
 
     #[test]
-    fn other_files_are_bytes_of_one_end_and_damaged_captures_are_refused() {
-        let file = tempfile::NamedTempFile::new().unwrap();
-        fs::write(file.path(), b"raw bytes").unwrap();
-        let found = read(file.path(), Side::Listener, None).unwrap();
-        assert_eq!(found[0].parts, [(Side::Listener, Bytes::from_static(b"raw bytes"))]);
-        let mut damaged = capture(&[packet(DIALER, LISTENER, 5, false, b"cut")]);
-        damaged.truncate(damaged.len() - 2);
-        fs::write(file.path(), damaged).unwrap();
-        let error = read(file.path(), Side::Dialer, None).unwrap_err();
-        assert!(error.starts_with("cannot read the capture"), "{error}");
+    fn segments_wait_for_an_earlier_one_up_to_the_limit() {
+        for (waiting, passed) in [(EARLY_BYTES_MAX - 1, 3), (EARLY_BYTES_MAX, 2)] {
+            let (mut sent, mut early_bytes) = (Sent::default(), waiting);
+            for sequence in [0, 2, 1] {
+                let _passed = sent.take(sequence, b"x", &mut early_bytes, |_| ControlFlow::Continue(()));
+            }
+            assert_eq!((sent.passed, sent.seen, early_bytes), (passed, 3, waiting));
+        }
+    }
+
+    #[test]
+    fn a_port_selects_connections_and_identifies_the_listener() {
+        let packets = capture(&[
+            packet(LISTENER, DIALER, 5, false, b"reply"),
+            packet(DIALER, ([10, 0, 0, 2], 22), 5, false, b"other"),
+        ]);
+        assert_eq!(
+            events(&packets, Some(9420)).unwrap().0,
+            ["listener reply", "closed 10.0.0.1:40000 -> 10.0.0.2:9420 false"]
+        );
+        assert_eq!(events(&packets, None).unwrap().0.len(), 4);
+    }
+
+    #[test]
+    fn a_file_is_read_up_to_where_it_is_cut_off_with_or_without_gzip() {
+        let plain = capture(&[
+            packet(DIALER, LISTENER, 5, false, b"whole"),
+            packet(DIALER, LISTENER, 10, false, b"cut"),
+        ]);
+        let mut compressed = Vec::new();
+        flate2::read::GzEncoder::new(&plain[..], flate2::Compression::none())
+            .read_to_end(&mut compressed)
+            .unwrap();
+        for (file, trailer) in [(plain, 0), (compressed, 8)] {
+            assert!(matches!(events(&file, None), Ok((found, false)) if found[1] == "dialer cut"));
+            let (found, is_cut) = events(&file[..file.len() - trailer - 2], None).unwrap();
+            assert_eq!((&*found[0], found.len(), is_cut), ("dialer whole", 2, true));
+            for length in 0..file.len() {
+                drop(events(&file[..length], None));
+            }
+        }
+    }
+
+    #[test]
+    fn other_files_are_the_bytes_of_one_end() {
+        assert_eq!(events(b"raw bytes", None).unwrap().0, ["listener raw bytes", "closed  true"]);
+        assert!(events(b"\x28\xb5\x2f\xfd...", None).unwrap_err().contains("compressed with zstd"));
     }
 }

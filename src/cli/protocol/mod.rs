@@ -1,6 +1,7 @@
 //! `segue protocol`: checks descriptions of protocols, and shows what they do.
 
 mod capture;
+mod decode;
 
 use std::{
     fmt::Write as _,
@@ -9,12 +10,11 @@ use std::{
 
 use clap::{Args, Subcommand};
 use segue_core::{Protocol as _, Release, Side};
-use segue_described::{Decoded, Decoder, Described, Remark, ShownMessage, Value as DecodedValue, diff, show};
+use segue_described::{Described, ShownMessage, diff, show};
 use serde_json::{Value, json};
 
-use super::{Exit, Failure, print, print_more};
+use super::{Exit, Failure, print};
 use crate::registry::{self, DescriptionError};
-use capture::Connection;
 
 #[derive(Clone, Debug, Args)]
 pub struct ProtocolArgs {
@@ -78,7 +78,7 @@ pub struct DecodeArgs {
     /// Description (.ksy), or the name of one that comes with Segue.
     #[arg(value_name = "FILE")]
     pub file: String,
-    /// Capture by tcpdump or Wireshark (pcap, pcapng), or the bytes that one end has sent.
+    /// Capture by tcpdump or Wireshark (pcap or pcapng, plain or gzipped), or the bytes that one end has sent.
     #[arg(value_name = "CAPTURE")]
     pub capture: PathBuf,
     /// Release of both ends, where the messages don't tell it [default: the newest].
@@ -109,7 +109,7 @@ pub fn run(args: &ProtocolArgs) -> Result<(), Failure> {
         ProtocolCommand::Check(args) => check(args),
         ProtocolCommand::Show(args) => show_pair(args),
         ProtocolCommand::Diff(args) => compare(args),
-        ProtocolCommand::Decode(args) => decode(args),
+        ProtocolCommand::Decode(args) => decode::run(args),
     }
 }
 
@@ -243,113 +243,6 @@ fn compare(args: &DiffArgs) -> Result<(), Failure> {
     Err(Failure { exit: Exit::Failed, message })
 }
 
-fn decode(args: &DecodeArgs) -> Result<(), Failure> {
-    let described = read(&args.file)?;
-    if let Some(release) = &args.release
-        && let Some(known) = taken_for(&described, release)?
-        && !args.json
-    {
-        print(&format!("{release} is taken for {known}\n"))?;
-    }
-    let shown = args.capture.display();
-    let connections = capture::read(&args.capture, args.sender, args.port).map_err(Failure::failed)?;
-    if connections.is_empty() {
-        let port = args.port.map(|port| format!(" to port {port}")).unwrap_or_default();
-        return Err(nothing(args, format!("{shown} holds no connection{port}")));
-    }
-    let mut is_decoded = false;
-    for Connection { name, parts, incomplete } in connections {
-        if !args.json && !name.is_empty() {
-            print(&format!("{name}\n"))?;
-        }
-        let mut decoder = Decoder::new(&described, [args.release.as_ref(); 2]).hiding_secrets();
-        // The second call tells what is wrong behind the messages of the first one.
-        for (from, bytes) in parts.iter().flat_map(|(from, bytes)| [(*from, &bytes[..]), (*from, &[])]) {
-            let mut text = String::new();
-            match decoder.feed(from, bytes) {
-                Ok(messages) => messages.iter().for_each(|message| {
-                    is_decoded = true;
-                    text += &if args.json { line_json(&name, message) } else { line(message) };
-                }),
-                Err(error) if args.json => {
-                    text = format!("{}\n", json!({ "connection": name, "error": error }))
-                }
-                Err(error) => text = format!("{from}: {error}\n"),
-            }
-            if print_more(&text)?.is_break() {
-                return Ok(());
-            }
-        }
-        for from in Side::BOTH {
-            let bytes = decoder.rest(from);
-            let rest = (bytes > 0).then(|| format!("{bytes} bytes at the end are no complete message"));
-            let gap = "the capture lacks packets, so what follows is left out".to_owned();
-            for why in rest.into_iter().chain(incomplete.contains(&from).then_some(gap)) {
-                print(&if args.json {
-                    format!("{}\n", json!({ "connection": name, "from": from.label(), "error": why }))
-                } else {
-                    format!("{from}: {why}\n")
-                })?;
-            }
-        }
-    }
-    if is_decoded {
-        Ok(())
-    } else {
-        Err(nothing(args, format!("{shown} holds no message that could be read")))
-    }
-}
-
-/// Says why nothing was decoded.
-fn nothing(args: &DecodeArgs, why: String) -> Failure {
-    if args.json
-        && let Err(failure) = print(&format!("{}\n", json!({ "connection": null, "error": why })))
-    {
-        return failure;
-    }
-    Failure::failed(why)
-}
-
-fn line(message: &Decoded) -> String {
-    let Decoded { from, position, name, part, value, release, remarks, .. } = message;
-    let part = part.as_ref().map(|part| format!(" behind it: {part}")).unwrap_or_default();
-    let remarks: String = remarks.iter().map(|remark| format!("  {remark}\n")).collect();
-    format!("{from} {position:>8} {release} {name}{part} {value}\n{remarks}")
-}
-
-fn line_json(connection: &str, message: &Decoded) -> String {
-    let Decoded { from, position, bytes, name, part, value, release, remarks, .. } = message;
-    let json_of = |value: &DecodedValue| serde_json::from_str::<Value>(&value.to_json()).unwrap_or_default();
-    let (mut wrong_checksums, mut undescribed) = (Vec::new(), Vec::new());
-    for remark in remarks {
-        match remark {
-            Remark::WrongChecksum { field, sent, computed } => {
-                wrong_checksums.push(json!({ "field": field, "sent": sent, "content": computed }));
-            }
-            Remark::Undescribed { field, bytes } => {
-                let bytes = json_of(&DecodedValue::Bytes(bytes.clone()));
-                undescribed.push(json!({ "field": field, "bytes": bytes }));
-            }
-        }
-    }
-    let connection = Some(connection).filter(|name| !name.is_empty());
-    format!(
-        "{}\n",
-        json!({
-            "connection": connection,
-            "from": from.label(),
-            "position": position,
-            "bytes": bytes,
-            "release": release.to_string(),
-            "message": name,
-            "part": part,
-            "value": json_of(value),
-            "wrong_checksums": wrong_checksums,
-            "undescribed": undescribed,
-        })
-    )
-}
-
 #[cfg(test)]
 mod tests {
     use segue_core::Grade;
@@ -398,45 +291,6 @@ mod tests {
         let error = read("blockdd").unwrap_err();
         assert_eq!(error.exit, Exit::Usage);
         assert!(error.message.contains("blockdd") && error.message.contains("moosefs"), "{}", error.message);
-    }
-
-    #[test]
-    fn a_capture_without_messages_is_a_failure() {
-        let file = tempfile::NamedTempFile::new().unwrap();
-        let args = |port| DecodeArgs {
-            file: FILE.to_owned(),
-            capture: file.path().to_owned(),
-            release: None,
-            sender: Side::Dialer,
-            port,
-            json: true,
-        };
-        // An incomplete message, and a capture of no packets.
-        let header = [0xd4, 0xc3, 0xb2, 0xa1, 2, 0, 4, 0, 0, 0, 0, 0, 0, 0, 0, 0, 255, 255, 0, 0, 1, 0, 0, 0];
-        let cases = [
-            (&b"\0\x02\0"[..], None, "holds no message that could be read"),
-            (&header[..], Some(7000), "holds no connection to port 7000"),
-        ];
-        for (bytes, port, expected) in cases {
-            std::fs::write(file.path(), bytes).unwrap();
-            let failure = decode(&args(port)).unwrap_err();
-            assert_eq!(failure.exit, Exit::Failed);
-            assert!(failure.message.ends_with(expected), "{}", failure.message);
-        }
-    }
-
-    #[test]
-    fn a_decoded_message_shows_what_is_wrong_with_it() {
-        let described = read(FILE).map_err(|failure| failure.message).unwrap();
-        // A hello of 2.0 with an empty name, a byte that nothing describes, and no checksum.
-        let hello = [&[0, 1, 0, 0, 0, 1, 0, 0, 0, 4, 0, 20, 0, 9][..], &[0; 4]].concat();
-        let messages = Decoder::new(&described, [None; 2]).feed(Side::Dialer, &hello).unwrap();
-        let text = line(&messages[0]);
-        assert!(text.contains("\n  `checksum`: checksum wrong: sent 0x0, content has 0x"), "{text}");
-        let json: Value = serde_json::from_str(&line_json("", &messages[0])).unwrap();
-        assert_eq!(json["undescribed"], json!([{ "field": "body", "bytes": "09" }]));
-        assert_eq!(json["wrong_checksums"][0]["field"], "checksum");
-        assert_eq!(json["value"]["body"]["version"], 20);
     }
 
     #[test]

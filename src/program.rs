@@ -1,0 +1,231 @@
+//! The `segue` command: reads the command line and the environment, and runs the subcommand.
+
+use std::{
+    env, io,
+    io::IsTerminal,
+    path::{Path, PathBuf},
+    process::ExitCode,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
+};
+
+use crate::{
+    cli::{
+        self, Cli, Command, Exit, Failure, RunArgs, Terminal, VerdictsArgs,
+        laptop::{self, Operator},
+    },
+    config::{Config, KnownProtocol, Log, LogFormat},
+    consensus::raft::LibraryLog,
+    net::inherit,
+    registry::{self, DescriptionError},
+    sidecar::{self, Notifier, Program, SetLogLevel, SidecarOptions},
+};
+use clap::{ArgMatches, FromArgMatches};
+use listenfd::ListenFd;
+use segue_core::Protocol;
+use tracing::Level;
+use tracing_subscriber::{
+    Layer, Registry,
+    filter::{FilterExt, LevelFilter, dynamic_filter_fn},
+    fmt,
+    layer::SubscriberExt,
+    reload,
+    util::SubscriberInitExt,
+};
+
+/// Runs the `segue` command with the arguments and the environment of this process.
+#[must_use]
+pub fn main() -> ExitCode {
+    match route(&laptop::command().get_matches()) {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(failure) => failure.report(),
+    }
+}
+
+/// Runs the `segue` command with one more protocol, which a config selects by its name.
+#[must_use]
+pub fn main_with(protocol: impl Protocol + 'static) -> ExitCode {
+    registry::add(Arc::new(protocol));
+    main()
+}
+
+/// Runs a command against a deployed cluster, or else on this host.
+fn route(given: &ArgMatches) -> Result<(), Failure> {
+    if let Some(target) = laptop::Target::of(given, &operator())? {
+        return wait(target.run(given, &operator()));
+    }
+    let completed = match given.subcommand() {
+        Some(("rehearse", rehearse)) => {
+            let protocols = registry::protocols();
+            let known: Vec<KnownProtocol<'_>> =
+                protocols.iter().map(|protocol| (&**protocol).into()).collect();
+            let defaults = wait(cli::rehearse::defaults(rehearse, &known))?;
+            &laptop::command().get_matches_from(env::args_os().chain(defaults.into_iter().map(Into::into)))
+        }
+        _ => given,
+    };
+    dispatch(Cli::from_arg_matches(completed).unwrap_or_else(|error| error.exit()).command)
+}
+
+fn operator() -> Operator {
+    let home = env::home_dir();
+    let state =
+        variable("XDG_STATE_HOME").map(PathBuf::from).or_else(|| Some(home.as_ref()?.join(".local/state")));
+    Operator {
+        user: env::var("USER").ok(),
+        clusters: state.unwrap_or_default().join("segue"),
+        home,
+        asks: io::stdin().is_terminal() && io::stderr().is_terminal(),
+        has_display: variable("DISPLAY").or_else(|| variable("WAYLAND_DISPLAY")).is_some(),
+        terminal: terminal(),
+    }
+}
+
+fn dispatch(command: Command) -> Result<(), Failure> {
+    if let Some(file) = command.config_file()
+        && let Some(protocol) = Config::protocol_of(file)
+    {
+        let folder = file.parent().unwrap_or(Path::new(""));
+        registry::add_described(&protocol, folder).map_err(wrong_description)?;
+    }
+    let protocols = registry::protocols();
+    let known: Vec<KnownProtocol<'_>> = protocols.iter().map(|protocol| (&**protocol).into()).collect();
+    match command {
+        Command::Deploy(args) => wait(cli::deploy::run(args, operator(), own_program()?)),
+        Command::Remove(args) => wait(cli::deploy::remove(args, operator())),
+        Command::Ui(args) => wait(cli::deploy::ui(&args, &operator())),
+        Command::Remote => wait(cli::deploy::answer()),
+        Command::Init(args) => wait(cli::init::run(&args, &known, operator().asks)),
+        Command::Run(args) => run(args, &known),
+        Command::Check(args) if args.live => {
+            let search_path = env::var_os("PATH");
+            wait(cli::live_check::run_for(
+                &args.config.config,
+                &known,
+                search_path.as_deref(),
+                args.to.as_ref(),
+                args.json,
+            ))
+        }
+        Command::Check(args) => wait(cli::check::run(&args.config.config, &known, args.json)),
+        Command::Leave(args) => wait(cli::leave::run(&args, &known)),
+        Command::Status(args) => wait(cli::status::run(&args, terminal())),
+        Command::Losses(args) => wait(cli::losses::run(&args)),
+        Command::Tap(args) => wait(cli::tap::run(&args)),
+        Command::Audit(args) => wait(cli::audit::run(&args)),
+        Command::Translate(args) => wait(cli::translate::run(&args, env::var("USER").ok())),
+        Command::Rehearse(args) => wait(cli::rehearse::run(&args, &known, &own_program()?)),
+        Command::Upgrade(args) => wait(cli::upgrade::run(&args, env::var("USER").ok(), terminal())),
+        Command::Intercept(args) => cli::intercept::run(&args, &known),
+        Command::Convert(args) => wait(cli::convert::run(&args)),
+        Command::Prepare(args) => wait(cli::container::prepare(&args, &variable)),
+        Command::Inject(args) => cli::container::inject::run(&args),
+        Command::Ready(args) => wait(cli::container::ready(&args, &known, &variable)),
+        Command::HandOver(args) => wait(cli::container::hand_over(&args, &known, &variable)),
+        Command::SetUpPod(args) => cli::container::set_up_pod(&args, &own_program()?),
+        Command::Verdicts(args) => verdicts(&args),
+        Command::Protocol(args) => cli::protocol::run(&args),
+        Command::Sample(args) => cli::sample::run(&args),
+        Command::Completions(args) => cli::manual::complete(&args),
+        Command::Man(args) => cli::manual::write(&args),
+        Command::Host(args) => wait(cli::host::run(&args, &known)),
+        Command::Hook(args) => wait(cli::host::hook(&args, |name| env::var(name).ok())),
+        Command::SendLater(args) => wait(cli::send_later::run(&args)),
+    }
+}
+
+/// Returns an environment variable, unless it is empty.
+fn variable(name: &str) -> Option<String> {
+    env::var(name).ok().filter(|value| !value.is_empty())
+}
+
+fn terminal() -> Terminal {
+    Terminal::of(env::var_os("TERM").as_deref(), env::var_os("NO_COLOR").as_deref())
+}
+
+fn wrong_description(error: DescriptionError) -> Failure {
+    Failure { exit: Exit::Usage, message: error.to_string() }
+}
+
+fn verdicts(args: &VerdictsArgs) -> Result<(), Failure> {
+    registry::add_described(&args.protocol, Path::new("")).map_err(wrong_description)?;
+    let Some(protocol) = registry::protocol(&args.protocol) else {
+        let known: Vec<_> =
+            registry::protocols().iter().map(|protocol| format!("\"{}\"", protocol.name())).collect();
+        let message =
+            format!("segue: unknown protocol \"{}\"; expected {}", args.protocol, known.join(" or "));
+        return Err(Failure { exit: Exit::Usage, message });
+    };
+    cli::verdicts::run(args, &*protocol)
+}
+
+fn run(args: RunArgs, known: &[KnownProtocol<'_>]) -> Result<(), Failure> {
+    let config_file = match args.lacks_config(variable("KUBERNETES_SERVICE_HOST").is_some())? {
+        true => args.pod.write_config(&variable)?,
+        false => args.config.config,
+    };
+    let config = Config::load(&config_file, known)?;
+    let set_log_level = log_to_stderr(&config.log);
+    args.pod.start_front(&config, &config_file)?;
+    let family = registry::family(&config.node.protocol)
+        .ok_or_else(|| Failure::failed("[node] protocol is not a protocol that this Segue knows"))?;
+    let passed = inherit::from_service_manager(ListenFd::from_env()).map_err(|error| {
+        Failure::failed(format_args!("cannot use the sockets of the service manager: {error}"))
+    })?;
+    // Determined at the start, because an upgrade of Segue replaces the file.
+    let program = Program { path: own_program()?, arguments: env::args_os().skip(1).collect() };
+    sidecar::run(SidecarOptions {
+        config,
+        config_file,
+        family,
+        takeover: args.takeover,
+        passed,
+        notifier: Notifier::new(env::var_os("NOTIFY_SOCKET")),
+        program,
+        search_path: env::var_os("PATH"),
+        set_log_level,
+    })
+}
+
+fn own_program() -> Result<PathBuf, Failure> {
+    env::current_exe()
+        .map_err(|error| Failure::failed(format_args!("cannot determine the path of this program: {error}")))
+}
+
+/// Runs a subcommand that needs no worker threads.
+fn wait<T>(command: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    runtime
+        .map_err(|error| Failure::failed(format_args!("cannot start the runtime: {error}")))?
+        .block_on(command)
+}
+
+/// Starts logging to standard error, and returns a function that changes the level.
+fn log_to_stderr(log: &Log) -> SetLogLevel {
+    let lines = fmt::layer::<Registry>().with_writer(io::stderr).with_target(false);
+    let lines = match log.format {
+        LogFormat::Text => lines.with_ansi(terminal().colors && io::stderr().is_terminal()).boxed(),
+        LogFormat::Json => lines.json().boxed(),
+    };
+    let (level, handle) = reload::Layer::new(LevelFilter::from_level(log.level));
+    // The lines of the raft library itself are only for details.
+    let is_detailed = Arc::new(AtomicBool::new(log.level >= Level::DEBUG));
+    let [shows_raft, hides_raft] = [is_detailed.clone(), is_detailed.clone()];
+    let is_wanted =
+        dynamic_filter_fn(move |line, _| shows_raft.load(Relaxed) || !LibraryLog::is_from_library(line));
+    let is_warning = dynamic_filter_fn(move |line, _| {
+        *line.level() <= Level::WARN && LibraryLog::is_from_library(line) && !hides_raft.load(Relaxed)
+    });
+    tracing_subscriber::registry()
+        .with(lines.with_filter(level.and(is_wanted)))
+        .with(LibraryLog::default().with_filter(is_warning.with_max_level_hint(LevelFilter::WARN)))
+        .init();
+    Box::new(move |level| {
+        is_detailed.store(level >= Level::DEBUG, Relaxed);
+        if let Err(error) = handle.reload(LevelFilter::from_level(level)) {
+            tracing::error!(%error, "cannot change the log level");
+        }
+    })
+}
