@@ -34,7 +34,7 @@ fn redis_driver(options: DriverOptions) -> Arc<dyn Driver> {
     Arc::new(RedisDriver::new(options))
 }
 
-/// Returns the driver of the node's store, or `None` for a witness. `program` is as in [`DriverOptions`].
+/// Returns the driver of the node's server, or `None` for a witness. `program` is as in [`DriverOptions`].
 pub fn driver(
     config: &Config,
     directory: Arc<NodeDirectory>,

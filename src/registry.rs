@@ -1,4 +1,4 @@
-//! The protocols that a config may name, each with the probe and the driver of its stores.
+//! The protocols that a config may name, each with the probe and the driver of its servers.
 
 use std::{
     collections::BTreeMap,
@@ -35,7 +35,7 @@ const DESCRIPTION_SUFFIX: &str = ".ksy";
 /// Largest file with a description, in bytes.
 const DESCRIPTION_BYTES_MAX: u64 = 4 << 20;
 
-/// File in the state folder that notes a running command of `driver = "exec"`.
+/// File in the state directory that notes a running command of `driver = "exec"`.
 const EXEC_NOTE: &str = "driver.running";
 
 /// The protocols that [`add`] and [`add_described`] have registered, by their names in the config.
@@ -183,7 +183,7 @@ pub(crate) fn find(protocol: &str) -> Option<Box<dyn Family>> {
     families().find(|family| family.protocol().name() == protocol)
 }
 
-/// Returns the driver that an upgrade uses for the node's store, or `None` for a witness. `program` is as in
+/// Returns the driver that an upgrade uses for the node's server, or `None` for a witness. `program` is as in
 /// [`DriverOptions`].
 pub(crate) fn store(
     config: &Config,

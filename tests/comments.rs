@@ -82,7 +82,7 @@ fn sources(folder: &Path) -> Vec<PathBuf> {
     found
 }
 
-/// Returns the folder of the crate that a file belongs to. The layers under `src/` count as part of the root crate.
+/// Returns the directory of the crate that a file belongs to. The layers under `src/` count as part of the root crate.
 fn crate_of(file: &Path) -> &Path {
     let layers = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
     file.ancestors()

@@ -1,4 +1,4 @@
-//! Prints which tests a plain `cargo test` leaves out, and why. Otherwise it would look as if all tests had passed.
+//! Prints which tests a plain `cargo test` omits, and why. Otherwise it would look as if all tests had passed.
 
 fn main() {
     // cargo-nextest queries every test program for its list of tests.
@@ -6,9 +6,9 @@ fn main() {
         return;
     }
     println!(
-        "left out: tests/matrix and tests/lab/tests need real stores; `cargo verify` fetches them and runs these tests"
+        "omitted: tests/matrix and tests/lab/tests need real servers; `cargo verify` fetches them and runs these tests"
     );
-    println!("left out without --workspace: tests/sim; `cargo verify` runs it");
-    println!("left out: the target kaitai needs Node.js, npm and pip; `cargo verify` runs it");
-    println!("left out: tests/netns needs root and real stores; `cargo verify` runs these tests as root");
+    println!("omitted without --workspace: tests/sim; `cargo verify` runs it");
+    println!("omitted: the target kaitai needs Node.js, npm and pip; `cargo verify` runs it");
+    println!("omitted: tests/netns needs root and real servers; `cargo verify` runs these tests as root");
 }

@@ -1,7 +1,7 @@
 //! The benchmark's own server, and the client's side of its protocol.
 //!
 //! A connection begins with a request of 20 bytes, `GET x` in the protocol of Redis, so that Segue takes it for a
-//! client of the store. The letter selects the service.
+//! client of the server. The letter selects the service.
 
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};

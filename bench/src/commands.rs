@@ -1,4 +1,4 @@
-//! Measures with `redis-benchmark`, through each proxy to one real store.
+//! Measures with `redis-benchmark`, through each proxy to one real server.
 
 use std::{
     sync::atomic::{AtomicBool, Ordering::Relaxed},

@@ -234,7 +234,7 @@ struct Bench<'a> {
     arguments: &'a Arguments,
     size: Size,
     segue: PathBuf,
-    /// Programs that came with the store, `redis-benchmark` among them.
+    /// Programs that came with the server, `redis-benchmark` among them.
     tools: Programs,
     targets: Targets,
     _store: Server,
@@ -245,7 +245,7 @@ struct Bench<'a> {
 
 impl<'a> Bench<'a> {
     fn prepare(arguments: &'a Arguments, size: Size) -> Result<Self> {
-        // A sidecar starts in a folder of its own.
+        // A sidecar starts in a directory of its own.
         let segue = std::path::absolute(arguments.segue.clone().map_or_else(build::sidecar, Ok)?)?;
         let kind = Store::want("redis-8.0")?;
         let store = Server::start(

@@ -22,7 +22,7 @@ const WAIT_TIME_MAX: Duration = Duration::from_secs(20);
 const COMMAND: &str = "*3\r\n$3\r\nSET\r\n$16\r\nkey:000000000000\r\n$64\r\nxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx\r\n";
 const MARK: &str = "0123456789012345678901234567890123456789";
 
-/// A sidecar whose store is a listener of this program.
+/// A sidecar whose server is a listener of this program.
 pub struct Stream {
     listener: TcpListener,
     sidecar: Sidecar,
@@ -70,7 +70,7 @@ impl Stream {
             if read_until(&mut link, &mut received, "PING\r\n").is_ok() {
                 break link;
             }
-            // The sidecar asked for the store's databases, and got no answer in time.
+            // The sidecar asked for the server's databases, and got no answer in time.
             received.clear();
         };
         link.write_all(b"+PONG\r\n")?;
@@ -111,7 +111,7 @@ impl Stream {
         let mark = mark.get(..40).context("no mark")?.to_owned();
         read_until(&mut link, &mut received, &mark)?;
         link.write_all(b"*3\r\n$8\r\nREPLCONF\r\n$3\r\nACK\r\n$1\r\n0\r\n")?;
-        // The sidecar first asks for the names of the commands, and waits in vain for these stores to answer.
+        // The sidecar first asks for the names of the commands, and waits in vain for these servers to answer.
         link.peek(&mut [0])?;
         let start = Instant::now();
         let wanted_bytes = count / PIPELINE * PIPELINE * COMMAND.len() as u64;

@@ -27,7 +27,7 @@ pub const SYNC_TIME_MAX: Duration = Duration::from_secs(120);
 pub const NEWER: &str = "redis-8.0";
 pub const OLDER: &str = "redis-6.0";
 
-/// Starts a store that syncs without its disk, whose speed would hide all else.
+/// Starts a server that syncs without its disk, whose speed would hide all else.
 pub fn start_store(release: &str) -> Result<Server> {
     let diskless = ["--repl-diskless-sync", "yes", "--repl-diskless-load", "swapdb"];
     Server::start(&Store::want(release)?, Options::new().arguments(&diskless))
@@ -76,12 +76,12 @@ pub struct Translated {
     older: Server,
     /// A sidecar with its port for replicas.
     sidecar: (Sidecar, u16),
-    /// The same for links that are pinned to the older release, as during an upgrade. The older store itself has no dual channel.
+    /// The same for links that are pinned to the older release, as during an upgrade. The older server itself has no dual channel.
     pinned: (Sidecar, u16),
 }
 
 impl Translated {
-    /// Starts the stores and the sidecar. `keys` is the number of keys for `data::fill_typical`.
+    /// Starts the servers and the sidecar. `keys` is the number of keys for `data::fill_typical`.
     pub fn start(segue: &Path, keys: u32) -> Result<Self> {
         let (master, newer, older) = (start_store(NEWER)?, start_store(NEWER)?, start_store(OLDER)?);
         data::fill_typical(&mut master.client()?, keys)?;

@@ -29,7 +29,7 @@ see)
         "$(field redis_version)" "$master" "$linked" "$follows" "$offset" "$(field master_replid)" "$loading" "$(field run_id)"
     ;;
 follow)
-    # A store that follows this master already adds text to its OK.
+    # A server that follows this master already adds text to its OK.
     case $(at "$1" "$2" REPLICAOF "$3" "$4") in
     OK*) echo '{"done": true}' ;;
     *) not_yet "REPLICAOF was refused" ;;
@@ -38,7 +38,7 @@ follow)
 switch)
     info=$(at "$1" "$2" INFO replication)
     if [ "$(field role)" != master ]; then
-        # An earlier call was interrupted: the stores complete FAILOVER by themselves.
+        # An earlier call was interrupted: the servers complete FAILOVER by themselves.
         [ "$(field master_host):$(field master_port)" = "$5:$6" ] || { echo "the store follows another master" >&2; exit 1; }
         [ "$(field master_failover_state)" = no-failover ] || not_yet "a FAILOVER is under way"
         echo '{"done": true}'

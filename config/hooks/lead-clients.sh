@@ -6,7 +6,7 @@
 #                                                       tcp:10.0.0.9:9999 for another host
 #   lead-clients.sh address IP INTERFACE                takes the virtual address IP to this host, which is the new master's
 #   lead-clients.sh give-up IP STORE_HOST STORE_PORT    no hook: runs all the time on each host, and removes IP there once the
-#                                                       store is a secondary
+#                                                       store is a replica
 #   lead-clients.sh consul SERVICE HOST PORT            through the agent of this host, whose default token may write the node
 #                                                       and the service SERVICE. Clients ask for SERVICE.service.consul
 #   lead-clients.sh dns NAME HOST KEY_FILE SERVER       HOST is an address. KEY_FILE, made by tsig-keygen, has the key by which
@@ -70,7 +70,7 @@ address)
     arping -q -U -c 5 -I "$2" "$1" >/dev/null 2>&1 &
     ;;
 give-up)
-    # A store that doesn't answer may still be the master. REDISCLI_AUTH has the password, if there is one.
+    # A server that doesn't answer may still be the master. REDISCLI_AUTH has the password, if there is one.
     is_secondary() { redis-cli -h "$1" -p "$2" role | grep -qx slave; }
     while sleep 1; do
         # The new master's host needs a moment to take the address.
@@ -80,7 +80,7 @@ give-up)
     done
     ;;
 consul)
-    # A node of its own: the agents of the stores' nodes would remove a service that they don't know.
+    # A node of its own: the agents of the servers' nodes would remove a service that they don't know.
     answer=$(try curl -sS -X PUT "${CONSUL_HTTP_ADDR:-http://127.0.0.1:8500}/v1/catalog/register" --data \
         "{\"Node\":\"$1\",\"Address\":\"$2\",\"Service\":{\"Service\":\"$1\",\"Address\":\"$2\",\"Port\":$3}}")
     [ "$answer" = true ] || fail "the agent refuses it: $answer"

@@ -1,5 +1,5 @@
 #!/bin/sh
-# The set_aside hook for Redis and Valkey. An example. The store is down, and FOLDER has the files of the other release.
+# The set_aside hook for Redis and Valkey. An example. The server is down, and FOLDER has the files of the other release.
 #
 #   set-aside.sh keep|move RELEASE FOLDER
 #

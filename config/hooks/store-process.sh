@@ -1,5 +1,5 @@
 #!/bin/sh
-# The hooks for a store that neither a package nor a service manager looks after. An example. Run it as the store's user.
+# The hooks for a server that neither a package nor a service manager looks after. An example. Run it as the server's user.
 #
 #   store-process.sh install RELEASE SERVER                          checks that the program is there
 #   store-process.sh check RELEASE SERVER CONFIG                     tries whether it would start; see check-start.sh
@@ -8,5 +8,5 @@
 #   store-process.sh start RELEASE SERVER CONFIG FOLDER PORT
 #
 # SERVER is the program of every release, with VERSION for its number: /opt/redis-VERSION/bin/redis-server. For redis-8.0, the
-# newest 8.0.x counts. FOLDER has the store's data.
+# newest 8.0.x counts. FOLDER has the server's data.
 exec "${SEGUE:-segue}" hook store-process "$(dirname "$0")" "$@"

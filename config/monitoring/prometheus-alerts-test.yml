@@ -29,7 +29,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning, instance: n1, kind: array }
             exp_annotations:
-              summary: "n1: content was left out for an older replica (array)"
+              summary: "n1: content was omitted for an older replica (array)"
               description: "loss = \"degrade\" permits this. `segue losses` names the keys."
               runbook: "docs/troubleshooting.md#seguecontentlost"
       - { eval_time: 25m, alertname: SegueContentLost }
@@ -103,7 +103,7 @@ tests:
           - exp_labels: { severity: critical, instance: n1 }
             exp_annotations:
               summary: "n1: no data passes any of its links"
-              description: "A store hangs, or the network drops packets without a reset. See `segue status --watch`."
+              description: "A server hangs, or the network drops packets without a reset. See `segue status --watch`."
               runbook: "docs/troubleshooting.md#seguelinksilent"
       - eval_time: 8m
         alertname: SegueLimitNear
@@ -148,7 +148,7 @@ tests:
           - exp_labels: { severity: critical, cluster: users, shard: "2" }
             exp_annotations:
               summary: "users: shard 2: clients can't write: no master accepts writes"
-              description: "`segue upgrade explain` on any node shows every store. A master that refuses writes has its reason in the sidecar's log."
+              description: "`segue upgrade explain` on any node shows every server. A master that refuses writes has its reason in the sidecar's log."
               runbook: "docs/troubleshooting.md#seguenowritablemaster"
       - eval_time: 7m
         alertname: SegueNoWritableMaster
@@ -156,12 +156,12 @@ tests:
           - exp_labels: { severity: critical, cluster: users, shard: "2" }
             exp_annotations:
               summary: "users: shard 2: clients can't write: no master accepts writes"
-              description: "`segue upgrade explain` on any node shows every store. A master that refuses writes has its reason in the sidecar's log."
+              description: "`segue upgrade explain` on any node shows every server. A master that refuses writes has its reason in the sidecar's log."
               runbook: "docs/troubleshooting.md#seguenowritablemaster"
           - exp_labels: { severity: critical, cluster: orders }
             exp_annotations:
               summary: "orders: clients can't write: no master accepts writes"
-              description: "`segue upgrade explain` on any node shows every store. A master that refuses writes has its reason in the sidecar's log."
+              description: "`segue upgrade explain` on any node shows every server. A master that refuses writes has its reason in the sidecar's log."
               runbook: "docs/troubleshooting.md#seguenowritablemaster"
       - eval_time: 12m
         alertname: SegueNoWritableMaster
@@ -169,10 +169,10 @@ tests:
           - exp_labels: { severity: critical, cluster: users, shard: "2" }
             exp_annotations:
               summary: "users: shard 2: clients can't write: no master accepts writes"
-              description: "`segue upgrade explain` on any node shows every store. A master that refuses writes has its reason in the sidecar's log."
+              description: "`segue upgrade explain` on any node shows every server. A master that refuses writes has its reason in the sidecar's log."
               runbook: "docs/troubleshooting.md#seguenowritablemaster"
 
-  # The host of the master is gone with its sidecar. As long as a secondary has a link, another process serves there.
+  # The host of the master is gone with its sidecar. As long as a replica has a link, another process serves there.
   - interval: 30s
     input_series:
       - series: segue_store_state{job="segue",instance="n2",state="master"}
@@ -187,10 +187,10 @@ tests:
           - exp_labels: { severity: critical }
             exp_annotations:
               summary: "clients can't write: no master accepts writes"
-              description: "`segue upgrade explain` on any node shows every store. A master that refuses writes has its reason in the sidecar's log."
+              description: "`segue upgrade explain` on any node shows every server. A master that refuses writes has its reason in the sidecar's log."
               runbook: "docs/troubleshooting.md#seguenowritablemaster"
 
-  # Everything else that can happen to the stores and the links of a node, from 10m on.
+  # Everything else that can happen to the servers and the links of a node, from 10m on.
   - interval: 1m
     input_series:
       - series: segue_store_manager_disagrees{job="segue",instance="n1",manager="cache"}
@@ -234,8 +234,8 @@ tests:
         exp_alerts:
           - exp_labels: { severity: critical, manager: cache }
             exp_annotations:
-              summary: "the sentinels of \"cache\" and the stores disagree on who is master"
-              description: "Clients that ask the sentinels may write to the wrong store, or can't write. Compare SENTINEL GET-MASTER-ADDR-BY-NAME with the roles of the stores."
+              summary: "the Sentinels of \"cache\" and the servers disagree on who is master"
+              description: "Clients that ask the Sentinels may write to the wrong store, or can't write. Compare SENTINEL GET-MASTER-ADDR-BY-NAME with the roles of the servers."
               runbook: "docs/troubleshooting.md#seguemanagerdisagrees"
       - { eval_time: 9m, alertname: SegueSecondaryUnlinked }
       - eval_time: 20m
@@ -243,8 +243,8 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning, job: segue, instance: n1, state: unlinked }
             exp_annotations:
-              summary: "n1: the store has no link to its master"
-              description: "It falls behind, and can't take over. `segue status` names a refused link; otherwise read the store's own log."
+              summary: "n1: the server has no link to its master"
+              description: "It falls behind, and can't take over. `segue status` names a refused link; otherwise read the server's own log."
               runbook: "docs/troubleshooting.md#seguesecondaryunlinked"
       - { eval_time: 9m, alertname: SegueRestartsOften }
       - eval_time: 15m
@@ -262,7 +262,7 @@ tests:
           - exp_labels: { severity: critical, instance: n1, kind: checksum }
             exp_annotations:
               summary: "n1: a link was closed because of unexpected bytes (checksum)"
-              description: "Damaged data, a dialer that is not a store, or a defect of Segue. The log names the position."
+              description: "Damaged data, a dialer that is not a server, or a defect of Segue. The log names the position."
               runbook: "docs/troubleshooting.md#seguelinkfault"
       - { eval_time: 9m, alertname: SegueStoreUnreachable }
       - eval_time: 20m
@@ -270,7 +270,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning, instance: n1, peer: n2 }
             exp_annotations:
-              summary: "n1: the store of n2 can't be reached"
+              summary: "n1: the server of n2 can't be reached"
               runbook: "docs/troubleshooting.md#seguestoreunreachable"
       - { eval_time: 9m, alertname: SegueConnectionsNotAccepted }
       - eval_time: 15m
@@ -350,8 +350,8 @@ tests:
         exp_alerts:
           - exp_labels: { severity: critical, job: segue, instance: n1 }
             exp_annotations:
-              summary: "n1: the store was a second master during an upgrade"
-              description: "Something started or promoted it. It is a secondary again, but what clients wrote to it is lost: see segue_upgrade_second_master_writes_total and the log. docs/upgrade.md tells how to prevent it: \"Never let a store start as a master\"."
+              summary: "n1: the server was a second master during an upgrade"
+              description: "Something started or promoted it. It is a replica again, but what clients wrote to it is lost: see segue_upgrade_second_master_writes_total and the log. docs/upgrade.md tells how to prevent it: \"Never let a server start as a master\"."
               runbook: "docs/troubleshooting.md#seguesecondmaster"
       - { eval_time: 9m, alertname: SegueRollbackWouldLoseContent }
       - eval_time: 15m

@@ -17,7 +17,7 @@ groups:
           runbook: "docs/troubleshooting.md#seguedown"
 
       - alert: SegueNoWritableMaster
-        # A master whose sidecar is down may serve all the same. Then its secondaries are linked to it.
+        # A master whose sidecar is down may serve all the same. Then its replicas are linked to it.
         expr: >
           sum by (cluster, shard) (segue_store_state{state="master"}) == 0
           and (
@@ -28,7 +28,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "{{ with $labels.cluster }}{{ . }}: {{ end }}{{ with $labels.shard }}shard {{ . }}: {{ end }}clients can't write: no master accepts writes"
-          description: "`segue upgrade explain` on any node shows every store. A master that refuses writes has its reason in the sidecar's log."
+          description: "`segue upgrade explain` on any node shows every server. A master that refuses writes has its reason in the sidecar's log."
           runbook: "docs/troubleshooting.md#seguenowritablemaster"
 
       - alert: SegueManagerDisagrees
@@ -36,8 +36,8 @@ groups:
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: "{{ with $labels.cluster }}{{ . }}: {{ end }}the sentinels of \"{{ $labels.manager }}\" and the stores disagree on who is master"
-          description: "Clients that ask the sentinels may write to the wrong store, or can't write. Compare SENTINEL GET-MASTER-ADDR-BY-NAME with the roles of the stores."
+          summary: "{{ with $labels.cluster }}{{ . }}: {{ end }}the Sentinels of \"{{ $labels.manager }}\" and the servers disagree on who is master"
+          description: "Clients that ask the Sentinels may write to the wrong store, or can't write. Compare SENTINEL GET-MASTER-ADDR-BY-NAME with the roles of the servers."
           runbook: "docs/troubleshooting.md#seguemanagerdisagrees"
 
       - alert: SegueSecondaryUnlinked
@@ -45,8 +45,8 @@ groups:
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }}: the store has no link to its master"
-          description: "It falls behind, and can't take over. `segue status` names a refused link; otherwise read the store's own log."
+          summary: "{{ $labels.instance }}: the server has no link to its master"
+          description: "It falls behind, and can't take over. `segue status` names a refused link; otherwise read the server's own log."
           runbook: "docs/troubleshooting.md#seguesecondaryunlinked"
 
       - alert: SegueRestartsOften
@@ -74,7 +74,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.instance }}: a link was closed because of unexpected bytes ({{ $labels.kind }})"
-          description: "Damaged data, a dialer that is not a store, or a defect of Segue. The log names the position."
+          description: "Damaged data, a dialer that is not a server, or a defect of Segue. The log names the position."
           runbook: "docs/troubleshooting.md#seguelinkfault"
 
       - alert: SegueStoreUnreachable
@@ -82,7 +82,7 @@ groups:
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }}: the store of {{ $labels.peer }} can't be reached"
+          summary: "{{ $labels.instance }}: the server of {{ $labels.peer }} can't be reached"
           runbook: "docs/troubleshooting.md#seguestoreunreachable"
 
       - alert: SegueConnectionsNotAccepted
@@ -151,7 +151,7 @@ groups:
           or sum by (instance, kind) (segue_losses_total{grade="data"} unless segue_losses_total{grade="data"} offset 5m) > 0
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }}: content was left out for an older replica ({{ $labels.kind }})"
+          summary: "{{ $labels.instance }}: content was omitted for an older replica ({{ $labels.kind }})"
           description: "loss = \"degrade\" permits this. `segue losses` names the keys."
           runbook: "docs/troubleshooting.md#seguecontentlost"
 
@@ -172,7 +172,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.instance }}: no data passes any of its links"
-          description: "A store hangs, or the network drops packets without a reset. See `segue status --watch`."
+          description: "A server hangs, or the network drops packets without a reset. See `segue status --watch`."
           runbook: "docs/troubleshooting.md#seguelinksilent"
 
       - alert: SegueHeldBytesHigh
@@ -198,8 +198,8 @@ groups:
         expr: increase(segue_upgrade_second_masters_total[15m]) > 0
         labels: { severity: critical }
         annotations:
-          summary: "{{ $labels.instance }}: the store was a second master during an upgrade"
-          description: "Something started or promoted it. It is a secondary again, but what clients wrote to it is lost: see segue_upgrade_second_master_writes_total and the log. docs/upgrade.md tells how to prevent it: \"Never let a store start as a master\"."
+          summary: "{{ $labels.instance }}: the server was a second master during an upgrade"
+          description: "Something started or promoted it. It is a replica again, but what clients wrote to it is lost: see segue_upgrade_second_master_writes_total and the log. docs/upgrade.md tells how to prevent it: \"Never let a server start as a master\"."
           runbook: "docs/troubleshooting.md#seguesecondmaster"
 
       - alert: SegueUpgradeGoesBack
@@ -216,7 +216,7 @@ groups:
         labels: { severity: info }
         annotations:
           summary: "{{ with $labels.cluster }}{{ . }}: {{ end }}all nodes are upgraded, and their links still use the old release"
-          description: "`segue upgrade finalize` switches them. After that there is no way back."
+          description: "`segue upgrade finalize` switches them. After that there is no rollback."
           runbook: "docs/troubleshooting.md#segueupgradenotfinalized"
 
       - alert: SegueRollbackWouldLoseContent

@@ -44,21 +44,23 @@ pub(crate) fn for_refused_loss(kind: &str) -> Option<&'static str> {
 pub(crate) fn for_refusal(reason: &str) -> Option<&'static str> {
     Some(match reason {
         "unknown-release" => {
-            "let the sidecar log in to that store (username, password_file), or set `release` in its [[peer]]"
+            "let the sidecar log in to that server (username, password_file), or set `release` in its [[peer]]"
         }
         "unsupported-pair" => {
-            "upgrade the replica to Redis 5.0 or newer; if Segue does not know a store, set the `release` that it resembles"
+            "upgrade the replica to Redis 5.0 or newer; if Segue does not know a server, set the `release` that it resembles"
         }
         "newer-snapshot" => {
             "install a newer Segue, which knows the master's release, or give the replica the master's release"
         }
         "loss" => {
-            "delete that content on the master, or accept that it is left out: segue translate MODE --loss degrade"
+            "delete that content on the master, or accept that it is omitted: segue translate MODE --loss degrade"
         }
         "undescribed" => {
             "complete the description of the protocol as the reason says, give it to all nodes, and restart their sidecars"
         }
-        "missing-capability" => "check that a store of the stated release connects there, not another client",
+        "missing-capability" => {
+            "check that a server of the stated release connects there, not another client"
+        }
         "shifted-offsets" => {
             "let the replica make a full sync (REPLICAOF) instead of a planned failover; in a Redis Cluster, stop the \
              writes, wait until the replica has everything (WAIT), then use CLUSTER FAILOVER FORCE"
@@ -87,28 +89,28 @@ pub(crate) fn for_refusal(reason: &str) -> Option<&'static str> {
              [limits]"
         }
         "self-loop" => {
-            "connect to the store's port, and take the sidecar's own addresses out of the intercepted ports"
+            "connect to the server's port, and take the sidecar's own addresses out of the intercepted ports"
         }
         "no-original-destination" => {
-            "connect to the store's port instead of the sidecar's, and check the rules: segue intercept verify"
+            "connect to the server's port instead of the sidecar's, and check the rules: segue intercept verify"
         }
         "peer-gone" => {
-            "restore the [[peer]] that a reload removed, or let the store connect to another address"
+            "restore the [[peer]] that a reload removed, or let the server connect to another address"
         }
-        "no-master" => "make one of the stores a master, and let this sidecar reach it: see [[peer]] store",
+        "no-master" => "make one of the servers a master, and let this sidecar reach it: see [[peer]] store",
         "stranger" => {
-            "name the [[peer]] that connects there, set a password in the stores, or let the [[link]] listen on loopback"
+            "name the [[peer]] that connects there, set a password in the servers, or let the [[link]] listen on loopback"
         }
         "accept" => "nothing, if it is rare: the connection broke before the sidecar could examine it",
         "plain-on-tls" => {
-            "set `tls-replication yes` in the store, or tls = false in that [[link]], [[peer]] or [node]; for an \
+            "set `tls-replication yes` in the server, or tls = false in that [[link]], [[peer]] or [node]; for an \
              intercepted port, add it to plain_ports under [intercept]"
         }
         "tls-on-plain" => {
             "add a [tls] to the config, or remove tls = false from that [[link]], [[peer]] or [node]"
         }
         "tls-no-certificate" => {
-            "set tls-cert-file and tls-key-file in that store, or auth_clients = \"optional\" under [tls]"
+            "set tls-cert-file and tls-key-file in that server, or auth_clients = \"optional\" under [tls]"
         }
         "tls-certificate-expired" => {
             "renew the certificate of that end, and compare the clocks of both hosts"
@@ -131,7 +133,7 @@ pub(crate) fn for_refusal(reason: &str) -> Option<&'static str> {
     })
 }
 
-/// Returns the remedy for content that was left out, by its kind (`segue_losses_total{kind}`).
+/// Returns the remedy for content that was omitted, by its kind (`segue_losses_total{kind}`).
 pub(crate) fn for_loss(kind: &str) -> Option<&'static str> {
     Some(match kind {
         "array" | "bitmap" | "path-hash" | "vector-set" | "module-type" => {

@@ -1,6 +1,6 @@
 //! Refuses requests that a foreign web page may have sent from an operator's browser.
 //!
-//! A page can send forms to any address that the browser reaches. It can't hide its `Origin`, which old browsers leave out. A
+//! A page can send forms to any address that the browser reaches. It can't hide its `Origin`, which old browsers omit. A
 //! page whose own name was made to lead to the sidecar (DNS rebinding) has the right `Origin`, but that name is in `Host`.
 
 use std::net::IpAddr;
@@ -12,7 +12,7 @@ use hyper::{
 
 use super::http::ApiError;
 
-/// Types that the forms of a web page can have. The third one is left out, because `curl -d` names it too. Such a form encodes its
+/// Types that the forms of a web page can have. The third one is omitted, because `curl -d` names it too. Such a form encodes its
 /// content, so that it is no JSON. Commands that need no body accept one without fields, and only its `Origin` gives it away.
 const FORM_TYPES: [&str; 2] = ["text/plain", "multipart/form-data"];
 

@@ -66,7 +66,7 @@ struct Tables {
     refusals: BTreeMap<&'static str, &'static str>,
     /// Remedy for a link that was refused because of a loss, by the kind of the loss.
     refused_losses: BTreeMap<&'static str, &'static str>,
-    /// Remedy for content that was left out, by its kind.
+    /// Remedy for content that was omitted, by its kind.
     losses: BTreeMap<&'static str, &'static str>,
 }
 

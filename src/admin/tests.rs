@@ -144,7 +144,7 @@ impl AdminBackend for FakeBackend {
     fn gather_metrics(&self) -> Vec<prometheus::proto::MetricFamily> {
         let registry = Registry::new();
         let losses =
-            IntCounterVec::new(Opts::new("segue_losses_total", "Content left out."), &["kind"]).unwrap();
+            IntCounterVec::new(Opts::new("segue_losses_total", "Content omitted."), &["kind"]).unwrap();
         losses.with_label_values(&["vector-set"]).inc_by(2);
         registry.register(Box::new(losses)).unwrap();
         registry.gather()
@@ -235,7 +235,7 @@ async fn metrics_are_prometheus_text() {
     assert!(metrics.head.contains("\r\ncontent-type: text/plain; version=0.0.4"), "{}", metrics.head);
     assert_eq!(
         metrics.body,
-        "# HELP segue_losses_total Content left out.\n# TYPE segue_losses_total counter\n\
+        "# HELP segue_losses_total Content omitted.\n# TYPE segue_losses_total counter\n\
          segue_losses_total{kind=\"vector-set\"} 2\n"
     );
 }

@@ -32,7 +32,7 @@ use super::{
 };
 use crate::registry;
 
-/// Time for which a start waits for reports: a store may have come in sync a moment ago.
+/// Time for which a start waits for reports: a server may have come in sync a moment ago.
 const REPORTED_TIME_MAX: Duration = Duration::from_secs(4);
 const REPORTED_CHECK_PERIOD: Duration = Duration::from_millis(200);
 

@@ -34,9 +34,9 @@ pub(crate) struct FakeControl {
     no_majority: AtomicBool,
     losses: AtomicU64,
     now: AtomicU64,
-    /// True if content was left out on the link with n2.
+    /// True if content was omitted on the link with n2.
     has_left_out: AtomicBool,
-    /// Number of times that the secondaries are still reported as out of sync.
+    /// Number of times that the replicas are still reported as out of sync.
     late_reports: AtomicU64,
 }
 
@@ -243,7 +243,7 @@ async fn an_upgrade_runs_from_start_to_finalize() {
     assert_eq!(over.error(), "no upgrade runs; begin one with `segue upgrade start`");
 }
 
-/// A store that came in sync a moment ago has not reported that yet.
+/// A server that came in sync a moment ago has not reported that yet.
 #[tokio::test]
 async fn a_start_waits_for_the_reports_of_the_secondaries() {
     let (server, control) = start_with_control().await;
@@ -272,7 +272,7 @@ async fn invalid_requests_are_refused_with_a_reason() {
         (
             r#"{"to":"redis-8.0","rules":{"first":["n9"]}}"#,
             "400",
-            "first names n9, which is not a node with a store",
+            "first names n9, which is not a node with a server",
         ),
     ];
     for (body, status, message) in cases {
@@ -368,7 +368,7 @@ async fn losses_are_not_refused_for_all_while_an_older_store_lacks_content() {
     control.has_left_out.store(true, Relaxed);
     let refused = send(&server, "PUT", "/v1/translation/all", refuse).await;
     assert_eq!(refused.status(), "409");
-    assert!(refused.error().starts_with("content was left out on the link with n2"), "{}", refused.body);
+    assert!(refused.error().starts_with("content was omitted on the link with n2"), "{}", refused.body);
     let forced = r#"{"mode":"auto","loss":"refuse","force":true}"#;
     assert_eq!(send(&server, "PUT", "/v1/translation/all", forced).await.status(), "200");
     let degrade = r#"{"mode":"auto","loss":"degrade"}"#;

@@ -52,7 +52,7 @@ pub trait UpgradeControl: Send + Sync + 'static {
     /// Returns the strategy in this node's config, which applies to upgrades that are started here.
     fn strategy(&self) -> UpgradeStrategy;
 
-    /// Returns the nodes that have a store, as they are now. An upgrade that is started here begins with them.
+    /// Returns the nodes that have a server, as they are now. An upgrade that is started here begins with them.
     ///
     /// # Errors
     /// The nodes are not known here. The text tells an operator the reason.
@@ -76,7 +76,7 @@ pub trait UpgradeControl: Send + Sync + 'static {
         BTreeMap::new()
     }
 
-    /// Returns the peers on whose links content was left out for an older store, as far as the nodes have reported it.
+    /// Returns the peers on whose links content was omitted for an older server, as far as the nodes have reported it.
     fn lacking(&self) -> Vec<PeerName> {
         Vec::new()
     }
@@ -86,7 +86,7 @@ pub trait UpgradeControl: Send + Sync + 'static {
         Vec::new()
     }
 
-    /// Names the modules that the stores have now and that a release does not bring by itself.
+    /// Names the modules that the servers have now and that a release does not bring by itself.
     fn modules_to_load(&self, _release: &Release) -> Vec<String> {
         Vec::new()
     }

@@ -185,7 +185,7 @@ impl Agent {
 
     fn step_context(&self) -> Result<StepContext, StepError> {
         let Some(driver) = self.driver.clone() else {
-            return Err(StepError::failed(format!("{} is a witness, and has no store", self.node)));
+            return Err(StepError::failed(format!("{} is a witness, and has no server", self.node)));
         };
         let Some(upgrade) = self.config().upgrade.clone() else {
             return Err(StepError::Failed(Cause::MissingUpgrade(self.node.clone())));

@@ -17,7 +17,7 @@ use super::{
     steps::{StepContext, StepRun},
 };
 
-/// Time without a link here after which a replica is not expected back. A store notices the end of its link sooner, and tries
+/// Time without a link here after which a replica is not expected back. A server notices the end of its link sooner, and tries
 /// again every second.
 const ABSENT_TIME_MAX: Duration = Duration::from_secs(5);
 
@@ -69,7 +69,7 @@ impl Agent {
             reconnecting.insert(replica, Reconnect { told_at: self.clock.now(), absent_since: None });
         }
         if reconnecting.is_empty() {
-            // There is no way back from here, so a failure must not hold the others up. It is retried in the background.
+            // There is no rollback from here, so a failure must not hold the others up. It is retried in the background.
             run.output.extend(self.persist_role(&context.transaction, true).await.err());
             return Ok(());
         }
@@ -79,7 +79,7 @@ impl Agent {
         Err(StepError::not_yet(format!("waits for {} to reconnect{more}", names.join(", "))))
     }
 
-    /// Returns whether a replica's links are up to date and its store is in sync again. It need not come back here: the master
+    /// Returns whether a replica's links are up to date and its server is in sync again. It need not come back here: the master
     /// may have moved, also to that replica, and one that is no node of the cluster may have ended.
     async fn is_reconnected(
         &self,
@@ -94,7 +94,7 @@ impl Agent {
         {
             return false;
         }
-        // The relay doesn't notice a snapshot on a link that it only copies, so the store is asked.
+        // The relay doesn't notice a snapshot on a link that it only copies, so the server is asked.
         let status = match replica.as_ref().map(|replica| (replica, self.store_of(replica))) {
             Some((replica, _)) if *replica == self.node => context.driver.status().await,
             Some((_, Some(store))) => context.driver.status_of(&store).await,

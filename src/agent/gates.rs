@@ -21,7 +21,7 @@ use super::{
 #[allow(deprecated)]
 pub use crate::legacy::{check_cluster, check_disk, check_keys, check_store, full_disk};
 
-/// Age up to which a refused link keeps a gate closed. A store tries again every second, so an older refusal is no longer
+/// Age up to which a refused link keeps a gate closed. A server tries again every second, so an older refusal is no longer
 /// in force.
 const REFUSAL_AGE_MAX: Duration = Duration::from_secs(10);
 
@@ -37,7 +37,7 @@ impl Agent {
         let refused = self.environment.refused_peers(REFUSAL_AGE_MAX);
         pass(cluster_obstacle(transaction, &consensus, upgrade.losses_max, &refused))?;
         pass(self.full_disk(upgrade))?;
-        // The parts of a manager are often upgraded with the stores, and only a majority could replace a master that dies.
+        // The parts of a manager are often upgraded with the servers, and only a majority could replace a master that dies.
         let hook_ended_at = if gate == Step::GateAfter { self.hook_ended_at() } else { None };
         pass(driver.managers().silent(hook_ended_at).map(|why| Cause::Family(Code::GateManager, why)))?;
         self.check_shards(context, gate).await?;
@@ -63,13 +63,13 @@ impl Agent {
         Ok(())
     }
 
-    /// Returns the reason why the state folder or the store's data folder has too little room, if one has.
+    /// Returns the reason why the state directory or the server's data directory has too little room, if one has.
     pub(super) fn full_disk(&self, upgrade: &Upgrade) -> Option<Cause> {
         space_obstacle(&self.config().state.dir, upgrade)
     }
 }
 
-/// Returns the reason why the state folder or the store's data folder has too little room, if one has.
+/// Returns the reason why the state directory or the server's data directory has too little room, if one has.
 pub fn space_obstacle(state_dir: &Path, upgrade: &Upgrade) -> Option<Cause> {
     let mut folders = std::iter::once(state_dir).chain(upgrade.data_dir.as_deref());
     folders.find_map(|folder| {
@@ -138,7 +138,7 @@ fn refusals_obstacle(refused: &[RefusalStatus]) -> Option<Cause> {
     Some(Cause::LinkRefused { peer, reason, detail })
 }
 
-/// Checks the free space at a folder, in bytes.
+/// Checks the free space at a directory, in bytes.
 pub(crate) fn disk_obstacle(folder: &str, free: io::Result<u64>, min: u64) -> Option<Cause> {
     match free {
         Err(error) => Some(Cause::Other(format!("{folder}: {error}"))),
@@ -146,7 +146,7 @@ pub(crate) fn disk_obstacle(folder: &str, free: io::Result<u64>, min: u64) -> Op
     }
 }
 
-/// Checks the status of this node's store.
+/// Checks the status of this node's server.
 pub(crate) fn store_obstacle(own: &StoreStatus, is_agreed_master: bool) -> Option<Cause> {
     match own {
         StoreStatus { loading: true, .. } => Some(Cause::Loading),

@@ -122,8 +122,8 @@ fn a_full_disk_closes_the_gate() {
         check_disk("/data", Ok(99), 100).unwrap(),
         "99 bytes are free at /data (disk_free_bytes_min = 100): make room"
     );
-    let gone = io::Error::new(io::ErrorKind::NotFound, "no such folder");
-    assert_eq!(check_disk("/data", Err(gone), 100).unwrap(), "/data: no such folder");
+    let gone = io::Error::new(io::ErrorKind::NotFound, "no such directory");
+    assert_eq!(check_disk("/data", Err(gone), 100).unwrap(), "/data: no such directory");
 }
 
 #[test]
@@ -135,13 +135,13 @@ fn the_own_store_must_have_the_agreed_role_and_be_in_sync() {
     assert_eq!(closed(&master, true), None);
     assert_eq!(
         closed(&master, false).unwrap(),
-        "the store is master, but the sidecars have agreed on another one"
+        "the server is master, but the sidecars have agreed on another one"
     );
     let unlinked = StoreStatus { link_up: false, ..secondary.clone() };
-    assert_eq!(closed(&unlinked, false).unwrap(), "the store is not linked with its master");
-    assert_eq!(closed(&unlinked, true).unwrap(), "the store is not linked with its master");
+    assert_eq!(closed(&unlinked, false).unwrap(), "the server is not linked with its master");
+    assert_eq!(closed(&unlinked, true).unwrap(), "the server is not linked with its master");
     let loading = StoreStatus { loading: true, ..master };
-    assert_eq!(closed(&loading, true).unwrap(), "the store is loading its data");
+    assert_eq!(closed(&loading, true).unwrap(), "the server is loading its data");
 }
 
 #[test]

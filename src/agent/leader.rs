@@ -163,7 +163,7 @@ pub fn would_tick(state: &State, now: Timestamp) -> bool {
     ticked != *running
 }
 
-/// Builds the topology of all nodes that have a store from their newest reports.
+/// Builds the topology of all nodes that have a server from their newest reports.
 pub fn topology(reports: &[ReceivedReport], state: &State, lag_bytes_max: u64, now: Timestamp) -> Topology {
     let running = state.running();
     let stores: BTreeMap<&PeerName, (&StoreReport, bool)> = reports
@@ -196,13 +196,13 @@ pub fn topology(reports: &[ReceivedReport], state: &State, lag_bytes_max: u64, n
             reachable: fresh.is_some(),
             in_sync: match fresh {
                 Some((store, _)) if store.link_up || store.is_master => store.is_in_sync(lag_bytes_max),
-                // While the master is down, a secondary is as much in sync as it was before.
+                // While the master is down, a replica is as much in sync as it was before.
                 Some((store, _)) => {
                     master.is_none() && !store.loading && before.is_some_and(|before| before.in_sync)
                 }
                 None => before.is_some_and(|before| before.in_sync),
             },
-            // The highest offset is elected, so that a reserve becomes master only if there is no other secondary.
+            // The highest offset is elected, so that a reserve becomes master only if there is no other replica.
             offset: fresh
                 .filter(|(store, _)| is_comparable(store) && !store.is_reserve)
                 .map_or(0, |(store, _)| store.position().rank()),

@@ -5,27 +5,27 @@
 //! | here | [`Agent`]: what its tasks share, its start and its end |
 //! | [`clock`], [`environment`] | the time, the relay and the hooks, which a simulation replaces |
 //! | `executor` | claims, runs and reports the steps that are pending for this node |
-//! | `steps` | steps that run a hook, and those that wait until the store is in sync |
+//! | `steps` | steps that run a hook, and those that wait until the server is in sync |
 //! | [`preflight`], [`gates`], `switchover`, `finalize` | the other steps |
-//! | `start_check` | checks that a release would start, before the store is stopped for it |
-//! | `old_store` | remembers the old store's version, files, settings and users, and compares them after its restart |
+//! | `start_check` | checks that a release would start, before the server is stopped for it |
+//! | `old_store` | remembers the old server's version, files, settings and users, and compares them after its restart |
 //! | `progress` | reports saves, loads and syncs, so that deadlines follow them |
 //! | [`upkeep`] | sizes the replication backlog, and writes the server's role to its files |
 //! | `switchover_record` | remembers the successor of an unfenced switchover |
-//! | `report` | polls the store, reports to the leader, and registers changes |
+//! | `report` | polls the server, reports to the leader, and registers changes |
 //! | `problems` | what the sidecars report to each other for `segue upgrade explain` |
 //! | `leader` | turns the reports into a topology and proposes it |
 //! | `roles` | corrects the roles of the servers, as `segue_upgrade::roles` decides |
 //! | `followers` | keeps a server running until the other replicas receive the master's stream |
 //! | `events` | passes the events of an upgrade to the operator's hook |
 //! | `traffic` | reports the links that pass this sidecar, and its share of an upgrade's report |
-//! | `master_moved` | runs the operator's hook when this node's store has become master, and waits for that of another node |
+//! | `master_moved` | runs the operator's hook when this node's server has become master, and waits for that of another node |
 //! | `apply`, `translation` | apply the agreed release and translation to the relay |
 //! | `shards` | the shards of a cluster, and the steps that are different there |
 //! | [`rehearsal`] | the result of the last rehearsal on this node |
 //! | [`control`] | the upgrade as the admin API uses it |
 //! | [`loss_counter`] | counts losses since the transaction began, across restarts |
-//! | [`metrics`] | metrics of the store and of the upgrade |
+//! | [`metrics`] | metrics of the server and of the upgrade |
 //!
 //! Nothing is done before it is agreed on, and every step can be repeated. A sidecar that starts finds its pending step
 //! in the agreed state and continues with it.
@@ -103,7 +103,7 @@ use roles::RoleReport;
 use shards::KnownShards;
 use switchover_record::SwitchoverRecord;
 
-/// Time between two polls of this node's store, and between two checks of the agreed state.
+/// Time between two polls of this node's server, and between two checks of the agreed state.
 const PERIOD: Duration = TIMERS.poll;
 
 /// Everything that an [`Agent`] needs from the rest of the sidecar.
@@ -134,16 +134,16 @@ pub struct Agent {
     metrics: Metrics,
     /// Newest report of this node.
     own_report: watch::Sender<Option<Arc<NodeReport>>>,
-    /// The newest poll of this node's store and its master.
+    /// The newest poll of this node's server and its master.
     polls: watch::Sender<Option<View>>,
     role_report: SyncMutex<RoleReport>,
-    /// Wakes the task that polls this node's store.
+    /// Wakes the task that polls this node's server.
     poll_now: Notify,
     /// True once the agreed state that is known here is no older than this process.
     is_current: AtomicBool,
     /// Time at which the last hook of a step has ended in this process.
     hook_ended_at: SyncMutex<Option<Instant>>,
-    /// True if this node's store was found to be a master beside the agreed one since its start hook ran.
+    /// True if this node's server was found to be a master beside the agreed one since its start hook ran.
     was_second_master: AtomicBool,
     /// The latest activity that `[upgrade.host]` has reported.
     host_activity: SyncMutex<Option<Activity>>,
@@ -281,18 +281,18 @@ impl Agent {
         self.log_throttle.allow(kind, self.clock.now())
     }
 
-    /// Returns the release that a store reports. A version that the protocol doesn't know is named as reported.
+    /// Returns the release that a server reports. A version that the protocol doesn't know is named as reported.
     fn release_of(&self, status: &StoreStatus) -> Option<Release> {
         let recognized = self.environment.protocol().recognize(&status.store, &status.version);
         recognized.or_else(|| format!("{}-{}", status.store, status.version).parse().ok())
     }
 
-    /// Returns the address at which this sidecar reaches the store of a peer.
+    /// Returns the address at which this sidecar reaches the server of a peer.
     fn store_of(&self, node: &PeerName) -> Option<StoreAddress> {
         self.config().peer(node).map(|peer| peer.store.clone())
     }
 
-    /// Returns the address from which this node's store replicates while a peer is master.
+    /// Returns the address from which this node's server replicates while a peer is master.
     fn dial(&self, node: &PeerName) -> Option<StoreAddress> {
         self.config().dial(node)
     }

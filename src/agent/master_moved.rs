@@ -1,8 +1,8 @@
-//! Runs the operator's hook `master_moved` when this node's store has become master, so that a load balancer, a virtual address
+//! Runs the operator's hook `master_moved` when this node's server has become master, so that a load balancer, a virtual address
 //! or a name leads clients to it.
 //!
-//! The hook also runs if somebody else has promoted the store, and again after a restart of the sidecar if it is not known to have
-//! ended. Until it has succeeded, clients may be led to the old master, so the upgrade stops no store of the cluster meanwhile.
+//! The hook also runs if somebody else has promoted the server, and again after a restart of the sidecar if it is not known to have
+//! ended. Until it has succeeded, clients may be led to the old master, so the upgrade stops no server of the cluster meanwhile.
 
 use std::{
     path::Path,
@@ -31,10 +31,10 @@ use super::{
 const FILE: &str = "master-moved.json";
 /// Pause after a failure of the hook.
 const RETRY_PERIOD: Duration = Duration::from_secs(10);
-/// Time for which a rollback waits for the hook before it stops a store. The hook can be tried twice in it.
+/// Time for which a rollback waits for the hook before it stops a server. The hook can be tried twice in it.
 const ROLLBACK_WAIT_MAX: Duration = Duration::from_secs(20);
 
-/// The newest promotion of this node's store, in memory and in the state folder.
+/// The newest promotion of this node's server, in memory and in the state directory.
 pub struct NewMasterRecord {
     dir: Arc<Path>,
     /// Held while the hook runs, so that it runs once for each promotion.
@@ -44,9 +44,9 @@ pub struct NewMasterRecord {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 struct Promotion {
-    /// Replication ID of this node's store as a master. Each promotion begins a new one. Absent until the hook has succeeded.
+    /// Replication ID of this node's server as a master. Each promotion begins a new one. Absent until the hook has succeeded.
     replication_id: Option<String>,
-    /// The master that the store followed last.
+    /// The master that the server followed last.
     follows: Option<String>,
     /// Why and when the hook last failed for this promotion.
     #[serde(skip)]
@@ -54,7 +54,7 @@ struct Promotion {
 }
 
 impl NewMasterRecord {
-    /// Reads the record from the state folder. An unreadable file is logged and counts as none.
+    /// Reads the record from the state directory. An unreadable file is logged and counts as none.
     pub fn open(dir: &Path) -> Self {
         let advice = "it is not known whether the hook master_moved has run for the last promotion: check that clients are led \
                       to the master";
@@ -62,7 +62,7 @@ impl NewMasterRecord {
         Self { dir: dir.into(), turn: Arc::default(), newest: newest.into() }
     }
 
-    /// Returns why the hook has not succeeded since this node's store became master, if it has not.
+    /// Returns why the hook has not succeeded since this node's server became master, if it has not.
     pub fn obstacle(&self, own: &StoreStatus) -> Option<String> {
         let pending = self.newest.lock().clone().filter(|it| own.is_master && it.replication_id.is_none())?;
         let failed = pending.failure.map(|(why, _)| format!("failed: {why}"));
@@ -98,7 +98,7 @@ impl RoleListener for Agent {
         self.config().upgrade.as_ref().is_some_and(|upgrade| upgrade.hooks.master_moved.is_some())
     }
 
-    /// Runs the hook if this node's store has become master since it last ended.
+    /// Runs the hook if this node's server has become master since it last ended.
     async fn promoted(&self, known_as: Option<StoreAddress>) {
         let Some(driver) = self.driver.as_ref().filter(|_| self.is_interested()) else { return };
         let Ok(own) = driver.status().await else { return };
@@ -169,7 +169,7 @@ impl Agent {
         failure
     }
 
-    /// Waits until the hook has succeeded on the node of the master, because clients may be led to this node's store until then.
+    /// Waits until the hook has succeeded on the node of the master, because clients may be led to this node's server until then.
     /// A rollback must not fail because of a hook, so it goes on after a while.
     pub(super) async fn await_master_moved(
         &self,
@@ -184,7 +184,7 @@ impl Agent {
         self.delay_stop(why, time_max, context, run)
     }
 
-    /// Returns the same for the master that this node's store follows, by the reports of its sidecar.
+    /// Returns the same for the master that this node's server follows, by the reports of its sidecar.
     async fn master_hook_obstacle(&self, context: &StepContext) -> Option<Cause> {
         let StepContext { driver, upgrade, transaction } = context;
         let master = transaction.topology.master_of(&self.node).filter(|master| **master != self.node)?;

@@ -1,4 +1,4 @@
-//! Metrics of the node's store and of the upgrade. Their names and labels never change.
+//! Metrics of the node's server and of the upgrade. Their names and labels never change.
 
 use parking_lot::Mutex;
 use prometheus::{
@@ -16,17 +16,17 @@ pub fn store_states() -> impl Iterator<Item = &'static str> {
     StoreState::ALL.into_iter().map(StoreState::label)
 }
 
-/// Condition of the node's store: the label in `segue_store_state{state}`.
+/// Condition of the node's server: the label in `segue_store_state{state}`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum StoreState {
     Master,
     /// A master that refuses writes.
     ReadOnly,
-    /// A secondary that follows its master.
+    /// A replica that follows its master.
     Secondary,
-    /// A secondary without a link to its master.
+    /// A replica without a link to its master.
     Unlinked,
-    /// The store reads its data from disk or from its master.
+    /// The server reads its data from disk or from its master.
     Loading,
     Down,
 }
@@ -75,23 +75,23 @@ impl Metrics {
             registry: Registry::new(),
             store_state: gauges(
                 "segue_store_state",
-                "1 for the state of the node's store, by shard in a cluster (read-only: a master that refuses writes; \
-                 unlinked: a secondary without its master)",
+                "1 for the state of the node's server, by shard in a cluster (read-only: a master that refuses writes; \
+                 unlinked: a replica without its master)",
                 &["state", "shard"],
             )?,
             manager_disagrees: gauges(
                 "segue_store_manager_disagrees",
-                "1 while a manager and the node's store disagree on whether the store \
+                "1 while a manager and the node's server disagree on whether the server \
                  is master, by the group's name",
                 &["manager"],
             )?,
             second_masters: IntCounter::new(
                 "segue_upgrade_second_masters_total",
-                "How often the node's store was a master beside the upgrade's, and was made to follow it",
+                "How often the node's server was a master beside the upgrade's, and was made to follow it",
             )?,
             second_master_writes: IntCounter::new(
                 "segue_upgrade_second_master_writes_total",
-                "Write commands that such a store had executed since its start; they are lost if it was started as a master",
+                "Write commands that such a server had executed since its start; they are lost if it was started as a master",
             )?,
         };
         metrics.collectors().into_iter().try_for_each(|collector| metrics.registry.register(collector))?;
@@ -108,7 +108,7 @@ impl Metrics {
         ]
     }
 
-    /// Sets the state of this node's store, and whether its managers see it in the same role.
+    /// Sets the state of this node's server, and whether its managers see it in the same role.
     pub(super) fn observe_store(
         &self,
         store: &StoreReport,
@@ -122,14 +122,14 @@ impl Metrics {
         for state in StoreState::ALL {
             self.store_state.with_label_values(&[state.label(), &shard]).set((state == current).into());
         }
-        // The role of a store that does not answer is unknown.
+        // The role of a server that does not answer is unknown.
         for manager in managers.iter().filter(|_| store.error.is_none()) {
             let disagrees = manager.names_own_store != store.is_master;
             self.manager_disagrees.with_label_values(&[&manager.group]).set(disagrees.into());
         }
     }
 
-    /// Removes what is known of this node's store, because nobody observes it any more.
+    /// Removes what is known of this node's server, because nobody observes it any more.
     pub(super) fn forget_store(&self) {
         self.store_state.reset();
         self.manager_disagrees.reset();
@@ -141,7 +141,7 @@ impl Metrics {
     }
 }
 
-/// Buckets of a step's duration, in seconds. A gate passes at once, and a secondary may need hours to load a large data set.
+/// Buckets of a step's duration, in seconds. A gate passes at once, and a replica may need hours to load a large data set.
 const STEP_SECONDS: [f64; 11] = [0.1, 0.5, 1.0, 2.0, 5.0, 10.0, 30.0, 60.0, 300.0, 1800.0, 7200.0];
 
 pub struct UpgradeMetrics {

@@ -1,4 +1,4 @@
-//! Remembers what belonged to the store before its node was upgraded: its version, files, settings and users. The record has
+//! Remembers what belonged to the server before its node was upgraded: its version, files, settings and users. The record has
 //! passwords, and is deleted when the upgrade is over.
 
 use std::path::{Path, PathBuf};
@@ -22,14 +22,14 @@ const FILE: &str = "upgrade-before.json";
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OldStore {
     transaction: u64,
-    /// The configuration files, as the store named them.
+    /// The configuration files, as the server named them.
     pub files: Vec<PathBuf>,
     /// See [`Setup::rights`](segue_store::control::Setup::rights).
     rights: Vec<String>,
-    /// The version as the store wrote it. Absent in the records of earlier releases.
+    /// The version as the server wrote it. Absent in the records of earlier releases.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub version: Option<String>,
-    /// The settings at the store's last stop, and those of the old release that the new one lacks.
+    /// The settings at the server's last stop, and those of the old release that the new one lacks.
     #[serde(default, skip_serializing_if = "Settings::is_empty")]
     settings: Settings,
 }
@@ -37,8 +37,7 @@ pub struct OldStore {
 impl OldStore {
     /// Returns what was recorded in a transaction. An unreadable file is logged and counts as none.
     pub fn read(state_dir: &Path, transaction: u64) -> Option<Self> {
-        let advice =
-            "it is not known what the store had before the upgrade: compare the rights of its users yourself";
+        let advice = "it is not known what the server had before the upgrade: compare the rights of its users yourself";
         let read = atomic_file::read_json_or_log(&state_dir.join(FILE), advice);
         read.filter(|old: &Self| old.transaction == transaction)
     }
@@ -54,7 +53,7 @@ impl OldStore {
 }
 
 impl Agent {
-    /// Records what belongs to this node's store, which still runs the old release. What can't be recorded is not compared
+    /// Records what belongs to this node's server, which still runs the old release. What can't be recorded is not compared
     /// later, which the journal tells.
     pub(super) async fn record_old_store(
         &self,
@@ -64,7 +63,7 @@ impl Agent {
     ) {
         let files = context.driver.setup().settings_files().await.unwrap_or_default();
         let rights = context.driver.setup().rights().await.unwrap_or_else(|error| {
-            run.output.push(format!("the rights of the store's users are not compared: {error}"));
+            run.output.push(format!("the rights of the server's users are not compared: {error}"));
             Vec::new()
         });
         let (transaction, version) = (context.transaction.id, Some(own.version.clone()));
@@ -75,7 +74,7 @@ impl Agent {
         .await;
     }
 
-    /// Adds the store's present settings to a record, and saves that.
+    /// Adds the server's present settings to a record, and saves that.
     pub(super) async fn record_settings(&self, mut old: OldStore, run: &mut StepRun<'_>) {
         match OptionFuture::from(self.upkeep().map(|upkeep| upkeep.settings())).await.transpose() {
             Ok(settings) => old.settings.extend(settings.into_iter().flatten()),
@@ -118,7 +117,7 @@ impl Agent {
         tail.map(|tail| format!("; its log ends with: {tail}")).unwrap_or_default()
     }
 
-    /// Checks that the users of the upgraded store have all rights that they had before.
+    /// Checks that the users of the upgraded server have all rights that they had before.
     pub(super) async fn check_rights(&self, context: &StepContext) -> Result<(), StepError> {
         let Some(mut old) = self.old_store(context) else { return Ok(()) };
         old.rights.retain(|line| {

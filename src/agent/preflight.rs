@@ -27,7 +27,7 @@ pub use crate::legacy::check_announced;
 #[doc(hidden)]
 pub use segue_hosts::hooks::{check_hook, check_program};
 
-/// Number of times that this node's store, or a link to another one, may fail to answer before the step fails. One failure ends the
+/// Number of times that this node's server, or a link to another one, may fail to answer before the step fails. One failure ends the
 /// whole upgrade, and a busy store may miss a time limit once.
 const TRIES_MAX: u32 = 3;
 
@@ -107,7 +107,7 @@ impl Agent {
         Ok(())
     }
 
-    /// Checks that this node's store can take each role that the upgrade may give it.
+    /// Checks that this node's server can take each role that the upgrade may give it.
     async fn check_readiness(
         &self,
         context: &StepContext,
@@ -133,7 +133,7 @@ impl Agent {
         }
     }
 
-    /// Checks that this node's store could follow every other node, because each may become master.
+    /// Checks that this node's server could follow every other node, because each may become master.
     async fn check_dials(&self, context: &StepContext) -> Result<(), StepError> {
         for node in context.transaction.topology.members.keys().filter(|node| **node != self.node) {
             let Some(dial) = self.dial(node) else { continue };
@@ -199,7 +199,7 @@ pub async fn check_address(config: &Config, driver: &dyn Store, is_watched: bool
     Err(Cause::Family(Code::ManagerAddress, driver.managers().hidden_address().to_owned()))
 }
 
-/// Returns whether a node saves the snapshot of its shard: the first secondary does, or the master if there is none.
+/// Returns whether a node saves the snapshot of its shard: the first replica does, or the master if there is none.
 fn saves_snapshot(transaction: &Transaction, node: &PeerName) -> bool {
     let topology = &transaction.topology;
     let of_shard = || {

@@ -1,5 +1,5 @@
 //! What the sidecars report to each other beside the agreed state, so that any of them can explain why an upgrade does not
-//! go on: refused links, missing settings, and which node each store follows.
+//! go on: refused links, missing settings, and which node each server follows.
 
 use std::{
     collections::BTreeMap,
@@ -20,7 +20,7 @@ use super::{Agent, PERIOD, report::ReceivedReport};
 const REFUSAL_AGE_MAX: Duration = Duration::from_secs(60);
 /// Age up to which a report is shown. Sidecars that don't lead get reports later than the leader.
 const REPORT_AGE_MAX: Duration = Duration::from_secs(30);
-/// Time between the status of a store and the moment at which its report arrives, at most.
+/// Time between the status of a server and the moment at which its report arrives, at most.
 const REPORT_LAG: Duration = PERIOD.saturating_mul(2);
 /// Time without a leader that is no problem yet: the leadership moves, or a new leader is elected.
 const LEADERLESS_TIME_MAX: Duration = Duration::from_secs(5);
@@ -59,7 +59,7 @@ impl RecentChanges {
         }
     }
 
-    /// Returns whether a report of this age may be from before the last move of the master's role. Its store may follow another
+    /// Returns whether a report of this age may be from before the last move of the master's role. Its server may follow another
     /// one now.
     fn is_outdated(&self, age: Duration, now: Instant) -> bool {
         let moved_at = self.0.lock().moved_at;
@@ -85,7 +85,7 @@ impl Agent {
         ConsensusStatus { leader, ..status }
     }
 
-    /// Returns the problems that only this sidecar can see. `own` is the status of this node's store, if it answers.
+    /// Returns the problems that only this sidecar can see. `own` is the status of this node's server, if it answers.
     pub(super) fn problems(&self, own: Option<&StoreStatus>) -> Vec<NodeProblem> {
         let obstacle = own.filter(|_| self.is_interested()).and_then(|own| self.new_master.obstacle(own));
         let misled = obstacle.map(|why| NodeProblem {
@@ -122,7 +122,7 @@ impl Agent {
             .collect()
     }
 
-    /// Returns the node that this node's store replicates from.
+    /// Returns the node that this node's server replicates from.
     pub(super) fn followed_node(&self, own: &StoreStatus) -> Option<PeerName> {
         node_at(&self.config(), own.follows.as_ref().filter(|_| !own.is_master)?)
     }
@@ -152,7 +152,7 @@ impl Agent {
     }
 }
 
-/// Returns the node to which an address leads: its store, or a link to it.
+/// Returns the node to which an address leads: its server, or a link to it.
 pub fn node_at(config: &Config, address: &StoreAddress) -> Option<PeerName> {
     if let Some(peer) = config.peer_at(address) {
         return Some(peer.id.clone());

@@ -11,10 +11,10 @@ use segue_base::atomic_file;
 
 const FILE: &str = "rehearsal.json";
 
-/// Saves a result in the state folder, for the sidecar that owns the folder.
+/// Saves a result in the state directory, for the sidecar that owns the directory.
 ///
 /// # Errors
-/// The folder does not exist, or the caller may not write there.
+/// The directory does not exist, or the caller may not write there.
 pub fn save(state_dir: &Path, result: &RehearsalStatus) -> io::Result<()> {
     let file = state_dir.join(FILE);
     atomic_file::write_json(state_dir, &file, result)?;

@@ -1,4 +1,4 @@
-//! Status reports: polls this node's store, reports to the leader, and registers changes in the agreed state.
+//! Status reports: polls this node's server, reports to the leader, and registers changes in the agreed state.
 
 use std::{
     collections::BTreeMap,
@@ -28,7 +28,7 @@ use super::{Agent, PERIOD, loss_counter::Count, rehearsal, roles, traffic::Traff
 /// Shortest time between two entries that only tell whether the node is in sync, because a node near the limit would
 /// otherwise cause an entry every second.
 const REGISTER_PERIOD: Duration = Duration::from_secs(5);
-/// Time between two polls of a store that is down while an upgrade runs. If it comes back as a second master, it accepts
+/// Time between two polls of a server that is down while an upgrade runs. If it comes back as a second master, it accepts
 /// writes until a poll notices it.
 const RETURN_PERIOD: Duration = Duration::from_millis(20);
 
@@ -39,7 +39,7 @@ pub const IDLE_PERIOD: Duration = Duration::from_secs(10);
 /// Largest age of a fresh report. Reports come every second, so a node whose report is older counts as unreachable.
 pub const REPORT_AGE_MAX: Duration = Duration::from_secs(5);
 
-/// Polls this node's store every second, and publishes the result.
+/// Polls this node's server every second, and publishes the result.
 pub async fn report_loop(agent: Arc<Agent>) {
     let mut last_store = StoreReport::default();
     let mut published: Option<(Arc<NodeReport>, Instant)> = None;
@@ -76,7 +76,7 @@ pub async fn report_loop(agent: Arc<Agent>) {
     }
 }
 
-/// Wakes [`report_loop`] as soon as a store that was down answers again.
+/// Wakes [`report_loop`] as soon as a server that was down answers again.
 pub async fn watch_store(agent: Arc<Agent>) {
     let Some(driver) = &agent.driver else { return };
     loop {
@@ -178,19 +178,19 @@ impl Agent {
         count
     }
 
-    /// Returns whether this node's store, which is a master, refuses writes. Logs the reason, which the metrics don't have.
+    /// Returns whether this node's server, which is a master, refuses writes. Logs the reason, which the metrics don't have.
     async fn refuses_writes(&self, driver: &dyn Store) -> bool {
         let asked = self.clock.timeout(TIMERS.probe, driver.write_refusal()).await;
         let Some(reason) = asked.and_then(Result::ok).flatten() else { return false };
         // A sidecar that moves the master's role may block writes by the same settings.
         let is_moving = self.state().running().is_some_and(|running| running.is_moving_master());
         if !is_moving && let Some(unsaid) = self.log_allowed("writes refused") {
-            tracing::error!(reason, unsaid, "the store is a master and refuses the writes of its clients");
+            tracing::error!(reason, unsaid, "the server is a master and refuses the writes of its clients");
         }
         true
     }
 
-    /// Returns a report on this node's store. Where the store doesn't answer, the report repeats `last` with the error.
+    /// Returns a report on this node's server. Where the server doesn't answer, the report repeats `last` with the error.
     async fn poll_store(
         &self,
         driver: &dyn Store,
@@ -204,7 +204,7 @@ impl Agent {
             ..last.clone()
         };
         let (at, mut servers, mut master) = (self.clock.uptime(), BTreeMap::new(), None);
-        // The master is asked first, so that this node's store does not seem to be behind when it is not.
+        // The master is asked first, so that this node's server does not seem to be behind when it is not.
         if let Some(peer) = self.master_of(state).and_then(|master| config.peer(&master)) {
             master =
                 self.clock.timeout(TIMERS.probe, driver.status_of(&peer.store)).await.and_then(Result::ok);
@@ -269,7 +269,7 @@ impl Agent {
     }
 }
 
-/// Returns the newest decision by which a manager has made this node's store master.
+/// Returns the newest decision by which a manager has made this node's server master.
 fn appointed(managers: &[Manager]) -> Option<u64> {
     managers.iter().filter(|manager| manager.names_own_store).map(|manager| manager.epoch).max()
 }
@@ -287,16 +287,16 @@ pub struct NodeReport {
     /// The part of `losses` that only a rollback causes, because upgraded nodes have the content.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub rollback_only: u64,
-    /// Node that the store replicates from.
+    /// Node that the server replicates from.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub follows: Option<PeerName>,
-    /// True for a while after the store has become master because the stores had followed each other.
+    /// True for a while after the server has become master because the servers had followed each other.
     #[serde(default, skip_serializing_if = "is_false")]
     pub ended_circle: bool,
     /// Problems that only this sidecar can see.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub problems: Vec<NodeProblem>,
-    /// Peers on whose links content was left out for an older store.
+    /// Peers on whose links content was omitted for an older server.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub lacking: Vec<PeerName>,
     /// The last rehearsal on this node.
@@ -316,10 +316,10 @@ fn is_false(flag: &bool) -> bool {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StoreReport {
-    /// Address at which clients reach the store.
+    /// Address at which clients reach the server.
     pub address: String,
     pub number: Option<u32>,
-    /// Reason why the store didn't answer. All fields from `release` on are older then.
+    /// Reason why the server didn't answer. All fields from `release` on are older then.
     #[serde(rename = "silent")]
     pub error: Option<String>,
     pub release: Option<String>,
@@ -333,13 +333,13 @@ pub struct StoreReport {
     pub replication_id: String,
     /// Distance to the master's offset, if the two can be compared.
     pub behind_bytes: Option<u64>,
-    /// The newest decision by which a manager has made this store master; see [`Manager::epoch`].
+    /// The newest decision by which a manager has made this server master; see [`Manager::epoch`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub appointed: Option<u64>,
-    /// True if operators have excluded the store from becoming master.
+    /// True if operators have excluded the server from becoming master.
     #[serde(default, skip_serializing_if = "is_false", rename = "reserve")]
     pub is_reserve: bool,
-    /// True if a part of a manager runs on the store's host.
+    /// True if a part of a manager runs on the server's host.
     #[serde(default, skip_serializing_if = "is_false")]
     pub hosts_manager: bool,
 }
@@ -350,7 +350,7 @@ impl StoreReport {
         Position::new(&self.replication_id, self.offset)
     }
 
-    /// Returns whether the store has everything that its master has, except for at most `lag_bytes_max` bytes.
+    /// Returns whether the server has everything that its master has, except for at most `lag_bytes_max` bytes.
     pub fn is_in_sync(&self, lag_bytes_max: u64) -> bool {
         let follows = self.link_up && self.behind_bytes.is_none_or(|behind| behind <= lag_bytes_max);
         self.error.is_none() && !self.loading && (self.is_master || follows)
@@ -358,7 +358,7 @@ impl StoreReport {
 }
 
 impl NodeReport {
-    /// Returns whether the store got in or out of sync since `before`, or anything but its offsets has changed.
+    /// Returns whether the server got in or out of sync since `before`, or anything but its offsets has changed.
     pub fn differs_from(&self, before: &Self, lag_bytes_max: u64) -> bool {
         let is_in_sync = |report: &Self| report.store.as_ref().map(|store| store.is_in_sync(lag_bytes_max));
         let without_offsets = |report: &Self| {

@@ -25,12 +25,12 @@ use super::{
     steps::StepContext,
 };
 
-/// The shards as this node's store last listed them, in the order of their key ranges. Empty without a cluster.
+/// The shards as this node's server last listed them, in the order of their key ranges. Empty without a cluster.
 #[derive(Default)]
 pub struct KnownShards(ArcSwap<Vec<Shard>>);
 
 impl KnownShards {
-    /// Asks this node's store for the shards. They stay as they are if it doesn't answer.
+    /// Asks this node's server for the shards. They stay as they are if it doesn't answer.
     pub async fn update(&self, driver: &dyn Store, nodes: &[ClusterNode]) {
         let Some(cluster) = driver.cluster() else { return };
         if let Ok(shards) = cluster.shards(nodes).await {
@@ -113,7 +113,7 @@ pub fn check_placed(topology: &Topology, remedy: &str) -> Result<(), String> {
 }
 
 impl Agent {
-    /// Returns all nodes that have a store, this one first.
+    /// Returns all nodes that have a server, this one first.
     pub(super) fn stores(&self) -> Vec<ClusterNode> {
         let config = self.config();
         let own = config.node.store.clone().map(|store| (self.node.clone(), store));
@@ -143,7 +143,7 @@ impl Agent {
         cluster(&**driver)?.check_health(&nodes, limits).await
     }
 
-    /// Waits until this node's store is a replica in its shard.
+    /// Waits until this node's server is a replica in its shard.
     pub(super) async fn join_shard(&self, driver: &dyn Store, master: &PeerName) -> Result<(), StepError> {
         let Some(store) = self.store_of(master).filter(|_| *master != self.node) else { return Ok(()) };
         Ok(cluster(driver)?.replicate(&store).await?)

@@ -91,6 +91,6 @@ fn a_gate_of_a_large_cluster_asks_the_own_shard_and_a_limited_number_of_others()
         let (asked, shard) = (asked(&large, own), &large.shards()[&large.shard_of(&own.into())]);
         assert!(asked.len() == SMALL_NODES_MAX && shard.iter().all(|name| asked.contains(name)), "{asked:?}");
     }
-    assert!(asked(&large, "n1").is_disjoint(&asked(&large, "n50")), "all ask the same stores");
+    assert!(asked(&large, "n1").is_disjoint(&asked(&large, "n50")), "all ask the same servers");
     assert_eq!(asked(&Topology::of_shards(2, 25), "n1").len(), 25);
 }

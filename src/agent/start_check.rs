@@ -1,7 +1,7 @@
-//! Checks that a release would start on this node, while the store still runs.
+//! Checks that a release would start on this node, while the server still runs.
 //!
 //! The hook `check_start` tries it. Without that hook, the sidecar looks for options that the old release doesn't know in the
-//! files that the store names: a newer server adds them when it rewrites its config, which a manager requests at each failover.
+//! files that the server names: a newer server adds them when it rewrites its config, which a manager requests at each failover.
 
 use futures_util::future::OptionFuture;
 use segue_api::code::Code;
@@ -42,7 +42,7 @@ impl Agent {
         self.run_start_check(context, Generation::Old, run).await
     }
 
-    /// Prepares the end of a store that still runs: on the way up, remembers what belongs to it; on the way back, checks that
+    /// Prepares the end of a server that still runs: on the way up, remembers what belongs to it; in a rollback, checks that
     /// the old release would start in its place.
     pub(super) async fn prepare_stop(
         &self,
@@ -111,7 +111,7 @@ impl Agent {
         })
     }
 
-    /// Looks for options that a release doesn't know in the files that the store has loaded.
+    /// Looks for options that a release doesn't know in the files that the server has loaded.
     async fn check_files(
         &self,
         context: &StepContext,

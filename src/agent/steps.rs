@@ -1,6 +1,6 @@
-//! Steps that run a hook, and steps that wait until the store is in sync.
+//! Steps that run a hook, and steps that wait until the server is in sync.
 //!
-//! A step is tried until it is done, fails, or reaches its deadline. Each try starts from the store's actual status, so a
+//! A step is tried until it is done, fails, or reaches its deadline. Each try starts from the server's actual status, so a
 //! sidecar that was restarted can continue.
 
 use std::{
@@ -31,7 +31,7 @@ use super::{Agent, is_release};
 
 /// Time between a hook's limit and the deadline of its step, so that the hook's output can still be reported.
 pub(super) const REPORT_TIME: Duration = Duration::from_secs(3);
-/// Number of failed polls in a row, at least a second apart, after which the start hook runs again. The store may have
+/// Number of failed polls in a row, at least a second apart, after which the start hook runs again. The server may have
 /// gone down, or may never have come up.
 const POLLS_BEFORE_RESTART: u32 = 15;
 
@@ -47,11 +47,11 @@ pub struct StepRun<'a> {
     hook_done: bool,
     /// True once [`Agent::prepare_stop`] has succeeded.
     stop_prepared: bool,
-    /// The run of the store that is being stopped.
+    /// The run of the server that is being stopped.
     stopped_run: Option<String>,
     /// True once the restarted store has got its settings back.
     has_settings: bool,
-    /// Number of polls in a row that the store didn't answer.
+    /// Number of polls in a row that the server didn't answer.
     failed_polls: u32,
     /// Number of tries that have paused writes without moving the master's role.
     pub vain_pauses: u32,
@@ -72,7 +72,7 @@ impl<'a> StepRun<'a> {
     }
 }
 
-/// Everything that a step on a node with a store needs. Each try gets a new one.
+/// Everything that a step on a node with a server needs. Each try gets a new one.
 pub struct StepContext {
     pub driver: Arc<dyn Store>,
     pub upgrade: Upgrade,
@@ -99,10 +99,10 @@ impl Agent {
         }
         match context.driver.status().await {
             Ok(own) if own.is_saving && self.is_early(run.action, context) => {
-                return Err(StepError::not_yet("the store has to write its data out before it can stop"));
+                return Err(StepError::not_yet("the server has to write its data out before it can stop"));
             }
             Ok(_) if !run.hook_done => {
-                // Without its store, the manager would have to find out by itself where clients can write.
+                // Without its server, the manager would have to find out by itself where clients can write.
                 if let Some(manager) = context.driver.managers().known().iter().find(|m| m.names_own_store) {
                     return Err(StepError::NotYet(Cause::ManagerBehind {
                         manager: manager.description.clone(),
@@ -137,7 +137,7 @@ impl Agent {
             Err(_) if !run.hook_done && self.is_early(run.action, context) => {
                 self.await_return(context).await?
             }
-            // An error is expected where the store is down already.
+            // An error is expected where the server is down already.
             Ok(_) | Err(_) => {}
         }
         self.run_once(&context.upgrade.hooks.stop, context, run).await?;
@@ -206,7 +206,7 @@ impl Agent {
         }
     }
 
-    /// Waits until this node's store is linked with the agreed master and in sync with it.
+    /// Waits until this node's server is linked with the agreed master and in sync with it.
     pub(super) async fn catch_up(
         &self,
         context: &StepContext,
@@ -225,7 +225,7 @@ impl Agent {
             return match own {
                 StoreStatus { loading: true, .. } => Err(StepError::NotYet(Cause::Loading)),
                 StoreStatus { is_master: false, .. } if self.keeps_role(context) => {
-                    Err(StepError::not_yet("the store is not master yet"))
+                    Err(StepError::not_yet("the server is not master yet"))
                 }
                 _ => Ok(()),
             };
@@ -243,7 +243,7 @@ impl Agent {
         self.check_lag(context, &own).await
     }
 
-    /// Checks that this node's store is at most `lag_bytes_max` behind its master.
+    /// Checks that this node's server is at most `lag_bytes_max` behind its master.
     pub(super) async fn check_lag(&self, context: &StepContext, own: &StoreStatus) -> Result<(), StepError> {
         let Some(store) =
             context.transaction.topology.master_of(&self.node).and_then(|master| self.store_of(master))
@@ -254,7 +254,7 @@ impl Agent {
         if context.driver.progress(&own.position(), &master.position()) == Progress::Incomparable {
             return Ok(());
         }
-        // This node's store is asked again after its master, so that it does not seem to be behind when it is not.
+        // This node's server is asked again after its master, so that it does not seem to be behind when it is not.
         let own = context.driver.status().await?;
         let behind = context.driver.progress(&own.position(), &master.position()).bytes_behind().unwrap_or(0);
         if behind > context.upgrade.lag_bytes_max {
@@ -264,14 +264,14 @@ impl Agent {
         Ok(())
     }
 
-    /// Checks that this node's store runs the expected release, and that the other sidecars know it.
+    /// Checks that this node's server runs the expected release, and that the other sidecars know it.
     pub(super) async fn confirm_release(
         &self,
         context: &StepContext,
         run: &mut StepRun<'_>,
     ) -> Result<(), StepError> {
         let generation = self.target_generation(&context.transaction);
-        // The store may have gone down since it was in sync.
+        // The server may have gone down since it was in sync.
         self.catch_up(context, run).await?;
         // New links are translated for the release that the relay knows, so that has to be up to date too.
         self.environment.ask_own_release().await;
@@ -284,13 +284,13 @@ impl Agent {
         match registered {
             Some(registered) if is_release(&registered, expected) => self.await_managers(context, run),
             _ => Err(StepError::not_yet(format!(
-                "the other sidecars don't know yet that the store runs {expected}"
+                "the other sidecars don't know yet that the server runs {expected}"
             ))),
         }
     }
 
-    /// Waits on the way back until those who could replace a master that dies are all there again: the hooks may have replaced
-    /// them with the store. On the way up, a gate does that. A rollback must not fail because of them.
+    /// Waits in a rollback until those who could replace a master that dies are all there again: the hooks may have replaced
+    /// them with the server. On the way up, a gate does that. A rollback must not fail because of them.
     fn await_managers(&self, context: &StepContext, run: &mut StepRun<'_>) -> Result<(), StepError> {
         let Some(hook_ended_at) = self.hook_ended_at() else { return Ok(()) };
         if self.target_generation(&context.transaction) == Generation::New {
@@ -336,7 +336,7 @@ impl Agent {
         ran.flatten().unwrap_or_else(|| release_of(&context.transaction, generation).clone())
     }
 
-    /// Returns the status of the store that the start hook started. Runs the hook again if the store doesn't answer for
+    /// Returns the status of the server that the start hook started. Runs the hook again if the server doesn't answer for
     /// long.
     async fn check_started(
         &self,
@@ -360,7 +360,7 @@ impl Agent {
         }
     }
 
-    /// Waits until the store is a replica, unless it is the agreed master. The role logic demotes it.
+    /// Waits until the server is a replica, unless it is the agreed master. The role logic demotes it.
     async fn check_replica(&self, context: &StepContext, own: &StoreStatus) -> Result<(), StepError> {
         match context.transaction.topology.master_of(&self.node) {
             None => Err(StepError::not_yet("the sidecars have not agreed on a master yet")),
@@ -512,7 +512,7 @@ impl Agent {
         }
     }
 
-    /// Returns whether this node's store is a master that keeps its role while it is upgraded.
+    /// Returns whether this node's server is a master that keeps its role while it is upgraded.
     fn keeps_role(&self, context: &StepContext) -> bool {
         let StepContext { transaction, .. } = context;
         transaction.keeps_role(&self.node) && transaction.topology.is_master(&self.node)

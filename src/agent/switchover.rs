@@ -1,4 +1,4 @@
-//! The step that moves the master's role from this node's store to another node's.
+//! The step that moves the master's role from this node's server to another node's.
 
 use std::time::Duration;
 
@@ -57,7 +57,7 @@ impl Agent {
         }
     }
 
-    /// Checks that this node's store could follow another node at this address.
+    /// Checks that this node's server could follow another node at this address.
     pub(super) async fn check_dial(&self, peer: &PeerName, dial: &StoreAddress) -> Result<(), Cause> {
         let Err(error) = self.environment.try_dial(dial).await else { return Ok(()) };
         let (node, peer, dial) = (self.node.clone(), peer.clone(), dial.clone());

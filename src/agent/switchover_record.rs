@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 
 const FILE: &str = "upgrade-given.json";
 
-/// The newest switchover from this node's store, in memory and in the state folder.
+/// The newest switchover from this node's server, in memory and in the state directory.
 pub struct SwitchoverRecord {
     dir: Box<Path>,
     newest: Mutex<Option<Record>>,
@@ -25,13 +25,13 @@ struct Record {
     /// Number of moves of the master in the transaction before this one.
     moves: u64,
     to: PeerName,
-    /// [`StoreStatus::run_id`] of this node's store.
+    /// [`StoreStatus::run_id`] of this node's server.
     #[serde(rename = "run")]
     run_id: Option<String>,
 }
 
 impl SwitchoverRecord {
-    /// Reads the record from the state folder. An unreadable file is logged and counts as none.
+    /// Reads the record from the state directory. An unreadable file is logged and counts as none.
     pub fn open(dir: &Path) -> Self {
         let advice = "it is not known whether this node gave the master's role away before the sidecar was restarted: if two \
                       stores are masters now, let this node's follow the other";

@@ -55,7 +55,7 @@ pub const REFUSALS_KEPT_MAX: usize = 32;
 pub struct NodeStatus {
     pub id: String,
     pub protocol: String,
-    /// Address of the store; `None` for a witness.
+    /// Address of the server; `None` for a witness.
     pub store: Option<String>,
     pub release: Option<KnownRelease>,
     /// Version of this sidecar.
@@ -81,10 +81,10 @@ pub struct ConfigStatus {
 pub struct KnownRelease {
     pub release: String,
     pub learned: ReleaseSource,
-    /// Known release as which the store counts, because this Segue does not know its own.
+    /// Known release as which the server counts, because this Segue does not know its own.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub taken_for: Option<String>,
-    /// Release that the store itself reports, if the config sets another one.
+    /// Release that the server itself reports, if the config sets another one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reported: Option<String>,
 }
@@ -92,7 +92,7 @@ pub struct KnownRelease {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum ReleaseSource {
-    /// Announced by the store on the link (`REPLCONF version`).
+    /// Announced by the server on the link (`REPLCONF version`).
     Wire,
     /// Requested by the sidecar (`INFO server`).
     Probe,
@@ -119,7 +119,7 @@ pub struct LinkStatus {
     pub listen: String,
     pub dialer: EndStatus,
     pub listener: EndStatus,
-    /// True if the link connects the cluster buses of the two stores.
+    /// True if the link connects the cluster buses of the two servers.
     pub bus: bool,
     /// `handshake`, `client`, `same` or `rewrite`. Refused links are listed in [`Status::refusals`].
     pub verdict: String,
@@ -133,7 +133,7 @@ pub struct LinkStatus {
     pub bytes_from_listener: u64,
     pub messages_rewritten: u64,
     pub losses: u64,
-    /// Bytes by which the receiving store's offset is ahead of the sender's.
+    /// Bytes by which the receiving server's offset is ahead of the sender's.
     pub offset_shift_bytes: i64,
     /// True if the replica has its own replication ID, because its offset differs from its master's or may do so.
     #[serde(default)]
@@ -152,14 +152,14 @@ pub struct EndStatus {
     pub release: Option<KnownRelease>,
     /// Version of TLS, such as `TLSv1.3`, if this end uses it.
     pub tls: Option<String>,
-    /// Databases and modules that only the other store has: `databases 1 to 15`, `module bf 20802`.
+    /// Databases and modules that only the other server has: `databases 1 to 15`, `module bf 20802`.
     #[serde(default)]
     pub lacks: Vec<String>,
-    /// Reason why this store did not tell the names of its commands when it was asked last. Until it does, they count as
+    /// Reason why this server did not tell the names of its commands when it was asked last. Until it does, they count as
     /// the original ones.
     #[serde(default)]
     pub names_unknown: Option<String>,
-    /// Capabilities that this store did not tell: `databases`, `modules`. There, the releases alone decide what
+    /// Capabilities that this server did not tell: `databases`, `modules`. There, the releases alone decide what
     /// passes.
     #[serde(default)]
     pub capabilities_unknown: Vec<String>,
@@ -191,7 +191,7 @@ pub struct RefusalStatus {
     pub count: u64,
 }
 
-/// Response of `GET /v1/losses`: content that was left out since the start.
+/// Response of `GET /v1/losses`: content that was omitted since the start.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct LossesStatus {
     pub total: u64,
@@ -199,7 +199,7 @@ pub struct LossesStatus {
     pub counts: Vec<LossCount>,
     /// The newest losses, newest first, at most [`LOSSES_KEPT_MAX`].
     pub recent: Vec<LossStatus>,
-    /// Content that was sent, and that the mode `shadow:RELEASE` would have left out.
+    /// Content that was sent, and that the mode `shadow:RELEASE` would have omitted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub shadow: Option<Box<LossesStatus>>,
 }

@@ -13,7 +13,7 @@ pub const ATTEMPTS_MAX: u32 = 16;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UpgradeStrategy {
     pub order: Order,
-    /// Secondaries to upgrade first, in this order. The others follow by number.
+    /// Replicas to upgrade first, in this order. The others follow by number.
     pub first: Vec<PeerName>,
     /// Number of nodes upgraded at the same time. The master is always upgraded alone.
     pub batch: usize,

@@ -24,12 +24,12 @@ pub struct TappedMessage {
     pub rules: Vec<String>,
     /// Words of the message.
     pub original: Vec<String>,
-    /// Messages that were sent in its place; none if it was left out.
+    /// Messages that were sent in its place; none if it was omitted.
     pub sent: Vec<Vec<String>>,
     pub losses: Vec<TappedLoss>,
 }
 
-/// Content of a message that was left out.
+/// Content of a message that was omitted.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TappedLoss {
     pub kind: String,

@@ -68,9 +68,9 @@ pub struct MeshMemberStatus {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UpgradeNode {
     pub id: String,
-    /// Address of the store; `None` for a witness.
+    /// Address of the server; `None` for a witness.
     pub store: Option<String>,
-    /// Release that the store reports.
+    /// Release that the server reports.
     pub release: Option<String>,
     pub role: NodeRole,
     pub in_sync: bool,
@@ -84,7 +84,7 @@ pub struct UpgradeNode {
     pub sidecar: String,
     /// Progress of the node in the current upgrade.
     pub part: Option<NodeProgressStatus>,
-    /// Id of the node that the store replicates from, if its sidecar knows that address.
+    /// Id of the node that the server replicates from, if its sidecar knows that address.
     #[serde(default)]
     pub follows: Option<String>,
     /// Problems that the node's sidecar has found itself, at most [`PROBLEMS_MAX`].
@@ -136,13 +136,13 @@ pub struct NodeProblem {
 }
 
 impl NodeProblem {
-    /// The node's store would replicate from this peer past all sidecars.
+    /// The node's server would replicate from this peer past all sidecars.
     pub const MISSING_DIAL: &str = "missing-dial";
-    /// Somebody else keeps telling the node's store whom to follow.
+    /// Somebody else keeps telling the node's server whom to follow.
     pub const FOREIGN_ORDERS: &str = "foreign-orders";
-    /// No store is master, and that of this peer has to answer before another one is promoted.
+    /// No server is master, and that of this peer has to answer before another one is promoted.
     pub const NO_MASTER: &str = "no-master";
-    /// The node's store has become master, and the hook `master_moved` has not succeeded since.
+    /// The node's server has become master, and the hook `master_moved` has not succeeded since.
     pub const CLIENTS_MISLED: &str = "clients-misled";
 }
 
@@ -198,7 +198,7 @@ pub struct TransactionStatus {
     pub batches: Vec<Vec<String>>,
     pub paused: Option<PauseStatus>,
     pub pending: Vec<PendingStatus>,
-    /// Number of losses since the start: content that was left out for older nodes, which a rollback does not restore, and
+    /// Number of losses since the start: content that was omitted for older nodes, which a rollback does not restore, and
     /// content that a rollback would lose.
     pub losses: u64,
     /// The part of `losses` that only a rollback causes, because upgraded nodes have the content.
@@ -292,7 +292,7 @@ pub struct PlanStatus {
     /// Nodes of which one is upgraded at a time although a batch has room for more, because a manager runs on the host of each.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub apart: Vec<String>,
-    /// Modules that the stores have and that the release `to` does not bring by itself, with their versions: `bf 20802`.
+    /// Modules that the servers have and that the release `to` does not bring by itself, with their versions: `bf 20802`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub modules: Vec<String>,
     /// Master after whose upgrade no rollback is possible, because the old release can't read its data.

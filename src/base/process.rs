@@ -225,7 +225,7 @@ async fn run_with(
             Err(format!("{program} did not end within {:?} and was killed", time_max()))
         }
     };
-    // Processes that the hook left behind, such as a store that it started, must go on.
+    // Processes that the hook left behind, such as a server that it started, must go on.
     group.release();
     let _closed = timeout(OUTPUT_GRACE, output.read_until_closed()).await;
     let (output, errors) = output.finish();
@@ -400,7 +400,7 @@ impl OutputTail {
         }
         let dropped = match self.dropped {
             0 => None,
-            dropped => Some(format!("… ({dropped} earlier lines are left out)")),
+            dropped => Some(format!("… ({dropped} earlier lines are omitted)")),
         };
         dropped.into_iter().chain(self.kept).collect()
     }
@@ -442,7 +442,7 @@ mod tests {
         let result = shell("seq 1 1000; printf %9999d 1", LONG).await;
         assert_eq!(result.ended, Ok(()));
         assert_eq!(result.output.len(), OUTPUT_LINES_MAX + 1);
-        assert_eq!(result.output[0], "… (937 earlier lines are left out)");
+        assert_eq!(result.output[0], "… (937 earlier lines are omitted)");
         assert_eq!(result.output[OUTPUT_LINES_MAX - 1], "1000");
         let last = &result.output[OUTPUT_LINES_MAX];
         assert!(last.ends_with(" … (cut off)") && last.len() < OUTPUT_LINE_BYTES_MAX + 32, "{last}");

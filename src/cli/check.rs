@@ -56,7 +56,7 @@ fn write_summary(config: &Config, has_no_releases: bool, text: &mut String) -> s
             let release = release(&node.release, "");
             writeln!(text, "node {}: {} store at {store}, {release}", node.id, node.protocol)?;
         }
-        None => writeln!(text, "node {}: witness without a store", node.id)?,
+        None => writeln!(text, "node {}: witness without a server", node.id)?,
     }
     for peer in &config.peers {
         writeln!(
@@ -93,16 +93,16 @@ fn write_summary(config: &Config, has_no_releases: bool, text: &mut String) -> s
         let bus = if link.bus { " (cluster bus)" } else { "" };
         match (&link.to, &link.peer) {
             (LinkTarget::Store, Some(peer)) => {
-                writeln!(text, "link {}: from {peer} to this node's store{bus}", link.listen)?;
+                writeln!(text, "link {}: from {peer} to this node's server{bus}", link.listen)?;
             }
             (LinkTarget::Store, None) => {
-                writeln!(text, "link {}: from any peer to this node's store{bus}", link.listen)?;
+                writeln!(text, "link {}: from any peer to this node's server{bus}", link.listen)?;
             }
             (LinkTarget::Master, _) => {
                 writeln!(text, "link {}: from clients to whichever node is master", link.listen)?;
             }
             (LinkTarget::Peer(to), _) => {
-                writeln!(text, "link {}: from this node's store to {to}{bus}", link.listen)?;
+                writeln!(text, "link {}: from this node's server to {to}{bus}", link.listen)?;
             }
         }
     }
@@ -168,9 +168,9 @@ mod tests {
             summary(&config, &redis),
             "node n1: redis store at 127.0.0.1:6401, release detected automatically\n\
              peer n2: store at 127.0.0.1:6402, redis-6.0, unless it reports another one that Segue knows\n\
-             link 127.0.0.1:7401: from n2 to this node's store\n\
-             link 127.0.0.1:7402: from any peer to this node's store\n\
-             link 127.0.0.1:7412: from this node's store to n2\n\
+             link 127.0.0.1:7401: from n2 to this node's server\n\
+             link 127.0.0.1:7402: from any peer to this node's server\n\
+             link 127.0.0.1:7412: from this node's server to n2\n\
              translation auto, loss refuse\n\
              admin API at 127.0.0.1:9901 and /etc/segue/segue-state/admin.sock, metrics at 127.0.0.1:9464\n\
              state in /etc/segue/segue-state\n\

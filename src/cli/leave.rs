@@ -1,4 +1,4 @@
-//! `segue leave`: links this node's store directly again, so that its sidecar can be removed.
+//! `segue leave`: links this node's server directly again, so that its sidecar can be removed.
 
 use std::{path::Path, sync::Arc};
 
@@ -20,11 +20,11 @@ Run it on every node, on the master's node last. It prints what can be removed t
 
   segue leave --config /etc/segue/segue.toml
 
-It refuses while an upgrade is not over or the stores run different releases. No write is lost.")]
+It refuses while an upgrade is not over or the servers run different releases. No write is lost.")]
 pub struct LeaveArgs {
     #[command(flatten)]
     pub config: ConfigArgs,
-    /// Accept a full sync, if this node's store can't continue from where it is.
+    /// Accept a full sync, if this node's server can't continue from where it is.
     #[arg(long)]
     pub full_sync: bool,
     /// Only tell whether this node still needs its sidecar. Exit code 1: it does.
@@ -35,10 +35,10 @@ pub struct LeaveArgs {
     pub json: bool,
 }
 
-/// Links this node's store directly, and prints what can be removed.
+/// Links this node's server directly, and prints what can be removed.
 ///
 /// # Errors
-/// Segue is still needed, or the store could not be linked directly. The store then follows its master as before.
+/// Segue is still needed, or the server could not be linked directly. The server then follows its master as before.
 pub async fn run(args: &LeaveArgs, protocols: &[KnownProtocol<'_>]) -> Result<(), Failure> {
     let file = &args.config.config;
     let config = Config::load(file, protocols)?;
@@ -99,11 +99,11 @@ fn farewell(config: &Config, file: &Path, report: &Report) -> String {
             .as_ref()
             .map_or_else(|| "the address of a sidecar".to_owned(), |left| format!("{left}, a sidecar"));
         text += &format!(
-            "Check the config file of the store and what starts it: neither may name {address}, in {ADDRESS_SETTINGS}.\n"
+            "Check the config file of the server and what starts it: neither may name {address}, in {ADDRESS_SETTINGS}.\n"
         );
     }
     if report.has_bus {
-        text += "End the sidecars once all nodes have run this: until then, they reach the stores through each other.\n";
+        text += "End the sidecars once all nodes have run this: until then, they reach the servers through each other.\n";
     }
     text
 }

@@ -8,7 +8,7 @@ use super::{
     status::{now_unix_s, typed},
 };
 
-/// Prints the content that was left out since the sidecar started.
+/// Prints the content that was omitted since the sidecar started.
 ///
 /// # Errors
 /// No sidecar answers at the address, or its response can't be read.

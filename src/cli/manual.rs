@@ -19,7 +19,7 @@ pub struct CompletionsArgs {
 
 #[derive(Clone, Debug, Args)]
 pub struct ManArgs {
-    /// Folder for the pages, a file for each command. It is created if it is missing.
+    /// Directory for the pages, a file for each command. It is created if it is missing.
     #[arg(value_name = "DIR")]
     pub folder: PathBuf,
 }
@@ -37,7 +37,7 @@ pub fn complete(args: &CompletionsArgs) -> Result<(), Failure> {
 /// Writes the man pages.
 ///
 /// # Errors
-/// The folder can't be written.
+/// The directory can't be written.
 pub fn write(args: &ManArgs) -> Result<(), Failure> {
     let written: io::Result<()> =
         fs::create_dir_all(&args.folder).and_then(|()| clap_mangen::generate_to(command(), &args.folder));

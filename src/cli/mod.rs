@@ -9,7 +9,7 @@
 //! | [`host`] | `segue host` and `segue hook`: the steps on a host, for the sidecar and for the sample hooks |
 //! | [`sample`] | `segue sample`: the example files |
 //! | [`check`], [`live_check`] | `segue check`, without and with `--live` |
-//! | [`leave`] | `segue leave`: links the stores directly again |
+//! | [`leave`] | `segue leave`: links the servers directly again |
 //! | [`status`], [`losses`], [`audit`], [`translate`] | commands that ask a running sidecar |
 //! | [`tap`] | `segue tap`: shows what is translated on live links |
 //! | [`upgrade`] | `segue upgrade`: the upgrade of a whole cluster |
@@ -24,8 +24,8 @@
 //! | `progress` | the progress of an engine |
 //! | `render` | status and losses as text for an operator |
 //! | `table` | aligned columns |
-//! | `store_access` | the stores, without a running sidecar |
-//! | [`send_later`] | the guard that restores a store's settings |
+//! | `store_access` | the servers, without a running sidecar |
+//! | [`send_later`] | the guard that restores a server's settings |
 //! | `terminal` | the terminal's capabilities |
 //!
 //! The engines of `init`, `check`, `leave`, `rehearse` and `convert` are in `segue-ops` and in the Redis family. The modules
@@ -83,7 +83,7 @@ use crate::admin::advice;
 pub use crate::failure::{Exit, Failure};
 pub use terminal::Terminal;
 
-/// Translates the links between the nodes of a storage cluster, so that its stores can be upgraded and
+/// Translates the links between the nodes of a storage cluster, so that its servers can be upgraded and
 /// rolled back one by one.
 #[derive(Clone, Debug, Parser)]
 #[command(name = "segue", version, after_help = EXAMPLES, max_term_width = 100, arg_required_else_help = true)]
@@ -133,7 +133,7 @@ pub enum Command {
     Check(CheckArgs),
     /// Show the nodes, their releases and their replication links.
     Status(StatusArgs),
-    /// List content that was left out because an older release can't represent it.
+    /// List content that was omitted because an older release can't represent it.
     Losses(LossesArgs),
     /// Show messages of live links before and after their translation.
     Tap(tap::TapArgs),
@@ -141,7 +141,7 @@ pub enum Command {
     Audit(AuditArgs),
     /// Change the translation mode of a running sidecar.
     Translate(TranslateArgs),
-    /// Show what an older release would hold of this node's data, with a store that is ended afterwards.
+    /// Show what an older release would hold of this node's data, with a server that is ended afterwards.
     Rehearse(rehearse::RehearseArgs),
     /// Upgrade the whole cluster node by node, or roll it back.
     Upgrade(upgrade::UpgradeArgs),
@@ -161,7 +161,7 @@ pub enum Command {
     Verdicts(VerdictsArgs),
     /// Check a description of a protocol, and show what it does.
     Protocol(protocol::ProtocolArgs),
-    /// Link this node's store directly again, so that Segue can be removed.
+    /// Link this node's server directly again, so that Segue can be removed.
     Leave(leave::LeaveArgs),
     /// Print an example file: configs, hooks, systemd units, alerts.
     Sample(sample::SampleArgs),
@@ -170,7 +170,7 @@ pub enum Command {
     /// Write the man pages, for a package.
     #[command(hide = true)]
     Man(manual::ManArgs),
-    /// Write a text once standard input ends. The sidecar uses this to restore a store's settings.
+    /// Write a text once standard input ends. The sidecar uses this to restore a server's settings.
     #[command(hide = true)]
     SendLater(SendLaterArgs),
     /// Carry out one step of an upgrade on this host. The sidecar runs this, directly or through segue-host.socket.
@@ -207,7 +207,7 @@ pub struct SendLaterArgs {
     /// Time after which the text is written in any case.
     pub time_ms: u64,
     pub text: String,
-    /// Host of a store that expects TLS. What arrives on standard input goes to it first, and its answers to standard error.
+    /// Host of a server that expects TLS. What arrives on standard input goes to it first, and its answers to standard error.
     #[arg(long, requires_all = ["certificate", "key", "ca"])]
     pub tls_host: Option<String>,
     #[arg(long)]
@@ -263,7 +263,7 @@ pub struct ConfigArgs {
 
 #[derive(Clone, Debug, Args)]
 #[command(after_help = "\
---live logs in to all stores, reaches all sidecars and tries a start, as an upgrade does. It changes nothing.
+--live logs in to all servers, reaches all sidecars and tries a start, as an upgrade does. It changes nothing.
 Run it as the user of the sidecar. Exit code 1: a check has failed.")]
 pub struct CheckArgs {
     #[command(flatten)]
@@ -321,7 +321,7 @@ pub struct LossesArgs {
 pub struct AuditArgs {
     #[command(flatten)]
     pub admin: AdminArgs,
-    /// Leave out what is older than this time, such as 1h.
+    /// Omit what is older than this time, such as 1h.
     #[arg(long, value_name = "TIME", value_parser = time)]
     pub since: Option<Duration>,
     /// Print the response of `GET /v1/audit` instead of a table.
@@ -332,9 +332,9 @@ pub struct AuditArgs {
 #[derive(Clone, Debug, Args)]
 #[command(after_help = "\
 Examples:
-  segue translate auto                         send each store what its release understands
+  segue translate auto                         send each server what its release understands
   segue translate off --reason 'all upgraded'  pass all bytes unchanged; see also --force
-  segue translate redis-6.0 --loss degrade     leave out and count what redis-6.0 can't represent
+  segue translate redis-6.0 --loss degrade     omit and count what redis-6.0 can't represent
   segue translate auto --loss refuse --all     apply it on all nodes of the mesh
   segue translate redis-6.0 --for 30m          return to the present setting after that time
   segue translate redis-6.0 --peer n2          send nothing newer to n2 only
@@ -385,8 +385,8 @@ Examples:
   segue convert --from redis-8.0 --to redis-6.2 appendonlydir appendonly.aof
   segue convert --from redis-8.0 --to redis-7.0 appendonlydir older/appendonlydir
 
-Stop the store first: what it appends to an AOF meanwhile may be missing in OUT.
-OUT is written completely or not at all. An AOF folder is never replaced: OUT must be a new one.
+Stop the server first: what it appends to an AOF meanwhile may be missing in OUT.
+OUT is written completely or not at all. An AOF directory is never replaced: OUT must be a new one.
 With `-` as OUT, the output is complete only if the exit code is 0.")]
 pub struct ConvertArgs {
     /// Release that will load OUT.
@@ -398,22 +398,22 @@ pub struct ConvertArgs {
     /// Handling of content that the release of --to can't represent.
     #[arg(long, default_value = "refuse")]
     pub loss: LossChoice,
-    /// Modules that the store that will load OUT has too, such as `ReJSON,bf`, or `all`.
+    /// Modules that the server that will load OUT has too, such as `ReJSON,bf`, or `all`.
     #[arg(long, value_name = "NAMES", value_delimiter = ',')]
     pub modules: Vec<String>,
-    /// Number of databases of the store that will load OUT [default: as many as IN needs].
+    /// Number of databases of the server that will load OUT [default: as many as IN needs].
     #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(u64).range(1..))]
     pub databases: Option<u64>,
-    /// Command that both stores have renamed, such as `DEL=zap`; repeatable.
+    /// Command that both servers have renamed, such as `DEL=zap`; repeatable.
     #[arg(long, value_name = "COMMAND=NAME", value_parser = renamed_command)]
     pub renamed: Vec<(String, String)>,
     /// Print the report as JSON. It goes to standard error, as the text does.
     #[arg(long)]
     pub json: bool,
-    /// RDB file, AOF or AOF folder (appendonlydir) to read, or `-` for stdin.
+    /// RDB file, AOF or AOF directory (appendonlydir) to read, or `-` for stdin.
     #[arg(value_name = "IN")]
     pub input: PathBuf,
-    /// File or folder to write, or `-` for stdout.
+    /// File or directory to write, or `-` for stdout.
     #[arg(value_name = "OUT")]
     pub output: PathBuf,
 }

@@ -42,13 +42,13 @@ Examples:
   segue rehearse                 the release from before the latest upgrade, obtained as for a rollback
   segue rehearse --to redis-6.0 --scratch '/opt/redis-6.0/bin/redis-server --port {port}'
 
-It starts the scratch store on this host, and lets it follow the store of the config file
+It starts the scratch server on this host, and lets it follow the server of the config file
 through a sidecar of its own. It compares all keys, then those that clients write meanwhile,
 and ends what it has started. Run it on the node of a replica, which then bears the load of
 the snapshot.
 
-Memory: two scratch stores hold the data, the one of the older release and a reference store
-of the live release. The second one needs the live store's program on this host, or --reference.
+Memory: two scratch servers hold the data, the one of the older release and a reference server
+of the live release. The second one needs the live server's program on this host, or --reference.
 Without it, a sample of keys is compared while clients write, which is less exact.
 
 Exit code 0: nothing differs and nothing is lost. 1: something does or is, or it failed.")]
@@ -58,17 +58,17 @@ pub struct RehearseArgs {
     /// Older release, such as redis-6.0 [default: the one from before the latest upgrade].
     #[arg(long, value_name = "RELEASE")]
     pub to: Release,
-    /// Command that runs a store of that release, with {port} where it has to listen. It runs in an empty folder, unless {dir} tells
+    /// Command that runs a server of that release, with {port} where it has to listen. It runs in an empty directory, unless {dir} tells
     /// it where to keep its data [default: the release as [upgrade.host] provides it].
     #[arg(long, value_name = "COMMAND", value_parser = parse_command)]
     pub scratch: ScratchCommand,
-    /// The same for a store of the live release [default: the program of the live store].
+    /// The same for a server of the live release [default: the program of the live store].
     #[arg(long, value_name = "COMMAND", value_parser = parse_command)]
     pub reference: Option<ScratchCommand>,
-    /// Number of newly written keys to compare after the snapshot; without a reference store, of all keys.
+    /// Number of newly written keys to compare after the snapshot; without a reference server, of all keys.
     #[arg(long, value_name = "N", default_value_t = KEYS_MAX, value_parser = clap::value_parser!(u64).range(1..=KEYS_MAX))]
     pub keys: u64,
-    /// Folder for the temporary files, which take as much space as two snapshots [default: that of the system].
+    /// Directory for the temporary files, which take as much space as two snapshots [default: that of the system].
     #[arg(long, value_name = "DIR")]
     pub dir: Option<PathBuf>,
     /// Print JSON.
@@ -80,7 +80,7 @@ pub struct RehearseArgs {
 /// sidecar.
 ///
 /// # Errors
-/// The older release would lack something, the scratch store is unsuitable, or the live store can't be followed.
+/// The older release would lack something, the scratch server is unsuitable, or the live server can't be followed.
 pub async fn run(
     args: &RehearseArgs,
     protocols: &[KnownProtocol<'_>],
@@ -164,16 +164,16 @@ fn text(report: &Report) -> String {
     };
     let rows = [
         ("older release", format!("{} ({})", report.release, escape_control(&report.scratch))),
-        ("live store", cut(&format!("{release} at {store}"), NAME_CHARS_MAX)),
-        ("reference store", cut(&reference, NAME_CHARS_MAX)),
+        ("live server", cut(&format!("{release} at {store}"), NAME_CHARS_MAX)),
+        ("reference server", cut(&reference, NAME_CHARS_MAX)),
         ("keys compared", keys),
         ("different", report.differences_total.to_string()),
         ("different by a loss", report.explained.to_string()),
         ("snapshot", BinaryBytes(report.snapshot_bytes).to_string()),
         ("duration", seconds(report.duration_ms.div_ceil(1000))),
-        ("live store: fork", format!("{fork_ms:.1} ms")),
-        ("live store: memory", format!("{before} before, {peak} at the peak")),
-        ("live store: copied", BinaryBytes(*copied_bytes).to_string()),
+        ("live server: fork", format!("{fork_ms:.1} ms")),
+        ("live server: memory", format!("{before} before, {peak} at the peak")),
+        ("live server: copied", BinaryBytes(*copied_bytes).to_string()),
     ];
     let rows = rows.map(|(what, value)| [what.to_owned(), value]);
     let mut text = table([("REHEARSAL", Align::Left), ("", Align::Left)], &rows);

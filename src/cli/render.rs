@@ -181,7 +181,7 @@ fn pin(translation: &TranslationStatus) -> String {
 }
 
 fn own_store(node: &NodeStatus) -> String {
-    let Some(store) = &node.store else { return "witness without a store".to_owned() };
+    let Some(store) = &node.store else { return "witness without a server".to_owned() };
     format!(
         "{} store at {}, {}",
         escape_control(&node.protocol),
@@ -278,7 +278,7 @@ fn traffic(links: &[LinkStatus]) -> String {
     table(headers, &rows)
 }
 
-/// Tells what one store lacks or did not tell, a line each.
+/// Tells what one server lacks or did not tell, a line each.
 fn unknowns(links: &[LinkStatus]) -> String {
     let mut text = String::new();
     for link in links {
@@ -381,12 +381,12 @@ pub(super) fn refusal(refusal: &RefusalStatus, now_unix_s: u64) -> String {
 /// Renders the losses. `now_unix_s` is the current time in seconds since the epoch.
 pub(super) fn losses(losses: &LossesStatus, now_unix_s: u64) -> String {
     let shadow = losses.shadow.as_ref().map(|shadow| {
-        let heading = "SHADOW: sent, but a translation to the release of the mode would have left out";
+        let heading = "SHADOW: sent, but a translation to the release of the mode would have omitted";
         format!("\n{}", loss_report(shadow, heading, now_unix_s))
     });
     let text = match losses.total {
-        0 => "nothing was left out\n".to_owned(),
-        _ => loss_report(losses, "content left out since the sidecar started", now_unix_s),
+        0 => "nothing was omitted\n".to_owned(),
+        _ => loss_report(losses, "content omitted since the sidecar started", now_unix_s),
     };
     text + &shadow.unwrap_or_default()
 }

@@ -1,4 +1,4 @@
-//! `segue send-later`: the process that restores a store's settings if the sidecar ends during a switchover.
+//! `segue send-later`: the process that restores a server's settings if the sidecar ends during a switchover.
 
 use std::{
     io::{self, Read, Write},
@@ -19,17 +19,17 @@ use tokio::{
 
 use super::{Failure, SendLaterArgs};
 
-/// Time limit for the TLS handshake with the store, and for its last answers.
+/// Time limit for the TLS handshake with the server, and for its last answers.
 const STORE_TIME_MAX: Duration = Duration::from_secs(5);
 /// Bytes that are read at once. A login and its answer are shorter.
 const READ_BYTES: usize = 4096;
 
 /// Writes the text to standard output once standard input ends, on SIGTERM, or after the given time.
 ///
-/// Standard output is a connection to a store. With TLS, this process begins that, so the sidecar can log in only through it.
+/// Standard output is a connection to a server. With TLS, this process begins that, so the sidecar can log in only through it.
 ///
 /// # Errors
-/// Standard output is closed, or the store refuses the TLS handshake.
+/// Standard output is closed, or the server refuses the TLS handshake.
 pub async fn run(args: &SendLaterArgs) -> Result<(), Failure> {
     let (sender, mut input) = mpsc::channel(1);
     thread::spawn(move || {
@@ -56,7 +56,7 @@ pub async fn run(args: &SendLaterArgs) -> Result<(), Failure> {
     };
     store.write_all(args.text.as_bytes()).await.map_err(Failure::failed)?;
     store.shutdown().await.map_err(Failure::failed)?;
-    // A connection that ends with unread answers is reset, perhaps before the store has read everything.
+    // A connection that ends with unread answers is reset, perhaps before the server has read everything.
     let _read = timeout(STORE_TIME_MAX, tokio::io::copy(&mut store, &mut tokio::io::sink())).await;
     Ok(())
 }
@@ -79,7 +79,7 @@ async fn connect(host: &str, args: &SendLaterArgs) -> Result<Box<dyn Duplex>, Fa
     Ok(store.into_parts().0)
 }
 
-/// Sends what arrives to the store, and its answers to standard error, until nothing more arrives.
+/// Sends what arrives to the server, and its answers to standard error, until nothing more arrives.
 async fn forward(input: &mut mpsc::Receiver<Vec<u8>>, mut store: Option<&mut Box<dyn Duplex>>) {
     while let Some(request) = input.recv().await {
         let Some(store) = &mut store else { continue };

@@ -1,4 +1,4 @@
-//! Access to the stores for commands that don't go through a running sidecar.
+//! Access to the servers for commands that don't go through a running sidecar.
 
 use std::sync::Arc;
 
@@ -21,16 +21,16 @@ pub(super) fn servers(config: &Config) -> Servers {
     }
 }
 
-/// Returns the driver of the node's store, or `None` for a witness. It logs in as the sidecar does.
+/// Returns the driver of the node's server, or `None` for a witness. It logs in as the sidecar does.
 fn driver(config: &Config) -> Result<Option<Arc<dyn Store>>, Error> {
     let Some(directory) = directory(config)? else { return Ok(None) };
     Ok(registry::store(config, Arc::new(directory), None))
 }
 
-/// Returns how to reach the stores. They are reached as the sidecar does.
+/// Returns how to reach the servers. They are reached as the sidecar does.
 pub(super) fn directory(config: &Config) -> Result<Option<NodeDirectory>, Error> {
     let Some(family) = registry::find(&config.node.protocol) else { return Ok(None) };
-    // Only the sidecar marks its connections: interception redirects those of the store's user, and a mark needs rights.
+    // Only the sidecar marks its connections: interception redirects those of the server's user, and a mark needs rights.
     let unmarked = Config { intercept: None, ..config.clone() };
     let renewals = IntCounterVec::new(Opts::new("renewals", "Not published."), &["outcome"]);
     let keys = ReloadingKeys::new(config.tls.clone(), renewals.map_err(Error::failed)?);

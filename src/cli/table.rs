@@ -130,7 +130,7 @@ mod tests {
     #[test]
     fn a_wide_table_is_wrapped_between_words() {
         let headers = [("N", Align::Right), ("NODE", Align::Left), ("ACTION", Align::Left)];
-        let long = "pause writes, let the node catch up and become master, and tell every sentinel of it";
+        let long = "pause writes, let the node catch up and become master, and tell every Sentinel of it";
         let rows = [
             ["1".to_owned(), "n1\n→ n2".to_owned(), long.to_owned()],
             ["2".to_owned(), "n3".to_owned(), "x".repeat(80)],

@@ -17,7 +17,7 @@ const TIME_MAX_MS: u64 = 253_402_300_799_999;
 #[derive(Args, Clone, Debug)]
 #[command(after_help = "\
 Examples:
-  segue tap                             show the next 100 messages that a rule rewrites or leaves out
+  segue tap                             show the next 100 messages that a rule rewrites or omits
   segue tap --peer n2 --rule set-pxat   only those to or from n2 that this rule rewrites
 
 Command names, keys and options are shown, and the length of values. Passwords are never shown.
@@ -110,7 +110,7 @@ fn render(line: &TapLine) -> String {
     };
     add("-", &original.join(" "));
     sent.iter().for_each(|words| add("+", &words.join(" ")));
-    losses.iter().for_each(|loss| add("!", &format!("left out: {} ({})", loss.what, loss.kind)));
+    losses.iter().for_each(|loss| add("!", &format!("omitted: {} ({})", loss.what, loss.kind)));
     text
 }
 
@@ -135,7 +135,7 @@ mod tests {
         assert_eq!(
             render(&TapLine::Message(message)),
             "2027-01-15T08:00:00.123Z  link 3  n2  set-pxat\n  - SET k v PXAT 9\n  + SET k v\n  + PEXPIREAT k 9\n  \
-             ! left out: a\\u{1b} (array)\n"
+             ! omitted: a\\u{1b} (array)\n"
         );
     }
 }

@@ -80,7 +80,7 @@ fn selected(protocol: &dyn Protocol, release: Option<&Release>) -> Vec<Release> 
     release.map_or_else(|| protocol.releases().to_vec(), |release| vec![release.clone()])
 }
 
-/// Abbreviates a list of releases: `redis 5.0 to 7.2, 8.0; valkey 9.0`. `all` has the releases of each store in a row,
+/// Abbreviates a list of releases: `redis 5.0 to 7.2, 8.0; valkey 9.0`. `all` has the releases of each server in a row,
 /// from old to new.
 fn spans<'a>(all: &[Release], selected: impl Iterator<Item = &'a Release>) -> String {
     let index = |release: &Release| all.iter().position(|other| *other == release.short());
@@ -160,7 +160,7 @@ fn write_pair(protocol: &dyn Protocol, from: &Release, to: &Release, text: &mut 
     if !bookkeeping.is_empty() {
         writeln!(
             text,
-            "always left out and counted, because no command shows it: {}",
+            "always omitted and counted, because no command shows it: {}",
             bookkeeping.join(", ")
         )?;
     }
@@ -189,7 +189,7 @@ fn kinds(changes: &[Change], grade: Grade) -> Vec<&'static str> {
 const fn effect(policy: LossPolicy) -> &'static str {
     match policy {
         LossPolicy::Refuse => "the link is closed before the receiver has incomplete data",
-        LossPolicy::Degrade => "the content is left out and counted (segue losses)",
+        LossPolicy::Degrade => "the content is omitted and counted (segue losses)",
     }
 }
 

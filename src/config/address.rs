@@ -1,4 +1,4 @@
-//! The address of a store: a host, which may be a name, and a port.
+//! The address of a server: a host, which may be a name, and a port.
 
 use std::{
     fmt,
@@ -8,7 +8,7 @@ use std::{
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-/// The address at which a store listens. A host name is kept as text and resolved for every connection.
+/// The address at which a server listens. A host name is kept as text and resolved for every connection.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct StoreAddress {
     host: String,

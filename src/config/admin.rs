@@ -15,7 +15,7 @@ use super::{
     value::{LISTEN_EXPECTED, listen_address, non_empty, secret},
 };
 
-/// File name of the socket in the state folder that is used if the table names none.
+/// File name of the socket in the state directory that is used if the table names none.
 const SOCKET_DEFAULT: &str = "admin.sock";
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -75,7 +75,7 @@ pub(super) fn check(
     if let (Some(group), None) = (&raw.group, &raw.socket) {
         group.problem(
             problems,
-            "only the sidecar's user can reach the socket in the state folder; set socket, such as \"/run/segue/admin.sock\"",
+            "only the sidecar's user can reach the socket in the state directory; set socket, such as \"/run/segue/admin.sock\"",
         );
     }
     let token = raw.token_file.map(|file| secret(&file, "token", folder, problems));

@@ -141,7 +141,7 @@ fn ids(raw: &RawConfig, problems: &mut Problems) {
     }
 }
 
-/// Checks that each store has a bus port if bus links are configured.
+/// Checks that each server has a bus port if bus links are configured.
 fn buses(raw: &RawConfig, protocol: Option<KnownProtocol<'_>>, problems: &mut Problems) {
     let intercepted = raw.intercept.as_ref().is_some_and(|intercept| intercept.has_bus());
     if !intercepted && !raw.links.iter().any(|link| link.bus) {
@@ -152,7 +152,7 @@ fn buses(raw: &RawConfig, protocol: Option<KnownProtocol<'_>>, problems: &mut Pr
         if let (Some(at), None) = (&store.store, bus_port(store, Some(protocol))) {
             let message = match protocol.bus_port_offset {
                 Some(offset) => format!(
-                    "the bus port would be above 65535, because it is the store's port + {offset}; set bus_port"
+                    "the bus port would be above 65535, because it is the server's port + {offset}; set bus_port"
                 ),
                 None => format!("stores of protocol \"{}\" have no bus; expected bus = false", protocol.name),
             };
@@ -166,11 +166,11 @@ fn bus_port(store: &RawStore, protocol: Option<KnownProtocol<'_>>) -> Option<u16
     store.bus_port.or_else(|| store.store.as_ref()?.value.port().checked_add(offset))
 }
 
-/// Checks that no two listeners, and no listener and this node's store, use the same port of an address.
+/// Checks that no two listeners, and no listener and this node's server, use the same port of an address.
 fn listeners(raw: &RawConfig, problems: &mut Problems) {
     let own_store = raw.node.iter().filter_map(|node| {
         let store = node.store.as_ref()?;
-        Some(("this node's store", store.line, &store.place, store.value.socket_addr()?))
+        Some(("this node's server", store.line, &store.place, store.value.socket_addr()?))
     });
     let links = raw.links.iter().filter_map(|link| Some(("the link", link.listen.as_ref()?)));
     let admin = raw.admin.listen.iter().map(|listen| ("[admin]", listen));
@@ -208,7 +208,7 @@ fn listeners(raw: &RawConfig, problems: &mut Problems) {
     }
 }
 
-/// Refuses an outbound link that listens on its peer's store address, because it would dial itself for ever.
+/// Refuses an outbound link that listens on its peer's server address, because it would dial itself for ever.
 fn dials_itself(link: &RawLink, peers: &[RawStore], problems: &mut Problems) {
     let (Some(listen), Some(to)) = (&link.listen, &link.to) else { return };
     let target = peers
@@ -219,7 +219,7 @@ fn dials_itself(link: &RawLink, peers: &[RawStore], problems: &mut Problems) {
         listen.problem(
             problems,
             format!(
-                "the link would dial itself: this is the store of peer \"{}\" at line {}; expected an address \
+                "the link would dial itself: this is the server of peer \"{}\" at line {}; expected an address \
                  of this node",
                 to.value, store.line
             ),
@@ -239,7 +239,7 @@ fn clash(a: SocketAddr, b: SocketAddr) -> bool {
         && (a.ip() == b.ip() || covers(a.ip(), b.ip()) || covers(b.ip(), a.ip()))
 }
 
-/// The context in which the table of a store is checked.
+/// The context in which the table of a server is checked.
 #[derive(Clone, Copy)]
 struct StoreContext<'a> {
     folder: &'a Path,
@@ -286,7 +286,7 @@ fn node(
 }
 
 fn witness_without_links(links: &[RawLink], has_intercept: bool, problems: &mut Problems) {
-    const MESSAGE: &str = "a witness has no store; remove its links and [intercept]";
+    const MESSAGE: &str = "a witness has no server; remove its links and [intercept]";
     for listen in links.iter().filter_map(|link| link.listen.as_ref()) {
         listen.problem(problems, MESSAGE);
     }
@@ -332,7 +332,7 @@ fn link(raw: RawLink, peers: &[PeerName], has_tls: bool, problems: &mut Problems
         LinkTarget::Master
     } else {
         if let Some(peer) = &raw.peer {
-            let message = "only this node's store dials an outbound link; remove the key peer";
+            let message = "only this node's server dials an outbound link; remove the key peer";
             peer.problem(problems, message);
         }
         LinkTarget::Peer(named(&to, "\"store\", \"master\" or ", peers, problems)?)
@@ -368,7 +368,7 @@ fn pin(mode: &Located<Mode>, protocol: KnownProtocol<'_>, problems: &mut Problem
     }
 }
 
-/// Checks that a release belongs to a store of the protocol.
+/// Checks that a release belongs to a server of the protocol.
 fn of_protocol<T>(
     release: &Release,
     at: &Located<T>,
@@ -388,7 +388,7 @@ fn of_protocol<T>(
         at.problem(
             problems,
             format!(
-                "\"{}\" is not a store of protocol \"{}\"; expected a release of {}",
+                "\"{}\" is not a server of protocol \"{}\"; expected a release of {}",
                 release.store(),
                 protocol.name,
                 stores.join(" or ")

@@ -257,7 +257,7 @@ impl<'i> Section<'i> {
             let hint = did_you_mean(key, self.known.iter().copied(), || {
                 format!("expected one of {}", self.known.join(", "))
             });
-            // The value is left out, because it might be a misplaced password.
+            // The value is omitted, because it might be a misplaced password.
             problems.add(line, shown, format!("unknown {name}; {hint}"));
         }
     }

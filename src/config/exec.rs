@@ -1,4 +1,4 @@
-//! The table `[upgrade.exec]`: the operator's commands that drive a store for which Segue has no driver.
+//! The table `[upgrade.exec]`: the operator's commands that drive a server for which Segue has no driver.
 
 use std::time::Duration;
 
@@ -42,7 +42,7 @@ pub(super) fn read(mut section: Section<'_>, problems: &mut Problems) -> Option<
 
 const TIME_MAX_DEFAULT: Duration = Duration::from_secs(30);
 
-/// Commands that drive a store. Each is a program and its arguments, run without a shell after its placeholders are
+/// Commands that drive a server. Each is a program and its arguments, run without a shell after its placeholders are
 /// filled in.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ExecCommands {

@@ -21,11 +21,11 @@ pub enum Placeholder {
     Master,
     MasterHost,
     MasterPort,
-    /// Address of the store that was master before; for the hook `master_moved`. The next two are its parts.
+    /// Address of the server that was master before; for the hook `master_moved`. The next two are its parts.
     OldMaster,
     OldMasterHost,
     OldMasterPort,
-    /// Address of the store that is master now, as others reach it; for the hook `master_moved`.
+    /// Address of the server that is master now, as others reach it; for the hook `master_moved`.
     NewMaster,
     NewMasterHost,
     NewMasterPort,

@@ -1,4 +1,4 @@
-//! The table `[intercept]`: connections that the kernel redirects to the sidecar, without a change to the stores.
+//! The table `[intercept]`: connections that the kernel redirects to the sidecar, without a change to the servers.
 
 use std::{
     collections::BTreeSet,
@@ -25,15 +25,15 @@ pub struct Intercept {
     pub mode: InterceptMode,
     /// Local port that receives peers' connections to [`Self::inbound_ports`].
     pub inbound_listen_port: u16,
-    /// Local port that receives the store's connections to [`Self::outbound_ports`].
+    /// Local port that receives the server's connections to [`Self::outbound_ports`].
     pub outbound_listen_port: u16,
-    /// Ports of this node's store, ascending; at least one.
+    /// Ports of this node's server, ascending; at least one.
     pub inbound_ports: Vec<u16>,
     /// Ports of the peers' stores, ascending; empty if there is no peer to dial.
     pub outbound_ports: Vec<u16>,
     /// Ports that use no TLS despite a `[tls]`, among those that belong to no configured store.
     pub plain_ports: Vec<u16>,
-    /// Bus ports of this node's store, if the bus is intercepted. Their connections arrive at the same local ports.
+    /// Bus ports of this node's server, if the bus is intercepted. Their connections arrive at the same local ports.
     pub inbound_bus_ports: Vec<u16>,
     /// Bus ports of the peers' stores, if the bus is intercepted.
     pub outbound_bus_ports: Vec<u16>,
@@ -67,24 +67,24 @@ impl Intercept {
 /// Direction of a connection, as seen from this node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Direction {
-    /// Connections from peers and clients to this node's store.
+    /// Connections from peers and clients to this node's server.
     Inbound,
-    /// Connections from this node's store to its peers.
+    /// Connections from this node's server to its peers.
     Outbound,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum InterceptMode {
-    /// Connections reach the store from an address of its own host.
+    /// Connections reach the server from an address of its own host.
     Redirect,
-    /// Connections reach the store from the peer's address.
+    /// Connections reach the server from the peer's address.
     Tproxy,
 }
 
-/// Identifies the store's process, to distinguish its connections from others of the host.
+/// Identifies the server's process, to distinguish its connections from others of the host.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum StoreProcess {
-    /// User that the store runs as, by name or number.
+    /// User that the server runs as, by name or number.
     User(String),
     /// Path of its cgroup v2, relative to the root: `system.slice/UNIT.service`.
     Cgroup(String),
@@ -249,7 +249,7 @@ impl RawIntercept {
     }
 }
 
-/// Checks the table against the configured stores. `bus_port` returns the bus port of a store.
+/// Checks the table against the configured stores. `bus_port` returns the bus port of a server.
 pub(super) fn check(
     raw: &RawIntercept,
     node: Option<&RawStore>,
@@ -307,8 +307,8 @@ pub(super) fn check(
     if store.is_none() && !outbound_ports.is_empty() && raw.mark != 0 {
         wrong(
             "store_user",
-            "missing; expected the user that the store runs as, or store_cgroup; set outbound_ports = [] if the \
-             store's own connections are not to be intercepted",
+            "missing; expected the user that the server runs as, or store_cgroup; set outbound_ports = [] if the \
+             server's own connections are not to be intercepted",
         );
     }
     let [ipv4, ipv6] = raw.families;
@@ -365,7 +365,7 @@ fn on_failure(text: &str) -> Result<FailMode, String> {
 fn user(text: &str) -> Result<String, &'static str> {
     let valid = |b: u8| b.is_ascii_alphanumeric() || b"-_.".contains(&b);
     if text.is_empty() || text.len() > 32 || text.starts_with('-') || !text.bytes().all(valid) {
-        return Err("expected the name or number of the user that the store runs as");
+        return Err("expected the name or number of the user that the server runs as");
     }
     Ok(text.to_owned())
 }

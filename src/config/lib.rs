@@ -8,11 +8,11 @@
 //! | `value` | values that several tables share |
 //! | `check` | checks across tables |
 //! | [`admin`], [`intercept`], [`mesh`], [`etcd`], `tls`, [`upgrade`] | a table each |
-//! | [`strategy`], [`hook`], [`exec`] | parts of `[upgrade]`: order and limits, the operator's hooks, and commands that drive other stores |
+//! | [`strategy`], [`hook`], [`exec`] | parts of `[upgrade]`: order and limits, the operator's hooks, and commands that drive other servers |
 //! | [`problem`] | errors and warnings, with their lines |
 //! | [`address`], [`secret`], [`time`] | types of single values |
 //!
-//! Nothing here reads the environment. Relative paths in a file start at the folder of that file.
+//! Nothing here reads the environment. Relative paths in a file start at the directory of that file.
 //!
 //! Internal crate. It may depend on `api` and `base`, and knows protocols only through `segue-core`.
 
@@ -69,7 +69,7 @@ pub const FILE_BYTES_MAX: u64 = 1 << 20;
 pub const ADMIN_DEFAULT: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 9901);
 /// Default address of the metrics.
 pub const METRICS_DEFAULT: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 9464);
-/// Default folder for the state, beside the config file.
+/// Default directory for the state, beside the config file.
 pub const STATE_FOLDER_DEFAULT: &str = "segue-state";
 
 /// Protocol of a witness. It has no links, so that the choice has no effect.
@@ -104,23 +104,23 @@ pub struct Config {
     pub warnings: Vec<Problem>,
 }
 
-/// The node that this sidecar belongs to, and its store.
+/// The node that this sidecar belongs to, and its server.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Node {
     pub id: PeerName,
     /// Name of a known protocol.
     pub protocol: String,
-    /// Address of the store; `None` on a witness.
+    /// Address of the server; `None` on a witness.
     pub store: Option<StoreAddress>,
-    /// Port of the store's bus. Present whenever a link of the bus is configured.
+    /// Port of the server's bus. Present whenever a link of the bus is configured.
     pub bus_port: Option<u16>,
     pub release: ReleaseSetting,
     pub credentials: Option<Credentials>,
-    /// True if the store's port uses TLS.
+    /// True if the server's port uses TLS.
     pub tls: bool,
-    /// Position among the secondaries. Without it, the position of the id counts.
+    /// Position among the replicas. Without it, the position of the id counts.
     pub number: Option<u32>,
-    /// Login for the managers that monitor the store.
+    /// Login for the managers that monitor the server.
     pub sentinel_login: Option<Credentials>,
 }
 
@@ -128,28 +128,28 @@ pub struct Node {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Peer {
     pub id: PeerName,
-    /// Address by which the cluster knows the peer's store.
+    /// Address by which the cluster knows the peer's server.
     pub store: StoreAddress,
-    /// Port of the store's bus. Present whenever a link of the bus is configured.
+    /// Port of the server's bus. Present whenever a link of the bus is configured.
     pub bus_port: Option<u16>,
     pub release: ReleaseSetting,
     pub credentials: Option<Credentials>,
-    /// True if the store's port uses TLS.
+    /// True if the server's port uses TLS.
     pub tls: bool,
     /// Configured result of [`Config::dial`].
     pub dial: Option<StoreAddress>,
 }
 
-/// Source of a store's release.
+/// Source of a server's release.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ReleaseSetting {
-    /// Detected on the link, or by asking the store.
+    /// Detected on the link, or by asking the server.
     Auto,
-    /// Named by the operator, for stores that can't be asked.
+    /// Named by the operator, for servers that can't be asked.
     Fixed(Release),
 }
 
-/// User name and password with which the sidecar logs in to a store or to etcd.
+/// User name and password with which the sidecar logs in to a server or to etcd.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Credentials {
     pub username: Option<String>,
@@ -163,19 +163,19 @@ pub struct Credentials {
 pub struct Link {
     pub listen: SocketAddr,
     pub to: LinkTarget,
-    /// Peer that dials here, if its address can't tell. Only on a link to this node's store.
+    /// Peer that dials here, if its address can't tell. Only on a link to this node's server.
     pub peer: Option<PeerName>,
     /// True if the dialer uses TLS.
     pub tls: bool,
-    /// True if the link joins the stores' buses instead of the stores.
+    /// True if the link joins the servers' buses instead of the servers.
     pub bus: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum LinkTarget {
-    /// Inbound: peers connect to this node's store.
+    /// Inbound: peers connect to this node's server.
     Store,
-    /// Outbound: this node's store connects to a peer, which is in [`Config::peers`].
+    /// Outbound: this node's server connects to a peer, which is in [`Config::peers`].
     Peer(PeerName),
     /// The node that is master, whichever it is. For clients.
     Master,
@@ -190,7 +190,7 @@ pub struct Translation {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StateDir {
-    /// Folder of `state.dir`, created at start if it is missing.
+    /// Directory of `state.dir`, created at start if it is missing.
     pub dir: PathBuf,
 }
 
@@ -206,9 +206,9 @@ pub struct Limits {
     pub held_bytes_total_max: usize,
     /// Largest number of kernel pipes for bulk copying.
     pub pipes_max: usize,
-    /// Time limit for connecting to a store.
+    /// Time limit for connecting to a server.
     pub dial_timeout: Duration,
-    /// Time limit for asking a store for its release.
+    /// Time limit for asking a server for its release.
     pub probe_timeout: Duration,
     /// Time limit of a TLS handshake, on either side.
     pub tls_handshake_timeout: Duration,
@@ -255,7 +255,7 @@ pub enum LogFormat {
 pub struct KnownProtocol<'a> {
     pub name: &'a str,
     pub releases: &'a [Release],
-    /// Distance from a store's port to its bus port, as in [`Protocol::bus_port_offset`].
+    /// Distance from a server's port to its bus port, as in [`Protocol::bus_port_offset`].
     pub bus_port_offset: Option<u16>,
 }
 
@@ -286,7 +286,7 @@ impl Config {
         Some(raw::read(&text_of(file).ok()?, &mut problems)?.protocol?.value)
     }
 
-    /// Checks the text of a file. `file` appears in messages, and relative paths start at its folder.
+    /// Checks the text of a file. `file` appears in messages, and relative paths start at its directory.
     ///
     /// # Errors
     /// Returns the same errors as [`Config::load`].
@@ -328,7 +328,7 @@ impl Config {
         self.peers.iter().find(|peer| &*peer.id == id)
     }
 
-    /// Returns the peer to which an address leads: that of its store, or of a link to it.
+    /// Returns the peer to which an address leads: that of its server, or of a link to it.
     #[must_use]
     pub fn peer_at(&self, address: &StoreAddress) -> Option<&Peer> {
         let leads_to = |peer: &&Peer| peer.store == *address || self.dial(&peer.id).as_ref() == Some(address);
@@ -358,7 +358,7 @@ impl Config {
         hosts.chain(self.admin.hosts.iter().map(String::as_str)).any(|host| host.eq_ignore_ascii_case(name))
     }
 
-    /// Returns the value of a placeholder that names this node or its store. `None` for any other one.
+    /// Returns the value of a placeholder that names this node or its server. `None` for any other one.
     #[must_use]
     pub fn own_value(&self, placeholder: Placeholder) -> Option<String> {
         let store =
@@ -373,9 +373,9 @@ impl Config {
     }
 
     /// Returns the peers that lack a `dial` although their links are explicit: while one of them is master, this node's
-    /// store would replicate from its store, past all sidecars.
+    /// store would replicate from its server, past all sidecars.
     pub fn peers_without_dial(&self) -> impl Iterator<Item = &Peer> {
-        // With links of the bus, the stores announce the addresses of their sidecars themselves.
+        // With links of the bus, the servers announce the addresses of their sidecars themselves.
         let is_explicit = self.intercept.is_none() && !self.links.iter().any(|link| link.bus);
         let is_needed = is_explicit && self.upgrade.is_some() && self.node.store.is_some();
         let peers = self.peers.iter().filter(move |_| is_needed);
@@ -384,8 +384,8 @@ impl Config {
         peers.filter(move |peer| dial_of(peer, outbound.get(&peer.id).copied()) == peer.store)
     }
 
-    /// Returns the address from which this node's store is to replicate when the peer is master: the configured one,
-    /// else the outbound link to the peer, else the peer's store.
+    /// Returns the address from which this node's server is to replicate when the peer is master: the configured one,
+    /// else the outbound link to the peer, else the peer's server.
     #[must_use]
     pub fn dial(&self, id: &str) -> Option<StoreAddress> {
         let outbound = self.outbound_links().find(|(peer, _)| ***peer == *id).map(|(_, listen)| listen);
@@ -433,7 +433,7 @@ fn text_of(file: &Path) -> Result<String, ConfigError> {
     String::from_utf8(bytes).map_err(|_| unreadable("not UTF-8 text".to_owned()))
 }
 
-/// Returns the folder of a file. For a bare file name it is the empty path, which joins as the current folder.
+/// Returns the directory of a file. For a bare file name it is the empty path, which joins as the current directory.
 fn folder_of(file: &Path) -> &Path {
     file.parent().unwrap_or(Path::new(""))
 }

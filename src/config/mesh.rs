@@ -40,7 +40,7 @@ pub struct MeshMember {
     pub id: PeerName,
     /// Address at which its sidecar takes part in the mesh.
     pub address: StoreAddress,
-    /// A member without a store, which only votes.
+    /// A member without a server, which only votes.
     pub witness: bool,
 }
 

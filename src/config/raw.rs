@@ -101,7 +101,7 @@ pub(super) fn read(text: &str, problems: &mut Problems) -> Option<RawConfig> {
     })
 }
 
-/// Reads only `[admin]` and the state folder.
+/// Reads only `[admin]` and the state directory.
 pub(super) fn read_admin(text: &str, problems: &mut Problems) -> Option<(RawAdmin, Option<Located<String>>)> {
     let mut root = Section::root(text, problems)?;
     let admin = root.table("admin", problems).map(|section| admin::read(section, problems));
@@ -119,10 +119,10 @@ fn node(mut section: Section<'_>, problems: &mut Problems) -> (RawStore, Option<
         return (store(section, named, problems), None);
     }
     let protocol = protocol(&mut section, problems);
-    let number = section.integer("number", "a position among the secondaries", NUMBERS, problems);
+    let number = section.integer("number", "a position among the replicas", NUMBERS, problems);
     named.number = number.and_then(|number| number.try_into().ok());
     named.sentinel_username =
-        section.text("sentinel_username", "a user of the sentinels", non_empty, problems);
+        section.text("sentinel_username", "a user of the Sentinels", non_empty, problems);
     named.sentinel_password_file =
         section.text("sentinel_password_file", "the path of a file", non_empty, problems);
     (store(section, named, problems), protocol)
@@ -132,7 +132,8 @@ fn peer(mut section: Section<'_>, problems: &mut Problems) -> RawStore {
     let mut named = named(&mut section, problems);
     named.mesh = section.text("mesh", mesh::ADDRESS_EXPECTED, str::parse, problems);
     if !named.witness {
-        let expected = "the address from which this node's store is to replicate, such as \"127.0.0.1:7402\"";
+        let expected =
+            "the address from which this node's server is to replicate, such as \"127.0.0.1:7402\"";
         named.dial = section.text("dial", expected, str::parse, problems).map(|dial| dial.value);
     }
     store(section, named, problems)
@@ -145,7 +146,7 @@ fn named(section: &mut Section<'_>, problems: &mut Problems) -> RawStore {
     RawStore { id, witness, ..RawStore::default() }
 }
 
-/// Reads the keys of a store. A witness may have none of them.
+/// Reads the keys of a server. A witness may have none of them.
 fn store(mut section: Section<'_>, named: RawStore, problems: &mut Problems) -> RawStore {
     if named.witness {
         section.finish(problems);
@@ -154,7 +155,7 @@ fn store(mut section: Section<'_>, named: RawStore, problems: &mut Problems) -> 
     let raw = RawStore {
         store: section.required_text(
             "store",
-            "the address of a store, such as \"127.0.0.1:6401\"",
+            "the address of a server, such as \"127.0.0.1:6401\"",
             str::parse,
             problems,
         ),
@@ -162,7 +163,7 @@ fn store(mut section: Section<'_>, named: RawStore, problems: &mut Problems) -> 
             .integer("bus_port", "a port", intercept::PORTS, problems)
             .and_then(|port| u16::try_from(port).ok()),
         release: section.text("release", RELEASE_EXPECTED, release_setting, problems),
-        username: section.text("username", "a user of the store", non_empty, problems),
+        username: section.text("username", "a user of the server", non_empty, problems),
         password_file: section.text("password_file", "the path of a file", non_empty, problems),
         tls: section.flag("tls", problems),
         ..named
@@ -201,7 +202,7 @@ fn metrics(mut section: Section<'_>, problems: &mut Problems) -> Option<Located<
 }
 
 fn state_dir(mut section: Section<'_>, problems: &mut Problems) -> Option<Located<String>> {
-    let dir = section.required_text("dir", "the path of a folder", non_empty, problems);
+    let dir = section.required_text("dir", "the path of a directory", non_empty, problems);
     section.finish(problems);
     dir
 }
@@ -212,7 +213,7 @@ fn limits(mut section: Section<'_>, problems: &mut Problems) -> Limits {
     /// Smallest buffer limit. Smaller commands and packed values are ordinary traffic.
     const HELD_BYTES_MIN: u64 = 64 << 10;
     const HELD_BYTES_MAX: u64 = 16 << 30;
-    /// Smallest limit of a handshake. A single `REPLCONF` of a real store has some hundred bytes.
+    /// Smallest limit of a handshake. A single `REPLCONF` of a real server has some hundred bytes.
     const HANDSHAKE_BYTES_MIN: u64 = 1 << 10;
     const HANDSHAKE_BYTES_MAX: u64 = 16 << 20;
     const OFFSET_MARKS_MIN: u64 = 16;
@@ -302,7 +303,7 @@ fn node_id(text: &str) -> Result<PeerName, String> {
         ));
     }
     if text == "store" {
-        return Err("\"store\" stands for this node's store in [[link]] to; choose another id".to_owned());
+        return Err("\"store\" stands for this node's server in [[link]] to; choose another id".to_owned());
     }
     Ok(text.into())
 }

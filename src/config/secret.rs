@@ -2,7 +2,7 @@
 
 use std::{fmt, fs::File, io::Read, path::Path};
 
-/// Size limit of a password file. No store accepts a longer password in practice, so a larger file is a mistake.
+/// Size limit of a password file. No server accepts a longer password in practice, so a larger file is a mistake.
 pub const PASSWORD_BYTES_MAX: u64 = 4096;
 
 /// Length from which a secret is looked for in other texts. A shorter one may be a word like any other.
@@ -46,7 +46,7 @@ impl Secret {
     }
 }
 
-/// Replaces secrets in a text that others have written, such as the output of a hook or the answer of a store.
+/// Replaces secrets in a text that others have written, such as the output of a hook or the answer of a server.
 pub fn hide<'a>(secrets: impl IntoIterator<Item = &'a Secret>, text: &str) -> String {
     let mut secrets: Vec<&str> = secrets.into_iter().map(Secret::reveal).collect();
     secrets.retain(|secret| secret.len() >= SOUGHT_BYTES_MIN);

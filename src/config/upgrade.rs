@@ -39,13 +39,13 @@ pub struct Upgrade {
     pub fixed_limits: FixedLimits,
     /// Largest number of losses at which a gate still passes.
     pub losses_max: u64,
-    /// Largest replication lag at which a store still counts as in sync.
+    /// Largest replication lag at which a server still counts as in sync.
     pub lag_bytes_max: u64,
     /// Number of keys that a gate compares with the master's.
     pub sample_keys: usize,
-    /// Free space required in the state folder and in [`Self::data_dir`].
+    /// Free space required in the state directory and in [`Self::data_dir`].
     pub disk_free_bytes_min: u64,
-    /// Folder in which this node's store keeps its data.
+    /// Directory in which this node's server keeps its data.
     pub data_dir: Option<PathBuf>,
     /// Time limit of a write pause during a switchover.
     pub pause_time_max: Duration,
@@ -59,7 +59,7 @@ pub struct FixedLimits {
     pub hook: bool,
 }
 
-/// Drivers that ask and control the stores.
+/// Drivers that ask and control the servers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum DriverKind {
     /// The driver that belongs to `node.protocol`.
@@ -68,16 +68,16 @@ pub enum DriverKind {
     Exec(ExecCommands),
 }
 
-/// The operator's commands that stop, install and start the store, and set its data aside.
+/// The operator's commands that stop, install and start the server, and set its data aside.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Hooks {
     pub stop: Hook,
     pub install: Hook,
     pub start: Hook,
     pub set_aside: Hook,
-    /// Checks that a release would start, while the store still runs.
+    /// Checks that a release would start, while the server still runs.
     pub check_start: Option<Hook>,
-    /// Keeps a snapshot from before the upgrade. Runs on one secondary.
+    /// Keeps a snapshot from before the upgrade. Runs on one replica.
     pub save_snapshot: Option<Hook>,
     /// Leads clients to a new master. Runs on that master's node.
     pub master_moved: Option<Hook>,
@@ -166,7 +166,7 @@ pub(super) fn read(mut section: Section<'_>, problems: &mut Problems) -> RawUpgr
     let lag_bytes_max = number("lag_bytes_max", "bytes", COUNT_MAX, LAG_BYTES_MAX_DEFAULT);
     let sample_keys = to_size(number("sample_keys", "keys", 1_000_000, SAMPLE_KEYS_DEFAULT as u64));
     let disk_free_bytes_min = number("disk_free_bytes_min", "bytes", 1 << 60, DISK_FREE_BYTES_MIN_DEFAULT);
-    let data_dir = section.text("data_dir", "the path of a folder", super::value::non_empty, problems);
+    let data_dir = section.text("data_dir", "the path of a directory", super::value::non_empty, problems);
     let as_secondary = section.flag("start_as_secondary", problems).is_some_and(|flag| flag.value);
     let ignore_settings =
         section.texts("ignore_settings", "names of settings", super::value::non_empty, problems);
@@ -290,7 +290,7 @@ fn read_hooks(
         let masters = arguments.iter().flat_map(HookArg::placeholders).find(|used| used.is_of_master());
         if let Some(master) = masters.filter(|_| [CHECK_START, SAVE_SNAPSHOT].contains(&key)) {
             let message =
-                format!("{{{}}} is not known here, because this hook starts no secondary", master.name());
+                format!("{{{}}} is not known here, because this hook starts no replica", master.name());
             problems.add(line, format!("[upgrade.hooks] {key}"), message);
         }
         let hook = Hook::new(arguments);
@@ -314,8 +314,8 @@ fn read_hooks(
             || start.names(Placeholder::MasterHost) && start.names(Placeholder::MasterPort)
     };
     if start.as_ref().is_some_and(|start| !as_secondary && !names_master(start)) {
-        let message = "a store that starts as a master accepts writes that are lost later; pass {master_host} and \
-                       {master_port}, or set start_as_secondary = true in [upgrade] if the store learns its master \
+        let message = "a server that starts as a master accepts writes that are lost later; pass {master_host} and \
+                       {master_port}, or set start_as_secondary = true in [upgrade] if the server learns its master \
                        in another way";
         problems.add(line, "[upgrade.hooks] start", message);
     }

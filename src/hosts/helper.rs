@@ -37,7 +37,7 @@ pub struct Request {
     pub transaction: u64,
     /// The release that the upgrade leads to.
     pub to: Option<String>,
-    /// True if the node is on its way back to the build that it ran before.
+    /// True if the node is in a rollback to the build that it ran before.
     pub is_rollback: bool,
     /// Address that the server replicates from once it starts. Absent for a master.
     pub master: Option<String>,

@@ -31,7 +31,7 @@ pub enum InterceptError {
 }
 
 /// Installs the plan, and replaces the rules of an earlier one of this node. Routes come first, so that no packet is
-/// marked before its route exists. While the store's cgroup does not exist, its rules are left out.
+/// marked before its route exists. While the server's cgroup does not exist, its rules are omitted.
 ///
 /// # Errors
 /// `nft` or `ip` is missing, this process is neither root nor has CAP_NET_ADMIN, or the kernel does not support a rule.
@@ -55,7 +55,7 @@ pub fn release(plan: &Plan) -> Result<(), InterceptError> {
     nft(&["-f", "-"], &plan.release()).map(drop)
 }
 
-/// Resets the intercepted connections, and those of the sidecar to this node's store. All have the sidecar's mark.
+/// Resets the intercepted connections, and those of the sidecar to this node's server. All have the sidecar's mark.
 pub(super) fn reset_connections(plan: &Plan) -> Result<(), InterceptError> {
     let mut ends = BTreeSet::new();
     for rule in plan.inbound.iter().chain(&plan.outbound) {

@@ -1,4 +1,4 @@
-//! The cgroup by which rules know the store. nft replaces its path by a number, which the kernel gives a cgroup anew whenever a
+//! The cgroup by which rules know the server. nft replaces its path by a number, which the kernel gives a cgroup anew whenever a
 //! service manager starts the service. Rules with an old number match nothing, and without the cgroup nft refuses them.
 
 use std::{
@@ -12,10 +12,10 @@ use serde_json::Value;
 
 use super::Plan;
 
-/// Folder in which nft looks for cgroups.
+/// Directory in which nft looks for cgroups.
 const FOLDER: &str = "/sys/fs/cgroup";
 
-/// Returns the folder of the store's cgroup, if the plan names one.
+/// Returns the directory of the server's cgroup, if the plan names one.
 pub fn folder(plan: &Plan) -> Option<PathBuf> {
     plan.store_cgroup().map(|cgroup| Path::new(FOLDER).join(cgroup))
 }

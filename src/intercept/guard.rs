@@ -177,7 +177,7 @@ fn listen(events: &Sender<Event>, on_failure: FailMode) {
     let _ignored = events.send(Event::SidecarEnded);
 }
 
-/// Returns whether a sidecar with this state folder is running.
+/// Returns whether a sidecar with this state directory is running.
 ///
 /// # Errors
 /// The lock file can't be used.

@@ -4,7 +4,7 @@
 //! |---|---|
 //! | [`plan`] | [`Plan`]: the rules for a config, as a value |
 //! | `nft` | converts a plan to the ruleset for `nft` and the arguments for `ip` |
-//! | `cgroup` | finds out whether the store's cgroup exists |
+//! | `cgroup` | finds out whether the server's cgroup exists |
 //! | [`apply`] | installs a plan with `nft` and `ip`, and removes it |
 //! | [`pod`] | the fixed rules of a pod |
 //! | [`guard`] | removes the rules when the sidecar is gone |

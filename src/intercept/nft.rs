@@ -147,7 +147,7 @@ impl Plan {
         Ok(())
     }
 
-    /// Writes the chain for a store's replies. The sidecar connects to the store from the peer's address, so the replies
+    /// Writes the chain for a server's replies. The sidecar connects to the server from the peer's address, so the replies
     /// must be led back to the sidecar instead of the peer. The mark of the connection identifies them.
     fn write_reply_chain(&self, text: &mut String, table: Table<'_>) -> fmt::Result {
         let (own, delivery) = (self.matches(&Match::Own, Direction::Outbound), self.delivery_mark);

@@ -20,7 +20,7 @@ pub struct Plan {
     /// table for them.
     pub delivery_mark: u32,
     pub inbound: Vec<Rule>,
-    /// Empty if the store connects to no peer.
+    /// Empty if the server connects to no peer.
     pub outbound: Vec<Rule>,
 }
 
@@ -61,7 +61,7 @@ pub enum Match {
     Outside(Family, Vec<Cidr>),
     /// Connections to one of these ports of this host.
     ToStore(Family, Vec<u16>),
-    /// Connections from this node's store to one of these ports.
+    /// Connections from this node's server to one of these ports.
     FromStore(Family, StoreProcess, Vec<u16>),
 }
 
@@ -121,7 +121,7 @@ impl Plan {
             for family in families.iter().filter(|_| !ports.is_empty()) {
                 let to_store = Match::ToStore(*family, ports.clone());
                 inbound.push(rule(format!("{name} {family}"), capture, to_store.clone()));
-                // Without a listener, the kernel ignores a tproxy rule, and the connection would reach the store. A redirect
+                // Without a listener, the kernel ignores a tproxy rule, and the connection would reach the server. A redirect
                 // needs no such rule, because the kernel refuses a redirected connection without a listener.
                 if tproxy && intercept.on_failure == FailMode::Closed {
                     inbound.push(rule(format!("{name} closed {family}"), Action::Refuse, to_store));
@@ -147,7 +147,7 @@ impl Plan {
         u32::from_ne_bytes(used.map(|byte| if byte == 0 { 0 } else { u8::MAX }))
     }
 
-    /// Returns the cgroup by which rules know the store, if they do.
+    /// Returns the cgroup by which rules know the server, if they do.
     #[must_use]
     pub fn store_cgroup(&self) -> Option<&str> {
         self.outbound.iter().find_map(|rule| match &rule.when {
@@ -156,7 +156,7 @@ impl Plan {
         })
     }
 
-    /// Returns the plan without the rules for connections of the store.
+    /// Returns the plan without the rules for connections of the server.
     #[must_use]
     pub fn without_store_rules(&self) -> Self {
         let mut plan = self.clone();

@@ -34,7 +34,7 @@ pub struct Standby(Option<Owner>);
 /// The process that owns a table.
 struct Owner {
     nft: Child,
-    /// The plan's rules, and the number that stands for the store's cgroup in them.
+    /// The plan's rules, and the number that stands for the server's cgroup in them.
     rules: (String, Option<u64>),
     since: Instant,
 }
@@ -76,7 +76,7 @@ impl Owner {
         // The interactive program reports errors only as text, so the rules are tried first.
         nft(&["-c", "-f", "-"], &plan.standby_ruleset(&name(plan, 0)))?;
         let mut command = Command::new("nft");
-        // The program would save a history of its commands in the home folder.
+        // The program would save a history of its commands in the home directory.
         command.arg("-i").env("HOME", "/dev/null").env("LC_ALL", "C");
         command.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::piped());
         let nft = command.spawn().map_err(|error| InterceptError::NotRun { program: "nft", error })?;

@@ -1,6 +1,6 @@
 //! Tests each installed rule with a real connection, which must increase the rule's counter.
 //!
-//! Outbound connections are opened by a thread that changes to the store's user. Inbound ones come from a [`ProbeHost`],
+//! Outbound connections are opened by a thread that changes to the server's user. Inbound ones come from a [`ProbeHost`],
 //! which can use any address, such as one of each excluded range, and changes no route of this host. Nothing is left
 //! behind, not even by a crash.
 //!
@@ -286,7 +286,7 @@ impl Connection {
         let failed = |error: io::Error| format!("{connection}: {error}");
         if let Origin::Local { uid: Some(uid), .. } = self.origin {
             set_thread_uid(Uid::from_raw(uid)).map_err(|error| {
-                format!("cannot change to the store's user {uid}: {error}; run this command as root")
+                format!("cannot change to the server's user {uid}: {error}; run this command as root")
             })?;
         }
         let socket = Socket::new(Domain::for_address(self.to), Type::STREAM, None).map_err(failed)?;

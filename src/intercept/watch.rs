@@ -18,16 +18,16 @@ use super::{
     standby::{self, Standby},
 };
 
-/// File in the state folder that exists as long as the rules are to be installed.
+/// File in the state directory that exists as long as the rules are to be installed.
 const WANTED_FILE: &str = "intercept.installed";
 /// End of a line about rules that are in place again.
 pub const REPAIRED: &str = " were gone, and are installed again";
-/// Name of the rules that wait for the store's service to start.
-const STORE_RULES: &str = "the rules for the new cgroup of the store";
+/// Name of the rules that wait for the server's service to start.
+const STORE_RULES: &str = "the rules for the new cgroup of the server";
 /// Begin of a line about a standby that can't be had.
 const STANDBY_MISSED: &str = "when a firewall flushes all tables, new connections pass Segue until the rules are installed again, \
                               because there is no second table, which needs Linux 5.12 and nft 0.9.9";
-/// Time between two looks for the store's cgroup. A store that was started connects to its master after a moment.
+/// Time between two looks for the server's cgroup. A server that was started connects to its master after a moment.
 const CGROUP_PERIOD: Duration = Duration::from_millis(20);
 /// Time between two checks without a sign of a change. Nothing tells of lost routes.
 const CHECK_PERIOD: Duration = Duration::from_secs(10);
@@ -38,7 +38,7 @@ const SETTLE_TIME: Duration = Duration::from_millis(50);
 /// which could undo a removal.
 ///
 /// # Errors
-/// The change fails, or the state folder can't be written.
+/// The change fails, or the state directory can't be written.
 pub fn change(
     state_dir: &Path,
     wanted: Option<&Plan>,
@@ -66,8 +66,8 @@ pub fn withdraw(
     standby::await_removal(plan, || wanted(state_dir).is_some())
 }
 
-/// Waits until nobody else changes the rules. The lock is on the folder itself, because a file of root's could not be opened
-/// by a sidecar with a user of its own. Some network filesystems can't lock a folder; changes then don't wait.
+/// Waits until nobody else changes the rules. The lock is on the directory itself, because a file of root's could not be opened
+/// by a sidecar with a user of its own. Some network filesystems can't lock a directory; changes then don't wait.
 fn lock(state_dir: &Path) -> io::Result<File> {
     let folder = File::open(state_dir)?;
     folder.lock()?;

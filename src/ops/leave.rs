@@ -1,8 +1,8 @@
-//! `segue leave`: links this node's store directly again, so that its sidecar can be removed.
+//! `segue leave`: links this node's server directly again, so that its sidecar can be removed.
 //!
-//! 1. It checks that no upgrade is under way, and that all stores run one release.
-//! 2. It checks that nobody knows a store by the address of a sidecar.
-//! 3. A replica follows its master's store instead of a sidecar. If its link does not come up, it returns. In a cluster, the
+//! 1. It checks that no upgrade is under way, and that all servers run one release.
+//! 2. It checks that nobody knows a server by the address of a sidecar.
+//! 3. A replica follows its master's server instead of a sidecar. If its link does not come up, it returns. In a cluster, the
 //!    stores tell each other their new addresses themselves. The server's role is written to its files.
 //! 4. New connections are no longer intercepted. Those of before pass the sidecar until it ends, so that no client waits.
 //! 5. Replicas and clients that still connect to the sidecar are named: they have to leave first.
@@ -86,7 +86,7 @@ pub async fn check(
 ) -> Result<(), Error> {
     still_needed(config, servers, progress).await.map_err(|error| {
         Error::failed(format_args!(
-            "{error}\n{} still needs its sidecar; link its store directly first: segue leave --config {}",
+            "{error}\n{} still needs its sidecar; link its server directly first: segue leave --config {}",
             config.node.id,
             file.display()
         ))
@@ -117,14 +117,14 @@ async fn still_needed(config: &Config, servers: &Servers, progress: &Progress) -
             .filter(|followed| config.peer_at(followed).is_some_and(|master| master.store != *followed))
         {
             return Err(Error::failed(format_args!(
-                "the store follows its master through {followed}, a sidecar"
+                "the server follows its master through {followed}, a sidecar"
             )));
         }
     }
     check_dependents(config, progress).await
 }
 
-/// Checks that the last upgrade is over. Until then, the sidecars would put the stores back on their links.
+/// Checks that the last upgrade is over. Until then, the sidecars would put the servers back on their links.
 async fn check_no_upgrade(config: &Config) -> Result<(), Error> {
     if config.mesh.is_none() && config.etcd.is_none() {
         return Ok(());
@@ -132,7 +132,7 @@ async fn check_no_upgrade(config: &Config) -> Result<(), Error> {
     let admin = Sidecar::of_config(config.admin.clone().into());
     let response = client::get(&admin, "/v1/upgrade").await.map_err(|error| {
         let hint =
-            "only the sidecar knows whether an upgrade is over, so it has to run until the store has left";
+            "only the sidecar knows whether an upgrade is over, so it has to run until the server has left";
         Error::failed(format_args!("{error}; {hint}"))
     })?;
     let status: UpgradeStatus = typed(response)?;
@@ -146,14 +146,14 @@ async fn check_no_upgrade(config: &Config) -> Result<(), Error> {
     }
 }
 
-/// Checks that the stores understand each other without a translation.
+/// Checks that the servers understand each other without a translation.
 async fn check_releases(config: &Config, servers: &Servers, driver: &dyn Store) -> Result<(), Error> {
     let Some(protocol) = servers.protocol.as_deref() else { return Ok(()) };
     let own = driver.status().await.map_err(Error::failed)?;
     for peer in &config.peers {
         let status = driver.status_of(&peer.store).await.map_err(|error| {
             Error::failed(format_args!(
-                "the store of {} can't be asked for its release: {error}; start it, or remove its [[peer]] if it is gone",
+                "the server of {} can't be asked for its release: {error}; start it, or remove its [[peer]] if it is gone",
                 peer.id
             ))
         })?;
@@ -178,7 +178,7 @@ fn understand_each_other(protocol: &dyn Protocol, one: &StoreStatus, other: &Sto
         })
 }
 
-/// Makes this node's store follow its master's store, if it follows a sidecar. Returns the address that it has left.
+/// Makes this node's server follow its master's server, if it follows a sidecar. Returns the address that it has left.
 async fn leave_sidecars(
     config: &Config,
     driver: &dyn Store,
@@ -190,20 +190,20 @@ async fn leave_sidecars(
     let Some(followed) = own.follows.as_ref().filter(|_| !own.is_master) else { return Ok(None) };
     if !own.link_up {
         return Err(Error::failed(format_args!(
-            "the store of {node} is not linked with its master at {followed}; wait until it is, then leave"
+            "the server of {node} is not linked with its master at {followed}; wait until it is, then leave"
         )));
     }
     let master = config.peer_at(followed).ok_or_else(|| {
         Error::failed(format_args!(
-            "the store of {node} follows {followed}, which is neither a store nor a dial address in the config; let it \
-             follow its master's store yourself"
+            "the server of {node} follows {followed}, which is neither a server nor a dial address in the config; let it \
+             follow its master's server yourself"
         ))
     })?;
     let master_status = driver.status_of(&master.store).await.map_err(Error::failed)?;
     // A translated stream is counted by a replication ID that the master does not know.
     if !own.position().shares_history(&master_status.position()) && !accepts_full_sync {
         return Err(Error::failed(format_args!(
-            "the store of {node} counts a translated stream by a replication ID of its own, so that it needs a full sync \
+            "the server of {node} counts a translated stream by a replication ID of its own, so that it needs a full sync \
              from {}: repeat this at a quiet time with --full-sync",
             master.id
         )));
@@ -217,7 +217,7 @@ async fn leave_sidecars(
         let outcome =
             returned.map_or_else(|error| error.to_string(), |_| format!("it follows {followed} again"));
         return Err(Error::failed(format_args!(
-            "the store of {node} could not follow {} directly: {why}; {outcome}",
+            "the server of {node} could not follow {} directly: {why}; {outcome}",
             master.store
         )));
     }
@@ -228,7 +228,7 @@ async fn leave_sidecars(
     Ok(Some(followed.clone()))
 }
 
-/// Waits until this node's store is linked with this master.
+/// Waits until this node's server is linked with this master.
 async fn wait_until_linked(driver: &dyn Store, master: &StoreAddress) -> Result<(), String> {
     let mut until = Instant::now() + LINK_TIME_MAX;
     loop {
@@ -238,7 +238,7 @@ async fn wait_until_linked(driver: &dyn Store, master: &StoreAddress) -> Result<
                 until = Instant::now() + LINK_TIME_MAX;
                 String::new()
             }
-            Ok(_) => "its link does not come up; see the store's log".to_owned(),
+            Ok(_) => "its link does not come up; see the server's log".to_owned(),
             Err(error) => error.to_string(),
         };
         if Instant::now() >= until {
@@ -249,7 +249,7 @@ async fn wait_until_linked(driver: &dyn Store, master: &StoreAddress) -> Result<
 }
 
 /// Checks that no replica or client connects through this node's sidecar any more. Those whose connections were intercepted
-/// are only named: they keep their address, and reach the store by it when they connect again.
+/// are only named: they keep their address, and reach the server by it when they connect again.
 async fn check_dependents(config: &Config, progress: &Progress) -> Result<(), Error> {
     let admin = Sidecar::of_config(config.admin.clone().into());
     // Nobody depends on a sidecar that does not run.
@@ -271,7 +271,7 @@ async fn check_dependents(config: &Config, progress: &Progress) -> Result<(), Er
     }
     if !clients.is_empty() {
         left.push(format!(
-            "these clients still connect through the sidecar of {node}: {}; let them connect to the stores themselves, then \
+            "these clients still connect through the sidecar of {node}: {}; let them connect to the servers themselves, then \
              run segue leave here again",
             list(&clients)
         ));
@@ -279,7 +279,7 @@ async fn check_dependents(config: &Config, progress: &Progress) -> Result<(), Er
     if !buses.is_empty() {
         left.push(format!(
             "these nodes of the cluster still connect through the sidecar of {node}: {}; they need some seconds to learn the \
-             new address of a store, so run segue leave again",
+             new address of a server, so run segue leave again",
             list(&buses)
         ));
     }

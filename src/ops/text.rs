@@ -9,7 +9,7 @@ pub fn split_command(command: &str) -> Result<Vec<String>, String> {
     Ok(command.split_whitespace().map(str::to_owned).collect())
 }
 
-/// Escapes control characters. Text from a sidecar or a store may contain some, and a terminal would execute them.
+/// Escapes control characters. Text from a sidecar or a server may contain some, and a terminal would execute them.
 pub fn escape_control(text: &str) -> String {
     text.chars().flat_map(|c| if c.is_control() { c.escape_default().collect() } else { vec![c] }).collect()
 }

@@ -29,11 +29,11 @@ pub enum ConnectError {
 }
 
 impl Route {
-    /// Returns the streams to the dialer and to the store. Authenticates the dialer before it connects to the store, so
-    /// that a stranger costs no store a connection.
+    /// Returns the streams to the dialer and to the server. Authenticates the dialer before it connects to the server, so
+    /// that a stranger costs no server a connection.
     ///
     /// # Errors
-    /// The store can't be reached, a TLS handshake fails, or the relay is stopping.
+    /// The server can't be reached, a TLS handshake fails, or the relay is stopping.
     pub async fn connect(
         &self,
         context: &RelayContext,
@@ -64,10 +64,10 @@ impl Route {
         Ok([dialer, self.connect_listener(context).await?])
     }
 
-    /// Returns the stream to the store.
+    /// Returns the stream to the server.
     ///
     /// # Errors
-    /// The store can't be reached, or the TLS handshake fails.
+    /// The server can't be reached, or the TLS handshake fails.
     pub async fn connect_listener(&self, context: &RelayContext) -> Result<Stream, ConnectError> {
         let (dial_timeout, handshake_timeout) = {
             let limits = &context.config().limits;

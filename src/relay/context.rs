@@ -132,7 +132,7 @@ impl RelayContext {
         &*self.protocol
     }
 
-    /// Returns this node and its peers, to reach their stores.
+    /// Returns this node and its peers, to reach their servers.
     pub fn directory(&self) -> Arc<NodeDirectory> {
         self.directory.clone()
     }

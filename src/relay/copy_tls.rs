@@ -216,7 +216,7 @@ mod tests {
         ([client, store], running)
     }
 
-    /// Sends to a store that reads nothing until all buffers are full and the sender has to wait. Returns how many bytes
+    /// Sends to a server that reads nothing until all buffers are full and the sender has to wait. Returns how many bytes
     /// the link buffers then.
     async fn fill(link: &Link, client: &mut (impl AsyncWriteExt + Unpin)) -> usize {
         let piece = vec![7; 64 << 10];
@@ -231,7 +231,7 @@ mod tests {
         };
         timeout(Duration::from_secs(60), filled)
             .await
-            .expect("the link accepts any number of bytes for a store that reads nothing")
+            .expect("the link accepts any number of bytes for a server that reads nothing")
     }
 
     async fn plain() -> (Stream, Stream) {

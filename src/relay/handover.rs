@@ -29,7 +29,7 @@ impl LinkTable {
         self.has_bus(&[listener, dialer])
     }
 
-    /// Returns whether the first of these stores has dialled the second for the bus, through this sidecar.
+    /// Returns whether the first of these servers has dialled the second for the bus, through this sidecar.
     pub fn has_bus(&self, ends: &[Option<PeerName>; 2]) -> bool {
         self.lock().values().any(|other| other.info().bus && other.names() == *ends)
     }
@@ -44,18 +44,18 @@ impl LinkTable {
         }
     }
 
-    /// Returns whether the store at the other side was found to count like the one at the side `master`.
+    /// Returns whether the server at the other side was found to count like the one at the side `master`.
     pub fn share_offsets(&self, link: &Link, master: Side) -> bool {
         let [Some(replica), Some(master)] = replica_and_master(link, master) else { return false };
         self.shared_offsets.lock().contains(&[replica, master])
     }
 
-    /// Returns how the store at the other side follows the one at the side `master`, on another link.
+    /// Returns how the server at the other side follows the one at the side `master`, on another link.
     pub fn followed(&self, link: &Link, master: Side) -> Followed {
         self.followed_between(replica_and_master(link, master))
     }
 
-    /// Returns how the first of these stores follows the second.
+    /// Returns how the first of these servers follows the second.
     pub fn followed_between(&self, ends: [Option<PeerName>; 2]) -> Followed {
         let links = self.lock();
         let mut followed = Followed::Unknown;

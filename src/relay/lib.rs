@@ -9,7 +9,7 @@
 //! | `connect` | both ends of a link, connected, with TLS |
 //! | `link` | one live link, and the table of all |
 //! | `session_host` | answers a session's questions, records its notes |
-//! | `notices` | log lines about the stores of a link |
+//! | `notices` | log lines about the servers of a link |
 //! | `tap` | shows operators what is translated |
 //! | `pump` | moves bytes through a session |
 //! | `copy`, `copy_tls` | copy bytes that need no session |
@@ -17,7 +17,7 @@
 //! | `admission` | limits on links, buffers, pipes and files |
 //! | `listeners`, `workers` | listening sockets; the threads that links run on |
 //! | `handover` | how a replica follows its master, for the messages by which a cluster moves the role |
-//! | `role_order` | keeps the messages that tell a store's role in order across its links |
+//! | `role_order` | keeps the messages that tell a server's role in order across its links |
 //! | `master_link` | carries the clients of links with `to = "master"` to a new master |
 //! | `pairing` | joins the two links of a dual-channel sync |
 //! | `refusals` | recent refusals, and their back-off |
@@ -108,7 +108,7 @@ pub use crate::legacy::*;
 
 /// Time in which a sidecar closes a connection whose far end refuses it.
 const CLOSED_WITHIN: Duration = Duration::from_millis(200);
-/// Time between two requests to this node's store for its release, which the status shows. Each new link asks as well.
+/// Time between two requests to this node's server for its release, which the status shows. Each new link asks as well.
 const OWN_RELEASE_PERIOD: Duration = Duration::from_secs(10);
 
 /// The relay before it accepts links.
@@ -122,7 +122,7 @@ impl Relay {
     /// relay is to run on.
     ///
     /// # Errors
-    /// An address can't be listened on, the state folder can't be made or read, or the system gives no threads.
+    /// An address can't be listened on, the state directory can't be made or read, or the system gives no threads.
     pub fn bind(
         config: Config,
         protocol: Arc<dyn Protocol>,
@@ -246,7 +246,7 @@ impl RelayContext {
         self.sessions.translation.accept_losses(accepts_losses);
     }
 
-    /// Returns how often content that a user would miss was left out since the start, or would be by a rollback.
+    /// Returns how often content that a user would miss was omitted since the start, or would be by a rollback.
     pub fn data_losses(&self) -> u64 {
         self.sessions.losses.data_totals().all
     }
@@ -256,7 +256,7 @@ impl RelayContext {
         self.sessions.losses.data_totals()
     }
 
-    /// Returns the linked peers on whose links content was left out for an older store.
+    /// Returns the linked peers on whose links content was omitted for an older server.
     pub fn lacking(&self) -> Vec<PeerName> {
         toggle::lacking(self)
     }
@@ -266,7 +266,7 @@ impl RelayContext {
         upgrade_pin::yield_pin(self, content, None);
     }
 
-    /// Returns how far the stream from this node's store to a replica has come, if it is rewritten here.
+    /// Returns how far the stream from this node's server to a replica has come, if it is rewritten here.
     pub fn position_of(&self, replica: &PeerName) -> Option<StreamPosition> {
         let own = self.directory.own_name().clone();
         match self.links.followed_between([Some(replica.clone()), Some(own)]) {
@@ -275,12 +275,12 @@ impl RelayContext {
         }
     }
 
-    /// Returns whether the messages of this node's store to a replica on the bus pass this sidecar.
+    /// Returns whether the messages of this node's server to a replica on the bus pass this sidecar.
     pub fn carries_bus_to(&self, replica: &PeerName) -> bool {
         self.links.has_bus(&[Some(self.directory.own_name().clone()), Some(replica.clone())])
     }
 
-    /// Returns whether a replica is among those that follow this node's store by this sidecar, or `None` if that is not known: there
+    /// Returns whether a replica is among those that follow this node's server by this sidecar, or `None` if that is not known: there
     /// are none, or one of them has no name in the config.
     pub fn carries(&self, replica: &PeerName) -> Option<bool> {
         let (own, links) = (self.directory.own_name(), self.links.all());
@@ -310,7 +310,7 @@ impl RelayContext {
         })
     }
 
-    /// Asks this node's store for its release, so that the last known one is up to date.
+    /// Asks this node's server for its release, so that the last known one is up to date.
     pub async fn ask_own_release(&self) {
         self.directory.own_release().await;
     }
@@ -328,7 +328,7 @@ impl RelayContext {
         names.into_iter().collect()
     }
 
-    /// Checks that an address leads to something that this node's store could replicate from. A sidecar that can't reach the store
+    /// Checks that an address leads to something that this node's server could replicate from. A sidecar that can't reach the server
     /// behind it accepts the connection and closes it at once.
     ///
     /// # Errors
@@ -351,7 +351,7 @@ impl RelayContext {
         toggle::set_translation(self, change)
     }
 
-    /// Does the same for an operator, who is asked before an older store loses its link.
+    /// Does the same for an operator, who is asked before an older server loses its link.
     ///
     /// # Errors
     /// As [`Self::set_translation`].

@@ -78,7 +78,7 @@ impl LinkTable {
         self.lock().values().cloned().collect()
     }
 
-    /// Returns what the newest other link of this dialer knows of its store.
+    /// Returns what the newest other link of this dialer knows of its server.
     pub fn known_dialer(&self, name: &PeerName) -> Option<ResolvedRelease> {
         let links = self.lock();
         links.values().rev().find_map(|link| {
@@ -87,7 +87,7 @@ impl LinkTable {
         })
     }
 
-    /// Ends older rewritten links between the same two stores, and waits until their state is saved. A replica that
+    /// Ends older rewritten links between the same two servers, and waits until their state is saved. A replica that
     /// connects again has given up on them.
     pub async fn supersede(&self, link: &Link, dialer: &PeerName, listener: &PeerName, time_max: Duration) {
         for other in self.other_rewritten(link, Some(dialer), Some(listener)) {
@@ -98,7 +98,7 @@ impl LinkTable {
         }
     }
 
-    /// Returns the other rewritten replication links between two stores.
+    /// Returns the other rewritten replication links between two servers.
     pub fn other_rewritten(
         &self,
         link: &Link,
@@ -159,7 +159,7 @@ pub struct LinkInfo {
     pub listener: EndInfo,
     pub verdict: Option<Verdict>,
     pub target: Option<Release>,
-    /// True if the dialer is a client of the store, so that this is not a replication link. The client may be another
+    /// True if the dialer is a client of the server, so that this is not a replication link. The client may be another
     /// store, which migrates keys.
     pub client: bool,
     /// True for a link of the cluster bus.
@@ -167,7 +167,7 @@ pub struct LinkInfo {
 }
 
 impl LinkInfo {
-    /// Returns the release of the store that receives the content: the dialer if it replicates, the listener if keys
+    /// Returns the release of the server that receives the content: the dialer if it replicates, the listener if keys
     /// are migrated to it.
     pub fn receiver(&self) -> Option<&Release> {
         let end = if self.client { &self.listener } else { &self.dialer };
@@ -175,19 +175,19 @@ impl LinkInfo {
     }
 }
 
-/// Facts about the store at one end.
+/// Facts about the server at one end.
 #[derive(Clone, Debug, Default)]
 pub struct EndInfo {
     pub name: Option<PeerName>,
     pub known: Option<ResolvedRelease>,
     /// The TLS version, if this end uses TLS.
     pub tls: Option<Version>,
-    /// The reason why the store did not tell the names of its commands.
+    /// The reason why the server did not tell the names of its commands.
     pub names_unknown: Option<String>,
 }
 
 impl EndInfo {
-    /// Returns what the store did not tell about its configuration although it was asked.
+    /// Returns what the server did not tell about its configuration although it was asked.
     fn capabilities_unknown(&self, all: &[&Capability]) -> Vec<String> {
         let Some(ResolvedRelease { capabilities, .. }) = &self.known else { return Vec::new() };
         capabilities.unknown(all).into_iter().map(str::to_owned).collect()
@@ -275,7 +275,7 @@ impl Link {
         self.position.lock()
     }
 
-    /// Returns the names of the stores at both ends, as far as they are known.
+    /// Returns the names of the servers at both ends, as far as they are known.
     pub fn names(&self) -> [Option<PeerName>; 2] {
         let info = self.info();
         [info.dialer.name.clone(), info.listener.name.clone()]
@@ -287,7 +287,7 @@ impl Link {
         [&info.dialer, &info.listener].into_iter().filter_map(|end| end.name.clone()).find(|name| name != own)
     }
 
-    /// Returns true if one store follows the other by this link.
+    /// Returns true if one server follows the other by this link.
     pub fn is_replication(&self) -> bool {
         let info = self.info();
         info.verdict.is_some() && !(info.bus || info.client)

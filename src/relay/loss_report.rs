@@ -1,4 +1,4 @@
-//! The loss report: content that was left out since the start.
+//! The loss report: content that was omitted since the start.
 //!
 //! Every loss is counted, and the newest ones are kept in full. Memory is limited: beyond [`COUNTS_MAX`] combinations
 //! of kind, grade and peer, all others share one count.
@@ -92,7 +92,7 @@ impl LossReport {
         self.count(&Loss { what, ..loss.clone() }, peer, at_unix_s, true);
     }
 
-    /// Returns the peers on whose links content was left out that a user would miss.
+    /// Returns the peers on whose links content was omitted that a user would miss.
     #[must_use]
     pub fn peers(&self) -> BTreeSet<PeerName> {
         let inner = self.inner.lock();

@@ -61,7 +61,7 @@ impl Metrics {
             )?,
             losses: counters(
                 "segue_losses_total",
-                "Content left out because the receiving release can't represent it, by kind and grade \
+                "Content omitted because the receiving release can't represent it, by kind and grade \
                  (data: a user would miss it; bookkeeping: no command can show it)",
                 &["kind", "grade"],
             )?,
@@ -72,7 +72,7 @@ impl Metrics {
             )?,
             shadow_losses: counters(
                 "segue_shadow_losses_total",
-                "Content that the mode shadow would have left out, by kind and grade",
+                "Content that the mode shadow would have omitted, by kind and grade",
                 &["kind", "grade"],
             )?,
             shadow_ends: counters(
@@ -104,7 +104,7 @@ impl Metrics {
             )?,
             dial_failures: counters(
                 "segue_dial_failures_total",
-                "Links that ended because the store could not be reached, by peer",
+                "Links that ended because the server could not be reached, by peer",
                 &["peer"],
             )?,
             master_link_moves: counters(

@@ -1,4 +1,4 @@
-//! Tells the operator what is unusual about the stores at the ends of a link, and what a shadow translation finds.
+//! Tells the operator what is unusual about the servers at the ends of a link, and what a shadow translation finds.
 
 use segue_core::{Grade, Loss, Shadowed};
 use segue_store::directory::ResolvedRelease;
@@ -13,11 +13,11 @@ pub fn log_reader(context: &RelayContext, link: &Link) {
     let reader = link.info().dialer.name.clone().unwrap_or_default();
     if let Some(unsaid) = context.log_allowed(&format!("reader {reader}")) {
         tracing::info!(link = link.id, %reader, unsaid,
-            "a client that is not a store copies the master's data: it gets them unchanged, as on a direct link");
+            "a client that is not a server copies the master's data: it gets them unchanged, as on a direct link");
     }
 }
 
-/// Logs content that was left out for the receiver, a line a minute for each kind and peer. `segue losses` has them all.
+/// Logs content that was omitted for the receiver, a line a minute for each kind and peer. `segue losses` has them all.
 pub fn log_loss(context: &RelayContext, link: &Link, loss: &Loss, peer: Option<&str>) {
     let peer = peer.unwrap_or("-");
     if loss.grade == Grade::Data
@@ -27,7 +27,7 @@ pub fn log_loss(context: &RelayContext, link: &Link, loss: &Loss, peer: Option<&
     }
 }
 
-/// Warns if a store of this link counts as another release than it reports.
+/// Warns if a server of this link counts as another release than it reports.
 pub fn warn_of_releases(context: &RelayContext, link: &Link) {
     let ends = {
         let info = link.info();
@@ -42,13 +42,13 @@ pub fn warn_of_releases(context: &RelayContext, link: &Link) {
         let Some(unsaid) = context.log_allowed(&format!("release {store}")) else { continue };
         if let Some(taken_for) = taken_for {
             tracing::warn!(link = link.id, %store, %release, %taken_for, unsaid,
-                "this Segue does not know the store's release: the store counts as the nearest older one, and what only \
-                 the newer one sends is refused or left out by name; if another release fits better, set `release` in \
+                "this Segue does not know the server's release: the server counts as the nearest older one, and what only \
+                 the newer one sends is refused or omitted by name; if another release fits better, set `release` in \
                  its [[peer]] or [node]");
         }
         if let Some(reported) = reported {
             tracing::warn!(link = link.id, %store, %release, %reported, unsaid,
-                "the store reports another release than the config sets; the one in the config is used: change or remove \
+                "the server reports another release than the config sets; the one in the config is used: change or remove \
                  `release` in its [[peer]] or [node] if it is wrong");
         }
     }

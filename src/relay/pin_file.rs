@@ -60,7 +60,7 @@ impl PinFile {
     /// Opens the file and returns the saved pin.
     ///
     /// # Errors
-    /// The file can't be read. To ignore it could send old stores content that they can't read.
+    /// The file can't be read. To ignore it could send old servers content that they can't read.
     pub fn open(dir: &Path) -> io::Result<(Self, Option<KeptPin>)> {
         let file = dir.join(PIN_FILE);
         let saved = atomic_file::read_json::<SavedPin>(&file);

@@ -217,7 +217,7 @@ impl<'a, 's> SessionPump<'a, 's> {
             let _ = self.apply_effects().await;
         }
         if matches!(reason, EndReason::Io(..)) && self.undecided.is_some() {
-            // A client sees what its store did. A replica is better served by all that was sent to it.
+            // A client sees what its server did. A replica is better served by all that was sent to it.
             self.ends.iter().for_each(|end| copy::reset(end.write.tcp()));
         } else {
             let [dialer, listener] = &mut self.ends;
@@ -346,7 +346,7 @@ impl<'a, 's> SessionPump<'a, 's> {
         Ok(had_effects)
     }
 
-    /// Writes a message while no other link writes one of the same sender to the same store.
+    /// Writes a message while no other link writes one of the same sender to the same server.
     async fn send_role(&mut self, to: Side, message: RoleMessage) {
         let turn = self.host.role_turn(self.link, to, message).await;
         let end = &mut self.ends[usize::from(to == Side::Listener)];

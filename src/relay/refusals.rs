@@ -1,6 +1,6 @@
 //! Recent refusals, and the backoff of peers that are refused because of what their master holds.
 //!
-//! A store reconnects every second, and each attempt could cost its master a fork and a snapshot. Until the backoff of a
+//! A server reconnects every second, and each attempt could cost its master a fork and a snapshot. Until the backoff of a
 //! refused peer has passed, the peer gets the same refusal at once. After that, its session asks the master whether the
 //! refused content is still there, and makes an attempt only if it is gone or the master doesn't tell. A key that was there for a
 //! while and is gone ends the backoff early.
@@ -49,7 +49,7 @@ struct Backoff {
     /// True once the refused content has been found again. Content that comes and goes would otherwise cost the master a snapshot
     /// every few seconds.
     is_lasting: bool,
-    /// What the peer's store said about itself at its first attempt since then.
+    /// What the peer's server said about itself at its first attempt since then.
     store: Option<(Release, Capabilities)>,
 }
 
@@ -119,7 +119,7 @@ impl Refusals {
         }
     }
 
-    /// Returns the last refusal of a peer that dials again. A store that has changed since then, such as by an upgrade, is
+    /// Returns the last refusal of a peer that dials again. A server that has changed since then, such as by an upgrade, is
     /// treated as if it had never been refused.
     pub fn last(
         &self,

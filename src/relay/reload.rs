@@ -235,7 +235,7 @@ impl Changes {
     }
 }
 
-/// Returns the store that the link leads to, and the port of its bus.
+/// Returns the server that the link leads to, and the port of its bus.
 fn target<'a>(config: &'a Config, link: &config::Link) -> Option<(&'a config::StoreAddress, Option<u16>)> {
     match &link.to {
         LinkTarget::Store => config.node.store.as_ref().map(|store| (store, config.node.bus_port)),
@@ -346,7 +346,7 @@ mod tests {
         // A new password or a new peer ends no link.
         let added = "[[peer]]\nid = \"n4\"\nstore = \"127.0.0.1:6404\"\n[[link]]";
         assert_eq!(changes(&[("[[link]]", added)]), Changes::default());
-        // Nor does the address that the store dials in an upgrade, or the order of the nodes.
+        // Nor does the address that the server dials in an upgrade, or the order of the nodes.
         let upgraded =
             [(":6401\"", ":6401\"\nnumber = 2"), (":6402\"", ":6402\"\ndial = \"127.0.0.1:7402\"")];
         assert_eq!(changes(&upgraded), Changes::default());

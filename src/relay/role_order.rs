@@ -1,4 +1,4 @@
-//! Keeps the messages in which one store tells its role to another in order, although they travel on two links.
+//! Keeps the messages in which one server tells its role to another in order, although they travel on two links.
 //!
 //! A message can be overtaken on its way to the sidecar, and again in the receiver, which reads its links in any order. So
 //! a promotion passes only when the receiver has read all that came before it, and a message that arrives after it with the
@@ -18,17 +18,17 @@ use tokio::{
     time::{Instant, timeout},
 };
 
-/// Time limit for a receiver to take a message, and for it to read those before a promotion. A store that takes longer gets
+/// Time limit for a receiver to take a message, and for it to read those before a promotion. A server that takes longer gets
 /// them in any order, as it does without a sidecar.
 pub const RECEIVE_TIME_MAX: Duration = Duration::from_secs(1);
-/// Time after a promotion in which a message with a lower epoch counts as overtaken. Later, it means that the store has
+/// Time after a promotion in which a message with a lower epoch counts as overtaken. Later, it means that the server has
 /// joined a master with such an epoch.
 const LATE_TIME_MAX: Duration = Duration::from_secs(10);
 
 /// A receiver's name, and a sender's own name for itself.
 type Pair = (PeerName, Bytes);
 
-/// The order of each pair of stores that has a link.
+/// The order of each pair of servers that has a link.
 #[derive(Default)]
 pub struct RoleOrders(Mutex<HashMap<Pair, Weak<AsyncMutex<Told>>>>);
 

@@ -16,7 +16,7 @@ use tokio::net::{TcpStream, lookup_host};
 
 use super::context::RelayContext;
 
-/// Time limit for looking up the host name of a peer's store.
+/// Time limit for looking up the host name of a peer's server.
 const LOOKUP_TIME_MAX: Duration = Duration::from_secs(1);
 /// Metric label of all peers that the config does not name: their number has no limit.
 const UNNAMED: &str = "unnamed";
@@ -50,7 +50,7 @@ pub struct Route {
 enum SourceAddr {
     /// The sidecar's own.
     Own { mark: Option<u32> },
-    /// The dialer's, so that the store sees it.
+    /// The dialer's, so that the server sees it.
     Dialer { from: IpAddr, to: SocketAddr, mark: u32 },
 }
 
@@ -65,9 +65,9 @@ pub enum RouteError {
     PeerGone,
     #[error("no node is master, or none that this sidecar can ask")]
     NoMaster,
-    /// The address of the dialer, and what the store does with other hosts.
+    /// The address of the dialer, and what the server does with other hosts.
     #[error(
-        "{0} is not the address of a peer, and {1}; name the peer in the config, set a password in the stores, or listen on \
+        "{0} is not the address of a peer, and {1}; name the peer in the config, set a password in the servers, or listen on \
          loopback"
     )]
     Stranger(IpAddr, String),
@@ -158,10 +158,10 @@ impl ListenerKind {
                     let reason = match Box::pin(directory.keeps_strangers_out(&label, to)).await {
                         Ok(false) => None,
                         Ok(true) => {
-                            Some(format!("the store of {label} refuses other hosts by its protected-mode"))
+                            Some(format!("the server of {label} refuses other hosts by its protected-mode"))
                         }
                         Err(error) => Some(format!(
-                            "it is not certain that the store of {label} accepts other hosts ({error})"
+                            "it is not certain that the server of {label} accepts other hosts ({error})"
                         )),
                     };
                     if let Some(reason) = reason
@@ -238,7 +238,7 @@ impl ListenerKind {
 }
 
 impl Route {
-    /// Returns true if this node's store sees the sidecar's address instead of the dialer's.
+    /// Returns true if this node's server sees the sidecar's address instead of the dialer's.
     pub const fn hides_dialer(&self) -> bool {
         matches!(self.configured.to, LinkTarget::Store) && matches!(self.source, SourceAddr::Own { .. })
     }
@@ -274,7 +274,7 @@ fn from_other_host(
     Ok(Some((from, to)).filter(|_| !from.is_loopback() && from != to))
 }
 
-/// Returns true if the config names this address for this node's store, or for a peer's store or sidecar.
+/// Returns true if the config names this address for this node's server, or for a peer's server or sidecar.
 async fn is_of_node(config: &Config, ip: IpAddr) -> bool {
     let mut addresses = Vec::from_iter(&config.node.store);
     for peer in &config.peers {
@@ -308,7 +308,7 @@ fn original_destination(
     }
 }
 
-/// Returns the peer whose store, or whose bus, has this address.
+/// Returns the peer whose server, or whose bus, has this address.
 async fn peer_at(directory: &NodeDirectory, address: SocketAddr, bus: bool) -> Option<PeerName> {
     for name in directory.names() {
         let store = if bus { directory.bus_of(&name) } else { directory.store_of(&name) };
@@ -322,7 +322,7 @@ async fn peer_at(directory: &NodeDirectory, address: SocketAddr, bus: bool) -> O
     None
 }
 
-/// Returns true if any peer's store is at this address.
+/// Returns true if any peer's server is at this address.
 pub async fn has_peer_at(directory: &NodeDirectory, ip: IpAddr) -> bool {
     if directory.any_at(ip) {
         return true;
@@ -337,7 +337,7 @@ pub async fn has_peer_at(directory: &NodeDirectory, ip: IpAddr) -> bool {
     false
 }
 
-/// Names a store that the config does not name, by its own address, even if its bus was dialled.
+/// Names a server that the config does not name, by its own address, even if its bus was dialled.
 fn unnamed_store(dialled: SocketAddr, bus_port_offset: Option<u16>) -> PeerName {
     let port = dialled.port().saturating_sub(bus_port_offset.unwrap_or(0));
     SocketAddr::new(dialled.ip(), port).to_string().into()

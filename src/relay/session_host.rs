@@ -39,7 +39,7 @@ const SUPERSEDE_TIME_MAX: Duration = Duration::from_secs(2);
 const STREAM_DELAY_MAX: Duration = Duration::from_millis(50);
 const STREAM_CHECK_PERIOD: Duration = Duration::from_millis(1);
 
-/// A store's name, and its release if that is known.
+/// A server's name, and its release if that is known.
 type NamedStore = (PeerName, Option<ResolvedRelease>);
 
 pub struct SessionHost {
@@ -166,7 +166,7 @@ impl SessionHost {
         Answer::Ends { dialer, listener, refuse_early, refused_before: None, joined: Some(offer), settings }
     }
 
-    /// Returns the settings for the peer among these stores, if they are not those that the session has begun with.
+    /// Returns the settings for the peer among these servers, if they are not those that the session has begun with.
     fn settings_for(&self, names: [&PeerName; 2]) -> Option<Box<PeerSettings>> {
         let own = self.context.directory.own_name();
         let peer = names.into_iter().find(|name| *name != own)?;
@@ -197,7 +197,7 @@ impl SessionHost {
         Answer::Paired(message)
     }
 
-    /// Identifies the two stores of a bus link. A store that does not answer counts as the release that it last was:
+    /// Identifies the two servers of a bus link. A server that does not answer counts as the release that it last was:
     /// refused a bus, its peers would consider it failed.
     async fn bus(&self, link: &Link, listening_port: Option<u16>, address: Option<String>) -> Answer {
         let stores = self.stores(link, listening_port, address, true).await;
@@ -211,7 +211,7 @@ impl SessionHost {
         answer
     }
 
-    /// Identifies a client that may be a store. It is not asked for its release: a store that migrates keys answers
+    /// Identifies a client that may be a server. It is not asked for its release: a server that migrates keys answers
     /// nobody until it is done.
     async fn client(&self, link: &Link) -> Answer {
         link.info().client = true;
@@ -220,7 +220,7 @@ impl SessionHost {
         let from = link.dialer_address().ip();
         let (dialer, listener) = match &self.configured.to {
             LinkTarget::Peer(peer) => (Some(own), (peer.clone(), directory.release(peer).await)),
-            // A link for clients joins no stores.
+            // A link for clients joins no servers.
             LinkTarget::Master => return Answer::NoStore,
             LinkTarget::Store => {
                 if self.configured.peer.is_none() && !has_peer_at(directory, from).await {
@@ -268,7 +268,7 @@ impl SessionHost {
     }
 
     /// Identifies the replica that dialled: by the config, else by the address that it announced, else by the one that
-    /// it dialled from. A store that only the dialer names is not asked until its master has accepted the dialer; another link
+    /// it dialled from. A server that only the dialer names is not asked until its master has accepted the dialer; another link
     /// may tell its release, if this one carries only the snapshot.
     async fn identify_replica(
         &self,
@@ -313,7 +313,7 @@ impl SessionHost {
         let sender = message.bytes.get(message.sender.clone()).unwrap_or_default();
         let order = self.context.sessions.role_orders.of(receiver.clone(), sender);
         self.role_orders.lock()[index] = Some(order.clone());
-        // A store that has answered on a new connection has also read what was waiting on its others.
+        // A server that has answered on a new connection has also read what was waiting on its others.
         let turn = order.turn(self.id, message, self.context.directory.is_master(&receiver)).await;
         if turn.is_renewed {
             self.on_note(link, Note::Translated("bus-role"));
@@ -362,14 +362,14 @@ impl SessionHost {
         }
     }
 
-    /// Returns true if the store at this side can reach its master by a way without this sidecar.
+    /// Returns true if the server at this side can reach its master by a way without this sidecar.
     fn may_follow_elsewhere(&self, replica: Side) -> bool {
         let own = if self.configured.to == LinkTarget::Store { Side::Listener } else { Side::Dialer };
         let config = self.context.config();
         config.intercept.as_ref().is_none_or(|rules| replica == own && rules.outbound_ports.is_empty())
     }
 
-    /// Loads the saved state of a stream for the store at each end.
+    /// Loads the saved state of a stream for the server at each end.
     fn stream(&self, link: &Link, stream: &str) -> Answer {
         let (dialer, listener) = {
             let info = link.info();
@@ -383,7 +383,7 @@ impl SessionHost {
         Answer::Stream { dialer: load(dialer), listener: load(listener) }
     }
 
-    /// Asks the stores at both ends which commands have these names.
+    /// Asks the servers at both ends which commands have these names.
     async fn command_names(&self, link: &Link, names: &[Bytes]) -> Answer {
         let [dialer, listener] = {
             let info = link.info();
@@ -523,7 +523,7 @@ impl SessionHost {
                 }
             }
             Note::PlainReader => {
-                // No store follows another one by this link, so an upgrade need not wait for it.
+                // No server follows another one by this link, so an upgrade need not wait for it.
                 link.info().client = true;
                 log_reader(context, link);
             }

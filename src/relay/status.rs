@@ -22,14 +22,14 @@ use super::{
 /// The links as the gates of an upgrade see them.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReplicationStatus {
-    /// Release of this node's store as last known. Each new link asks for it, and the relay every ten seconds.
+    /// Release of this node's server as last known. Each new link asks for it, and the relay every ten seconds.
     pub release: Option<Release>,
     pub links: Vec<ReplicationLink>,
     /// Number of links that are to end because the release that links are pinned to has changed since they opened.
     pub outdated: usize,
 }
 
-/// A link by which one store follows another, decided and not refused.
+/// A link by which one server follows another, decided and not refused.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReplicationLink {
     pub replica: Option<PeerName>,

@@ -33,7 +33,7 @@ pub const FILE_BYTES_MAX: u64 = 16 << 20;
 /// Size up to which a state that can't be written is kept in memory. At most [`FILES_MAX`] are kept.
 pub const UNWRITTEN_BYTES_MAX: usize = 64;
 
-/// The folder of saved states.
+/// The directory of saved states.
 #[derive(Debug)]
 pub struct StreamStates {
     dir: PathBuf,
@@ -46,10 +46,13 @@ pub struct StreamStates {
 
 impl StreamStates {
     /// # Errors
-    /// The folder can't be created.
+    /// The directory can't be created.
     pub fn open(dir: &Path) -> io::Result<Self> {
         fs::create_dir_all(dir).map_err(|error| {
-            io::Error::new(error.kind(), format!("cannot make the state folder {}: {error}", dir.display()))
+            io::Error::new(
+                error.kind(),
+                format!("cannot make the state directory {}: {error}", dir.display()),
+            )
         })?;
         Ok(Self { dir: dir.to_owned(), files_max: FILES_MAX, unwritten: Mutex::default() })
     }

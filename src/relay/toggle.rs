@@ -36,11 +36,11 @@ impl ChangeError {
         ))
     }
 
-    /// Says that content was left out for these peers, which `loss = "refuse"` does not allow.
+    /// Says that content was omitted for these peers, which `loss = "refuse"` does not allow.
     pub fn refuses_links_of(lacking: &[PeerName]) -> Self {
         Self::WouldBreak(format!(
-            "content was left out on the link with {}, which would be refused as long as the master has such content; upgrade \
-             the older store first, or force the change",
+            "content was omitted on the link with {}, which would be refused as long as the master has such content; upgrade \
+             the older server first, or force the change",
             lacking.join(", ")
         ))
     }
@@ -87,7 +87,7 @@ pub fn set_by_operator(
     set_translation(context, change)
 }
 
-/// Checks that a change refuses no losses that an older store already has.
+/// Checks that a change refuses no losses that an older server already has.
 fn check_losses(context: &RelayContext, change: &TranslationChange) -> Result<(), ChangeError> {
     let before = context.sessions.translation.settings();
     let mut after = Settings::clone(&before);
@@ -186,7 +186,7 @@ fn unreadable_without(context: &RelayContext, changed: &ChangedSettings) -> Opti
     })
 }
 
-/// Returns the peers that can't replicate with this node's store without translation, whether they are linked or not.
+/// Returns the peers that can't replicate with this node's server without translation, whether they are linked or not.
 fn dependants(context: &RelayContext) -> Vec<PeerName> {
     let directory = &context.directory;
     let links = context.links.all();
@@ -208,7 +208,7 @@ fn dependants(context: &RelayContext) -> Vec<PeerName> {
     names
 }
 
-/// Returns the linked peers on whose links content was left out for an older store.
+/// Returns the linked peers on whose links content was omitted for an older server.
 pub fn lacking(context: &RelayContext) -> Vec<PeerName> {
     let (own, lost) = (context.directory.own_name(), context.sessions.losses.peers());
     let links = context.links.all();

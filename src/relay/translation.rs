@@ -132,7 +132,7 @@ impl Translation {
         (inner.settings.of(peer).mode == Mode::Auto).then(|| (pin.release.clone(), content.clone()))
     }
 
-    /// Lets new links leave out what an older release can't hold, while the operator rolls an upgrade back whose losses
+    /// Lets new links omit what an older release can't hold, while the operator rolls an upgrade back whose losses
     /// are accepted.
     pub fn accept_losses(&self, accepts_losses: bool) {
         self.inner.lock().accepts_losses = accepts_losses;

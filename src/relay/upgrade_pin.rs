@@ -35,7 +35,7 @@ pub fn reconnect_replica(context: &Arc<RelayContext>, replica: Option<PeerName>)
     end_outdated(context, move |link| link.is_replication() && link.info().dialer.name == replica);
 }
 
-/// Unpins all links, because a store sends content that the pinned release can't hold and the receiver can. The loss is
+/// Unpins all links, because a server sends content that the pinned release can't hold and the receiver can. The loss is
 /// counted for a rollback.
 pub fn exceed_pin(context: &Arc<RelayContext>, link: &Link, loss: &Loss) {
     if let Some(release) = yield_pin(context, &loss.to_string(), Some(link.id)) {
@@ -118,7 +118,7 @@ pub fn is_outdated(context: &RelayContext, link: &Link) -> bool {
     else {
         return false;
     };
-    // A description names the release that stands for the store's own: without the patch, or the nearest older one.
+    // A description names the release that stands for the server's own: without the patch, or the nearest older one.
     let is_for_target = info.target.as_ref().is_some_and(|known| {
         [&target, &target.short()].contains(&known)
             || context.protocol.stand_in(&target).as_ref() == Some(known)

@@ -24,9 +24,9 @@ use tokio_util::sync::CancellationToken;
 use super::handle::SidecarHandle;
 use crate::registry;
 
-/// Folder of the mesh's log, in the state folder.
+/// Directory of the mesh's log, in the state directory.
 const FOLDER: &str = "mesh";
-/// Lock file in the state folder. Only the process that has locked it takes part in the mesh.
+/// Lock file in the state directory. Only the process that has locked it takes part in the mesh.
 const LOCK_FILE: &str = "member.lock";
 const LOCK_PERIOD: Duration = Duration::from_millis(100);
 /// Interval between attempts to join, after a failed one or after the sidecar has left.

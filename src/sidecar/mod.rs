@@ -84,7 +84,7 @@ pub struct SidecarOptions {
     /// File to read again on a reload.
     pub config_file: PathBuf,
     pub family: StoreFamily,
-    /// True to take over from the running sidecar with the same state folder.
+    /// True to take over from the running sidecar with the same state directory.
     pub takeover: bool,
     /// Listening sockets that the service manager passed.
     pub passed: Vec<TcpListener>,
@@ -99,7 +99,7 @@ pub struct SidecarOptions {
 /// closes them. After a takeover, it goes on serving the clients that are connected.
 ///
 /// # Errors
-/// An address is in use, a passed socket matches no configured address, the state folder can't be created, or there is no
+/// An address is in use, a passed socket matches no configured address, the state directory can't be created, or there is no
 /// sidecar to take over from.
 pub fn run(options: impl Into<SidecarOptions>) -> Result<(), Failure> {
     let options = options.into();

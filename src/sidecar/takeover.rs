@@ -1,4 +1,4 @@
-//! Takeover of the listening sockets by a successor, through a Unix socket in the state folder.
+//! Takeover of the listening sockets by a successor, through a Unix socket in the state directory.
 //!
 //! ```text
 //! successor → running    SEGUEHO1             request: 8 bytes, the protocol and its version
@@ -41,7 +41,7 @@ pub struct Takeover {
 }
 
 impl Takeover {
-    /// Requests the listening sockets of the running sidecar with this state folder.
+    /// Requests the listening sockets of the running sidecar with this state directory.
     ///
     /// # Errors
     /// No sidecar is running, or it refuses.

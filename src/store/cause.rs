@@ -180,45 +180,47 @@ impl Cause {
             Self::MissingPeer { node, peer } => format!("the config of {node} names no [[peer]] {peer}"),
             Self::MissingUpgrade(node) => format!("the config of {node} has no [upgrade]"),
             Self::DialSilent { node, peer, dial, error } | Self::DialBlocked { node, peer, dial, error } => {
-                format!("the store of {node} could not follow {peer} at {dial} ({error})")
+                format!("the server of {node} could not follow {peer} at {dial} ({error})")
             }
             Self::DiskFull { directory, free, min } => {
                 format!("{free} bytes are free at {directory} (disk_free_bytes_min = {min})")
             }
             Self::NotOldRelease { found, from } => {
-                format!("the store runs {found}, but the upgrade is from {from}")
+                format!("the server runs {found}, but the upgrade is from {from}")
             }
             Self::NotInstalledRelease { found, expected } => {
-                format!("the store is {found} and not {expected}")
+                format!("the server is {found} and not {expected}")
             }
             Self::RoleChanged { is_master } => {
                 let (is, was) = if *is_master { ("master", "secondary") } else { ("secondary", "master") };
-                format!("the store is {is}, but it was {was} when the upgrade began")
+                format!("the server is {is}, but it was {was} when the upgrade began")
             }
             Self::StillMaster(node) => {
                 format!(
-                    "the store of {node} is still master, and is not stopped, because writes would be lost"
+                    "the server of {node} is still master, and is not stopped, because writes would be lost"
                 )
             }
             Self::SecondMaster { master } => format!(
-                "the start hook started the store as a second master; it now replicates from {master}, and what clients \
+                "the start hook started the server as a second master; it now replicates from {master}, and what clients \
                  wrote to it meanwhile is lost"
             ),
-            Self::UnagreedMaster => "the store is master, but the sidecars have agreed on another one".into(),
+            Self::UnagreedMaster => {
+                "the server is master, but the sidecars have agreed on another one".into()
+            }
             Self::NoSingleMaster { shard: None } => "there is no single master among the nodes".into(),
             Self::NoSingleMaster { shard: Some(shard) } => format!("shard {shard} has no single master"),
             Self::ManagerBehind { manager } => {
                 format!("the {manager} still lead clients to this store, which is no longer master")
             }
             Self::StillRuns => "the stop hook has ended, and the store still answers".into(),
-            Self::RunsAgain(node) => format!("the store of {node} runs again"),
+            Self::RunsAgain(node) => format!("the server of {node} runs again"),
             Self::StoreSilent(error) => format!("the store does not answer: {error}"),
-            Self::Loading => "the store is loading its data".into(),
+            Self::Loading => "the server is loading its data".into(),
             Self::Unlinked { is_starting } => {
-                format!("the store is not linked with its master{}", if *is_starting { " yet" } else { "" })
+                format!("the server is not linked with its master{}", if *is_starting { " yet" } else { "" })
             }
             Self::Lag { behind, max } => {
-                format!("the store is {behind} bytes behind its master (lag_bytes_max = {max})")
+                format!("the server is {behind} bytes behind its master (lag_bytes_max = {max})")
             }
             Self::KeysDiffer { keys, is_upgraded } => {
                 let (when, listed) = (if *is_upgraded { "after" } else { "before" }, first(keys).join(", "));
@@ -273,7 +275,7 @@ impl Cause {
                 "correct the config file and restart the server, or accept the change with ignore_settings in [upgrade]"
             }
             Self::NotInstalledRelease { .. } => "see the install and start hooks",
-            Self::SecondMaster { .. } => "change the hook so that it starts the store as a secondary",
+            Self::SecondMaster { .. } => "change the hook so that it starts the server as a replica",
             Self::RunsAgain(_) => "disable what starts it besides the hooks",
             Self::Losses { .. } => "see segue losses there",
             _ => return None,
@@ -349,14 +351,14 @@ pub enum DriverError {
     NotYet(String),
     #[error("{0}")]
     Failed(String),
-    /// The store wants a login, and there are no credentials.
+    /// The server wants a login, and there are no credentials.
     #[error("{0}")]
     NoLogin(String),
 }
 
 impl DriverError {
-    /// Returns the error of a call that needs this node's store, on a witness.
+    /// Returns the error of a call that needs this node's server, on a witness.
     pub(super) fn no_store() -> Self {
-        Self::Failed("this node is a witness, which has no store to control".to_owned())
+        Self::Failed("this node is a witness, which has no server to control".to_owned())
     }
 }

@@ -1,4 +1,4 @@
-//! Reads the configuration files of stores. A store names the path, so anything may be there.
+//! Reads the configuration files of servers. A server names the path, so anything may be there.
 
 use std::{fs, io, io::Read, path::Path};
 

@@ -1,7 +1,7 @@
 //! This node and its peers: their addresses, credentials and releases.
 //!
-//! The release of this node's store can be set in the config. Those of the peers are learned: by the session from its own wire, or by
-//! asking the store. If that tells none that the protocol knows, the one in the config counts, or else the nearest
+//! The release of this node's server can be set in the config. Those of the peers are learned: by the session from its own wire, or by
+//! asking the server. If that tells none that the protocol knows, the one in the config counts, or else the nearest
 //! older one. A known one counts before the config, because an upgrade changes it while the config stays.
 
 use std::{
@@ -29,11 +29,11 @@ use hosts::Hosts;
 
 mod hosts;
 
-/// Largest answer of a store that the config does not name, in bytes. The largest that is asked for is a value of 1 MiB.
+/// Largest answer of a server that the config does not name, in bytes. The largest that is asked for is a value of 1 MiB.
 const UNNAMED_BYTES_MAX: u64 = 4 << 20;
 /// Number of unlisted peers for which it is remembered that they need a login. Others are probed again when they connect.
 const SHARED_LOGINS_MAX: usize = 1024;
-/// Time for which it counts whether a store keeps strangers out.
+/// Time for which it counts whether a server keeps strangers out.
 const TRUST_AGE_MAX: Duration = Duration::from_secs(1);
 
 /// A release and how it was learned.
@@ -41,11 +41,11 @@ const TRUST_AGE_MAX: Duration = Duration::from_secs(1);
 pub struct ResolvedRelease {
     pub release: Release,
     pub source: ReleaseSource,
-    /// The capabilities that the store told with its release. Empty if it was not asked.
+    /// The capabilities that the server told with its release. Empty if it was not asked.
     pub capabilities: Capabilities,
-    /// The known release as which the store counts, if the protocol does not know its own.
+    /// The known release as which the server counts, if the protocol does not know its own.
     pub taken_for: Option<Release>,
-    /// The release that the store reports, if the config sets another one.
+    /// The release that the server reports, if the config sets another one.
     pub reported: Option<Release>,
 }
 
@@ -60,7 +60,7 @@ impl ResolvedRelease {
         Self { release, source, capabilities, taken_for, reported: None }
     }
 
-    /// Returns whether the release in the config counts although the store reports another one.
+    /// Returns whether the release in the config counts although the server reports another one.
     pub const fn is_fixed(&self) -> bool {
         self.reported.is_some()
     }
@@ -77,10 +77,10 @@ impl From<&ResolvedRelease> for KnownRelease {
     }
 }
 
-/// The answer of a store to a probe. Empty if it gave none.
+/// The answer of a server to a probe. Empty if it gave none.
 #[derive(Default)]
 struct Asked {
-    /// `None` if the protocol does not recognize the store's version.
+    /// `None` if the protocol does not recognize the server's version.
     release: Option<Release>,
     /// See [`ServerVersion::is_borrowed`](super::driver::ServerVersion::is_borrowed).
     is_borrowed: bool,
@@ -97,7 +97,7 @@ impl Asked {
 /// This node and its peers.
 pub struct NodeDirectory {
     protocol: Arc<dyn Protocol>,
-    /// Absent for a protocol whose releases make no difference: its stores are not asked.
+    /// Absent for a protocol whose releases make no difference: its servers are not asked.
     probe: Option<Arc<dyn Probe>>,
     tls: Arc<tls::ReloadingKeys>,
     /// Fixed for the life of the process.
@@ -109,14 +109,14 @@ pub struct NodeDirectory {
     unreachable: RwLock<HashSet<StoreAddress>>,
     /// What is known of the configured stores, for each address family of the dialers.
     trust: Mutex<HashMap<(PeerName, bool), Trust>>,
-    /// The run of this node's store whose release is known.
+    /// The run of this node's server whose release is known.
     own_run: Mutex<Option<String>>,
     hosts: Hosts,
     /// Unlisted peers that need this node's login, most recent first.
     shared_logins: Mutex<VecDeque<StoreAddress>>,
 }
 
-/// When a store was last asked whether it keeps strangers out, and its answer.
+/// When a server was last asked whether it keeps strangers out, and its answer.
 type Trust = Arc<AsyncMutex<Option<(Instant, Result<bool, String>)>>>;
 
 /// Everything that a driver is made of.
@@ -129,7 +129,7 @@ pub struct DriverOptions {
 
 /// The nodes of one config; a reload replaces them all.
 struct Nodes {
-    /// Absent for a witness, which has no store.
+    /// Absent for a witness, which has no server.
     own: Option<Node>,
     peers: Vec<Node>,
     /// The firewall mark of the sidecar's own connections.
@@ -144,7 +144,7 @@ struct Nodes {
 struct Node {
     name: PeerName,
     store: StoreAddress,
-    /// Address at which other stores reach a peer through its sidecar.
+    /// Address at which other servers reach a peer through its sidecar.
     dial: Option<StoreAddress>,
     bus_port: Option<u16>,
     release: ReleaseSetting,
@@ -195,12 +195,12 @@ impl NodeDirectory {
         &self.own_name
     }
 
-    /// Returns the address of this node's store, or `None` for a witness.
+    /// Returns the address of this node's server, or `None` for a witness.
     pub fn own_store(&self) -> Option<StoreAddress> {
         self.nodes.load().own.as_ref().map(|own| own.store.clone())
     }
 
-    /// Returns the address of the cluster bus of this node's store.
+    /// Returns the address of the cluster bus of this node's server.
     pub fn own_bus(&self) -> Option<StoreAddress> {
         self.nodes.load().own.as_ref().map(Node::bus)
     }
@@ -213,7 +213,7 @@ impl NodeDirectory {
         self.nodes.load().named(peer).map(Node::bus)
     }
 
-    /// Returns true if this port of the store expects TLS. The config need not name the store.
+    /// Returns true if this port of the server expects TLS. The config need not name the server.
     pub fn uses_tls(&self, name: &PeerName, port: u16) -> bool {
         let nodes = self.nodes.load();
         match nodes.named(name).filter(|node| node.store.port() == port) {
@@ -222,7 +222,7 @@ impl NodeDirectory {
         }
     }
 
-    /// Returns the peer with this address if exactly one is configured with it. The port is that of its store or of its `dial`,
+    /// Returns the peer with this address if exactly one is configured with it. The port is that of its server or of its `dial`,
     /// which the nodes of a cluster announce as their own.
     pub fn by_address(&self, ip: IpAddr, port: Option<u16>) -> Option<PeerName> {
         let nodes = self.nodes.load();
@@ -233,7 +233,7 @@ impl NodeDirectory {
         found.next().is_none().then(|| first.name.clone())
     }
 
-    /// Returns true if any peer's store is configured with this address.
+    /// Returns true if any peer's server is configured with this address.
     pub fn any_at(&self, ip: IpAddr) -> bool {
         self.nodes.load().peers.iter().any(|peer| self.hosts.is_at(peer.store.host(), ip))
     }
@@ -302,12 +302,12 @@ impl NodeDirectory {
         self.own_login().filter(|_| self.shared_logins.lock().contains(store))
     }
 
-    /// Asks this node's store for its release.
+    /// Asks this node's server for its release.
     pub async fn own_release(&self) -> Option<ResolvedRelease> {
         self.release(&self.own_name).await
     }
 
-    /// Learns the release of this node's store for the status. A configured one is known without a question: what the store's
+    /// Learns the release of this node's server for the status. A configured one is known without a question: what the server's
     /// configuration adds matters only to links.
     pub async fn watch_own_release(&self) {
         let own = self.nodes.load().own.clone();
@@ -328,11 +328,11 @@ impl NodeDirectory {
         }
     }
 
-    /// Asks a node for its release. Every call asks again, because an upgrade changes the store at an address.
+    /// Asks a node for its release. Every call asks again, because an upgrade changes the server at an address.
     pub async fn release(&self, name: &PeerName) -> Option<ResolvedRelease> {
         let node = self.nodes.load().named(name).cloned();
         let Some(node) = node else {
-            // A store that the config does not name is called by its address.
+            // A server that the config does not name is called by its address.
             return self.release_at(name.parse().ok()?).await;
         };
         let known = self.resolve_release(&node).await;
@@ -342,7 +342,7 @@ impl NodeDirectory {
         known
     }
 
-    /// Asks a store that the config does not name for its release, at the address that it announced.
+    /// Asks a server that the config does not name for its release, at the address that it announced.
     pub async fn release_at(&self, address: SocketAddr) -> Option<ResolvedRelease> {
         let name = address.to_string().into();
         self.ask_release(
@@ -398,16 +398,16 @@ impl NodeDirectory {
                 let release = self.protocol.recognize(&server.store, &server.version);
                 if release.is_none() && !self.is_release_configured(address) {
                     tracing::warn!(%address, store = server.store, version = server.version,
-                        "the store's version is not recognized; set release in the config");
+                        "the server's version is not recognized; set release in the config");
                 }
                 if self.unreachable.write().remove(address) {
-                    tracing::info!(%address, "the store answers again");
+                    tracing::info!(%address, "the server answers again");
                 }
                 Asked { release, is_borrowed: server.is_borrowed, capabilities }
             }
             Err(error) => {
                 if self.is_first_failure(address) {
-                    tracing::warn!(%address, %error, "the store can't be asked for its release");
+                    tracing::warn!(%address, %error, "the server can't be asked for its release");
                 }
                 Asked::default()
             }
@@ -419,12 +419,12 @@ impl NodeDirectory {
         nodes.all().any(|node| node.store == *address && node.release != ReleaseSetting::Auto)
     }
 
-    /// Returns a node's store. One that the config does not name is called by its address.
+    /// Returns a node's server. One that the config does not name is called by its address.
     fn named_store(&self, name: &PeerName) -> Option<StoreAddress> {
         self.store_of(name).or_else(|| Some(name.parse::<SocketAddr>().ok()?.into()))
     }
 
-    /// Asks a node whether its store is a master. One that can't be asked counts as none.
+    /// Asks a node whether its server is a master. One that can't be asked counts as none.
     pub async fn is_master(&self, name: &PeerName) -> bool {
         let (Some(store), Some(probe)) = (self.named_store(name), &self.probe) else { return false };
         probe.is_master(&self.connect_options(&store).await).await.unwrap_or(false)
@@ -440,7 +440,7 @@ impl NodeDirectory {
         probe.follow_switchover(self, master, clients).await
     }
 
-    /// Asks two nodes whether the offsets of their stores mean the same. Without both answers, they count as different.
+    /// Asks two nodes whether the offsets of their servers mean the same. Without both answers, they count as different.
     pub async fn share_offsets(&self, one: &PeerName, other: &PeerName) -> bool {
         let id = async |name: &PeerName| {
             let (store, probe) = (self.named_store(name)?, self.probe.as_ref()?);
@@ -455,7 +455,7 @@ impl NodeDirectory {
         let (Some(store), Some(probe)) = (self.named_store(name), &self.probe) else { return Held::Unknown };
         let asked = probe.content(&self.connect_options(&store).await, content).await;
         asked.unwrap_or_else(|error| {
-            tracing::warn!(%error, "cannot ask a store whether it still has the refused content");
+            tracing::warn!(%error, "cannot ask a server whether it still has the refused content");
             Held::Unknown
         })
     }
@@ -465,7 +465,7 @@ impl NodeDirectory {
         let (Some(store), Some(probe)) = (self.named_store(name), &self.probe) else {
             return Err(format!("the address of {name} is unknown; name it in a [[peer]]"));
         };
-        // Without a name, a store would list all of its commands.
+        // Without a name, a server would list all of its commands.
         if names.is_empty() {
             return Ok(Vec::new());
         }
@@ -483,7 +483,7 @@ impl NodeDirectory {
         })
     }
 
-    /// Asks the store of a node whether it serves clients without a password, but not those of other hosts. `own_address` is one of
+    /// Asks the server of a node whether it serves clients without a password, but not those of other hosts. `own_address` is one of
     /// this host, at which others reach it. Many clients that connect at once cost one question.
     ///
     /// # Errors
@@ -512,7 +512,7 @@ impl NodeDirectory {
                 match probe.accepts_other_hosts(&options, own_address, *name == self.own_name).await {
                     Ok(accepts) => Ok(!accepts),
                     Err(error) => {
-                        tracing::debug!(%error, "a store can't be tried as another host");
+                        tracing::debug!(%error, "a server can't be tried as another host");
                         Err(untold)
                     }
                 }
@@ -520,7 +520,7 @@ impl NodeDirectory {
         }
     }
 
-    /// Returns how to reach and ask this node's store.
+    /// Returns how to reach and ask this node's server.
     ///
     /// # Errors
     /// This node is a witness.
@@ -529,7 +529,7 @@ impl NodeDirectory {
         Ok(self.connect_options(&store).await)
     }
 
-    /// Returns how to reach and ask a store. The config need not name it.
+    /// Returns how to reach and ask a server. The config need not name it.
     pub async fn connect_options(&self, store: &StoreAddress) -> ConnectOptions {
         let node = self.nodes.load().all().find(|node| node.store == *store).cloned();
         match node {
@@ -614,7 +614,7 @@ impl Node {
         std::iter::once(&self.store).chain(&self.dial)
     }
 
-    /// Returns the address of the store's cluster bus. The config check guarantees a bus port where a link needs one.
+    /// Returns the address of the server's cluster bus. The config check guarantees a bus port where a link needs one.
     fn bus(&self) -> StoreAddress {
         self.store.with_port(self.bus_port.unwrap_or_else(|| self.store.port()))
     }

@@ -1,4 +1,4 @@
-//! The probe that identifies a store of any kind, and the data that probes and drivers exchange with the core.
+//! The probe that identifies a server of any kind, and the data that probes and drivers exchange with the core.
 
 use std::{net::IpAddr, path::PathBuf, sync::Arc, time::Duration};
 
@@ -15,27 +15,27 @@ use crate::{carried::CarriedClients, cause::StepError, directory::NodeDirectory,
 #[doc(hidden)]
 pub use crate::legacy::driver::*;
 
-/// Options for a connection to a store.
+/// Options for a connection to a server.
 #[derive(Clone)]
 pub struct ConnectOptions {
     pub address: StoreAddress,
     pub credentials: Option<Credentials>,
-    /// The sidecar's keys, if the store expects TLS.
+    /// The sidecar's keys, if the server expects TLS.
     pub keys: Option<Arc<Keys>>,
     /// The firewall mark that exempts the sidecar's own connections from interception.
     pub mark: Option<u32>,
     /// Time limit for each of these: the dial, the TLS handshake, every answer.
     pub limit: Duration,
-    /// Largest answer, in bytes. `None` stands for the largest that a store of this family gives.
+    /// Largest answer, in bytes. `None` stands for the largest that a server of this family gives.
     pub bytes_max: Option<u64>,
 }
 
-/// A store's program and its version.
+/// A server's program and its version.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ServerVersion {
     /// The product's name, as in its release names.
     pub store: String,
-    /// The version as the store writes it, such as `8.0.6`.
+    /// The version as the server writes it, such as `8.0.6`.
     pub version: String,
     /// Another product names this version, for clients that know only the program.
     pub is_borrowed: bool,
@@ -44,17 +44,17 @@ pub struct ServerVersion {
 /// Identifies stores of one family.
 #[async_trait]
 pub trait Probe: Send + Sync + 'static {
-    /// Asks a store for its program and version, and for what its configuration adds to them, within the time limit of
+    /// Asks a server for its program and version, and for what its configuration adds to them, within the time limit of
     /// `options` as a whole.
     ///
     /// # Errors
-    /// The store can't be reached, refuses the question, or gives no version.
+    /// The server can't be reached, refuses the question, or gives no version.
     async fn identify(&self, options: &ConnectOptions) -> Result<(ServerVersion, Capabilities), DriverError>;
 
-    /// Asks a store for the original names of its commands with these names; `None` stands for a command that it lacks.
+    /// Asks a server for the original names of its commands with these names; `None` stands for a command that it lacks.
     ///
     /// # Errors
-    /// The store can't be reached, refuses the question, or belongs to a family that has no such question.
+    /// The server can't be reached, refuses the question, or belongs to a family that has no such question.
     async fn command_names(
         &self,
         options: &ConnectOptions,
@@ -66,25 +66,25 @@ pub trait Probe: Send + Sync + 'static {
     /// Asks a replica why it refuses the writes of its master's scripts. Returns `None` if it executes them.
     ///
     /// # Errors
-    /// The store can't be reached.
+    /// The server can't be reached.
     async fn script_refusal(&self, _options: &ConnectOptions) -> Result<Option<String>, DriverError> {
         Ok(None)
     }
 
-    /// Asks a store whether it serves clients without a password, but only those of its own host.
+    /// Asks a server whether it serves clients without a password, but only those of its own host.
     ///
     /// # Errors
-    /// The store can't be reached, or does not tell.
+    /// The server can't be reached, or does not tell.
     async fn trusts_its_host(&self, _options: &ConnectOptions) -> Result<bool, DriverError> {
         Ok(false)
     }
 
-    /// Tries whether a store accepts clients of other hosts, by a connection from `from`, an address of this host that is not on
-    /// loopback. With `is_direct`, only the store itself can answer at its address. Otherwise it may also be a sidecar that
+    /// Tries whether a server accepts clients of other hosts, by a connection from `from`, an address of this host that is not on
+    /// loopback. With `is_direct`, only the server itself can answer at its address. Otherwise it may also be a sidecar that
     /// trusts this one.
     ///
     /// # Errors
-    /// The store can't be reached like this, or it is not certain that the store itself has answered.
+    /// The server can't be reached like this, or it is not certain that the server itself has answered.
     async fn accepts_other_hosts(
         &self,
         _options: &ConnectOptions,
@@ -94,23 +94,23 @@ pub trait Probe: Send + Sync + 'static {
         Ok(true)
     }
 
-    /// Asks a store about itself and the cluster that it belongs to.
+    /// Asks a server about itself and the cluster that it belongs to.
     ///
     /// # Errors
-    /// The store can't be reached. [`DriverError::Failed`] means that it rejects the login, or that its family can't do this.
+    /// The server can't be reached. [`DriverError::Failed`] means that it rejects the login, or that its family can't do this.
     async fn describe(&self, options: &ConnectOptions) -> Result<StoreDescription, DriverError> {
         Err(DriverError::Failed(format!("{} can't be asked for its cluster", options.address)))
     }
 
-    /// Returns the masters that a manager at this address monitors. A store monitors none.
+    /// Returns the masters that a manager at this address monitors. A server monitors none.
     async fn monitored(&self, _options: &ConnectOptions) -> Vec<StoreAddress> {
         Vec::new()
     }
 
-    /// Asks a store whether it is a master.
+    /// Asks a server whether it is a master.
     ///
     /// # Errors
-    /// The store can't be reached, or belongs to a family that has no such question.
+    /// The server can't be reached, or belongs to a family that has no such question.
     async fn is_master(&self, options: &ConnectOptions) -> Result<bool, DriverError> {
         Err(DriverError::Failed(format!("{} can't be asked for its role", options.address)))
     }
@@ -129,45 +129,45 @@ pub trait Probe: Send + Sync + 'static {
         std::future::pending().await
     }
 
-    /// Asks a store for an ID that changes whenever it restarts. Returns `None` if it doesn't tell.
+    /// Asks a server for an ID that changes whenever it restarts. Returns `None` if it doesn't tell.
     async fn run_id(&self, _options: &ConnectOptions) -> Option<String> {
         None
     }
 
-    /// Asks a store for the ID that tells which stores' offsets can be compared with its own.
+    /// Asks a server for the ID that tells which stores' offsets can be compared with its own.
     ///
     /// # Errors
-    /// The store can't be reached, or belongs to a family that has no such ID.
+    /// The server can't be reached, or belongs to a family that has no such ID.
     async fn replication_id(&self, options: &ConnectOptions) -> Result<String, DriverError> {
         Err(DriverError::Failed(format!("{} has no replication ID", options.address)))
     }
 
-    /// Asks a store whether it has this content. The question must be cheap, because it is repeated every second while a
+    /// Asks a server whether it has this content. The question must be cheap, because it is repeated every second while a
     /// replica is refused.
     ///
     /// # Errors
-    /// The store can't be reached, or refuses the question.
+    /// The server can't be reached, or refuses the question.
     async fn content(&self, _options: &ConnectOptions, _content: &Content) -> Result<Held, DriverError> {
         Ok(Held::Unknown)
     }
 }
 
-/// A store, the cluster that it belongs to, and how it was started, as it tells all of it.
+/// A server, the cluster that it belongs to, and how it was started, as it tells all of it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StoreDescription {
     pub version: ServerVersion,
-    /// Identifies this run of the store, whatever address leads to it.
+    /// Identifies this run of the server, whatever address leads to it.
     pub run_id: String,
     pub is_master: bool,
     /// True for a node of a cluster with shards.
     pub has_shards: bool,
     /// Addresses of the nodes that it knows: its master and its replicas, or all of its cluster.
     pub neighbours: Vec<StoreAddress>,
-    /// Port at which it accepts other stores itself, whatever it announces.
+    /// Port at which it accepts other servers itself, whatever it announces.
     pub port: Option<u16>,
     /// Port of its cluster bus, if that is configured.
     pub bus_port: Option<u16>,
-    /// True if it connects to other stores by TLS. `None` if it doesn't tell.
+    /// True if it connects to other servers by TLS. `None` if it doesn't tell.
     pub uses_tls: Option<bool>,
     /// Number of managers that monitor it.
     pub sentinels: u64,
@@ -179,27 +179,27 @@ pub struct StoreDescription {
     pub data_dir: Option<PathBuf>,
 }
 
-/// A store's own report of its state.
+/// A server's own report of its state.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StoreStatus {
     /// The product's name, as in [`ServerVersion`].
     pub store: String,
     pub version: String,
     pub is_master: bool,
-    /// True for a secondary that follows its master and has loaded a full snapshot of it.
+    /// True for a replica that follows its master and has loaded a full snapshot of it.
     pub link_up: bool,
-    /// The master that a secondary follows, by the address that the secondary was given.
+    /// The master that a replica follows, by the address that the replica was given.
     pub follows: Option<StoreAddress>,
-    /// Position in the replication stream; comparable only between stores with the same `replication_id`.
+    /// Position in the replication stream; comparable only between servers with the same `replication_id`.
     pub offset: u64,
     pub replication_id: String,
-    /// True while the store reads its data from disk or from its master.
+    /// True while the server reads its data from disk or from its master.
     pub loading: bool,
-    /// True while the store has to write its data out before it can stop.
+    /// True while the server has to write its data out before it can stop.
     pub is_saving: bool,
-    /// Identifies this run of the store, if it reports one: a restart changes it.
+    /// Identifies this run of the server, if it reports one: a restart changes it.
     pub run_id: Option<String>,
-    /// True if operators have excluded the store from becoming master.
+    /// True if operators have excluded the server from becoming master.
     pub is_reserve: bool,
     /// Number of replicas that receive their stream from this server, if it reports that.
     pub followers: Option<usize>,
@@ -207,7 +207,7 @@ pub struct StoreStatus {
 
 #[cfg(any(test, feature = "fixtures"))]
 impl StoreStatus {
-    /// Returns the status of a secondary that follows its master.
+    /// Returns the status of a replica that follows its master.
     pub fn linked(version: &str) -> Self {
         Self {
             store: "redis".to_owned(),
@@ -226,32 +226,32 @@ impl StoreStatus {
     }
 }
 
-/// What a store tells about an upgrade in advance.
+/// What a server tells about an upgrade in advance.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Survey {
-    /// Rights that the sidecar's user lacks, as the store grants them.
+    /// Rights that the sidecar's user lacks, as the server grants them.
     pub missing_rights: Vec<String>,
     /// Command by which an operator grants them.
     pub grant: String,
-    /// Number of managers that monitor the store, if it reports that.
+    /// Number of managers that monitor the server, if it reports that.
     pub sentinels: Option<u64>,
-    /// Time by which the clock of the store's host is ahead of the one of this host, if the store tells.
+    /// Time by which the clock of the server's host is ahead of the one of this host, if the server tells.
     pub clock_ahead_ms: Option<i64>,
 }
 
-/// A store that was a master until it was made to follow another one.
+/// A server that was a master until it was made to follow another one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Demoted {
     /// Number of writes that it carried out since its start, if it counts them.
     pub writes: Option<u64>,
 }
 
-/// A switchover: moves the master's role from this node's store to a secondary.
+/// A switchover: moves the master's role from this node's server to a replica.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Switchover {
-    /// Address by which the sidecar reaches the secondary that becomes master.
+    /// Address by which the sidecar reaches the replica that becomes master.
     pub to: StoreAddress,
-    /// Address by which this node's store follows that secondary afterwards.
+    /// Address by which this node's server follows that replica afterwards.
     pub dial: StoreAddress,
     /// Longest total time for which writes may be paused.
     pub pause_time_max: Duration,
@@ -273,11 +273,11 @@ pub struct Manager {
     pub group: String,
     /// A name for operators.
     pub description: String,
-    /// The store that it takes for the master.
+    /// The server that it takes for the master.
     pub master: StoreAddress,
     /// Number of its decision. A higher one is newer.
     pub epoch: u64,
-    /// True if `master` is this node's store.
+    /// True if `master` is this node's server.
     pub names_own_store: bool,
 }
 
@@ -288,7 +288,7 @@ pub struct Shard {
     pub replicas: Vec<PeerName>,
 }
 
-/// A node of a cluster, with the address by which the sidecar reaches its store.
+/// A node of a cluster, with the address by which the sidecar reaches its server.
 pub type ClusterNode = (PeerName, StoreAddress);
 
 /// Remedy for a node that belongs to no shard, in terms that fit every family.
@@ -305,12 +305,12 @@ pub struct ClusterLimits {
     pub lag_bytes_max: u64,
 }
 
-/// Controls this node's store as a node of a cluster that has a master for each shard. The cluster itself decides which node
+/// Controls this node's server as a node of a cluster that has a master for each shard. The cluster itself decides which node
 /// is master, and is only asked to move the role.
 #[async_trait]
 pub trait ClusterDriver: Send + Sync {
-    /// Returns the shards that these nodes form, in the order of their key ranges. Returns none if this node's store is not a node
-    /// of a cluster. `nodes` includes this one. A node that has never answered is left out.
+    /// Returns the shards that these nodes form, in the order of their key ranges. Returns none if this node's server is not a node
+    /// of a cluster. `nodes` includes this one. A node that has never answered is omitted.
     async fn shards(&self, nodes: &[ClusterNode]) -> Result<Vec<Shard>, DriverError>;
 
     /// Checks on each of these nodes that the cluster is healthy and agrees with itself.
@@ -334,13 +334,13 @@ pub trait ClusterDriver: Send + Sync {
         JOIN_REMEDY
     }
 
-    /// Makes this node's store a replica in the shard of `master`, unless the cluster has made it a replica by itself.
+    /// Makes this node's server a replica in the shard of `master`, unless the cluster has made it a replica by itself.
     ///
     /// # Errors
-    /// [`DriverError::NotYet`] while this node's store is not a replica.
+    /// [`DriverError::NotYet`] while this node's server is not a replica.
     async fn replicate(&self, master: &StoreAddress) -> Result<(), DriverError>;
 
-    /// Asks the cluster to move the master's role from this node's store to its replica `to`. `control` is asked right
+    /// Asks the cluster to move the master's role from this node's server to its replica `to`. `control` is asked right
     /// before.
     async fn fail_over(
         &self,
@@ -349,13 +349,13 @@ pub trait ClusterDriver: Send + Sync {
     ) -> Result<(), DriverError>;
 }
 
-/// Reacts to a new role of this node's store.
+/// Reacts to a new role of this node's server.
 #[async_trait]
 pub trait RoleListener: Send + Sync {
     /// Returns whether [`RoleListener::promoted`] has anything to do.
     fn is_interested(&self) -> bool;
 
-    /// Called when another node's sidecar has made this node's store master, which others know by the address `known_as`. Clients
+    /// Called when another node's sidecar has made this node's server master, which others know by the address `known_as`. Clients
     /// can't write until this returns, or for [`PROMOTED_TIME_MAX`].
     async fn promoted(&self, known_as: Option<StoreAddress>);
 }
@@ -382,19 +382,19 @@ pub trait SwitchoverControl: Send + Sync {
     /// Called after each pause of writes with its duration, also if the role has not moved.
     fn writes_paused(&self, _time: Duration) {}
 
-    /// Returns how far the stream of this node's store to the secondary has come, if a sidecar on this node rewrites it. The two
+    /// Returns how far the stream of this node's server to the replica has come, if a sidecar on this node rewrites it. The two
     /// stores then count it differently.
     fn secondary_position(&self) -> Option<StreamPosition> {
         None
     }
 
-    /// Returns whether the secondary is among the replicas that follow this node's store by a sidecar on this node. `None` means
+    /// Returns whether the replica is among the replicas that follow this node's server by a sidecar on this node. `None` means
     /// that this is not known: there are no such replicas, or the config has no name for one.
     fn carries_secondary(&self) -> Option<bool> {
         None
     }
 
-    /// Returns whether the messages of this node's store to the secondary on the bus of their cluster pass a sidecar on this node,
+    /// Returns whether the messages of this node's server to the replica on the bus of their cluster pass a sidecar on this node,
     /// which corrects the offsets in them.
     fn corrects_bus(&self) -> bool {
         false

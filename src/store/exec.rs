@@ -67,7 +67,7 @@ pub struct ExecDriver {
 }
 
 impl ExecDriver {
-    /// Makes a driver that notes in a file which command changes the store, as it is done for hooks.
+    /// Makes a driver that notes in a file which command changes the server, as it is done for hooks.
     #[must_use]
     pub fn new(directory: Arc<NodeDirectory>, commands: ExecCommands, note: Option<PathBuf>) -> Self {
         Self { directory, commands, changes: Changes { note, running: Mutex::default() } }
@@ -86,7 +86,7 @@ impl ExecDriver {
     }
 }
 
-/// Runs the commands that change a store, one at a time. One that a killed sidecar has left running is ended first.
+/// Runs the commands that change a server, one at a time. One that a killed sidecar has left running is ended first.
 struct Changes {
     note: Option<PathBuf>,
     /// Held while a command runs.
@@ -101,7 +101,7 @@ impl Changes {
         control: &(dyn SwitchoverControl + '_),
     ) -> Result<(), DriverError> {
         let Ok(_alone) = self.running.try_lock() else {
-            return Err(DriverError::NotYet("another command that changes the store still runs".to_owned()));
+            return Err(DriverError::NotYet("another command that changes the server still runs".to_owned()));
         };
         if let Some(note) = &self.note {
             process::end_noted(note).await;
@@ -224,7 +224,7 @@ impl Store for ExecDriver {
     }
 
     async fn promote(&self) -> Result<(), DriverError> {
-        Err(DriverError::Failed("this driver has no way to promote a store; do it by hand".to_owned()))
+        Err(DriverError::Failed("this driver has no way to promote a server; do it by hand".to_owned()))
     }
 
     async fn has_followed_since(&self, _: &str) -> bool {

@@ -87,7 +87,7 @@ pub trait Driver: Send + Sync + 'static {
     }
 
     async fn promote(&self) -> Result<(), DriverError> {
-        Err(DriverError::Failed("this driver has no way to promote a store; do it by hand".to_owned()))
+        Err(DriverError::Failed("this driver has no way to promote a server; do it by hand".to_owned()))
     }
 
     async fn has_followed_since(&self, _replication_id: &str) -> bool {

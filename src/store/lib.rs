@@ -1,4 +1,4 @@
-//! The stores of the cluster: their addresses and releases, and the drivers that control them.
+//! The servers of the cluster: their addresses and releases, and the drivers that control them.
 //!
 //! Internal crate. It may depend on `api`, `base` and `config`, but on no server family.
 

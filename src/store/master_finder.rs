@@ -1,4 +1,4 @@
-//! Finds the node whose store is master, by asking the stores.
+//! Finds the node whose server is master, by asking the servers.
 
 use std::time::{Duration, Instant};
 

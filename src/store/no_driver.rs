@@ -1,4 +1,4 @@
-//! The driver of stores that Segue can't control by itself.
+//! The driver of servers that Segue can't control by itself.
 
 use async_trait::async_trait;
 use segue_config::StoreAddress;

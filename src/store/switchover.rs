@@ -284,7 +284,7 @@ fn left_to_sidecars() -> StepError {
     StepError::not_yet("the switchover was interrupted, and the sidecars are finishing or undoing it")
 }
 
-/// Returns the address at which others reach this node's store: a loopback address is replaced by the one that this host uses
+/// Returns the address at which others reach this node's server: a loopback address is replaced by the one that this host uses
 /// towards the old master.
 #[must_use]
 pub fn reachable_from(own: &StoreAddress, old: Option<&StoreAddress>) -> StoreAddress {

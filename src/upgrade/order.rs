@@ -32,7 +32,7 @@ pub fn batches(topology: &Topology, strategy: &UpgradeStrategy) -> Vec<Vec<PeerN
 }
 
 /// Nodes that are changed together. No batch has two nodes of one shard, nor two that host a part of a manager. These parts may
-/// be restarted with the stores, and only a majority of them can replace a master that dies.
+/// be restarted with the servers, and only a majority of them can replace a master that dies.
 #[derive(Default)]
 struct Batch {
     nodes: Vec<PeerName>,

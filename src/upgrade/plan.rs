@@ -103,7 +103,7 @@ pub enum Rejected {
     #[error("the upgrade is not paused")]
     NotPaused,
     #[error(
-        "{master} has served with {to}, and {from} can't read what it has stored since: there is no way back; see `segue \
+        "{master} has served with {to}, and {from} can't read what it has stored since: there is no rollback; see `segue \
          upgrade explain`, and go on"
     )]
     NoReturn { master: PeerName, from: Release, to: Release },
@@ -116,11 +116,11 @@ pub enum Rejected {
         "the cluster has shards, whose masters can't be restarted in place: remove restart_master_within"
     )]
     NoRestart,
-    #[error("there is no single master among the nodes; let all other stores replicate from one master")]
+    #[error("there is no single master among the nodes; let all other servers replicate from one master")]
     NoMaster,
-    #[error("no secondary could take over from the master ({0}): an upgrade would stop the service")]
+    #[error("no replica could take over from the master ({0}): an upgrade would stop the service")]
     NoSecondary(String),
-    #[error("shard {0} has no single master; let its other stores replicate from one master")]
+    #[error("shard {0} has no single master; let its other servers replicate from one master")]
     NoShardMaster(u32),
     #[error(
         "no replica that is in sync could take over from {master} in shard {shard}: an upgrade would stop the shard; \
@@ -365,7 +365,7 @@ impl Transaction {
                 self.note_halt(Some(&action.node));
                 self.phase = Phase::Failed { reason: why };
             }
-            // There is no way back from here, so the step is repeated until it succeeds.
+            // There is no rollback from here, so the step is repeated until it succeeds.
             Phase::Finalizing => {}
             _ => self.on_attempt_failed(&action.node, action.id.attempt, why),
         }
@@ -450,7 +450,7 @@ impl Transaction {
         let late = self.batch_of(index).find(|(_, node)| node.blocked.is_none() && is_late(node));
         let Some(name) = late.map(|(name, _)| name.clone()) else { return };
         let why = self.down_in_shard_of(&name, index).map_or_else(
-            || format!("no secondary that is in sync and free can take over from {name}"),
+            || format!("no replica that is in sync and free can take over from {name}"),
             |down| format!("{name} can't be stopped while {down} of the same shard is down"),
         );
         if let Some(node) = self.nodes.get_mut(&name) {
@@ -607,7 +607,7 @@ fn check_masters(
     Ok(())
 }
 
-/// Says of each secondary why it could not take over.
+/// Says of each replica why it could not take over.
 fn unready(topology: &Topology) -> String {
     let secondaries = topology.members.iter().filter(|(_, member)| member.role == Role::Secondary);
     let found = secondaries.map(|(name, member)| {

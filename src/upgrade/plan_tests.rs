@@ -14,7 +14,7 @@ use super::{
     Command, Event, Rejected,
 };
 
-/// A transaction with n1 as the master and n2 and n3 as its secondaries, and the actions without an outcome.
+/// A transaction with n1 as the master and n2 and n3 as its replicas, and the actions without an outcome.
 struct Upgrade {
     transaction: Transaction,
     actions: Vec<Action>,
@@ -155,7 +155,7 @@ fn a_master_whose_sidecar_is_silent_is_not_taken_back_from_data_that_the_old_rel
     assert_eq!(upgrade.all_done()[..3], ["n1 start", "n1 catch-up", "n1 notify"]);
 }
 
-/// A sidecar that was just started hears the sentinel on its host only after the upgrade has begun.
+/// A sidecar that was just started hears the Sentinel on its host only after the upgrade has begun.
 #[test]
 fn nodes_with_sentinels_go_one_by_one_although_their_batch_was_made_before() {
     let mut upgrade = Upgrade::new(UpgradeStrategy { batch: 2, ..UpgradeStrategy::default() });

@@ -196,7 +196,7 @@ impl StrategyOverride {
         }
         if let Some(unknown) = strategy.first.iter().find(|name| !topology.members.contains_key(*name)) {
             return Err(RequestError::Rule(format!(
-                "first names {unknown}, which is not a node with a store"
+                "first names {unknown}, which is not a node with a server"
             )));
         }
         Ok(strategy)

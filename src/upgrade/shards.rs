@@ -22,7 +22,7 @@ impl Transaction {
         let mut others = index.batch.iter().rev().filter(|other| *other != name);
         match next {
             Some(Step::MoveMaster) => self.is_moving_master() || others.any(|other| self.is_away(other)),
-            // A store that is down already is to come back soon.
+            // A server that is down already is to come back soon.
             Some(Step::Stop) if self.topology.answers(name) => {
                 self.down_in_shard_of(name, index).is_some() || others.any(|other| self.will_move(other))
             }

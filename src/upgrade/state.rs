@@ -71,13 +71,13 @@ pub struct State {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeRecord {
     pub node: PeerName,
-    /// Address at which clients reach the node's store; `None` for a witness.
+    /// Address at which clients reach the node's server; `None` for a witness.
     pub store: Option<String>,
-    /// Release that the store reports.
+    /// Release that the server reports.
     pub release: Option<String>,
     pub master: Option<bool>,
     pub in_sync: bool,
-    /// Position among the secondaries, if the node's config sets one.
+    /// Position among the replicas, if the node's config sets one.
     #[serde(default)]
     pub number: Option<u32>,
     /// Version of the node's sidecar, with the format level that it knows.

@@ -417,7 +417,7 @@ fn describe_restart(action: &Action, transaction: &Transaction) -> Option<String
             Some(format!("stop the master: clients wait, for at most {}", rounded(restart.time_max)))
         }
         Step::CatchUp if is_master && restart.is_one_way => {
-            Some(format!("wait until it serves; no way back then: {from} can't read data of {to}"))
+            Some(format!("wait until it serves; no rollback then: {from} can't read data of {to}"))
         }
         Step::CatchUp if is_master => Some("wait until it serves".to_owned()),
         _ => None,

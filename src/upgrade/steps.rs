@@ -40,7 +40,7 @@ pub enum Step {
     Finalize,
 }
 
-/// Steps that take a node to the new release, in order. Data are set aside after the stop, because a store may save
+/// Steps that take a node to the new release, in order. Data are set aside after the stop, because a server may save
 /// them while it stops.
 const UPGRADE_STEPS: &[Step] = &[
     Step::GateBefore,
@@ -89,7 +89,7 @@ impl Step {
         }
     }
 
-    /// Returns whether the step begins while the store is down or still lacks data, so that it could replace no master.
+    /// Returns whether the step begins while the server is down or still lacks data, so that it could replace no master.
     pub(super) const fn begins_without_store(self) -> bool {
         match self {
             Self::SetAside | Self::Install | Self::Start | Self::CatchUp => true,
@@ -163,17 +163,17 @@ impl Action {
         match self.step {
             Step::Preflight => "check hooks, disk, links and releases; nothing is changed".to_owned(),
             Step::GateBefore => {
-                "wait until links are up and in sync, and no content was refused or left out".to_owned()
+                "wait until links are up and in sync, and no content was refused or omitted".to_owned()
             }
             Step::GateAfter => "wait for the same again, and compare data by sample".to_owned(),
             Step::MoveMaster => {
                 let new_master = self.new_master.as_deref().unwrap_or("another node");
                 format!("pause writes, let {new_master} catch up and become master")
             }
-            Step::Stop => "stop the store".to_owned(),
-            Step::SetAside => format!("move data files that {release} can't read to another folder"),
+            Step::Stop => "stop the server".to_owned(),
+            Step::SetAside => format!("move data files that {release} can't read to another directory"),
             Step::Install => format!("install {release}"),
-            Step::Start => "start the store as a secondary".to_owned(),
+            Step::Start => "start the server as a replica".to_owned(),
             Step::CatchUp => "wait until it has everything that the master has".to_owned(),
             Step::Notify => format!("tell all sidecars that it runs {release}"),
             Step::Finalize => format!("use {to} on its links"),

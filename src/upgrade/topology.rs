@@ -36,7 +36,7 @@ pub struct TopologyChanges {
     /// Nodes that have changed.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub members: BTreeMap<PeerName, NodeView>,
-    /// Nodes that have left out more content.
+    /// Nodes that have omitted more content.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub losses: BTreeMap<PeerName, u64>,
     /// Nodes that have sent more content that a rollback would lose.
@@ -48,10 +48,10 @@ pub struct TopologyChanges {
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeView {
-    /// Position among the secondaries, for the order of the upgrade.
+    /// Position among the replicas, for the order of the upgrade.
     pub number: u32,
     pub role: Role,
-    /// True if the node's store answers.
+    /// True if the node's server answers.
     pub reachable: bool,
     /// True if the node had everything that its master had when it was last observed.
     pub in_sync: bool,
@@ -61,7 +61,7 @@ pub struct NodeView {
     /// own.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub shard: Option<u32>,
-    /// True if a part of a manager runs on the node's host. It may be restarted with the store.
+    /// True if a part of a manager runs on the node's host. It may be restarted with the server.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub hosts_manager: bool,
 }
@@ -140,7 +140,7 @@ impl Topology {
     }
 
     /// Sets the offsets of a large cluster to 1 wherever the master answers, so that clients' writes change nothing that all sidecars
-    /// must store. Such a master hands all its data over, so that any secondary in sync is as good a successor as another. An offset
+    /// must store. Such a master hands all its data over, so that any replica in sync is as good a successor as another. An offset
     /// of 0 stays, because it marks the last choice.
     pub fn level_offsets(&mut self) {
         if !self.is_large() {
@@ -228,7 +228,7 @@ impl Topology {
         self.members.get(node).is_some_and(|member| member.reachable)
     }
 
-    /// Returns the secondary that is to take the master's role, out of the nodes of a `shard` that answer, are in sync and
+    /// Returns the replica that is to take the master's role, out of the nodes of a `shard` that answer, are in sync and
     /// that `may` be. One that is `preferred` comes first, then the highest offset, then the lowest number.
     #[must_use]
     pub fn elect(

@@ -133,7 +133,7 @@ pub enum Phase {
     Upgraded {
         finalize_at: Option<Timestamp>,
     },
-    /// Unpins the links of one node after another. There is no way back from here.
+    /// Unpins the links of one node after another. There is no rollback from here.
     Finalizing,
     Done,
     RollingBack {
@@ -306,7 +306,7 @@ impl Transaction {
         self.nodes.get(node).is_some_and(|node| node.progress.is_some())
     }
 
-    /// Returns whether the upgrade has stopped the store of a node, and it has not caught up with its master since.
+    /// Returns whether the upgrade has stopped the server of a node, and it has not caught up with its master since.
     pub fn keeps_down(&self, node: &PeerName) -> bool {
         let progress = self.nodes.get(node).and_then(|node| node.progress);
         progress.and_then(|progress| progress.next()).is_some_and(Step::begins_without_store)

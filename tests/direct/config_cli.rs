@@ -59,7 +59,7 @@ fn a_mesh_and_a_witness_are_summarized() {
     let output = check(witness);
     let printed = String::from_utf8(output.stdout).unwrap();
     assert_eq!(output.status.code(), Some(0), "{}", output.stderr.escape_ascii());
-    assert!(printed.starts_with("node w: witness without a store\n"), "{printed}");
+    assert!(printed.starts_with("node w: witness without a server\n"), "{printed}");
     assert!(
         printed.contains("mesh 127.0.0.1:9922: without TLS, on loopback, with n1 at 127.0.0.1:9902\n"),
         "{printed}"

@@ -16,7 +16,7 @@ const THREADS: usize = 4;
 const MEMORY_KIB_MAX: u32 = 512 << 10;
 const DAMAGED_BYTES_MAX: usize = 16;
 
-/// Cuts a snapshot off, changes a bit, overwrites a few bytes or leaves them out.
+/// Cuts a snapshot off, changes a bit, overwrites a few bytes or omits them.
 fn damage(snapshot: &mut Vec<u8>, rng: &mut Rng) {
     let begin = rng.usize(..snapshot.len());
     let end = snapshot.len().min(begin + rng.usize(1..=DAMAGED_BYTES_MAX));

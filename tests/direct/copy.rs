@@ -23,7 +23,7 @@ pub const STEP_TIME_MAX: Duration = Duration::from_secs(30);
 /// Command of a client. No replica begins with it, so the session stops parsing at once.
 const CLIENT: &[u8] = b"*2\r\n$3\r\nGET\r\n$1\r\nk\r\n";
 
-/// A sidecar whose store is played by the test.
+/// A sidecar whose server is played by the test.
 pub struct Lab {
     pub sidecar: Sidecar,
     pub store: TcpListener,

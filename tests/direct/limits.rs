@@ -1,4 +1,4 @@
-//! Tests of the relay's limits, with a running sidecar and a store that is played by the test.
+//! Tests of the relay's limits, with a running sidecar and a server that is played by the test.
 
 use std::{
     fs,
@@ -93,10 +93,10 @@ fn answer_without_end(mut to: &TcpStream, most_bytes: usize) -> usize {
 }
 
 /// Whoever reaches a link can announce any address. The sidecar asks there only once the master has accepted the dialer, and
-/// reads no more than a store would say.
+/// reads no more than a server would say.
 #[test]
 fn an_address_that_a_refused_dialer_announces_is_never_asked_and_another_one_says_little() {
-    /// Most that a store in the config may answer. Buffers of the kernel hold a part of it.
+    /// Most that a server in the config may answer. Buffers of the kernel hold a part of it.
     const ANSWER_BYTES_MAX: usize = 64 << 20;
     let lab = Lab::start("");
     for (answer, is_accepted) in [("-NOAUTH Authentication required.\r\n", false), ("+OK\r\n", true)] {
@@ -206,7 +206,7 @@ fn a_line_of_a_gigabyte_closes_its_link_and_takes_no_memory() {
         assert!(sent < pieces, "the sidecar accepted the whole line");
         assert!(is_closed(&store));
     }
-    // Data that is not a command at all is client traffic. It passes, and the store has to deal with it.
+    // Data that is not a command at all is client traffic. It passes, and the server has to deal with it.
     let (client, mut store) = lab.silent_link();
     thread::scope(|scope| {
         scope.spawn(|| {
@@ -275,7 +275,7 @@ fn at_the_total_buffer_limit_new_links_are_refused_and_one_at_a_time_continues()
     assert_eq!(limit(&lab.sidecar, "held_bytes_total_max").0, Some(0));
 }
 
-/// Completes the command. Returns true if the store receives all of it, and false if the link is closed.
+/// Completes the command. Returns true if the server receives all of it, and false if the link is closed.
 fn ends_and_passes((client, store): &(TcpStream, TcpStream), begun: &[u8]) -> bool {
     let (mut client, mut store) = (client, store);
     let ended = client.write_all(b"\r\n");
@@ -307,7 +307,7 @@ fn a_link_without_its_snapshot_connection_is_closed() {
     await_metric(&lab.sidecar, "segue_refusals_total{reason=\"missing-connection\"}", 1.0);
 }
 
-/// While a session parses the traffic, the data that waits for a store that reads nothing must stay limited.
+/// While a session parses the traffic, the data that waits for a server that reads nothing must stay limited.
 #[test]
 fn an_undecided_link_to_a_store_that_never_reads_blocks_the_sender() {
     let lab = Lab::start("");
@@ -435,7 +435,7 @@ fn links_to_a_stopped_store_are_closed_at_once_and_work_after_its_return() {
         client
     };
     let address = lab.store.local_addr().unwrap();
-    // This closes the store's own socket.
+    // This closes the server's own socket.
     lab.store = TcpListener::bind("127.0.0.1:0").unwrap();
     for _ in 0..TRIES {
         assert!(is_closed(&dial(&lab)));
@@ -449,7 +449,7 @@ fn links_to_a_stopped_store_are_closed_at_once_and_work_after_its_return() {
     let (client, store) = lab.link();
     drop((client, store));
 
-    // The store still listens but accepts no more connections, and the kernel drops further attempts.
+    // The server still listens but accepts no more connections, and the kernel drops further attempts.
     SockRef::from(&lab.store).listen(0).unwrap();
     let held: Vec<_> = (0..2).map(|_| dial_without_waiting(address)).collect();
     let since = Instant::now();

@@ -1,4 +1,4 @@
-//! Tests without real stores: of the relay and the mesh in this process, and of the `segue` program.
+//! Tests without real servers: of the relay and the mesh in this process, and of the `segue` program.
 
 #![allow(clippy::unwrap_used, reason = "a test that can't go on fails")]
 

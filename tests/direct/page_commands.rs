@@ -78,7 +78,7 @@ struct Target {
     package: String,
     /// Option that selects the target, such as `--bin demo`.
     option: String,
-    /// Folder with its sources.
+    /// Directory with its sources.
     folder: PathBuf,
 }
 

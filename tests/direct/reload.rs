@@ -18,7 +18,7 @@ use segue_lab::{
 
 const WAIT_MAX: Duration = Duration::from_secs(60);
 
-/// Starts a store that answers with its name and the request, and returns its port.
+/// Starts a server that answers with its name and the request, and returns its port.
 pub fn store(name: u8) -> u16 {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let port = listener.local_addr().unwrap().port();
@@ -39,7 +39,7 @@ pub fn store(name: u8) -> u16 {
     port
 }
 
-/// Sends a request, and returns the name of the store that answers, if one does.
+/// Sends a request, and returns the name of the server that answers, if one does.
 pub fn ask(stream: &mut TcpStream) -> Option<u8> {
     stream.set_read_timeout(Some(WAIT_MAX)).unwrap();
     stream.write_all(b"PING\r\n").ok()?;
@@ -60,7 +60,7 @@ struct Running {
     admin: u16,
 }
 
-/// Starts a sidecar. Its own store has the name `a`, and that of its only peer `b`.
+/// Starts a sidecar. Its own server has the name `a`, and that of its only peer `b`.
 fn run() -> Running {
     let [link, other, admin, metrics] = port::free_ports().unwrap();
     let at = |port: u16| format!("127.0.0.1:{port}");
@@ -115,7 +115,7 @@ impl Running {
         assert!(decided.unwrap().is_some(), "{}", self.sidecar.log_text());
     }
 
-    /// Returns the name of the store that a new client reaches at this port.
+    /// Returns the name of the server that a new client reaches at this port.
     fn answering_store(port: u16) -> Option<u8> {
         ask(&mut dial(port)?)
     }

@@ -31,7 +31,7 @@ pub struct Writers {
 /// The way in which clients find the master.
 #[derive(Clone, Debug)]
 pub enum Finder {
-    /// The master is one of these stores.
+    /// The master is one of these servers.
     Stores(Vec<SocketAddr>),
     /// The master has this name, and listens at this port.
     Name(dns::Name, u16),
@@ -66,7 +66,7 @@ pub struct History {
 }
 
 impl Writers {
-    /// Starts clients that write `rate_per_s` times a second to whichever of the stores is the master. They connect
+    /// Starts clients that write `rate_per_s` times a second to whichever of the servers is the master. They connect
     /// from the caller's network namespace.
     #[must_use]
     pub fn start(stores: Vec<SocketAddr>, rate_per_s: u32) -> Self {
@@ -172,7 +172,7 @@ impl Shared {
     }
 }
 
-/// Connects to this store, and returns `None` unless it is a master.
+/// Connects to this server, and returns `None` unless it is a master.
 fn master(store: SocketAddr) -> Option<Connection> {
     let client = redis::Client::open(format!("redis://{store}/")).ok()?;
     let mut connection = client.get_connection_with_timeout(CONNECT_TIME_MAX).ok()?;
@@ -239,7 +239,7 @@ impl std::fmt::Display for Write {
 }
 
 impl History {
-    /// Returns the acknowledged writes that are missing in the store on this loopback port.
+    /// Returns the acknowledged writes that are missing in the server on this loopback port.
     pub fn lost(&self, port: u16) -> Result<Vec<Write>> {
         let mut connection = crate::client::connect(port)?;
         let mut lost = Vec::new();

@@ -9,7 +9,7 @@ use crate::workspace;
 /// their crates would be recompiled.
 const PACKAGE_VARIABLES: [&str; 4] = ["CARGO_BIN_NAME", "CARGO_CRATE_NAME", "CARGO_MANIFEST_", "CARGO_PKG_"];
 
-/// Returns a command for the cargo that started this program, or else for the one in `PATH`, in the root folder of
+/// Returns a command for the cargo that started this program, or else for the one in `PATH`, in the root directory of
 /// the workspace.
 #[must_use]
 pub fn cargo() -> Command {

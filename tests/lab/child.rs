@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 use rustix::process::{Pid, Signal, kill_process};
 
-/// Time that a process has to end after SIGTERM, on a machine under load: a sidecar drains its links, and a store
+/// Time that a process has to end after SIGTERM, on a machine under load: a sidecar drains its links, and a server
 /// waits for replicas that lag behind.
 const TERMINATE_TIME_MAX: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_millis(5);

@@ -8,11 +8,11 @@ use std::{
 use anyhow::{Context, Result, anyhow};
 use redis::{Connection, RedisError};
 
-/// Time limit for a connection and its first answers. A store under load may not answer while it forks or gets no
+/// Time limit for a connection and its first answers. A server under load may not answer while it forks or gets no
 /// processor.
 const CONNECT_TIME_MAX: Duration = Duration::from_secs(30);
 
-/// Connects to the store on this loopback port, database 0.
+/// Connects to the server on this loopback port, database 0.
 ///
 /// Answers have no time limit: on Linux, a read with a time limit fails with `EINTR` when the process was suspended
 /// for a moment (signal(7)), and this client could not continue it.
@@ -27,7 +27,7 @@ pub fn connect(port: u16) -> Result<Connection> {
             // The greeting is read with a time limit.
             Err(error) if is_interrupted(&error) && begun.elapsed() < CONNECT_TIME_MAX => {}
             connected => {
-                return connected.with_context(|| format!("cannot connect to the store on port {port}"));
+                return connected.with_context(|| format!("cannot connect to the server on port {port}"));
             }
         }
     }
@@ -71,7 +71,7 @@ impl Info {
         replicas.filter(|(_, replica)| replica.contains("state=online") && replica.contains(&offset)).count()
     }
 
-    /// Tells whether the store is rewriting its append-only file or is about to.
+    /// Tells whether the server is rewriting its append-only file or is about to.
     ///
     /// # Errors
     /// The fields are absent.

@@ -1,4 +1,4 @@
-//! Clients that connect to a store again and again, to check that no connection is refused.
+//! Clients that connect to a server again and again, to check that no connection is refused.
 
 use std::io::{ErrorKind, Read, Write};
 use std::net::{SocketAddr, TcpStream};

@@ -1,4 +1,4 @@
-//! Compares all data of two stores on loopback. The comparison itself is the crate `segue-compare`, which `segue rehearse` uses too.
+//! Compares all data of two servers on loopback. The comparison itself is the crate `segue-compare`, which `segue rehearse` uses too.
 
 use anyhow::{Result, ensure};
 
@@ -8,18 +8,18 @@ pub use segue_compare::{
 
 use crate::client;
 
-/// Compares the stores on two loopback ports.
+/// Compares the servers on two loopback ports.
 ///
 /// # Errors
-/// A store does not answer, or its answer is not understood. A difference is not an error.
+/// A server does not answer, or its answer is not understood. A difference is not an error.
 pub fn compare(first_port: u16, second_port: u16) -> Result<Comparison> {
     compare_with(first_port, second_port, Options::default())
 }
 
-/// Checks that the stores on two loopback ports have the same data, in at least `keys_min` keys.
+/// Checks that the servers on two loopback ports have the same data, in at least `keys_min` keys.
 ///
 /// # Errors
-/// The data differ, or a store does not answer.
+/// The data differ, or a server does not answer.
 pub fn assert_equal(first_port: u16, second_port: u16, keys_min: u64) -> Result<Comparison> {
     let comparison = compare(first_port, second_port)?;
     ensure!(
@@ -29,7 +29,7 @@ pub fn assert_equal(first_port: u16, second_port: u16, keys_min: u64) -> Result<
     Ok(comparison)
 }
 
-/// Compares the stores on two loopback ports, with options.
+/// Compares the servers on two loopback ports, with options.
 pub fn compare_with(first_port: u16, second_port: u16, options: Options) -> Result<Comparison> {
     compare_connected(client::connect(first_port)?, client::connect(second_port)?, options)
 }

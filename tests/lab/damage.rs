@@ -13,7 +13,7 @@ pub const DAMAGES: [Damage; 3] = [
     |content| content.iter_mut().for_each(|byte| *byte ^= 1),
 ];
 
-/// Damages each file in a folder and below it.
+/// Damages each file in a directory and below it.
 ///
 /// # Errors
 /// A file can't be read or written.

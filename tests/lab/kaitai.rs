@@ -14,7 +14,7 @@ use crate::{
     workspace,
 };
 
-/// Names a folder with the tools, in place of the one that [`fetch`] fills.
+/// Names a directory with the tools, in place of the one that [`fetch`] fills.
 const TOOLS: &str = "SEGUE_KAITAI";
 /// The compiler, what reads the descriptions for it, and what that needs.
 const FROM_NPM: [&str; 3] = ["kaitai-struct-compiler@0.11.0", "js-yaml@4.3.3", "argparse@2.0.1"];

@@ -51,7 +51,7 @@ use anyhow::{Result, ensure};
 /// Password of the [`documented_user`].
 pub const DOCUMENTED_PASSWORD: &str = "secret";
 
-/// Returns the root folder of the workspace.
+/// Returns the root directory of the workspace.
 #[must_use]
 pub fn workspace() -> PathBuf {
     let lab = Path::new(env!("CARGO_MANIFEST_DIR"));
@@ -71,12 +71,12 @@ fn read_log(file: &Path) -> String {
     String::from_utf8_lossy(&fs::read(file).unwrap_or_default()).into_owned()
 }
 
-/// Returns the Rust files below a folder, without those of builds.
+/// Returns the Rust files below a directory, without those of builds.
 pub fn rust_files(folder: &Path) -> io::Result<Vec<PathBuf>> {
     files_with("rs", folder)
 }
 
-/// Returns the pages of the manual below a folder.
+/// Returns the pages of the manual below a directory.
 pub fn pages(folder: &Path) -> io::Result<Vec<PathBuf>> {
     files_with("md", folder)
 }

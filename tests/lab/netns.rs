@@ -76,10 +76,10 @@ pub fn search_path() -> String {
     format!("{}:{}", env::var("PATH").unwrap_or_default(), workspace().join(FETCHED).display())
 }
 
-/// Returns the folder where cgroups v2 are mounted, if this process can create cgroups there.
+/// Returns the directory where cgroups v2 are mounted, if this process can create cgroups there.
 ///
 /// # Errors
-/// No cgroup v2 is mounted, or the folder can't be written to.
+/// No cgroup v2 is mounted, or the directory can't be written to.
 pub fn cgroups() -> Result<PathBuf> {
     let mounts = fs::read_to_string("/proc/self/mounts").context("cannot read /proc/self/mounts")?;
     let mounted = mounts.lines().find_map(|line| {
@@ -226,7 +226,7 @@ impl Host {
     }
 }
 
-/// Creates a namespace. They are created one at a time, because the first one also creates the folder for all.
+/// Creates a namespace. They are created one at a time, because the first one also creates the directory for all.
 fn add(namespace: &str) -> Result<()> {
     let lock = File::open("/run")?;
     lock.lock()?;

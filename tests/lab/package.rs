@@ -52,7 +52,7 @@ pub fn rpm(deb: &Path, directory: &Path) -> Result<()> {
     run(build.args(["--quiet", "-bb"]).arg(workspace().join("config/packaging/segue.spec")))
 }
 
-/// Returns the folder of the `cargo-deb` program, which is installed into `target` once.
+/// Returns the directory of the `cargo-deb` program, which is installed into `target` once.
 fn cargo_deb() -> Result<PathBuf> {
     let root = workspace().join("target/tools");
     let tools = root.join("bin");

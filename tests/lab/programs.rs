@@ -41,7 +41,7 @@ const REDIGO: &[&str] = &[
 /// File that exists once all programs are unpacked.
 const COMPLETE: &str = "COMPLETE";
 
-/// A folder with programs of a Debian suite and all their libraries.
+/// A directory with programs of a Debian suite and all their libraries.
 #[derive(Clone, Debug)]
 pub struct Programs {
     root: PathBuf,
@@ -122,7 +122,7 @@ impl Programs {
         Self::from_debian(SUITE, folder, names)
     }
 
-    /// Returns packages of a Debian suite with their libraries, and fetches them into the folder if they are missing.
+    /// Returns packages of a Debian suite with their libraries, and fetches them into the directory if they are missing.
     pub fn from_debian(suite: &str, folder: &Path, names: &[&str]) -> Result<Self> {
         Self::unpack_once(folder, |downloads, root| {
             let apt = Apt::open(&folder.join("apt"), &[suite])?;
@@ -132,7 +132,7 @@ impl Programs {
         })
     }
 
-    /// Calls `unpack` with a folder for downloads and one for the programs, unless it has succeeded before.
+    /// Calls `unpack` with a directory for downloads and one for the programs, unless it has succeeded before.
     pub(crate) fn unpack_once(
         folder: &Path,
         unpack: impl FnOnce(&Path, &Path) -> Result<()>,
@@ -157,13 +157,13 @@ impl Programs {
         Ok(Self { root })
     }
 
-    /// Returns the programs that were fetched with a store, such as `redis-benchmark`.
+    /// Returns the programs that were fetched with a server, such as `redis-benchmark`.
     #[must_use]
     pub fn of_store(store: &Store) -> Self {
         Self { root: store.folder.join("root") }
     }
 
-    /// Returns a command for one of the programs, which uses the libraries in the same folder.
+    /// Returns a command for one of the programs, which uses the libraries in the same directory.
     ///
     /// # Errors
     /// The program is missing.

@@ -14,14 +14,14 @@ use tempfile::TempDir;
 
 use crate::{child::ChildProcess, client, stores::Store};
 
-/// Name by which the lab's sentinels know the master and its replicas.
+/// Name by which the lab's Sentinels know the master and its replicas.
 pub const GROUP: &str = "set";
-/// Number of sentinels that must agree that a master is down.
+/// Number of Sentinels that must agree that a master is down.
 const QUORUM: u32 = 2;
 const FAILOVER_TIMEOUT_MS: u32 = 20_000;
 const CONFIG: &str = "sentinel.conf";
 
-/// A sentinel with the folder of its config, which it rewrites itself. It runs in the caller's network namespace, and the
+/// A Sentinel with the directory of its config, which it rewrites itself. It runs in the caller's network namespace, and the
 /// methods must be called in the same one.
 #[derive(Debug)]
 pub struct Sentinel {
@@ -32,14 +32,14 @@ pub struct Sentinel {
     folder: TempDir,
 }
 
-/// Settings of a sentinel.
+/// Settings of a Sentinel.
 #[derive(Clone, Copy, Debug)]
 pub struct Options {
     pub port: u16,
-    /// An address besides loopback that the sentinel listens at.
+    /// An address besides loopback that the Sentinel listens at.
     pub bind: Option<IpAddr>,
     pub master: SocketAddr,
-    /// Time without an answer after which a store counts as down.
+    /// Time without an answer after which a server counts as down.
     pub down_after_ms: u32,
     /// User of the process. `None` is the user of this one.
     pub user: Option<u32>,
@@ -47,12 +47,12 @@ pub struct Options {
 
 impl Sentinel {
     /// # Errors
-    /// The program can't be started, or its folder can't be written.
+    /// The program can't be started, or its directory can't be written.
     pub fn start(store: &Store, options: &Options) -> Result<Self> {
         Self::start_with(store, options, "")
     }
 
-    /// Starts a sentinel with more lines in its config.
+    /// Starts a Sentinel with more lines in its config.
     pub fn start_with(store: &Store, options: &Options, lines: &str) -> Result<Self> {
         let Options { port, bind, master, down_after_ms, user } = options;
         let folder = tempfile::Builder::new().prefix("segue-sentinel-").tempdir()?;
@@ -88,7 +88,7 @@ impl Sentinel {
         self.port
     }
 
-    /// Kills the sentinel with SIGKILL.
+    /// Kills the Sentinel with SIGKILL.
     ///
     /// # Errors
     /// The process has ended already.
@@ -96,13 +96,13 @@ impl Sentinel {
         self.process.kill().map(drop)
     }
 
-    /// Starts the sentinel again after [`Self::kill9`].
+    /// Starts the Sentinel again after [`Self::kill9`].
     pub fn restart(&mut self) -> Result<()> {
         self.process = ChildProcess::spawn(&mut self.command)?;
         Ok(())
     }
 
-    /// Starts the sentinel again after [`Self::kill9`], by the program of another release.
+    /// Starts the Sentinel again after [`Self::kill9`], by the program of another release.
     pub fn restart_as(&mut self, store: &Store) -> Result<()> {
         self.command = command(store, &self.config(), self.user);
         self.restart()
@@ -120,13 +120,13 @@ impl Sentinel {
         Ok(fields.chunks_exact(2).find(|pair| pair[0] == name).map(|pair| pair[1].clone()))
     }
 
-    /// Returns the master that the sentinel names to clients.
+    /// Returns the master that the Sentinel names to clients.
     pub fn master(&self) -> Result<SocketAddr> {
         let ask = cmd("SENTINEL").arg("GET-MASTER-ADDR-BY-NAME").arg(GROUP).take();
         let (host, port): (String, u16) = ask.query(&mut self.client()?)?;
-        // A sentinel may be told to announce names.
+        // A Sentinel may be told to announce names.
         let mut found =
-            (&*host, port).to_socket_addrs().with_context(|| format!("the sentinel names {host}"))?;
+            (&*host, port).to_socket_addrs().with_context(|| format!("the Sentinel names {host}"))?;
         found.next().with_context(|| format!("{host} has no address"))
     }
 
@@ -136,7 +136,7 @@ impl Sentinel {
         Ok(set.exec(&mut self.client()?)?)
     }
 
-    /// Returns true if the sentinel knows this many other sentinels and replicas, and its master is up.
+    /// Returns true if the Sentinel knows this many other Sentinels and replicas, and its master is up.
     pub fn knows(&self, sentinels: usize, replicas: usize) -> bool {
         let wanted = [
             ("num-other-sentinels", sentinels.to_string()),

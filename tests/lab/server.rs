@@ -1,4 +1,4 @@
-//! Real stores that run on loopback.
+//! Real servers that run on loopback.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
@@ -17,7 +17,7 @@ use crate::client::{self, Info};
 use crate::port;
 use crate::stores::{Family, Store, Version, module_libraries};
 
-/// Time limit for a store to start and answer a `PING`, which includes loading a large file.
+/// Time limit for a server to start and answer a `PING`, which includes loading a large file.
 pub const START_TIME_MAX: Duration = Duration::from_secs(60);
 /// Time limit for a sync. A full sync of the tests' data takes a second or two, and longer on a busy machine.
 pub const SYNC_TIME_MAX: Duration = Duration::from_secs(120);
@@ -30,12 +30,12 @@ pub struct Options {
     pub arguments: Vec<String>,
     /// Port to listen on, instead of any free one.
     pub port: Option<u16>,
-    /// Snapshot to start from. It is copied into the data folder as `dump.rdb`.
+    /// Snapshot to start from. It is copied into the data directory as `dump.rdb`.
     pub snapshot: Option<PathBuf>,
-    /// Append-only file to start from, a file or a folder. It is copied into the data folder, and the store appends
+    /// Append-only file to start from, a file or a directory. It is copied into the data directory, and the server appends
     /// to the copy.
     pub aof: Option<PathBuf>,
-    /// ID of the user to run as, which only root can choose. Without it, the store runs as the caller.
+    /// ID of the user to run as, which only root can choose. Without it, the server runs as the caller.
     pub user: Option<u32>,
 }
 
@@ -53,22 +53,22 @@ impl Options {
     }
 }
 
-/// A running store. When this value is dropped, the store is ended and its data folder removed.
+/// A running store. When this value is dropped, the server is ended and its data directory removed.
 #[derive(Debug)]
 pub struct Server {
     store: Store,
     options: Options,
-    /// Declared before `folder`, so that the process has ended when the folder is removed.
+    /// Declared before `folder`, so that the process has ended when the directory is removed.
     child: ChildProcess,
     folder: TempDir,
     port: u16,
 }
 
 impl Server {
-    /// Starts the store and waits until it answers.
+    /// Starts the server and waits until it answers.
     ///
     /// # Errors
-    /// The store exits, or does not answer within [`START_TIME_MAX`]. The message contains the end of its log.
+    /// The server exits, or does not answer within [`START_TIME_MAX`]. The message contains the end of its log.
     pub fn start(store: &Store, options: Options) -> Result<Self> {
         let folder = tempfile::Builder::new().prefix(&format!("segue-{}-", store.name())).tempdir()?;
         if let Some(snapshot) = &options.snapshot {
@@ -110,7 +110,7 @@ impl Server {
         &self.store
     }
 
-    /// Returns the data folder, which also contains the log.
+    /// Returns the data directory, which also contains the log.
     #[must_use]
     pub fn folder(&self) -> &Path {
         self.folder.path()
@@ -125,15 +125,15 @@ impl Server {
         Info::ask(&mut self.client()?, section)
     }
 
-    /// Tells whether the store is rewriting its append-only file or is about to.
+    /// Tells whether the server is rewriting its append-only file or is about to.
     pub fn rewrites_aof(&self) -> Result<bool> {
         self.info("persistence")?.rewrites_aof()
     }
 
-    /// Makes the store a replica of the server on this loopback port.
+    /// Makes the server a replica of the server on this loopback port.
     ///
     /// # Errors
-    /// The store refuses the command.
+    /// The server refuses the command.
     pub fn replicate_from(&self, port: u16) -> Result<()> {
         Ok(redis::cmd("REPLICAOF").arg("127.0.0.1").arg(port).exec(&mut self.client()?)?)
     }
@@ -147,7 +147,7 @@ impl Server {
         up.with_context(|| format!("the replica's link does not come up\n{}", self.log_tail()))
     }
 
-    /// Returns the store's log, which continues over restarts.
+    /// Returns the server's log, which continues over restarts.
     #[must_use]
     pub fn log_text(&self) -> String {
         log_text(self.folder.path())
@@ -166,23 +166,23 @@ impl Server {
         self.child.memory()
     }
 
-    /// Ends the store with SIGTERM. It keeps its data folder and its port.
+    /// Ends the server with SIGTERM. It keeps its data directory and its port.
     pub fn stop(&mut self) -> Result<()> {
         self.child.terminate().map(drop)
     }
 
-    /// Ends the store with SIGKILL.
+    /// Ends the server with SIGKILL.
     pub fn kill9(&mut self) -> Result<()> {
         self.child.kill().map(drop)
     }
 
-    /// Starts the store again with the same port and data folder. A store that still runs is ended first.
+    /// Starts the server again with the same port and data directory. A server that still runs is ended first.
     pub fn restart(&mut self) -> Result<()> {
         let store = self.store.clone();
         self.restart_as(&store)
     }
 
-    /// Restarts the store with the programs of another release: an upgrade or a rollback in place.
+    /// Restarts the server with the programs of another release: an upgrade or a rollback in place.
     pub fn restart_as(&mut self, store: &Store) -> Result<()> {
         self.stop()?;
         self.store = store.clone();
@@ -190,7 +190,7 @@ impl Server {
         Ok(())
     }
 
-    /// Ends the store but keeps its data folder and log. Returns the folder.
+    /// Ends the server but keeps its data directory and log. Returns the directory.
     #[must_use]
     pub fn keep_folder(mut self) -> PathBuf {
         self.folder.disable_cleanup(true);
@@ -202,7 +202,7 @@ impl Server {
     }
 }
 
-/// Error of a store whose port was taken by another process before it could listen.
+/// Error of a server whose port was taken by another process before it could listen.
 #[derive(Debug)]
 struct PortTaken(u16);
 
@@ -256,7 +256,7 @@ fn launch(store: &Store, options: &Options, folder: &Path, port: u16) -> Result<
     Ok(child)
 }
 
-/// Tells whether the store answers `PING`, if only with an error such as `NOAUTH` or `MASTERDOWN`. While it loads its
+/// Tells whether the server answers `PING`, if only with an error such as `NOAUTH` or `MASTERDOWN`. While it loads its
 /// file, it is not ready.
 fn is_ready(connection: &mut Connection) -> bool {
     match redis::cmd("PING").query::<String>(connection) {
@@ -265,7 +265,7 @@ fn is_ready(connection: &mut Connection) -> bool {
     }
 }
 
-/// Copies an append-only file or folder to where a store with default settings looks for it.
+/// Copies an append-only file or directory to where a server with default settings looks for it.
 fn copy_aof(aof: &Path, folder: &Path) -> io::Result<()> {
     if aof.is_file() {
         return fs::copy(aof, folder.join("appendonly.aof")).map(drop);

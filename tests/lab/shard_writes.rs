@@ -50,7 +50,7 @@ struct Written {
 }
 
 impl Writers {
-    /// Starts the clients. They look for the masters among these stores, from the caller's network namespace.
+    /// Starts the clients. They look for the masters among these servers, from the caller's network namespace.
     #[must_use]
     pub fn start(stores: Vec<SocketAddr>) -> Self {
         Self::start_with(stores, Shared::default())

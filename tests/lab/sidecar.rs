@@ -76,11 +76,11 @@ impl Config {
     }
 }
 
-/// A running sidecar. When this value is dropped, the sidecar is ended and its folder removed.
+/// A running sidecar. When this value is dropped, the sidecar is ended and its directory removed.
 #[derive(Debug)]
 pub struct Sidecar {
     binary: Mutex<PathBuf>,
-    /// Declared before `folder`, so that the process has ended when the folder is removed.
+    /// Declared before `folder`, so that the process has ended when the directory is removed.
     child: Mutex<ChildProcess>,
     folder: TempDir,
     admin: String,
@@ -89,7 +89,7 @@ pub struct Sidecar {
 }
 
 impl Sidecar {
-    /// Writes the config to a temporary folder, starts `segue run --config FILE` and waits until it is ready.
+    /// Writes the config to a temporary directory, starts `segue run --config FILE` and waits until it is ready.
     ///
     /// # Errors
     /// The config has no `[admin] listen`, or the sidecar exits or is not ready within [`READY_TIME_MAX`]. The
@@ -109,7 +109,7 @@ impl Sidecar {
         Ok(Self { binary: binary.to_owned().into(), folder, admin, metrics, agent, child: child.into() })
     }
 
-    /// Starts a sidecar with the files of a folder that `segue init` has written. They are copied.
+    /// Starts a sidecar with the files of a directory that `segue init` has written. They are copied.
     pub fn start_from(binary: &Path, written: &Path) -> Result<Self> {
         let folder = tempfile::Builder::new().prefix("segue-sidecar-").tempdir()?;
         for file in fs::read_dir(written)? {
@@ -192,13 +192,13 @@ impl Sidecar {
         crate::read_log(&self.folder.path().join("log"))
     }
 
-    /// Returns the folder with the config and the log.
+    /// Returns the directory with the config and the log.
     #[must_use]
     pub fn folder(&self) -> &Path {
         self.folder.path()
     }
 
-    /// Returns a `segue` command of this build with the sidecar's config, which runs in the sidecar's folder.
+    /// Returns a `segue` command of this build with the sidecar's config, which runs in the sidecar's directory.
     #[must_use]
     pub fn command(&self, words: &[&str]) -> Command {
         let mut command = Command::new(binary());
@@ -234,14 +234,14 @@ impl Sidecar {
         Frozen::new(self.pid())
     }
 
-    /// Starts the sidecar again with the same config and folder. One that still runs is ended first.
+    /// Starts the sidecar again with the same config and directory. One that still runs is ended first.
     pub fn restart(&self) -> Result<()> {
         self.stop()?;
         *self.child.lock() = launch(&self.binary.lock(), self.folder.path(), &self.admin, &self.agent)?;
         Ok(())
     }
 
-    /// Replaces the sidecar by another `segue` program, with the same config and folder.
+    /// Replaces the sidecar by another `segue` program, with the same config and directory.
     pub fn replace(&self, binary: &Path) -> Result<()> {
         *self.binary.lock() = binary.to_owned();
         self.restart()
@@ -278,7 +278,7 @@ impl Sidecar {
         Successor::newest_of(self)
     }
 
-    /// Ends the sidecar but keeps its config and log. Returns their folder.
+    /// Ends the sidecar but keeps its config and log. Returns their directory.
     #[must_use]
     pub fn keep_folder(mut self) -> PathBuf {
         self.folder.disable_cleanup(true);

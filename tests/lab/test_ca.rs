@@ -94,7 +94,7 @@ impl TestCa {
 }
 
 impl Certificate {
-    /// Returns the options with which a store uses this certificate, and requires certificates of the same authority.
+    /// Returns the options with which a server uses this certificate, and requires certificates of the same authority.
     #[must_use]
     pub fn store_arguments(&self) -> [String; 6] {
         let path = |path: &Path| path.display().to_string();

@@ -1,4 +1,4 @@
-//! `segue convert` on append-only files: other releases start from the files that a real store has written.
+//! `segue convert` on append-only files: other releases start from the files that a real server has written.
 
 use std::{
     fs,
@@ -24,7 +24,7 @@ const REWRITE_TIME_MAX: Duration = Duration::from_secs(60);
 /// Commands of the load that must come after the base, and so be in the incremental files alone.
 const COMMANDS_MIN: u64 = 3000;
 
-/// A store that has written an AOF, and still holds the data.
+/// A server that has written an AOF, and still holds the data.
 struct Writer {
     server: Server,
     taken: TempDir,
@@ -37,7 +37,7 @@ impl Writer {
         Ok(Self { server, taken: tempfile::tempdir()? })
     }
 
-    /// Copies the AOF as it is now, because the store goes on writing to its own, if only because keys expire.
+    /// Copies the AOF as it is now, because the server goes on writing to its own, if only because keys expire.
     fn take_aof(&self) -> Result<PathBuf> {
         let name = if self.server.folder().join("appendonlydir").exists() {
             "appendonlydir"
@@ -58,7 +58,7 @@ impl Writer {
         data::fill_core(&mut self.server.client()?, 1).map(drop)
     }
 
-    /// Makes the store write a new base from all its data.
+    /// Makes the server write a new base from all its data.
     fn rewrite(&self) -> Result<()> {
         redis::cmd("BGREWRITEAOF").exec(&mut self.server.client()?)?;
         let done = wait_for(REWRITE_TIME_MAX, || Ok((!self.server.rewrites_aof()?).then_some(())))?;
@@ -96,7 +96,7 @@ fn convert_without_loss(from: &str, to: &str, input: &Path, output: &Path) -> Re
     Ok(report)
 }
 
-/// Checks an AOF with the store's own checker.
+/// Checks an AOF with the server's own checker.
 fn check_aof(store: &Store, aof: &Path) -> Result<()> {
     let file = if aof.is_dir() { aof.join("appendonly.aof.manifest") } else { aof.to_owned() };
     let checked = Command::new(store.check_aof()?).arg(&file).output()?;
@@ -105,18 +105,18 @@ fn check_aof(store: &Store, aof: &Path) -> Result<()> {
         ["is valid\n", "All AOF files and manifest are valid\n"].iter().any(|valid| report.ends_with(valid));
     ensure!(
         checked.status.success() && valid,
-        "the store's checker rejects the file: {}: {report}",
+        "the server's checker rejects the file: {}: {report}",
         store.name()
     );
     Ok(())
 }
 
-/// Starts a store from an AOF, and checks that it logs no critical error.
+/// Starts a server from an AOF, and checks that it logs no critical error.
 fn start_from(store: &Store, aof: &Path) -> Result<Server> {
     let options = Options { aof: Some(aof.to_owned()), ..Options::new() };
     let server = Server::start(store, options)?;
     let log = server.log_text();
-    ensure!(!log.contains("CRITICAL"), "the store logs a critical error: {log}");
+    ensure!(!log.contains("CRITICAL"), "the server logs a critical error: {log}");
     Ok(server)
 }
 
@@ -139,7 +139,7 @@ fn assert_equal(original: &Server, other: &Server) -> Result<()> {
     Ok(())
 }
 
-/// Converts an AOF of `original` and checks that the store `to` starts from it with the same data, that its checker
+/// Converts an AOF of `original` and checks that the server `to` starts from it with the same data, that its checker
 /// accepts the result, and that a second conversion changes nothing.
 fn assert_loads(original: &Server, aof: &Path, from: &str, to: &str, store: &str) -> Result<()> {
     let folder = tempfile::tempdir()?;
@@ -182,7 +182,7 @@ fn older_releases_start_from_an_aof_folder_of_8_0() -> Result<()> {
     Ok(())
 }
 
-/// A base of commands, which a store writes with `aof-use-rdb-preamble no`.
+/// A base of commands, which a server writes with `aof-use-rdb-preamble no`.
 #[test]
 fn older_releases_start_from_a_base_without_a_snapshot() -> Result<()> {
     let writer = Writer::start("redis-8.0", &["--aof-use-rdb-preamble", "no"])?;
@@ -228,7 +228,7 @@ fn redis_starts_from_an_aof_folder_of_valkey_and_redict() -> Result<()> {
     Ok(())
 }
 
-/// Stores from 7.0 on move the single file of an older release into a folder by themselves.
+/// Servers from 7.0 on move the single file of an older release into a directory by themselves.
 #[test]
 fn newer_releases_start_from_an_older_aof_file_without_a_conversion() -> Result<()> {
     let writer = Writer::start("redis-6.2.14", &[])?;
@@ -256,7 +256,7 @@ fn newer_releases_start_from_an_older_aof_file_without_a_conversion() -> Result<
     Ok(())
 }
 
-/// Writes an AOF folder of Redis 7.4, whose base has a field of the module type `scdtype00` and a plain key.
+/// Writes an AOF directory of Redis 7.4, whose base has a field of the module type `scdtype00` and a plain key.
 fn write_module_data(aof: &Path) -> Result<()> {
     let base = [
         &b"REDIS0012\xf7\x81\xb1\xc7\x6d\xca\x97\xb4\xd0\x01\x02\x01\x02\x05\x00"[..],
@@ -273,7 +273,7 @@ fn write_module_data(aof: &Path) -> Result<()> {
     Ok(())
 }
 
-/// The release alone doesn't tell which modules a store has.
+/// The release alone doesn't tell which modules a server has.
 #[test]
 fn a_store_without_modules_starts_from_files_of_one_with_modules() -> Result<()> {
     let folder = tempfile::tempdir()?;
@@ -292,7 +292,7 @@ fn a_store_without_modules_starts_from_files_of_one_with_modules() -> Result<()>
         output.status.success()
             && report.contains("1 × module-aux")
             && report.contains("1 × unknown-command"),
-        "expected a report of what was left out: {report}"
+        "expected a report of what was omitted: {report}"
     );
     let server = start_from(&Store::want("redis-8.0")?, &degraded)?;
     let mut keys: Vec<String> = redis::cmd("KEYS").arg("*").query(&mut server.client()?)?;
@@ -346,7 +346,7 @@ fn a_truncated_aof_is_converted_up_to_the_last_whole_transaction() -> Result<()>
         let aof = folder.path().join(to);
         let report = convert_without_loss("redis-8.0", to, &cut, &aof)?;
         ensure!(
-            report.contains("incr.aof is incomplete: its ") && report.contains(" was left out"),
+            report.contains("incr.aof is incomplete: its ") && report.contains(" was omitted"),
             "the conversion does not report the truncated file: {report}"
         );
         let store = Store::want(store)?;
@@ -407,7 +407,7 @@ fn data_that_an_older_release_cannot_hold_is_refused_or_left_out_and_reported() 
     Ok(())
 }
 
-/// Before Redis 7.0, a store can write whole scripts instead of their effects. What such a script does depends on the store that
+/// Before Redis 7.0, a server can write whole scripts instead of their effects. What such a script does depends on the server that
 /// runs it.
 #[test]
 fn a_script_that_an_older_release_may_run_otherwise_is_refused() -> Result<()> {

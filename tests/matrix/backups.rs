@@ -17,7 +17,7 @@ use segue_lab::{
 
 use crate::cluster::{Plan, SYNC_TIME_MAX};
 
-/// Takes a backup by the `redis-cli` of this store, and returns its file.
+/// Takes a backup by the `redis-cli` of this server, and returns its file.
 pub fn back_up(client: &str, port: u16, folder: &Path) -> Result<PathBuf> {
     let cli = Store::want(client)?.cli.with_context(|| format!("{client} has no client"))?;
     let backup = folder.join(format!("{client}.rdb"));
@@ -96,7 +96,7 @@ fn a_backup_after_other_commands_has_the_form_of_the_pinned_release() -> Result<
     Ok(())
 }
 
-/// Tools such as RedisShake announce a port at which no store answers.
+/// Tools such as RedisShake announce a port at which no server answers.
 #[test]
 fn a_tool_that_copies_the_data_gets_them_as_on_a_direct_link() -> Result<()> {
     for (mode, header, loads) in

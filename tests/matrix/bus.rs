@@ -43,7 +43,7 @@ fn the_bus_between_redis_and_valkey_omits_extensions_on_explicit_links() -> Resu
     Ok(())
 }
 
-/// The commands that `segue leave` prints let the stores reach each other directly.
+/// The commands that `segue leave` prints let the servers reach each other directly.
 #[test]
 fn the_nodes_of_a_cluster_leave_their_sidecars() -> Result<()> {
     let mut nodes = nodes::start(["redis-8.0", "redis-8.0"], None)?;

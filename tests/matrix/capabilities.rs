@@ -1,4 +1,4 @@
-//! Stores of one release that are configured differently.
+//! Servers of one release that are configured differently.
 
 use anyhow::{Context, Result, ensure};
 use redis::Connection;
@@ -10,7 +10,7 @@ use crate::{
     nodes, refusals,
 };
 
-/// Options of a store that refuses `MODULE LIST`.
+/// Options of a server that refuses `MODULE LIST`.
 const HIDE_MODULES: &[&str] = &["--rename-command", "MODULE", ""];
 
 /// Plans a link to a replica that has only the first 2 of its master's 16 databases.
@@ -135,7 +135,7 @@ fn a_replica_that_hides_its_modules_gets_no_value_of_one_that_it_lacks() -> Resu
     Ok(())
 }
 
-/// A configured release must not hide what the store's own configuration adds.
+/// A configured release must not hide what the server's own configuration adds.
 #[test]
 fn a_master_with_a_configured_release_is_asked_for_its_databases() -> Result<()> {
     let cluster = Plan { release: "redis-8.0.6", ..plan("degrade") }.link()?;
@@ -191,7 +191,7 @@ fn an_older_cluster_node_gets_nothing_of_further_databases() -> Result<()> {
                 && shown.any(|refusal| refusal["detail"].to_string().contains("database 3")))
         })
     };
-    // A store that loads a snapshot answers with an error.
+    // A server that loads a snapshot answers with an error.
     let has_price = |price: &str| {
         replica.values().is_ok_and(|values| values.get("price").is_some_and(|found| *found == [price]))
     };

@@ -28,7 +28,7 @@ fn follow_until_up(replica: &Server, port: u16) -> Result<()> {
 fn write(master: &mut Connection, generator: &mut Generator) -> Result<()> {
     for n in 0..100 {
         for command in generator.step() {
-            // The store refuses some steps, because the key has another type by then.
+            // The server refuses some steps, because the key has another type by then.
             let _: Result<redis::Value, _> = command.query(master);
         }
         command!("SET", format!("timed:{n}"), n, "EX", 10_000).exec(master)?;

@@ -9,7 +9,7 @@ use segue_lab::{
     stores::Store,
 };
 
-/// Returns what `segue check` warns of for a store behind a listener. Nothing listens there: the file is only read.
+/// Returns what `segue check` warns of for a server behind a listener. Nothing listens there: the file is only read.
 fn warnings(server: &Server, listen: &str) -> Result<String> {
     let folder = tempfile::tempdir()?;
     let file = folder.path().join("segue.toml");
@@ -35,14 +35,14 @@ fn an_open_listener_before_a_protected_store_is_a_warning() -> Result<()> {
         ensure!(warnings(&protected, "127.0.0.1:7401")?.is_empty(), "a warning for a listener on loopback");
 
         let open = Server::start(&store, Options::new().arguments(&["--protected-mode", "no"]))?;
-        ensure!(warnings(&open, "0.0.0.0:7401")?.is_empty(), "a warning for a store that is open itself");
+        ensure!(warnings(&open, "0.0.0.0:7401")?.is_empty(), "a warning for a server that is open itself");
         redis::cmd("CONFIG").arg(&["SET", "requirepass", "of-the-test"]).exec(&mut protected.client()?)?;
-        ensure!(warnings(&protected, "0.0.0.0:7401")?.is_empty(), "a warning for a store with a password");
+        ensure!(warnings(&protected, "0.0.0.0:7401")?.is_empty(), "a warning for a server with a password");
     }
     Ok(())
 }
 
-/// Returns the commands of `docs/upgrade.md` that create the sidecar's user on a store.
+/// Returns the commands of `docs/upgrade.md` that create the sidecar's user on a server.
 fn documented_user(knows_failover: bool) -> Vec<Cmd> {
     let page = include_str!("../../docs/upgrade.md");
     let lines = page.lines().filter(|line| line.starts_with("ACL SETUSER segue "));
@@ -54,7 +54,7 @@ fn documented_user(knows_failover: bool) -> Vec<Cmd> {
     lines.map(command).collect()
 }
 
-/// Returns the rights that `segue check --live` misses on a store, for the user of `docs/upgrade.md`.
+/// Returns the rights that `segue check --live` misses on a server, for the user of `docs/upgrade.md`.
 fn missing_rights(server: &Server) -> Result<Option<String>> {
     let folder = tempfile::tempdir()?;
     std::fs::write(folder.path().join("password"), "PASSWORD\n")?;

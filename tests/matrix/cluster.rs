@@ -159,7 +159,7 @@ impl Cluster {
     }
 }
 
-/// Starts a sidecar beside a store, with `more` lines of config. Returns it and the port of its inbound link.
+/// Starts a sidecar beside a server, with `more` lines of config. Returns it and the port of its inbound link.
 pub fn beside(store: &Server, more: &str) -> Result<(Sidecar, u16)> {
     let link = port::free()?;
     Ok((Config::node("n1", store.address()).link(link, "store").lines(more).start()?, link))

@@ -35,7 +35,7 @@ fn convert(to: &str, loss: &str, from: &Path, into: &Path) -> Result<Output> {
     Ok(command.output()?)
 }
 
-/// Starts a store from a snapshot.
+/// Starts a server from a snapshot.
 fn load(store: &str, file: &Path) -> Result<Server> {
     Server::start(&Store::want(store)?, Options { snapshot: Some(file.to_owned()), ..Options::new() })
 }
@@ -217,15 +217,15 @@ fn is_converted(original: &Server, file: &Path, to: &str) -> Result<bool> {
 }
 
 #[test]
-#[ignore = "needs a folder of snapshots: SEGUE_FILES=DIR"]
+#[ignore = "needs a directory of snapshots: SEGUE_FILES=DIR"]
 fn every_file_that_a_newest_store_loads_is_converted() -> Result<()> {
-    let folder = env::var("SEGUE_FILES").context("SEGUE_FILES names no folder")?;
+    let folder = env::var("SEGUE_FILES").context("SEGUE_FILES names no directory")?;
     let newest = [Family::Redis, Family::Valkey].map(|family| stores::newest(family).to_string());
     let (mut converted, mut refused, mut wrong) = (0, 0, Vec::new());
     for file in fs::read_dir(&folder).with_context(|| folder.clone())? {
         let file = file?.path();
         let Some(original) = newest.iter().find_map(|store| load(store, &file).ok()) else {
-            println!("{}: no store loads it", file.display());
+            println!("{}: no server loads it", file.display());
             continue;
         };
         for to in newest.iter().map(String::as_str).chain(["redis-5.0"]) {

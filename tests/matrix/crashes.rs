@@ -1,4 +1,4 @@
-//! An older master crashes. Its newer replica is promoted, and the other stores follow it through Segue.
+//! An older master crashes. Its newer replica is promoted, and the other servers follow it through Segue.
 
 use anyhow::{Context, Result, ensure};
 use segue_lab::{
@@ -16,12 +16,12 @@ struct Site {
     sibling: Server,
     new: Server,
     sidecar: Sidecar,
-    /// Port at which the other stores reach the new master.
+    /// Port at which the other servers reach the new master.
     to_new: u16,
 }
 
 impl Site {
-    /// Starts the stores. The sibling and the newer store follow the old one, the newer store through its sidecar.
+    /// Starts the servers. The sibling and the newer server follow the old one, the newer server through its sidecar.
     fn start(release: &str) -> Result<Self> {
         let start = |release| Server::start(&Store::want(release)?, Options::new().arguments(NO_PINGS));
         let (old, sibling, new) = (start(release)?, start(release)?, start("redis-8.0")?);
@@ -115,8 +115,8 @@ fn assert_replicas_resume_after_a_crash(release: &str) -> Result<()> {
     Ok(())
 }
 
-/// Checks that stores with writes of their own get a full sync. The old master and the sibling take writes after the
-/// newer store was promoted, and those are in no stream that it knows, even though its own offset has come as far
+/// Checks that servers with writes of their own get a full sync. The old master and the sibling take writes after the
+/// newer server was promoted, and those are in no stream that it knows, even though its own offset has come as far
 /// meanwhile.
 fn assert_diverged_stores_get_a_full_sync(release: &str) -> Result<()> {
     let mut site = Site::start(release)?;

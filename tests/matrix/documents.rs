@@ -245,7 +245,7 @@ impl Documented {
         since.has(self.level(documented)) && !since.has(self.level(before))
     }
 
-    /// Returns the store version that a documented number stands for. Forks document inherited features by the
+    /// Returns the server version that a documented number stands for. Forks document inherited features by the
     /// version numbers of Redis.
     fn level(&self, number: Number) -> StoreVersion {
         let line = if number <= FORKED { StoreKind::Redis } else { self.line };

@@ -30,7 +30,7 @@ pub const MASTER: &[&str] =
 const REDIS_DUAL_CHANNEL_LOG: &str = "initialize RDB channel";
 const VALKEY_DUAL_CHANNEL_LOG: &str = "Trying a partial resynchronization using main channel";
 
-/// Starts a cluster in which both stores and the sidecar allow dual-channel syncs.
+/// Starts a cluster in which both servers and the sidecar allow dual-channel syncs.
 fn start(mut plan: Plan<'_>) -> Result<Cluster> {
     plan.second_connection = "translate";
     plan.master_arguments = MASTER;
@@ -39,12 +39,12 @@ fn start(mut plan: Plan<'_>) -> Result<Cluster> {
     Ok(cluster)
 }
 
-/// Turns on dual-channel syncs in a store.
+/// Turns on dual-channel syncs in a server.
 pub fn enable_dual_channel(server: &Server) -> Result<()> {
     set(server, dual_channel_setting(server).0, "yes")
 }
 
-/// Returns the name of the store's setting for dual-channel syncs, and the text that it logs for each one.
+/// Returns the name of the server's setting for dual-channel syncs, and the text that it logs for each one.
 fn dual_channel_setting(server: &Server) -> (&'static str, &'static str) {
     if server.store().name().starts_with("redis") {
         ("repl-rdb-channel", REDIS_DUAL_CHANNEL_LOG)
@@ -367,7 +367,7 @@ fn a_reload_allows_dual_channel_syncs() -> Result<()> {
     Ok(())
 }
 
-/// First only the replica has a sidecar, which translates; then both stores have one, and the master's translates.
+/// First only the replica has a sidecar, which translates; then both servers have one, and the master's translates.
 #[test]
 fn the_replicas_sidecar_translates_both_connections_or_neither() -> Result<()> {
     let cluster = start(Plan::new("redis-8.6", "redis-8.2"))?;

@@ -22,7 +22,7 @@ use crate::{
 /// Long timeouts, so that a machine that stalls for a while causes no second full sync.
 const LONG_TIMEOUTS: &str = "[limits]\npairing_timeout_ms = 60000\ntls_handshake_timeout_ms = 60000";
 
-/// Starts a cluster in which both stores allow dual-channel syncs.
+/// Starts a cluster in which both servers allow dual-channel syncs.
 fn start(authority: &TestCa, [master, replica]: [&str; 2]) -> Result<Cluster> {
     let user = ["--user", "follower", "on", ">s3cret", "+psync", "+sync", "+replconf", "+ping"];
     let of_master = [&user, MASTER].concat();

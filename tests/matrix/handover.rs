@@ -1,4 +1,4 @@
-//! `FAILOVER TO` from the old store to the new one and back, through the new store's sidecar.
+//! `FAILOVER TO` from the old server to the new one and back, through the new server's sidecar.
 
 use anyhow::{Context, Result, ensure};
 use redis::Connection;
@@ -19,13 +19,13 @@ struct Site {
     old: Server,
     new: Server,
     sidecar: Sidecar,
-    /// Port at which the old store reaches the new one, and the new store the old one.
+    /// Port at which the old server reaches the new one, and the new server the old one.
     to_new: u16,
     to_old: u16,
 }
 
 impl Site {
-    /// Starts both stores, the old one as the master. Each announces the link that leads to it.
+    /// Starts both servers, the old one as the master. Each announces the link that leads to it.
     fn start(old: &str) -> Result<Self> {
         let [to_new, to_old, new_port] = port::free_ports()?;
         let old = Server::start(
@@ -53,7 +53,7 @@ impl Site {
         replica.await_link_up().with_context(|| format!("{what}\n{}", self.sidecar.log_text()))
     }
 
-    /// Moves the master's role with `FAILOVER` to the store that `port` leads to. The role stays if Segue refuses
+    /// Moves the master's role with `FAILOVER` to the server that `port` leads to. The role stays if Segue refuses
     /// that.
     fn hand_over(&self, from: &Server, to: &Server, port: u16) -> Result<()> {
         // The master sees the replica as online only after the replica's first acknowledgement.
@@ -68,7 +68,7 @@ impl Site {
         .context("the old master's FAILOVER does not end")?;
         if role(from)? == "slave" {
             self.await_follows(from, "handed over")?;
-            ensure!(role(to)? == "master", "both stores are replicas after the failover");
+            ensure!(role(to)? == "master", "both servers are replicas after the failover");
         }
         Ok(())
     }
@@ -105,7 +105,7 @@ fn assert_role_moves_and_returns(old: &str) -> Result<Site> {
         site.hand_over(old, new, site.to_new)?;
         ensure!(
             role(new)? == "master",
-            "round {round}: the role did not move to the new store\n{}",
+            "round {round}: the role did not move to the new server\n{}",
             old.log_text()
         );
         write(&mut new.client()?, 10 + round)?;
@@ -114,7 +114,7 @@ fn assert_role_moves_and_returns(old: &str) -> Result<Site> {
         site.hand_over(new, old, site.to_old)?;
         ensure!(
             role(old)? == "master",
-            "round {round}: the role did not return to the old store\n{}",
+            "round {round}: the role did not return to the old server\n{}",
             new.log_text()
         );
         site.assert_equal(old)?;

@@ -28,14 +28,14 @@ use crate::cluster::SYNC_TIME_MAX;
 const SEGUE: &str = env!("CARGO_BIN_EXE_segue");
 const WRITES: u64 = 200;
 
-/// Stores that run as daemons from configuration files. They are ended when this value is dropped.
+/// Servers that run as daemons from configuration files. They are ended when this value is dropped.
 struct Stores {
     nodes: Vec<Node>,
     folder: TempDir,
 }
 
 struct Node {
-    /// Port for other stores and for sidecars.
+    /// Port for other servers and for sidecars.
     port: u16,
     /// Port for this test, which uses no TLS.
     plain: u16,
@@ -58,7 +58,7 @@ impl Stores {
             fs::write(folder.join("redis.conf"), text)?;
             let server = program().replace("VERSION", release);
             let status = Command::new(server).arg(folder.join("redis.conf")).status()?;
-            ensure!(status.success(), "the store on port {} does not start", node.plain);
+            ensure!(status.success(), "the server on port {} does not start", node.plain);
         }
         Ok(stores)
     }
@@ -69,10 +69,10 @@ impl Stores {
             |node: &Node| node.info().is_ok_and(|replica| replica.get("master_link_status") == Some("up"));
         let synced =
             wait_for(SYNC_TIME_MAX, || Ok(self.nodes.iter().skip(masters).all(is_linked).then_some(())))?;
-        synced.context("the secondaries do not follow their masters")
+        synced.context("the replicas do not follow their masters")
     }
 
-    /// Does what `segue init` says for these stores, up to a `segue check --live` without faults.
+    /// Does what `segue init` says for these servers, up to a `segue check --live` without faults.
     fn bring_in_sidecars(&self, options: &[&str]) -> Result<Sidecars> {
         let out: PathBuf = self.folder.path().join("nodes");
         let (out, count) = (out.to_str().context("no UTF-8")?, self.nodes.len());
@@ -83,7 +83,7 @@ impl Stores {
         let settings = || self.nodes.iter().map(Node::settings).collect::<Result<Vec<_>>>();
         let before = settings()?;
         let written: Value = serde_json::from_str(&segue(&[&words, options].concat())?)?;
-        ensure!(settings()? == before, "segue init changes the settings of a store");
+        ensure!(settings()? == before, "segue init changes the settings of a server");
         let configs = list(&written, "nodes")?.iter().map(|node| text(node, "config"));
         let configs = configs.collect::<Result<Vec<_>>>()?;
         let running = configs.iter().map(|config| run_sidecar(config)).collect::<Result<Vec<_>>>()?;
@@ -105,7 +105,7 @@ impl Stores {
             }
             cmd("CONFIG").arg("REWRITE").exec(&mut store)?;
         }
-        // Right after the orders, the secondaries are not in sync.
+        // Right after the orders, the replicas are not in sync.
         let mut faults = String::new();
         let checked = wait_for(SYNC_TIME_MAX, || {
             let checked = segue(&["check", "--live", "--config", config]);
@@ -139,20 +139,20 @@ impl Stores {
             .with_context(|| format!("not all sidecars use the new certificates: {before:?}, {:?}", ends()))
     }
 
-    /// Returns the store with this address.
+    /// Returns the server with this address.
     fn named(&self, address: &str) -> Result<&Node> {
         let port: u16 = address.rsplit_once(':').context("no port")?.1.parse()?;
-        self.nodes.iter().find(|node| node.port == port).with_context(|| format!("no store at {address}"))
+        self.nodes.iter().find(|node| node.port == port).with_context(|| format!("no server at {address}"))
     }
 
-    /// Upgrades the stores to 8.0, returns them to `from`, and finalizes a second upgrade. All must keep the same keys.
+    /// Upgrades the servers to 8.0, returns them to `from`, and finalizes a second upgrade. All must keep the same keys.
     fn upgrade(&self, sidecars: &Sidecars, from: &str) -> Result<()> {
         let count = || -> Result<u64> {
             let keys = |node: &Node| Ok(cmd("DBSIZE").query::<u64>(&mut node.connect()?)?);
             self.nodes.iter().map(keys).sum()
         };
         let keys = count()?;
-        ensure!(keys >= 2 * WRITES, "the stores have {keys} keys");
+        ensure!(keys >= 2 * WRITES, "the servers have {keys} keys");
         for (action, version) in [
             (&["start", "--to", "redis-8.0"][..], "8.0."),
             (&["rollback"], from),
@@ -203,7 +203,7 @@ impl Node {
         Info::ask(&mut self.connect()?, "all")
     }
 
-    /// The store gives them in changing orders.
+    /// The server gives them in changing orders.
     fn settings(&self) -> Result<BTreeMap<String, String>> {
         Ok(cmd("CONFIG").arg(&["GET", "*"]).query(&mut self.connect()?)?)
     }
@@ -284,7 +284,7 @@ fn the_password_of_the_stores_is_asked_for_on_a_terminal() -> Result<()> {
     let mut answers = terminal.stdin.take().context("no stdin")?;
     let mut shown = terminal.stdout.take().context("no stdout")?;
     let mut text = String::new();
-    for (question, answer) in [("The store wants a password:", PASSWORD), ("User that the sidecars", "")] {
+    for (question, answer) in [("The server wants a password:", PASSWORD), ("User that the sidecars", "")] {
         while !text.contains(question) {
             let mut part = [0; 1024];
             let length = shown.read(&mut part)?;
@@ -342,7 +342,7 @@ fn a_cluster_with_shards_on_one_host_is_upgraded_with_what_init_has_written() ->
         |node: &Node| Ok((node.connect()?, ([127, 0, 0, 1], node.port).into(), node.port + BUS_OFFSET));
     let started =
         wait_for(SYNC_TIME_MAX, || Ok(stores.nodes.iter().map(server).collect::<Result<_>>().ok()))?;
-    form_shards(started.context("the stores do not answer")?, MASTERS)?;
+    form_shards(started.context("the servers do not answer")?, MASTERS)?;
     stores.await_links(MASTERS)?;
     stores.nodes[1].write()?;
 

@@ -85,12 +85,12 @@ pub fn assert_only_newer_end_translates(cluster: &Cluster, older_end: &Sidecar) 
     let newer = cluster.link_status()?;
     ensure!(
         newer["verdict"] == "rewrite" && newer["messages_rewritten"].as_u64() > Some(0),
-        "the newer store's sidecar does not translate: {newer:#}"
+        "the newer server's sidecar does not translate: {newer:#}"
     );
     let older = older_end.status()?["links"][0].clone();
     ensure!(
         older["verdict"] == "same" && older["messages_rewritten"] == 0,
-        "the older store's sidecar does not pass the link unchanged: {older:#}"
+        "the older server's sidecar does not pass the link unchanged: {older:#}"
     );
     Ok(older)
 }
@@ -212,7 +212,7 @@ fn a_client_on_a_link_port_is_served_without_a_change() -> Result<()> {
     Ok(())
 }
 
-/// Syncs a replica while both stores allow dual-channel syncs. Returns the replica's log and the link's verdict.
+/// Syncs a replica while both servers allow dual-channel syncs. Returns the replica's log and the link's verdict.
 fn sync_with_dual_channel(master: &str, replica: &str, setting: &str) -> Result<(String, String)> {
     let mut plan = Plan::new(master, replica);
     plan.master_arguments = &["--repl-diskless-sync", "yes", "--repl-diskless-sync-delay", "0"];

@@ -1,4 +1,4 @@
-//! Data that the older release can't represent: refused before the replica's data is touched, or left out and
+//! Data that the older release can't represent: refused before the replica's data is touched, or omitted and
 //! counted.
 
 use std::{
@@ -28,7 +28,7 @@ pub const fn expected(newer: Newer) -> (&'static str, &'static str) {
     }
 }
 
-/// Returns the detail of the newest refusal because of a loss. There may be other refusals, because a store that
+/// Returns the detail of the newest refusal because of a loss. There may be other refusals, because a server that
 /// answers slowly is refused for that and tries again.
 fn refusal(cluster: &Cluster) -> Result<String> {
     let detail = wait_for(SYNC_TIME_MAX, || {
@@ -169,7 +169,7 @@ fn function_libraries_pass_to_a_release_that_knows_them() -> Result<()> {
     Ok(())
 }
 
-/// Valkey also calls the store `server` in its functions. A store without this name would end its process when it loads such a
+/// Valkey also calls the server `server` in its functions. A server without this name would end its process when it loads such a
 /// library from a snapshot.
 #[test]
 fn functions_that_use_valkeys_name_for_their_store_run_on_redis() -> Result<()> {
@@ -358,7 +358,7 @@ fn a_new_link_brings_back_a_key_that_the_replica_can_hold() -> Result<()> {
     cluster.assert_equal().map(drop)
 }
 
-/// The snapshot takes longer than `repl-timeout`, and nearly all of it is left out.
+/// The snapshot takes longer than `repl-timeout`, and nearly all of it is omitted.
 #[test]
 fn a_replica_does_not_give_up_while_content_is_left_out() -> Result<()> {
     const KEYS: u32 = 1300;

@@ -1,6 +1,6 @@
-//! Tests with real stores of every release, linked through a real sidecar.
+//! Tests with real servers of every release, linked through a real sidecar.
 //!
-//! Stores are fetched into `target/stores`, which `cargo verify` does beforehand. A store that can't be fetched is a
+//! Servers are fetched into `target/stores`, which `cargo verify` does beforehand. A server that can't be fetched is a
 //! failure. Run one test alone with `cargo test --test matrix <name>`.
 
 mod aof;

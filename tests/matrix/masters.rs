@@ -9,7 +9,7 @@ use segue_lab::{
 /// most that others lack.
 const LAST_OF_THEIR_KIND: [&str; 2] = ["redis-6.0", "redis-7.0"];
 
-/// Returns whether a store is to be a master: one of these four, or any in the full tier. `SEGUE_ONLY` overrides that with a
+/// Returns whether a server is to be a master: one of these four, or any in the full tier. `SEGUE_ONLY` overrides that with a
 /// comma-separated list of name prefixes.
 pub fn selection() -> impl Fn(&str) -> bool {
     let newest = [Family::Redis, Family::Valkey].map(|family| newest(family).to_string());

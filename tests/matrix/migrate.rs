@@ -105,7 +105,7 @@ fn migrate_moves_all_types_to_an_older_master_and_back() -> Result<()> {
     compare(&newer)?;
     let expected = ["redis-6.0".to_owned(), newer.store().name()];
     let mut decided = || -> Result<bool> {
-        // A store closes a link that it has not used for 10 s, so both are used again.
+        // A server closes a link that it has not used for 10 s, so both are used again.
         let one: Vec<u8> = redis::cmd("RANDOMKEY").query(&mut client)?;
         migrate(&mut client, outbound, 0, std::slice::from_ref(&one))?;
         migrate(&mut older.client()?, inbound, 0, &[one])?;
@@ -119,7 +119,7 @@ fn migrate_moves_all_types_to_an_older_master_and_back() -> Result<()> {
         .with_context(|| format!("{:#}", sidecar.status().unwrap_or_default()))
 }
 
-/// Returns the options by which a store loads the JSON module of Redis 7.4.
+/// Returns the options by which a server loads the JSON module of Redis 7.4.
 fn json_module() -> Result<Options> {
     let modules = Store::want("redis-7.4")?.modules()?;
     let file = modules.iter().find(|file| file.ends_with("rejson.so")).context("no JSON module")?;

@@ -18,8 +18,8 @@ const ALERT_TIME_MAX: Duration = Duration::from_secs(120);
 /// Panels that have data only after a fault, with the fault that [`cause_faults`] gives them.
 const AFTER_FAULTS: [(&str, &str); 3] = [
     ("Refused links", "content that a replica can't hold, with loss = \"refuse\""),
-    ("Content left out", "the same content, with loss = \"degrade\""),
-    ("Broken links", "damaged bytes, and a store that is down"),
+    ("Content omitted", "the same content, with loss = \"degrade\""),
+    ("Broken links", "damaged bytes, and a server that is down"),
 ];
 
 /// A query of the dashboard with the title of its panel.

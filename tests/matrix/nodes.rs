@@ -26,7 +26,7 @@ pub struct Node {
 }
 
 struct Ports {
-    /// Port for other stores, with or without TLS.
+    /// Port for other servers, with or without TLS.
     store: u16,
     link: u16,
     link_bus: u16,
@@ -45,7 +45,7 @@ pub fn start(releases: [&str; 2], keys: Option<[&Certificate; 2]>) -> Result<[No
     start_with(releases, [&[]; 2], keys)
 }
 
-/// Does the same with further arguments for each store.
+/// Does the same with further arguments for each server.
 pub fn start_with(
     releases: [&str; 2],
     arguments: [&[&str]; 2],
@@ -137,7 +137,7 @@ impl Node {
         Ok(())
     }
 
-    /// Returns all values of the store, which may be a master or a replica.
+    /// Returns all values of the server, which may be a master or a replica.
     pub fn values(&self) -> Result<BTreeMap<String, Vec<String>>> {
         let mut client = self.server.client()?;
         command!("READONLY").exec(&mut client)?;

@@ -1,4 +1,4 @@
-//! The status page in a real browser, beside real stores.
+//! The status page in a real browser, beside real servers.
 //!
 //! With `SEGUE_SCREENSHOTS=DIR`, the test also writes a picture of each state there, light and dark, on a phone and a desktop.
 
@@ -65,7 +65,7 @@ fn an_operator_upgrades_the_cluster_in_a_browser() -> Result<()> {
     assert_readable(&browser, "paused")?;
 
     lab.stores[1].add_release("redis-8.0")?;
-    // The hook succeeds, and the store is still down.
+    // The hook succeeds, and the server is still down.
     lab.override_hook(2, "start", "exit 0")?;
     answer_by_keyboard(&browser, "Resume…", "Resume the upgrade")?;
     browser.await_text("#upgrade", &["n3: start", "waits for: the store does not answer"])?;
@@ -188,7 +188,7 @@ fn change_the_translation_of_a_peer(browser: &Browser) -> Result<()> {
     Ok(())
 }
 
-/// Asks n1 for its stream as a store that nobody knows.
+/// Asks n1 for its stream as a server that nobody knows.
 fn refuse_a_link(lab: &Lab) -> Result<()> {
     let mut stream = TcpStream::connect(("127.0.0.1", lab.stores[0].link))?;
     let handshake = [

@@ -1,7 +1,7 @@
-//! Replication between every ordered pair of the stores that can be fetched, from an empty and from a full master. Without
-//! `SEGUE_TIER=all`, only some stores are masters.
+//! Replication between every ordered pair of the servers that can be fetched, from an empty and from a full master. Without
+//! `SEGUE_TIER=all`, only some servers are masters.
 //!
-//! There is one master with one sidecar at a time, which all stores follow at once. The replicas keep running from
+//! There is one master with one sidecar at a time, which all servers follow at once. The replicas keep running from
 //! one master to the next.
 
 use std::{
@@ -121,7 +121,7 @@ impl Row {
             _ => Some(replica),
         }) {
             row.wrong.push(format!(
-                "{}: the store exited\n{}",
+                "{}: the server exited\n{}",
                 replica.store().name(),
                 tail(&replica.log_text())
             ));
@@ -178,7 +178,7 @@ impl Row {
     }
 }
 
-/// Returns true for differences that the load causes between these two stores without Segue, too.
+/// Returns true for differences that the load causes between these two servers without Segue, too.
 fn differs_without_segue(master: &str, replica: &str, difference: &Difference) -> bool {
     let is_old = |releases: &[&str]| releases.iter().any(|release| master.starts_with(release));
     let of = |prefix: &[u8]| difference.key.starts_with(prefix);
@@ -187,7 +187,7 @@ fn differs_without_segue(master: &str, replica: &str, difference: &Difference) -
         What::Expiry { .. } => of(b"l:") && is_old(&["redis-5.", "redis-6."]),
         // These masters do not send a group read that found no entries.
         What::Value(what) => {
-            of(b"l:x:") && what.contains("only in the first store") && is_old(&["redis-5.", "redis-6.0"])
+            of(b"l:x:") && what.contains("only in the first server") && is_old(&["redis-5.", "redis-6.0"])
         }
         // From 6.2.6 on, a geo search without a source deletes its destination.
         What::OnlyInSecond => of(b"l:g:") && replica == "redis-6.2.5",
@@ -196,7 +196,7 @@ fn differs_without_segue(master: &str, replica: &str, difference: &Difference) -
 }
 
 fn tail(log: &str) -> String {
-    // Verbose lines are left out.
+    // Verbose lines are omitted.
     let is_relevant = |line: &&str| !line.contains(" - ") && !line.contains("INFO");
     let lines: Vec<_> = log.lines().rev().filter(is_relevant).take(12).collect();
     lines.into_iter().rev().collect::<Vec<_>>().join("\n  ")
@@ -220,7 +220,7 @@ impl<'a> Lab<'a> {
             self.collect_losses()?;
             down = Vec::new();
             for replica in self.replicas {
-                // A store that has exited does not answer.
+                // A server that has exited does not answer.
                 if !link_is_up(replica).unwrap_or(false) {
                     down.push(replica.store().name());
                 }

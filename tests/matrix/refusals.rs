@@ -56,17 +56,17 @@ const PROVOKED: [(&str, &str); 22] = [
     ("tls-alert", "tls"),
     ("tls-failed", "tls"),
 ];
-/// Reasons that no test with real stores provokes, with the cause.
+/// Reasons that no test with real servers provokes, with the cause.
 const NOT_PROVOKED: [(&str, &str); 10] = [
-    ("undescribed", "only described protocols have it, and these stores have none"),
+    ("undescribed", "only described protocols have it, and these servers have none"),
     ("missing-connection", "a replica opens both connections to the same address"),
     ("open-files", "needs more links than the system has files for"),
-    ("handshake-timeout", "a store never stops in the middle of a command"),
+    ("handshake-timeout", "a server never stops in the middle of a command"),
     ("no-original-destination", "needs a kernel that redirects a connection and does not track it"),
     ("peer-gone", "needs a reload between the accept and the dial of one connection"),
     ("accept", "needs a connection that breaks before it is examined"),
-    ("tls-no-certificate", "a store with TLS does not start without a certificate"),
-    ("tls-timeout", "a store never stops in the middle of a handshake"),
+    ("tls-no-certificate", "a server with TLS does not start without a certificate"),
+    ("tls-timeout", "a server never stops in the middle of a handshake"),
     ("tls-no-keys", "needs a reload between the accept and the handshake of one connection"),
 ];
 
@@ -260,7 +260,7 @@ fn assert_returns_after_deletion(obstacle: &Obstacle, in_snapshot: bool) -> Resu
     run(&mut master, remedy)?;
     let place = if in_snapshot { "snapshot" } else { "command stream" };
     assert_returns(&cluster, &format!("{kind} in the {place}"))?;
-    ensure!(cluster.data_losses()?.is_empty(), "content was left out: {:#?}", cluster.data_losses()?);
+    ensure!(cluster.data_losses()?.is_empty(), "content was omitted: {:#?}", cluster.data_losses()?);
     Ok(())
 }
 
@@ -301,7 +301,7 @@ fn a_replica_returns_within_seconds_after_a_large_value_is_deleted() -> Result<(
     Ok(())
 }
 
-/// Two stores, with commands that have no older form, although the replica can hold their results.
+/// Two servers, with commands that have no older form, although the replica can hold their results.
 struct WithoutForm {
     stores: (&'static str, &'static str),
     master_arguments: &'static [&'static str],
@@ -357,7 +357,7 @@ fn a_replica_returns_by_itself_after_a_command_without_an_older_form() -> Result
     Ok(())
 }
 
-/// Replaces the replica by a store with other arguments on the same port, as a restart with a changed config does.
+/// Replaces the replica by a server with other arguments on the same port, as a restart with a changed config does.
 fn restart_replica(cluster: &mut Cluster, arguments: &[&str]) -> Result<()> {
     cluster.replica.stop()?;
     let options = Options { port: Some(cluster.replica.port()), ..Options::new().arguments(arguments) };
@@ -483,7 +483,7 @@ fn a_replica_of_unknown_release_returns_once_the_sidecar_can_log_in() -> Result<
     let login = format!("redis://:pw@127.0.0.1:{}", cluster.replica.port());
     let mut replica = redis::Client::open(login)?.get_connection()?;
     command!("REPLICAOF", "127.0.0.1", cluster.link_port).exec(&mut replica)?;
-    await_refusal(&cluster.sidecar, "unknown-release", "dialer", "let the sidecar log in to that store")?;
+    await_refusal(&cluster.sidecar, "unknown-release", "dialer", "let the sidecar log in to that server")?;
     let file = cluster.sidecar.folder().join("password");
     fs::write(&file, "pw\n")?;
     let peer = format!("store = \"{}\"", cluster.replica.address());
@@ -576,7 +576,7 @@ fn what_a_link_cannot_hold_is_refused_until_the_advice_is_followed() -> Result<(
     let folder = tempfile::tempdir()?;
     let back_up = |client| back_up(client, cluster.link_port, folder.path());
     ensure!(back_up("redis-5.0").is_err(), "a snapshot beyond held_bytes_max was held");
-    let advice = "check that a store of the stated release connects there, not another client";
+    let advice = "check that a server of the stated release connects there, not another client";
     await_refusal(&cluster.sidecar, "missing-capability", "eof", advice)?;
     back_up("redis-8.0").map(drop)
 }

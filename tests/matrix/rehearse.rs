@@ -1,4 +1,4 @@
-//! `segue rehearse`: a store of an older release follows a live one for a while.
+//! `segue rehearse`: a server of an older release follows a live one for a while.
 
 use std::{
     collections::BTreeMap,
@@ -34,13 +34,13 @@ use crate::{
 
 const OLDER: &str = "redis-6.0";
 
-/// A node that runs the new release, and the folder where its rehearsals keep their files.
+/// A node that runs the new release, and the directory where its rehearsals keep their files.
 struct Node {
     live: Server,
     folder: TempDir,
     config: PathBuf,
-    /// Value of `--reference`. Without it, the command tries the program of the live store, which may need the libraries of its
-    /// own folder.
+    /// Value of `--reference`. Without it, the command tries the program of the live server, which may need the libraries of its
+    /// own directory.
     reference: Option<String>,
 }
 
@@ -90,14 +90,14 @@ impl Node {
         ensure!(left.is_empty(), "files are left: {left:?}");
         let place = self.temporary().display().to_string();
         for process in fs::read_dir("/proc")?.flatten() {
-            // A store replaces its command line, and works in the folder of its data.
+            // A server replaces its command line, and works in the directory of its data.
             let folder = fs::read_link(process.path().join("cwd")).unwrap_or_default();
             let line = fs::read(process.path().join("cmdline")).unwrap_or_default();
             let process = format!("{} in {}", String::from_utf8_lossy(&line), folder.display());
             ensure!(!process.contains(&place), "a process is left: {process}");
         }
         let replicas = || Ok((self.replicas()? == "0").then_some(()));
-        wait_for(SYNC_TIME_MAX, replicas)?.context("the live store still has a replica")
+        wait_for(SYNC_TIME_MAX, replicas)?.context("the live server still has a replica")
     }
 
     fn replicas(&self) -> Result<String> {
@@ -105,7 +105,7 @@ impl Node {
     }
 }
 
-/// Returns the command that runs a store of this release.
+/// Returns the command that runs a server of this release.
 fn scratch(release: &str) -> Result<String> {
     Ok(format!("{} --port {{port}} --dir {{dir}}", Store::want(release)?.server.display()))
 }
@@ -118,7 +118,7 @@ fn errors(output: &Output) -> String {
     String::from_utf8_lossy(&output.stderr).into_owned()
 }
 
-/// Returns the settings of a store, which gives them in changing orders.
+/// Returns the settings of a server, which gives them in changing orders.
 fn settings(live: &Server) -> Result<BTreeMap<String, String>> {
     Ok(command!("CONFIG", "GET", "*").query(&mut live.client()?)?)
 }
@@ -151,7 +151,7 @@ fn what_6_0_would_lack_of_a_live_8_0_is_reported() -> Result<()> {
     let costs = [&report["snapshot_bytes"], &report["live"]["fork_us"], &report["live"]["memory_peak_bytes"]];
     ensure!(costs.iter().all(|cost| cost.as_u64() > Some(0)), "{report:#}");
     ensure!(errors(&output).contains("of memory on this host"), "{}", errors(&output));
-    ensure!(settings(&node.live)? == before, "the settings of the live store have changed");
+    ensure!(settings(&node.live)? == before, "the settings of the live server have changed");
     Ok(())
 }
 
@@ -183,7 +183,7 @@ fn keys_that_no_loss_explains_are_named() -> Result<()> {
         command!("SET", format!("key:{number}"), "x".repeat(1000)).exec(&mut client)?;
     }
     let node = Node::new(live, "")?;
-    // This scratch store drops keys, because it has too little memory.
+    // This scratch server drops keys, because it has too little memory.
     let evicts = "--maxmemory 4mb --maxmemory-policy allkeys-random --replica-ignore-maxmemory no";
     let output = node.rehearse(&format!("{} {evicts}", scratch(OLDER)?))?;
     let report = report(&output)?;
@@ -243,7 +243,7 @@ fn a_single_key_that_differs_is_found() -> Result<()> {
     let mut node = Node::new(live, "")?;
     node.reference = Some(scratch("redis-8.0")?);
     let mut rehearsal = node.start(&format!("{} --replica-read-only no", scratch(OLDER)?))?;
-    // Writes to the scratch store again and again, from the moment when it has loaded the snapshot.
+    // Writes to the scratch server again and again, from the moment when it has loaded the snapshot.
     while rehearsal.try_wait()?.is_none() {
         let _not_yet = spoil(&node, "key:777");
         thread::sleep(Duration::from_millis(5));
@@ -258,7 +258,7 @@ fn a_single_key_that_differs_is_found() -> Result<()> {
 /// Before 7.0, a master sends the time that is left, so that each replica behind it drops a key a little later.
 #[test]
 fn keys_that_expire_soon_make_no_difference() -> Result<()> {
-    // The program of this store runs without the libraries that were fetched with it, so it is the reference by itself.
+    // The program of this server runs without the libraries that were fetched with it, so it is the reference by itself.
     let node = Node::new(Server::start(&Store::want("redis-6.2")?, Options::new())?, "")?;
     let mut client = node.live.client()?;
     let mut rehearsal = node.start(&scratch(OLDER)?)?;
@@ -279,12 +279,12 @@ fn keys_that_expire_soon_make_no_difference() -> Result<()> {
     Ok(())
 }
 
-/// Changes a key that the scratch store of a running rehearsal has.
+/// Changes a key that the scratch server of a running rehearsal has.
 fn spoil(node: &Node, key: &str) -> Result<()> {
-    let folder = fs::read_dir(node.temporary())?.next().context("no folder")??.path();
+    let folder = fs::read_dir(node.temporary())?.next().context("no directory")??.path();
     let (password, config) =
         (fs::read_to_string(folder.join("data.password"))?, fs::read_to_string(folder.join("segue.toml"))?);
-    let (_, peer) = config.split_once("[[peer]]").context("no scratch store")?;
+    let (_, peer) = config.split_once("[[peer]]").context("no scratch server")?;
     let address = peer.split('"').find(|text| text.starts_with("127.0.0.1:")).context("no address")?;
     let mut scratch = redis::Client::open(format!("redis://:{password}@{address}/"))?.get_connection()?;
     Ok(command!("SET", key, "spoiled", "XX").exec(&mut scratch)?)
@@ -357,11 +357,11 @@ fn an_unsuitable_scratch_store_is_named_and_ended() -> Result<()> {
     let node = Node::new(Server::start(&Store::want("redis-8.0")?, Options::new())?, "")?;
     let fitting = scratch(OLDER)?;
     for (command, expected) in [
-        (scratch("redis-7.0")?, "the scratch store runs redis 7.0."),
+        (scratch("redis-7.0")?, "the scratch server runs redis 7.0."),
         (format!("{fitting} --no-such-option 1"), "no-such-option"),
-        (format!("{fitting} --requirepass of-the-test"), "leave out its requirepass"),
-        // The program that is waited for ends, and the store goes on.
-        (format!("{fitting} --daemonize yes"), "the scratch store has ended, exit status: 0"),
+        (format!("{fitting} --requirepass of-the-test"), "omit its requirepass"),
+        // The program that is waited for ends, and the server goes on.
+        (format!("{fitting} --daemonize yes"), "the scratch server has ended, exit status: 0"),
         ("/nowhere/redis-server {port} {dir}".to_owned(), "cannot run /nowhere/redis-server"),
         ("redis-server --port 6379 --dir {dir}".to_owned(), "the command has no {port}"),
     ] {
@@ -375,7 +375,7 @@ fn an_unsuitable_scratch_store_is_named_and_ended() -> Result<()> {
 
 #[test]
 fn an_interrupted_rehearsal_leaves_nothing() -> Result<()> {
-    // The live store lets replicas wait for their snapshot.
+    // The live server lets replicas wait for their snapshot.
     let arguments = ["--repl-diskless-sync", "yes", "--repl-diskless-sync-delay", "3600"];
     let live = Server::start(&Store::want("redis-8.0")?, Options::new().arguments(&arguments))?;
     let node = Node::new(live, "")?;
@@ -410,10 +410,10 @@ fn a_master_that_sentinels_watch_is_left_alone() -> Result<()> {
             command!("PUBSUB", "NUMSUB", "__sentinel__:hello").query(&mut node.live.client()?)?;
         Ok((listening > 0).then_some(()))
     })?
-    .context("the sentinel does not listen")?;
+    .context("the Sentinel does not listen")?;
     let output = node.rehearse(&scratch(OLDER)?)?;
     ensure!(errors(&output).contains("run this on the node of a replica"), "{}", errors(&output));
-    ensure!(sentinel.knows(0, 0), "the sentinel knows the scratch store: {}", sentinel.log_text());
+    ensure!(sentinel.knows(0, 0), "the Sentinel knows the scratch server: {}", sentinel.log_text());
     Ok(())
 }
 

@@ -1,4 +1,4 @@
-//! Commands that the stores have renamed or disabled.
+//! Commands that the servers have renamed or disabled.
 
 use anyhow::{Context, Result, ensure};
 use segue_lab::{

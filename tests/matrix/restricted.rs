@@ -7,7 +7,7 @@ use segue_lab::child::wait_for;
 
 use crate::cluster::{Cluster, Plan, SYNC_TIME_MAX};
 
-/// Lets the next snapshot of the replica fail, because a folder has the name of its file.
+/// Lets the next snapshot of the replica fail, because a directory has the name of its file.
 fn fail_to_save(cluster: &Cluster) -> Result<()> {
     const NAME: &str = "folder";
     fs::create_dir(cluster.replica.folder().join(NAME))?;
@@ -98,7 +98,7 @@ fn references_to_entries_end_on_a_replica_that_replicates_whole_scripts() -> Res
     Ok(())
 }
 
-/// Before 7.0, a store ends the link at a command with more than 1,048,576 arguments.
+/// Before 7.0, a server ends the link at a command with more than 1,048,576 arguments.
 #[test]
 fn commands_with_too_many_arguments_reach_an_older_replica() -> Result<()> {
     const MEMBERS: u64 = 1_100_000;

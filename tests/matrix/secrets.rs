@@ -128,7 +128,7 @@ fn assert_tap_hides_values(lab: &Lab) -> Result<()> {
     segue(lab, 0, &["translate", "auto", "--loss", "refuse"]).map(drop)
 }
 
-/// Has a link refused because of a function, which is then left out, and a login of a sidecar.
+/// Has a link refused because of a function, which is then omitted, and a login of a sidecar.
 fn cause_refusals(lab: &Lab) -> Result<()> {
     let mut master = client::connect(lab.stores[0].port)?;
     let await_text = |path: fn(&segue_lab::sidecar::Sidecar) -> Result<serde_json::Value>, text: &str| {
@@ -210,7 +210,7 @@ fn shown(lab: &Lab, number: usize) -> Result<Vec<(String, Vec<u8>)>> {
     Ok(found)
 }
 
-/// Returns all regular files in a folder and below it.
+/// Returns all regular files in a directory and below it.
 fn files(folder: &Path) -> Result<Vec<PathBuf>> {
     let mut found = Vec::new();
     for entry in fs::read_dir(folder)? {
@@ -264,7 +264,7 @@ fn no_secret_is_logged_shown_or_stored() -> Result<()> {
     Ok(())
 }
 
-/// A store that does not know AUTH repeats its arguments, which are the password.
+/// A server that does not know AUTH repeats its arguments, which are the password.
 #[test]
 fn a_store_without_a_login_makes_no_password_appear() -> Result<()> {
     for store in ["redis-6.0", "redis-8.0"] {

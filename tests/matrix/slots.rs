@@ -66,10 +66,10 @@ fn migrate_slots(releases: [&str; 2]) -> Result<bool> {
     let is_logged = || nodes.iter().any(|node| node.server.log_text().contains("Segue refuses this"));
     ensure!(
         !(moved && is_logged()),
-        "the slots moved, but a store logs a refusal:\n{}",
+        "the slots moved, but a server logs a refusal:\n{}",
         coordinator.server.log_text()
     );
-    coordinator.await_condition("a store logs why the slots stay", || Ok(moved || is_logged()))?;
+    coordinator.await_condition("a server logs why the slots stay", || Ok(moved || is_logged()))?;
     if !moved {
         if state == "MIGRATION" {
             to.cluster::<redis::Value>(&["MIGRATION", "CANCEL", "ALL"])?;

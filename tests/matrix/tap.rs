@@ -57,7 +57,7 @@ fn an_operator_sees_what_is_rewritten_and_left_out() -> Result<()> {
     println!("{shown}");
     for expected in [
         "  n2  set-pxat\n  - SET session:7 <10 bytes> PXAT <13 bytes>\n  + SET session:7 <10 bytes>\n  + PEXPIREAT session:7 ",
-        "  - HPEXPIREAT h <13 bytes> FIELDS <1 byte> <5 bytes>\n  ! left out: ",
+        "  - HPEXPIREAT h <13 bytes> FIELDS <1 byte> <5 bytes>\n  ! omitted: ",
     ] {
         ensure!(shown.contains(expected), "{expected:?} is missing:\n{shown}");
     }

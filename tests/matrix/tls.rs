@@ -1,4 +1,4 @@
-//! Links between stores that use TLS, which the sidecar decrypts and encrypts again.
+//! Links between servers that use TLS, which the sidecar decrypts and encrypts again.
 
 use std::{fs, path::Path};
 
@@ -18,7 +18,7 @@ use crate::{
     resync::{await_syncs, cut_by_replica},
 };
 
-/// A store with a plain port for the tests and a TLS port for links.
+/// A server with a plain port for the tests and a TLS port for links.
 struct TlsStore {
     server: Server,
     tls_port: u16,
@@ -37,7 +37,7 @@ impl TlsStore {
     }
 }
 
-/// Starts the sidecar of `n1`, whose store is at one port. `n2` is at another, and dials the link.
+/// Starts the sidecar of `n1`, whose server is at one port. `n2` is at another, and dials the link.
 fn sidecar(store: u16, peer: u16, certificate: &Certificate, more: &str) -> Result<(Sidecar, u16)> {
     let link = port::free()?;
     let config = Config::node("n1", format!("127.0.0.1:{store}")).peer("n2", format!("127.0.0.1:{peer}"));
@@ -45,12 +45,12 @@ fn sidecar(store: u16, peer: u16, certificate: &Certificate, more: &str) -> Resu
     Ok((config.lines(certificate.sidecar_table()).lines(more).start()?, link))
 }
 
-/// Starts both stores and the sidecar between them, all with certificates of one CA. The replica does not follow yet.
+/// Starts both servers and the sidecar between them, all with certificates of one CA. The replica does not follow yet.
 fn cluster(authority: &TestCa, master: &str, replica: &str) -> Result<Cluster> {
     cluster_with(authority, (master, &[]), (replica, &[]), "")
 }
 
-/// Starts what [`cluster`] does, with more arguments for each store and more lines of config.
+/// Starts what [`cluster`] does, with more arguments for each server and more lines of config.
 pub fn cluster_with(
     authority: &TestCa,
     (master, of_master): (&str, &[&str]),

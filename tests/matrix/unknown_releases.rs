@@ -1,4 +1,4 @@
-//! Stores of releases that no table has, such as the next one.
+//! Servers of releases that no table has, such as the next one.
 
 use std::{path::Path, process::Command};
 
@@ -21,7 +21,7 @@ use crate::{
 /// Version that a server of Redis 8.10 is made to report.
 const NEXT: &str = "8.99.9";
 
-/// Returns a server of Redis 8.10 that reports the version [`NEXT`], in this folder. `changes` is a script of sed that
+/// Returns a server of Redis 8.10 that reports the version [`NEXT`], in this directory. `changes` is a script of sed that
 /// changes more of the program without moving anything in it.
 fn next_release(folder: &Path, changes: &str) -> Result<Store> {
     reporting("redis-8.10", NEXT, folder, changes)
@@ -43,7 +43,7 @@ fn reporting(store: &str, version: &str, folder: &Path, changes: &str) -> Result
     Ok(Store { server: folder.join("bin/redis-server"), folder: folder.to_owned(), ..known })
 }
 
-/// Links two stores through a sidecar, and checks their data and the release that the newer one is taken for.
+/// Links two servers through a sidecar, and checks their data and the release that the newer one is taken for.
 fn assert_linked(master: &Store, replica: &Store, end: &str) -> Result<()> {
     let [master, replica] = [master, replica].map(|store| Server::start(store, Options::new()));
     let (master, replica) = (master?, replica?);
@@ -60,12 +60,12 @@ fn assert_linked(master: &Store, replica: &Store, end: &str) -> Result<()> {
         release["release"] == "redis-8.99" && release["taken_for"] == json!(newest_known()?),
         "the {end} is shown as {release}"
     );
-    let warning = "this Segue does not know the store's release";
+    let warning = "this Segue does not know the server's release";
     ensure!(sidecar.log_text().contains(warning), "no warning\n{}", sidecar.log_text());
     Ok(())
 }
 
-/// Returns the release that a store of an unknown one counts as.
+/// Returns the release that a server of an unknown one counts as.
 fn newest_known() -> Result<Option<String>> {
     Ok(Redis.stand_in(&"redis-8.99".parse()?).map(|release| release.to_string()))
 }
@@ -98,7 +98,7 @@ fn the_release_in_the_config_counts_for_a_store_that_no_table_has() -> Result<()
             && link["verdict"] == "rewrite",
         "the link is shown as {link:#}"
     );
-    let warning = "the store reports another release than the config sets";
+    let warning = "the server reports another release than the config sets";
     ensure!(sidecar.log_text().contains(warning), "no warning\n{}", sidecar.log_text());
     Ok(())
 }

@@ -145,7 +145,7 @@ impl LinkedPair {
         Ok(())
     }
 
-    /// Returns the run IDs of both stores, which a restart would change.
+    /// Returns the run IDs of both servers, which a restart would change.
     fn processes(&self) -> Result<[String; 2]> {
         let run_id = |server: &Server| {
             Ok::<_, anyhow::Error>(server.info("server")?.get("run_id").context("no run_id")?.to_owned())
@@ -171,7 +171,7 @@ fn a_link_between_upgraded_stores_is_translated_to_the_old_release_until_it_is_u
     );
 
     pair.write("HSETEX h EX 1000 FIELDS 1 f v")?;
-    // Both stores can hold a TTL of a await_acknowledged_by, so the pin gives way to it.
+    // Both servers can hold a TTL of a await_acknowledged_by, so the pin gives way to it.
     pair.await_link(Verdict::Same, "redis-8.0")?;
     pair.assert_equal()?;
     let pin = pair.shared()?.translation().spoken.context("the status no longer names the pinned release")?;
@@ -203,7 +203,7 @@ fn a_link_between_upgraded_stores_is_translated_to_the_old_release_until_it_is_u
         "the change of the pin caused a full sync: {:?}",
         syncs(&pair.master)?
     );
-    ensure!(pair.processes()? == processes, "a store restarted");
+    ensure!(pair.processes()? == processes, "a server restarted");
     Ok(())
 }
 
@@ -231,7 +231,7 @@ fn a_pin_of_valkey_links_to_a_redis_release_survives_a_restart_of_the_relay() ->
         "the change of the pin caused a full sync: {:?}",
         syncs(&pair.master)?
     );
-    ensure!(pair.processes()? == processes, "a store restarted");
+    ensure!(pair.processes()? == processes, "a server restarted");
 
     pair.relay.take().context("no relay runs")?.stop()?;
     pair.start_relay()?;

@@ -1,4 +1,4 @@
-//! Dual-channel syncs of stores that know nothing of Segue. The kernel redirects both connections, and the sidecar
+//! Dual-channel syncs of servers that know nothing of Segue. The kernel redirects both connections, and the sidecar
 //! pairs them.
 
 use std::{
@@ -43,7 +43,7 @@ enum SidecarsAt {
     Both,
 }
 
-/// Returns the name of the store's setting for dual-channel syncs, and the text that it logs for each one.
+/// Returns the name of the server's setting for dual-channel syncs, and the text that it logs for each one.
 fn setting(release: &str) -> (&'static str, &'static str) {
     if release.starts_with("redis") {
         ("repl-rdb-channel", "initialize RDB channel")
@@ -65,7 +65,7 @@ impl Plan {
         if self.ipv6 { host.ipv6() } else { host.ipv4() }
     }
 
-    /// Starts a store that allows dual-channel syncs.
+    /// Starts a server that allows dual-channel syncs.
     fn store(&self, host: &Host, release: &str, authority: &TestCa) -> Result<Server> {
         let server = if self.tls {
             tls::store(host, release, &authority.issue(&lab::node_id(host))?, STORE)?
@@ -189,7 +189,7 @@ fn assert_both_connections_intercepted(plan: &Plan) -> Result<()> {
         );
         ensure!(
             links.iter().all(|link| link["dialer"]["tls"].is_string() == plan.tls),
-            "a link does not use TLS as the stores do: {links:#?}"
+            "a link does not use TLS as the servers do: {links:#?}"
         );
         cluster.snapshots()
     };

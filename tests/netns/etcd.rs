@@ -1,4 +1,4 @@
-//! A cluster of etcd as the store. Its releases understand each other, so all links pass unchanged.
+//! A cluster of etcd as the server. Its releases understand each other, so all links pass unchanged.
 
 use std::{
     fs::{self, File},

@@ -119,7 +119,7 @@ fn with_on_failure_closed_links_stay_closed_after_the_sidecar_is_killed() -> Res
         let info = n2.enter(|| two.info("replication"))?;
         ensure!(
             info.get("master_link_status") == Some("down"),
-            "{mode}: the stores are linked without the sidecar"
+            "{mode}: the servers are linked without the sidecar"
         );
 
         // The service's stop hook keeps the rules, too. Only the operator's command removes them.

@@ -31,7 +31,7 @@ fn flush(host: &Host) -> Result<()> {
     host.output(Command::new("nft").args(["flush", "ruleset"])).map(drop)
 }
 
-/// Connects to a store, and returns whether it sees this very connection and not one of a sidecar. Returns `None` if the
+/// Connects to a server, and returns whether it sees this very connection and not one of a sidecar. Returns `None` if the
 /// connection ends before the answer, as those of a sidecar that is replaced do.
 fn is_direct(store: SocketAddr) -> Result<Option<bool>> {
     let mut stream = TcpStream::connect(store).context("a connection was refused")?;
@@ -50,7 +50,7 @@ fn is_direct(store: SocketAddr) -> Result<Option<bool>> {
     Ok(Some(info.contains(&own)))
 }
 
-/// Connects to a store again and again, as this user, and returns the number of connections. Fails if one is direct.
+/// Connects to a server again and again, as this user, and returns the number of connections. Fails if one is direct.
 fn connect_until(end: &AtomicBool, user: u32, from: &Host, to: &Host) -> Result<u64> {
     let store = SocketAddr::new(to.ipv4().parse()?, lab::STORE_PORT);
     from.enter(|| {
@@ -100,7 +100,7 @@ fn no_connection_passes_the_sidecar_while_a_firewall_reloads() -> Result<()> {
                 reload().map(|()| successor)
             });
             end.store(true, Relaxed);
-            for (who, connections) in [("the store", store), ("a client", clients)] {
+            for (who, connections) in [("the server", store), ("a client", clients)] {
                 let connections = connections.join().map_err(|_| anyhow!("{who} panicked"))?;
                 let connections = connections.with_context(|| format!("{mode}: {who}"))?;
                 ensure!(connections > CONNECTIONS_MIN, "{mode}: only {connections} connections of {who}");

@@ -1,4 +1,4 @@
-//! Helpers for tests with stores and sidecars on hosts of their own, which are network namespaces.
+//! Helpers for tests with servers and sidecars on hosts of their own, which are network namespaces.
 
 use std::{path::Path, process::Command, time::Duration};
 
@@ -28,7 +28,7 @@ pub fn network(hosts: u8) -> Result<Network> {
     Network::new(hosts)
 }
 
-/// Starts a store that listens on every address of its host.
+/// Starts a server that listens on every address of its host.
 pub fn store(host: &Host, release: &str) -> Result<Server> {
     store_with(host, release, Some(STORE_USER), &[])
 }
@@ -38,7 +38,7 @@ pub fn store_as(host: &Host, release: &str, user: Option<u32>) -> Result<Server>
     store_with(host, release, user, &[])
 }
 
-/// Starts a store as [`store_as`] does, with more arguments.
+/// Starts a server as [`store_as`] does, with more arguments.
 pub fn store_with(host: &Host, release: &str, user: Option<u32>, arguments: &[&str]) -> Result<Server> {
     let store = Store::want(release)?;
     let mut options = Options::new().arguments(&["--bind", "0.0.0.0", "::", "--protected-mode", "no"]);
@@ -135,7 +135,7 @@ pub fn fill(host: &Host, master: &Server) -> Result<()> {
     Ok(())
 }
 
-/// Makes a store follow the master's real address, as without Segue.
+/// Makes a server follow the master's real address, as without Segue.
 pub fn follow(host: &Host, replica: &Server, address: &str) -> Result<()> {
     let mut client = host.enter(|| replica.client())?;
     Ok(redis::cmd("REPLICAOF").arg(address).arg(STORE_PORT).exec(&mut client)?)
@@ -143,7 +143,7 @@ pub fn follow(host: &Host, replica: &Server, address: &str) -> Result<()> {
 
 pub fn await_link_up(host: &Host, replica: &Server, logs: impl Fn() -> String) -> Result<()> {
     let up = wait_for(SYNC_TIME_MAX, || {
-        // A sentinel that makes the store a replica may cut this connection.
+        // A Sentinel that makes the server a replica may cut this connection.
         let info = host.enter(|| replica.info("replication"));
         Ok(info.is_ok_and(|info| info.get("master_link_status") == Some("up")).then_some(()))
     })?;
@@ -168,7 +168,7 @@ pub fn assert_equal(master: (&Host, &Server), replica: (&Host, &Server)) -> Resu
     let connection = |(host, server): (&Host, &Server)| {
         let connection = host.enter(|| server.client())?;
         // The kernel does not restart a read with a timeout after a stop or a freeze (signal(7)): it fails with
-        // EINTR. Both stores have just answered, so no timeout is needed.
+        // EINTR. Both servers have just answered, so no timeout is needed.
         connection.set_read_timeout(None)?;
         Ok::<_, anyhow::Error>(connection)
     };
@@ -185,7 +185,7 @@ pub fn links(host: &Host, sidecar: &Sidecar) -> Result<Vec<Value>> {
     Ok(status["links"].as_array().cloned().unwrap_or_default())
 }
 
-/// Returns the only link between stores, once links that are ending are gone.
+/// Returns the only link between servers, once links that are ending are gone.
 pub fn replication_link(host: &Host, sidecar: &Sidecar) -> Result<Value> {
     let mut all = Vec::new();
     let only = wait_for(SYNC_TIME_MAX, || {
@@ -194,6 +194,6 @@ pub fn replication_link(host: &Host, sidecar: &Sidecar) -> Result<Value> {
         Ok(replication.next().filter(|_| replication.next().is_none()).cloned())
     })?;
     only.with_context(|| {
-        format!("expected one link between stores, found {all:#?}\n{}", tail(&sidecar.log_text()))
+        format!("expected one link between servers, found {all:#?}\n{}", tail(&sidecar.log_text()))
     })
 }

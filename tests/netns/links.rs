@@ -126,7 +126,7 @@ fn the_sidecar_of_an_old_replica_translates_an_upgraded_masters_stream() -> Resu
     assert_replica_intercepted("tproxy", false, ["redis-8.0", "redis-6.0"], "rewrite")
 }
 
-/// The sidecar connects to the address that the store dialled, and asks the master there for its release.
+/// The sidecar connects to the address that the server dialled, and asks the master there for its release.
 #[test]
 fn a_replica_reaches_a_master_that_the_config_does_not_name() -> Result<()> {
     let network = lab::network(3)?;
@@ -140,12 +140,12 @@ fn a_replica_reaches_a_master_that_the_config_does_not_name() -> Result<()> {
     let link = lab::replication_link(n1, &sidecar)?;
     ensure!(
         link["listener"]["peer"] == format!("{}:6379", n3.ipv4()).as_str(),
-        "the link does not lead to the address that the store dialled: {link:#}"
+        "the link does not lead to the address that the server dialled: {link:#}"
     );
     Ok(())
 }
 
-/// Checks a link with sidecars at both ends: the newer store's translates, and the other passes the bytes unchanged.
+/// Checks a link with sidecars at both ends: the newer server's translates, and the other passes the bytes unchanged.
 fn assert_translated_by_one_of_two(mode: &str) -> Result<()> {
     let network = lab::network(2)?;
     let [n1, n2] = &network.hosts[..] else { unreachable!("two hosts were asked for") };
@@ -180,7 +180,7 @@ fn assert_translated_by_one_of_two(mode: &str) -> Result<()> {
     ensure!(full_syncs()? == full_syncs_before, "the cut link caused a second full sync");
     ensure!(
         n2.enter(|| older.losses())?["recent"] == serde_json::json!([]),
-        "the older store's sidecar reports losses"
+        "the older server's sidecar reports losses"
     );
     Ok(())
 }
@@ -191,7 +191,7 @@ fn of_two_intercepting_sidecars_only_the_newer_stores_translates() -> Result<()>
     assert_translated_by_one_of_two("tproxy")
 }
 
-/// Writes commands that 6.0 does not know, and checks that only the newer store's sidecar rewrites them.
+/// Writes commands that 6.0 does not know, and checks that only the newer server's sidecar rewrites them.
 fn assert_translated_once(client: &mut redis::Connection, ends: [(&Host, &Sidecar); 2]) -> Result<()> {
     const WRITES: u64 = 100;
     for n in 0..WRITES {
@@ -206,10 +206,10 @@ fn assert_translated_once(client: &mut redis::Connection, ends: [(&Host, &Sideca
     })?;
     let at_newer = rewritten.context("the newer end does not rewrite")?;
     let at_older = lab::replication_link(older.0, older.1)?;
-    ensure!(at_newer["verdict"] == "rewrite", "the newer store's sidecar does not translate: {at_newer:#}");
+    ensure!(at_newer["verdict"] == "rewrite", "the newer server's sidecar does not translate: {at_newer:#}");
     ensure!(
         at_older["verdict"] == "same" && at_older["messages_rewritten"] == 0,
-        "the older store's sidecar does not pass the link unchanged: {at_older:#}"
+        "the older server's sidecar does not pass the link unchanged: {at_older:#}"
     );
     Ok(())
 }
@@ -230,7 +230,7 @@ fn excluded_hosts_bypass_the_sidecar_clients_pass_it_and_direct_connections_are_
                 let client = redis::Client::open(format!("redis://{}:6379/", n1.ipv4()))?;
                 let mut connection = client.get_connection_with_timeout(CONNECT_TIME_MAX)?;
                 let answer: String = redis::cmd("PING").query(&mut connection)?;
-                ensure!(answer == "PONG", "no PONG from the store: {answer}");
+                ensure!(answer == "PONG", "no PONG from the server: {answer}");
                 Ok(connection)
             })
         };
@@ -244,7 +244,7 @@ fn excluded_hosts_bypass_the_sidecar_clients_pass_it_and_direct_connections_are_
         is_clients.with_context(|| format!("{mode}: {:#?}", lab::links(n1, &sidecar)))?;
         let list: String = redis::cmd("CLIENT").arg("LIST").query(&mut caught)?;
         let own = format!("addr={}:", n2.ipv4());
-        ensure!(list.contains(&own) == (mode == "tproxy"), "{mode}: the store sees {list}");
+        ensure!(list.contains(&own) == (mode == "tproxy"), "{mode}: the server sees {list}");
         drop((excluded, caught));
 
         // This connects to the port for intercepted connections directly.
@@ -254,8 +254,8 @@ fn excluded_hosts_bypass_the_sidecar_clients_pass_it_and_direct_connections_are_
             Ok(refused.filter(|count| *count == 1.0))
         })?;
         refused.with_context(|| format!("{mode}: no self-loop\n{}", lab::tail(&sidecar.log_text())))?;
-        // The advice is to connect to the store's port.
-        ping(n2).with_context(|| format!("{mode}: the store is not reached at its own port"))?;
+        // The advice is to connect to the server's port.
+        ping(n2).with_context(|| format!("{mode}: the server is not reached at its own port"))?;
     }
     Ok(())
 }

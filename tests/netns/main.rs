@@ -1,4 +1,4 @@
-//! Tests of interception by the kernel, with real stores on hosts of their own, which are network namespaces.
+//! Tests of interception by the kernel, with real servers on hosts of their own, which are network namespaces.
 //!
 //! They need root, `ip` and `nft`, and fail without them. Run one test alone with `cargo test --test netns <name>`.
 

@@ -1,4 +1,4 @@
-//! Selection of the intercepted connections: the store's, known by its user or its cgroup, and never the sidecar's
+//! Selection of the intercepted connections: the server's, known by its user or its cgroup, and never the sidecar's
 //! own.
 
 use std::{
@@ -59,7 +59,7 @@ fn marks_of_other_programs_stay() -> Result<()> {
     Ok(())
 }
 
-/// The store runs as the sidecar's user, so only the firewall mark tells their connections apart.
+/// The server runs as the sidecar's user, so only the firewall mark tells their connections apart.
 #[test]
 fn the_sidecars_own_connections_are_not_intercepted() -> Result<()> {
     for (mode, ipv6) in [("redirect", false), ("tproxy", true)] {
@@ -74,7 +74,7 @@ fn the_sidecars_own_connections_are_not_intercepted() -> Result<()> {
         lab::follow(n2, &replica, &if ipv6 { n1.ipv6() } else { n1.ipv4() })?;
         lab::await_link_up(n2, &replica, || lab::tail(&sidecar.log_text()))?;
 
-        // No store announced its release, so the sidecar has asked both, including its own.
+        // No server announced its release, so the sidecar has asked both, including its own.
         let link = lab::replication_link(n1, &sidecar)?;
         ensure!(
             link["dialer"]["release"]["learned"] == "probe",
@@ -82,7 +82,7 @@ fn the_sidecars_own_connections_are_not_intercepted() -> Result<()> {
         );
         ensure!(
             link["listener"]["release"]["learned"] == "probe",
-            "the sidecar did not ask its own store for its release: {mode}: {link:#}"
+            "the sidecar did not ask its own server for its release: {mode}: {link:#}"
         );
         for family in ["ipv4", "ipv6"] {
             let caught = counted(n1, &format!("outbound {family}"))?;
@@ -152,7 +152,7 @@ fn freeze_guard(child: u32) -> Result<Frozen> {
     Frozen::new(parent.parse()?)
 }
 
-/// A service manager makes a new cgroup whenever it starts the store, and none exists before that. The guard's own table knows
+/// A service manager makes a new cgroup whenever it starts the server, and none exists before that. The guard's own table knows
 /// the new cgroup too.
 #[test]
 fn a_store_is_known_by_its_cgroup_after_each_start() -> Result<()> {
@@ -174,7 +174,7 @@ fn a_store_is_known_by_its_cgroup_after_each_start() -> Result<()> {
         let store = lab::store_as(n1, "redis-8.0", None)?;
         cgroup.add(store.pid())?;
         let logged = |log: &str| {
-            log.matches("the rules for the new cgroup of the store are installed").count() == start
+            log.matches("the rules for the new cgroup of the server are installed").count() == start
         };
         wait_for(RULES_TIME_MAX, || Ok(logged(&sidecar.log_text()).then_some(())))?
             .with_context(|| format!("start {start}: no rules\n{}", lab::tail(&sidecar.log_text())))?;
@@ -186,7 +186,7 @@ fn a_store_is_known_by_its_cgroup_after_each_start() -> Result<()> {
         let link = lab::replication_link(n1, &sidecar)?;
         ensure!(
             link["listen"] == "127.0.0.1:15002",
-            "start {start}: the store's connection was not intercepted: {link:#}"
+            "start {start}: the server's connection was not intercepted: {link:#}"
         );
         drop(frozen);
         wait_for(RULES_TIME_MAX, || Ok(counted(n1, "outbound ipv4").ok()))?
@@ -202,7 +202,7 @@ fn a_store_is_known_by_its_cgroup() -> Result<()> {
     let cgroup = Cgroup::create(&format!("segue-test-{}", std::process::id()))?;
     let (master, stranger) = (lab::store(n2, "redis-8.0")?, lab::store(n3, "redis-8.0")?);
     lab::fill(n2, &master)?;
-    // The store, the sidecar and this test have the same user, so only the cgroup tells them apart.
+    // The server, the sidecar and this test have the same user, so only the cgroup tells them apart.
     let store = lab::store_as(n1, "redis-8.0", None)?;
     cgroup.add(store.pid())?;
     let config = lab::config("redirect", "open", &format!("{}:6379", n2.ipv4()), "").replace(
@@ -217,7 +217,7 @@ fn a_store_is_known_by_its_cgroup() -> Result<()> {
     let link = lab::replication_link(n1, &sidecar)?;
     ensure!(
         link["listen"] == "127.0.0.1:15002" && link["listener"]["peer"] == "n2",
-        "the store's connection was not intercepted: {link:#}"
+        "the server's connection was not intercepted: {link:#}"
     );
     lab::assert_equal((n2, &master), (n1, &store))?;
 
@@ -228,7 +228,7 @@ fn a_store_is_known_by_its_cgroup() -> Result<()> {
     })?;
     ensure!(
         answer == "PONG" && counted(n1, "outbound ipv4")? == caught,
-        "a connection from outside of the store's cgroup was intercepted"
+        "a connection from outside of the server's cgroup was intercepted"
     );
     drop((store, stranger));
     Ok(())

@@ -1,4 +1,4 @@
-//! Failovers by three sentinels that watch a master and a replica of different releases.
+//! Failovers by three Sentinels that watch a master and a replica of different releases.
 
 use std::time::Duration;
 
@@ -13,16 +13,16 @@ use segue_lab::{
 
 use crate::lab::{self, STORE_PORT, STORE_USER};
 
-/// Time limit for a failover. A sentinel that was delayed by a busy machine does nothing for half a minute.
+/// Time limit for a failover. A Sentinel that was delayed by a busy machine does nothing for half a minute.
 const SETTLE_TIME_MAX: Duration = Duration::from_secs(150);
-/// Timeout with which no sentinel declares a store dead because a busy machine delays its answers.
+/// Timeout with which no Sentinel declares a server dead because a busy machine delays its answers.
 const LONG_DOWN_AFTER_MS: u32 = 60_000;
 /// Timeout after which a killed store is declared dead soon.
 const SHORT_DOWN_AFTER_MS: u32 = 2000;
 const SENTINELS: u16 = 3;
 const FIRST_PORT: u16 = 26_379;
 
-/// The newer store, which has the sidecar, is master first. Then the older one is, and then the newer one again.
+/// The newer server, which has the sidecar, is master first. Then the older one is, and then the newer one again.
 #[test]
 fn sentinels_replace_a_crashed_master_of_either_release() -> Result<()> {
     let network = lab::network(3)?;
@@ -37,7 +37,7 @@ fn sentinels_replace_a_crashed_master_of_either_release() -> Result<()> {
     let store = Store::want("redis-7.0")?;
     let sentinels = (0..SENTINELS)
         .map(|n| {
-            // The sentinels run as another user than the stores, so that the sidecar does not intercept their connections.
+            // The Sentinels run as another user than the servers, so that the sidecar does not intercept their connections.
             let options = sentinel::Options {
                 port: FIRST_PORT + n,
                 bind: Some(n3.ipv4().parse()?),
@@ -79,7 +79,7 @@ fn assert_replaced_after_crash(
         watch.enter(|| sentinel.set_down_after(SHORT_DOWN_AFTER_MS))?;
     }
 
-    // A sentinel cuts the clients of a store whose role it changes.
+    // A Sentinel cuts the clients of a server whose role it changes.
     let is = |host: &Host, server: &Server, role: &str| {
         let info = host.enter(|| server.info("replication"));
         Ok(info.is_ok_and(|info| info.get("role") == Some(role)).then_some(()))
@@ -88,7 +88,7 @@ fn assert_replaced_after_crash(
         .context("the replica does not become master")?;
     for sentinel in sentinels {
         let is_named = || Ok((watch.enter(|| sentinel.field("ip"))? == Some(new_host.ipv4())).then_some(()));
-        wait_for(SETTLE_TIME_MAX, is_named)?.context("a sentinel does not name the new master")?;
+        wait_for(SETTLE_TIME_MAX, is_named)?.context("a Sentinel does not name the new master")?;
         watch.enter(|| sentinel.set_down_after(LONG_DOWN_AFTER_MS))?;
     }
 
@@ -111,7 +111,7 @@ fn assert_replaced_after_crash(
     let before: String = redis::cmd("GET").arg("before").query(&mut client)?;
     ensure!(before == old_host.ipv4(), "a confirmed write is lost");
     let mut equal = lab::assert_equal((new_host, new), (old_host, old));
-    // Each sentinel may cut the clients of the old master when it sees that store as a replica, so the comparison is
+    // Each Sentinel may cut the clients of the old master when it sees that store as a replica, so the comparison is
     // repeated.
     for _ in sentinels {
         if equal.as_ref().err().and_then(|error| error.downcast_ref()).is_none_or(is_no_connection_error) {

@@ -1,4 +1,4 @@
-//! Strangers: clients of other hosts whom a store refuses by its protected mode, behind links that listen for other hosts, and those
+//! Strangers: clients of other hosts whom a server refuses by its protected mode, behind links that listen for other hosts, and those
 //! whom the admin API would obey.
 
 use std::{
@@ -25,7 +25,7 @@ const SEGUE: &str = env!("CARGO_BIN_EXE_segue");
 /// Group of the users who may use the admin API's socket.
 const OPERATORS: u32 = 64_322;
 
-/// Starts a store that listens only on its own host, has no password, and is in protected mode.
+/// Starts a server that listens only on its own host, has no password, and is in protected mode.
 fn protected_store(host: &Host, release: &str) -> Result<Server> {
     start_store(host, release, &["--bind", "127.0.0.1", "--protected-mode", "yes"])
 }
@@ -84,7 +84,7 @@ fn links_open_no_store_to_strangers_that_its_protected_mode_keeps_out() -> Resul
 
         for (at, sidecar, port) in [(n1, &one, INBOUND), (n2, &two, OUTBOUND)] {
             let answer = ask(stranger, at, port)?;
-            ensure!(answer.is_err(), "{release}: a stranger reads the store by port {port}: {answer:?}");
+            ensure!(answer.is_err(), "{release}: a stranger reads the server by port {port}: {answer:?}");
             let counted = at.enter(|| sidecar.metric("segue_refusals_total{reason=\"stranger\"}"))?;
             ensure!(counted >= Some(1.0), "{release}: the refusal is not counted: {counted:?}");
         }
@@ -100,12 +100,12 @@ fn links_open_no_store_to_strangers_that_its_protected_mode_keeps_out() -> Resul
         let opened = wait_for(lab::SYNC_TIME_MAX, || {
             Ok((ask(stranger, n1, INBOUND)? == Ok(Some("42".to_owned()))).then_some(()))
         })?;
-        opened.with_context(|| format!("{release}: a store that is open itself stays closed"))?;
+        opened.with_context(|| format!("{release}: a server that is open itself stays closed"))?;
     }
     Ok(())
 }
 
-/// A store that does not tell its settings is tried as another host would.
+/// A server that does not tell its settings is tried as another host would.
 #[test]
 fn a_store_without_config_is_as_open_to_strangers_as_it_is_itself() -> Result<()> {
     const RENAMED: [&str; 3] = ["--rename-command", "CONFIG", "hidden"];
@@ -127,7 +127,7 @@ fn a_store_without_config_is_as_open_to_strangers_as_it_is_itself() -> Result<()
     Ok(())
 }
 
-/// This node's store says nothing about the one that a link leads to.
+/// This node's server says nothing about the one that a link leads to.
 #[test]
 fn a_link_to_a_protected_peer_is_closed_although_the_own_store_is_open() -> Result<()> {
     let network = lab::network(3)?;
@@ -138,7 +138,7 @@ fn a_link_to_a_protected_peer_is_closed_although_the_own_store_is_open() -> Resu
     let _two = n2.enter(|| lab::start_sidecar(&config(n2, n1)))?;
     redis::cmd("SET").arg("secret").arg("42").exec(&mut n1.enter(|| protected.client())?)?;
     let answer = ask(stranger, n2, OUTBOUND)?;
-    ensure!(answer.is_err(), "a stranger reads the store of a peer: {answer:?}");
+    ensure!(answer.is_err(), "a stranger reads the server of a peer: {answer:?}");
     Ok(())
 }
 

@@ -1,4 +1,4 @@
-//! Intercepted links between stores that use TLS.
+//! Intercepted links between servers that use TLS.
 
 use std::{fs, os::unix::fs::PermissionsExt};
 
@@ -12,10 +12,10 @@ use segue_lab::{
 
 use crate::lab;
 
-/// Port of the stores for TLS. Only the tests use the plain port.
+/// Port of the servers for TLS. Only the tests use the plain port.
 pub const TLS_PORT: u16 = 6380;
 
-/// Creates a CA whose files the stores can read, because they run as a user of their own.
+/// Creates a CA whose files the servers can read, because they run as a user of their own.
 pub fn authority() -> Result<TestCa> {
     let authority = TestCa::new("the lab")?;
     fs::set_permissions(authority.folder(), fs::Permissions::from_mode(0o755))?;

@@ -8,7 +8,7 @@
 # has to tell it. 3.5 stands for 3.5 to 3.9, which understand each other. Links with TLS or SASL (`sslQuorum`,
 # `quorum.auth.enableSasl`) are not described.
 #
-# What a 3.4 can't hold is left out and counted. A refusal would stop the server, and with it perhaps the ensemble.
+# What a 3.4 can't hold is omitted and counted. A refusal would stop the server, and with it perhaps the ensemble.
 # - `container`: it becomes a plain node. A newer leader still deletes it when it is empty, an old one does not.
 # - `time_to_live`: the node becomes a plain one. A newer leader still deletes it in time, an old one does not.
 # - `members`: a change of the ensemble's members. A 3.4 goes on with those in its `zoo.cfg`.

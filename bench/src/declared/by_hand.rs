@@ -46,7 +46,7 @@ pub struct BlockdSession {
     limits: Limits,
     state: State,
     releases: [Option<Release>; 2],
-    /// True for each end whose store has release 2.0.
+    /// True for each end whose server has release 2.0.
     is_new: [bool; 2],
     directions: [Direction; 2],
 }
@@ -56,7 +56,7 @@ struct Direction {
     taken: u64,
     /// The rest of an unchanged message.
     passing: usize,
-    /// The rest of a message that is left out.
+    /// The rest of a message that is omitted.
     leaving_out: usize,
     /// The kinds of the questions that wait for an answer, by their tags.
     questions: HashMap<u64, u16, KeySeed>,

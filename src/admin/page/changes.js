@@ -261,7 +261,7 @@ export function changeTranslation(newest) {
           "Content that a replica can't hold",
           [
             ["refuse", "refuse its link"],
-            ["degrade", "leave it out, and count it"],
+            ["degrade", "omit it, and count it"],
           ],
           loss,
         ),

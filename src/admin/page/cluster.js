@@ -186,10 +186,10 @@ function box(node, { known, releases }) {
 
 function describe({ reason, peer, detail }) {
   if (reason === "missing-dial") {
-    return `Its config has no dial for ${peer}: while ${peer} is master, this store would follow it past all sidecars. Add dial to [[peer]] ${peer}.`;
+    return `Its config has no dial for ${peer}: while ${peer} is master, this server would follow it past all sidecars. Add dial to [[peer]] ${peer}.`;
   }
   if (reason === "foreign-orders") {
-    return `Somebody keeps telling this store whom to follow (${detail}). Pause that for the upgrade.`;
+    return `Somebody keeps telling this server whom to follow (${detail}). Pause that for the upgrade.`;
   }
   if (reason === "no-master") {
     return "Sees no master that accepts writes.";

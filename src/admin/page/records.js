@@ -1,4 +1,4 @@
-// What was left out, how links are translated, and who changed what.
+// What was omitted, how links are translated, and who changed what.
 
 import { changeTranslation } from "/page/changes.js";
 import { clock, counted, duration, facts, h, prose, table, title } from "/page/view.js";
@@ -111,7 +111,7 @@ export function translation(known) {
       ["Mode of this node", mode + ends(modeEnds)],
       [
         "Content that a replica can't hold",
-        (loss === "refuse" ? "its link is refused (refuse)" : "is left out and counted (degrade)") +
+        (loss === "refuse" ? "its link is refused (refuse)" : "is omitted and counted (degrade)") +
           ends(lossEnds),
       ],
       ["Rules that don't apply", rules(settings)],

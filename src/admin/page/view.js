@@ -158,7 +158,7 @@ export function duration(ms) {
   return `${Math.floor(s / unit)}${name} ${Math.floor((s % unit) / lower)}${lowerName}`;
 }
 
-/** Formats a point in time in UTC, as the logs do. The day is left out if it is that of `now`. */
+/** Formats a point in time in UTC, as the logs do. The day is omitted if it is that of `now`. */
 export function clock(ms, now) {
   const text = new Date(ms).toISOString();
   const [day, time] = [text.slice(0, 10), text.slice(11, 19)];

@@ -114,7 +114,7 @@ pub async fn dial_from(from: IpAddr, to: SocketAddr, mark: u32, limit: Duration)
             };
             match connected {
                 Err(error) if is_taken(&error) => {}
-                // Without the rules of the interception, the store's packets go to the real `from`, and its end is not seen here.
+                // Without the rules of the interception, the server's packets go to the real `from`, and its end is not seen here.
                 other => return Ok((other?, false)),
             }
         }
@@ -171,7 +171,7 @@ pub const fn unspecified(ipv6: bool) -> IpAddr {
     if ipv6 { IpAddr::V6(Ipv6Addr::UNSPECIFIED) } else { IpAddr::V4(Ipv4Addr::UNSPECIFIED) }
 }
 
-/// Returns the loopback address of a family, where redirected connections of this node's store arrive.
+/// Returns the loopback address of a family, where redirected connections of this node's server arrive.
 #[must_use]
 pub const fn loopback(ipv6: bool) -> IpAddr {
     if ipv6 { IpAddr::V6(Ipv6Addr::LOCALHOST) } else { IpAddr::V4(Ipv4Addr::LOCALHOST) }

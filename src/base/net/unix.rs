@@ -12,7 +12,7 @@ use rustix::{fs::chown, process::Gid};
 /// Listens at this path, in place of whatever socket is there. This process's user, root and the group can connect.
 ///
 /// # Errors
-/// The path is longer than 107 bytes, its folder can't be written, or the group can't be set: this process must be a member.
+/// The path is longer than 107 bytes, its directory can't be written, or the group can't be set: this process must be a member.
 pub fn listen(path: &Path, group: Option<u32>) -> io::Result<UnixListener> {
     // Created under a temporary name and renamed, so that it is never accessible to other users, and never missing.
     let mut temporary = path.as_os_str().to_owned();

@@ -1,4 +1,4 @@
-//! Verifies that a known CA signed a store's certificate, but not the host name in it. Stores do the same among
+//! Verifies that a known CA signed a server's certificate, but not the host name in it. Servers do the same among
 //! themselves, because most of their certificates name no host.
 
 use std::sync::Arc;

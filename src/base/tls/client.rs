@@ -1,4 +1,4 @@
-//! TLS for connections to a server that is not a store, such as an etcd.
+//! TLS for connections to a server that is not a server, such as an etcd.
 
 use std::{path::PathBuf, sync::Arc};
 

@@ -23,7 +23,7 @@ pub async fn accept(keys: &Keys, dialer: TcpStream, limit: Duration) -> Result<S
     within(limit, TlsAcceptor::from(keys.server.clone()).accept(tcp.clone()), tcp).await
 }
 
-/// Performs the client's side of a handshake with a store. `host` is the name or address that was dialled.
+/// Performs the client's side of a handshake with a server. `host` is the name or address that was dialled.
 ///
 /// # Errors
 /// As [`accept`].

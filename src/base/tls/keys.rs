@@ -29,7 +29,7 @@ const PEM_BYTES_MAX: u64 = 1 << 20;
 /// Files of a TLS end that is both server and client, in PEM.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Files {
-    /// Certificate for dialers and for stores that ask for one, followed by its chain.
+    /// Certificate for dialers and for servers that ask for one, followed by its chain.
     pub certificate: PathBuf,
     pub key: PathBuf,
     /// CAs that sign the certificates of dialers and stores.
@@ -49,7 +49,7 @@ pub enum AuthClients {
 pub struct TlsOptions {
     pub files: Files,
     pub auth_clients: AuthClients,
-    /// Requires a store's certificate to name the host that was dialled.
+    /// Requires a server's certificate to name the host that was dialled.
     pub verify_name: bool,
 }
 

@@ -1,9 +1,9 @@
-//! TLS on links: terminated for dialers that use it, originated to stores that do.
+//! TLS on links: terminated for dialers that use it, originated to servers that do.
 //!
 //! | module | content |
 //! |---|---|
 //! | [`keys`] | certificate, key and CA, read from their files |
-//! | [`client`] | the same for connections to a server that is not a store |
+//! | [`client`] | the same for connections to a server that is not a server |
 //! | [`validity`] | time range in which certificates are valid |
 //! | [`reloading`] | the keys in use, replaced when their files change |
 //! | `ca_verifier` | verification of a certificate without its host name |

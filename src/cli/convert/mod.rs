@@ -68,16 +68,16 @@ fn text_report(args: &ConvertArgs, report: &Report) -> String {
     }
     if let Some(cut_off) = cut_off {
         text +=
-            &format!("{cut_off}; the incomplete end was left out, as a store does with aof-load-truncated\n");
+            &format!("{cut_off}; the incomplete end was omitted, as a server does with aof-load-truncated\n");
     }
     if *ignored_bytes > 0 {
         text += &format!(
-            "{ignored_bytes} bytes behind the end of the RDB file were left out, as a store ignores them\n"
+            "{ignored_bytes} bytes behind the end of the RDB file were omitted, as a server ignores them\n"
         );
     }
     if *highest_database > 0 && args.databases.is_none() {
         text += &format!(
-            "it uses databases up to {highest_database}: for a store with fewer, such as a node of a cluster, repeat this with \
+            "it uses databases up to {highest_database}: for a server with fewer, such as a node of a cluster, repeat this with \
              --databases NUMBER\n"
         );
     }

@@ -22,35 +22,35 @@ use super::{Failure, print, sample};
 use crate::registry;
 use questions::Prompts;
 
-/// Protocol of the stores that can describe their cluster.
+/// Protocol of the servers that can describe their cluster.
 const PROTOCOL: &str = "redis";
 
 #[derive(Clone, Debug, Args)]
 #[command(after_help = "\
 Examples:
-  segue init --store 10.0.0.1:6379                                 write a folder for each node to segue-nodes
+  segue init --store 10.0.0.1:6379                                 write a directory for each node to segue-nodes
   segue init --store 10.0.0.1:6379 --password-file redis.password  the same where stores ask for a password
   segue init --store 10.0.0.1:6379 --witness 10.0.0.9              for two nodes: a third sidecar, which only votes
   segue init --store 127.0.0.1:6401 --program /opt/redis-VERSION/bin/redis-server
-  segue init --renew                                               new certificates for the folders in segue-nodes
+  segue init --renew                                               new certificates for the directories in segue-nodes
 
 It reads the cluster, and changes nothing there. What it can't find out it asks for, or names the option.")]
 pub struct InitArgs {
     /// A server or a Sentinel of the cluster, from which the others are found [default port: 6379].
     #[arg(long, value_name = "HOST[:PORT]", value_parser = with_default_port, required_unless_present = "renew")]
     pub store: Option<StoreAddress>,
-    /// User that the sidecars log in to the stores with.
+    /// User that the sidecars log in to the servers with.
     #[arg(long, value_name = "NAME", requires = "password_file")]
     pub username: Option<String>,
-    /// File with the password of the stores.
+    /// File with the password of the servers.
     #[arg(long, value_name = "FILE")]
     pub password_file: Option<PathBuf>,
-    /// File with the password of the sentinels, if they have one.
+    /// File with the password of the Sentinels, if they have one.
     #[arg(long, value_name = "FILE")]
     pub sentinel_password_file: Option<PathBuf>,
     #[command(flatten)]
     pub tls: TlsArgs,
-    /// New folder for what is written.
+    /// New directory for what is written.
     #[arg(long, value_name = "DIR", default_value = "segue-nodes")]
     pub out: PathBuf,
     /// Program of every release, with VERSION for its number.
@@ -62,20 +62,20 @@ pub struct InitArgs {
     /// Hook to use instead of the built-in step, such as 'stop=systemctl stop redis'; repeatable.
     #[arg(long = "hook", value_name = "NAME=COMMAND", value_parser = hooks::parse_hook)]
     pub hooks: Vec<Hook>,
-    /// User that the stores run as. The kernel then redirects their connections; see segue intercept.
+    /// User that the servers run as. The kernel then redirects their connections; see segue intercept.
     #[arg(long, value_name = "NAME")]
     pub store_user: Option<String>,
     /// Let stores name the sidecars' addresses, also where the kernel could redirect their connections.
     #[arg(long, conflicts_with = "store_user")]
     pub links: bool,
-    /// Host for a sidecar without a store, which only votes.
+    /// Host for a sidecar without a server, which only votes.
     #[arg(long, value_name = "HOST")]
     pub witness: Option<String>,
     /// First of the ports that the sidecars use, four for each on a host, or five in a cluster with shards
     /// [default: 7401, 9901, 9902 and 9464, also 17401].
     #[arg(long, value_name = "PORT", value_parser = clap::value_parser!(u16).range(1..))]
     pub ports: Option<u16>,
-    /// Make new certificates for the folders that were written before.
+    /// Make new certificates for the directories that were written before.
     #[arg(long, conflicts_with_all = ["store", "witness", "program"])]
     pub renew: bool,
     /// Print what was written as JSON.
@@ -85,10 +85,10 @@ pub struct InitArgs {
 
 #[derive(Clone, Debug, Args)]
 pub struct TlsArgs {
-    /// CA of the stores' certificates, if they use TLS: the same as their tls-ca-cert-file.
+    /// CA of the servers' certificates, if they use TLS: the same as their tls-ca-cert-file.
     #[arg(long, value_name = "FILE", requires_all = ["tls_certificate", "tls_key"])]
     pub tls_ca: Option<PathBuf>,
-    /// Certificate that the sidecars show to the stores, signed by that CA.
+    /// Certificate that the sidecars show to the servers, signed by that CA.
     #[arg(long, value_name = "FILE", requires = "tls_ca")]
     pub tls_certificate: Option<PathBuf>,
     /// Key of that certificate, without a passphrase.
@@ -104,7 +104,7 @@ fn with_default_port(text: &str) -> Result<StoreAddress, ParseStoreAddressError>
 pub(super) fn probe() -> Result<Arc<dyn Probe>, Failure> {
     registry::family(PROTOCOL)
         .and_then(|family| family.probe)
-        .ok_or_else(|| Failure::failed("no store can be asked for its cluster"))
+        .ok_or_else(|| Failure::failed("no server can be asked for its cluster"))
 }
 
 pub(super) fn context<'a>(
@@ -124,10 +124,10 @@ pub(super) fn context<'a>(
     }
 }
 
-/// Writes the folders, or renews their certificates. With `asks`, questions can be put to the operator.
+/// Writes the directories, or renews their certificates. With `asks`, questions can be put to the operator.
 ///
 /// # Errors
-/// A store can't be reached, something must be given as an option, or the folder can't be written.
+/// A server can't be reached, something must be given as an option, or the directory can't be written.
 pub async fn run(args: &InitArgs, protocols: &[KnownProtocol<'_>], asks: bool) -> Result<(), Failure> {
     let out = &args.out;
     let (json, text) = if let Some(store) = &args.store {

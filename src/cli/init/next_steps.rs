@@ -47,9 +47,9 @@ pub fn text(plan: &Plan, out: &Path) -> String {
     let on_node = |command: &str| vec![format!("segue {command} --config {}", config.display())];
     let steps = [
         ("Start the sidecars", plan.members.iter().map(|member| start(plan, out, member)).collect()),
-        ("Let every secondary follow the master's sidecar", redis::follow_commands(plan)),
+        ("Let every replica follow the master's sidecar", redis::follow_commands(plan)),
         (
-            "Let every store announce its sidecar, also after a restart. Clients are then led there too",
+            "Let every server announce its sidecar, also after a restart. Clients are then led there too",
             redis::announce_commands(plan),
         ),
         ("On each node, see that all is there for an upgrade", on_node("check --live --to RELEASE")),
@@ -76,7 +76,7 @@ fn start(plan: &Plan, out: &Path, member: &Member) -> String {
             format!("scp -r {written} root@{host}:segue-init && ssh root@{host} sh segue-init/set-up.sh")
         }
         Some(planned) => format!(
-            "copy {written} to {0} on {host}; there, as the store's user: segue run --config {0}/{CONFIG_FILE}",
+            "copy {written} to {0} on {host}; there, as the server's user: segue run --config {0}/{CONFIG_FILE}",
             planned.folder.display()
         ),
         None => format!("copy {written} to {host}; there: segue run --config {id}/{CONFIG_FILE}"),
@@ -93,7 +93,7 @@ fn notes(plan: &Plan) -> Vec<String> {
     }
     if plan.access.keys.is_some() {
         notes.push(format!(
-            "every folder has copies of the certificate, key and CA for TLS between the stores: {}, {} and {}; replace them \
+            "every directory has copies of the certificate, key and CA for TLS between the servers: {}, {} and {}; replace them \
              there when you renew the certificate",
             tls::CERTIFICATE_FILE, tls::KEY_FILE, tls::CA_FILE
         ));
@@ -109,17 +109,17 @@ fn notes(plan: &Plan) -> Vec<String> {
         plan.nodes.iter().map(|planned| planned.node.description.sentinels).max().unwrap_or_default();
     if sentinels > 0 {
         let effect = if plan.way == Way::Links {
-            "they would take the secondaries off the sidecars, unless they monitor the sidecars' links (docs/master.md, \
+            "they would take the replicas off the sidecars, unless they monitor the sidecars' links (docs/master.md, \
              With Sentinel)"
         } else {
             "the sidecars will tell them of each new master"
         };
-        notes.push(format!("sentinels that watch the cluster: {sentinels}; {effect}"));
+        notes.push(format!("Sentinels that watch the cluster: {sentinels}; {effect}"));
     }
     let modules = plan.nodes.iter().find(|planned| !planned.node.description.modules.is_empty());
     if let Some(planned) = modules {
         let modules = planned.node.description.modules.join(", ");
-        notes.push(format!("the stores have modules, which the new release needs too: {modules}"));
+        notes.push(format!("the servers have modules, which the new release needs too: {modules}"));
     }
     notes
 }
@@ -137,7 +137,7 @@ fn release(planned: &PlannedNode) -> String {
 pub fn after_renewal(out: &Path, nodes: &[String]) -> String {
     format!(
         "new certificates, which end in {CERTIFICATE_DAYS} days, for: {}\n\n\
-         Copy mesh.crt and mesh.key from each folder in {} to the folder of that sidecar's config. It uses them at once.\n",
+         Copy mesh.crt and mesh.key from each directory in {} to the directory of that sidecar's config. It uses them at once.\n",
         nodes.join(", "),
         out.display()
     )

@@ -34,7 +34,7 @@ fn nodes(addresses: &[&str], change: impl Fn(&mut StoreDescription)) -> Vec<Node
     addresses.iter().enumerate().map(node).collect()
 }
 
-/// Writes the folders for these nodes, and returns the config of each with the plan.
+/// Writes the directories for these nodes, and returns the config of each with the plan.
 fn write(line: &str, nodes: Vec<Node>) -> Result<(Vec<Config>, Plan, tempfile::TempDir), Failure> {
     write_with(line, nodes, &Prompts::new(false))
 }
@@ -109,7 +109,7 @@ fn sentinels_need_the_real_addresses() {
     let watched = nodes(&THREE, |store| store.sentinels = 3);
     let (configs, plan, _folder) = write("segue init --store a:1", watched).unwrap();
     assert_eq!(configs[0].intercept.as_ref().unwrap().mode, InterceptMode::Tproxy);
-    assert!(next_steps::text(&plan, Path::new("a")).contains("note: sentinels that watch the cluster: 3;"));
+    assert!(next_steps::text(&plan, Path::new("a")).contains("note: Sentinels that watch the cluster: 3;"));
 }
 
 #[test]
@@ -136,7 +136,7 @@ fn what_the_operator_has_to_look_after_is_noted() {
         next_steps::text(&plan, Path::new("out"))
     };
     let modules = told("segue init --store a:1", &|store| store.modules = vec!["ReJSON".into(), "bf".into()]);
-    let note = "note: the stores have modules, which the new release needs too: ReJSON, bf\n";
+    let note = "note: the servers have modules, which the new release needs too: ReJSON, bf\n";
     assert!(modules.contains(note), "{modules}");
 
     let in_a_folder: &dyn Fn(&mut StoreDescription) =

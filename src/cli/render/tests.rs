@@ -241,7 +241,7 @@ link 12: n1 did not tell its modules, so the releases alone decide what passes: 
 refused links, newest first:
   12s ago, 127.0.0.1:7401 with n3: unsupported-pair
     no translation from redis-8.0 to redis-4.0
-    what to do: upgrade the replica to Redis 5.0 or newer; if Segue does not know a store, set the `release` that it resembles
+    what to do: upgrade the replica to Redis 5.0 or newer; if Segue does not know a server, set the `release` that it resembles
   1d 1h ago, 127.0.0.1:7401 with n3: something-new, 3 times
     a\\u{1b}[2Jb
 ";
@@ -250,7 +250,7 @@ refused links, newest first:
 
 #[test]
 fn no_losses() {
-    assert_eq!(losses(&LossesStatus::default(), NOW_UNIX_S), "nothing was left out\n");
+    assert_eq!(losses(&LossesStatus::default(), NOW_UNIX_S), "nothing was omitted\n");
 }
 
 #[test]
@@ -283,7 +283,7 @@ fn losses_by_kind_and_one_by_one() {
     let (head, tail) = text.split_once("newest first:\n").unwrap();
     assert_eq!(
         head,
-        "content left out since the sidecar started: 23\n\n\
+        "content omitted since the sidecar started: 23\n\n\
          KIND             GRADE        PEER  COUNT\n\
          hash-field-ttl   data         n2       22\n\
          stream-counters  bookkeeping  -         1\n\n\
@@ -305,7 +305,7 @@ fn losses_by_kind_and_one_by_one() {
 
     let shadow = LossesStatus { shadow: Some(Box::new(status)), ..LossesStatus::default() };
     let text = losses(&shadow, NOW_UNIX_S);
-    let heading = "nothing was left out\n\nSHADOW: sent, but a translation to the release of the mode would have left out: 23\n";
+    let heading = "nothing was omitted\n\nSHADOW: sent, but a translation to the release of the mode would have omitted: 23\n";
     assert!(text.starts_with(heading) && text.ends_with(tail), "{text}");
 }
 

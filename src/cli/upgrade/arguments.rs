@@ -63,16 +63,16 @@ pub struct RequestArgs {
     /// New release of all nodes.
     #[arg(long, value_name = "RELEASE", value_parser = target)]
     pub to: Release,
-    /// Current release of all nodes [default: as the stores report].
+    /// Current release of all nodes [default: as the servers report].
     #[arg(long, value_name = "RELEASE")]
     pub from: Option<Release>,
     /// Order of the upgrade.
     #[arg(long)]
     pub order: Option<OrderChoice>,
-    /// Secondaries to upgrade first, in this order.
+    /// Replicas to upgrade first, in this order.
     #[arg(long, value_name = "NODE,…", value_delimiter = ',')]
     pub first: Option<Vec<String>>,
-    /// Number of secondaries that are upgraded at the same time.
+    /// Number of replicas that are upgraded at the same time.
     #[arg(long, value_name = "NODES")]
     pub batch: Option<usize>,
     /// Number of nodes after which the upgrade waits for --canary-soak.
@@ -187,7 +187,7 @@ pub struct LongActionArgs {
 #[derive(Clone, Debug, Args)]
 #[command(after_help = WAIT_EXITS)]
 pub struct RollbackArgs {
-    /// Roll back even if content was left out since the start. That content stays lost.
+    /// Roll back even if content was omitted since the start. That content stays lost.
     #[arg(long)]
     pub accept_losses: bool,
     #[command(flatten)]

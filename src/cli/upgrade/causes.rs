@@ -164,7 +164,7 @@ mod tests {
     fn the_most_exact_code_counts() {
         for (reason, code) in [
             (
-                "gate-before of n2 took too long: the store is 7000 bytes behind its master",
+                "gate-before of n2 took too long: the server is 7000 bytes behind its master",
                 Some(Code::GateLag),
             ),
             (

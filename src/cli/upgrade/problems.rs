@@ -80,7 +80,7 @@ fn explain(node: &str, NodeProblem { reason, peer, detail }: &NodeProblem) -> (S
     if reason == NodeProblem::MISSING_DIAL {
         return (
             format!(
-                "The config of {node} has no dial for {peer}: while {peer} is master, the store of {node} would replicate \
+                "The config of {node} has no dial for {peer}: while {peer} is master, the server of {node} would replicate \
                  from it past all sidecars, untranslated"
             ),
             format!(
@@ -92,7 +92,7 @@ fn explain(node: &str, NodeProblem { reason, peer, detail }: &NodeProblem) -> (S
     if reason == NodeProblem::FOREIGN_ORDERS {
         return (
             format!(
-                "Somebody keeps telling the store of {node} whom to follow ({}), and undoes the upgrade's steps",
+                "Somebody keeps telling the server of {node} whom to follow ({}), and undoes the upgrade's steps",
                 escape_control(detail)
             ),
             "find out who does it, and pause that for the upgrade: an operator of Kubernetes for example by scaling its \
@@ -102,9 +102,9 @@ fn explain(node: &str, NodeProblem { reason, peer, detail }: &NodeProblem) -> (S
     }
     if reason == NodeProblem::CLIENTS_MISLED {
         return (
-            format!("Clients may not find the store of {node}, the new master: {}", escape_control(detail)),
+            format!("Clients may not find the server of {node}, the new master: {}", escape_control(detail)),
             format!(
-                "repair what the hook needs on {node}; it is repeated every 10 s, and the upgrade stops no store before it \
+                "repair what the hook needs on {node}; it is repeated every 10 s, and the upgrade stops no server before it \
                  succeeds"
             ),
         );
@@ -114,7 +114,7 @@ fn explain(node: &str, NodeProblem { reason, peer, detail }: &NodeProblem) -> (S
     (format!("The sidecar of {node} refuses links of {peer} ({reason}): {detail}"), remedy.to_owned())
 }
 
-/// Finds stores that follow each other, if no store is a master. A store that answers and follows none is one, or has not
+/// Finds stores that follow each other, if no server is a master. A server that answers and follows none is one, or has not
 /// reported since the master's role moved.
 pub(super) fn loop_of_stores(nodes: &[UpgradeNode]) -> Option<(String, String)> {
     if nodes.iter().any(|node| node.store.is_some() && node.reachable && node.follows.is_none()) {
@@ -134,14 +134,14 @@ pub(super) fn loop_of_stores(nodes: &[UpgradeNode]) -> Option<(String, String)> 
     let ids: Vec<_> =
         way(&first.id).take_while(|id| in_circle.remove(id)).map(|id| escape_control(id)).collect();
     let problem = match &*ids {
-        [one] => format!("The store of {one} follows itself, so it is not a master"),
+        [one] => format!("The server of {one} follows itself, so it is not a master"),
         ids => format!(
-            "The stores of {} follow each other in a circle, so that none of them is a master",
+            "The servers of {} follow each other in a circle, so that none of them is a master",
             ids.join(", ")
         ),
     };
-    let remedy = "let the store with the newest data be master again (REPLICAOF NO ONE), then let the others follow it; \
-                  find out who has set this, such as sentinels that see the sidecars' addresses";
+    let remedy = "let the server with the newest data be master again (REPLICAOF NO ONE), then let the others follow it; \
+                  find out who has set this, such as Sentinels that see the sidecars' addresses";
     Some((problem, remedy.to_owned()))
 }
 
@@ -172,7 +172,10 @@ mod tests {
         assert!(found[0].remedy.contains("segue translate MODE --loss degrade"), "{found:?}");
         assert!(found[1].problem.starts_with("The config of n1 has no dial for n2: "), "{found:?}");
         assert_eq!(found[0].code, "loss");
-        assert!(found[2].problem.contains("the store of n1 whom to follow (REPLICAOF, 5 times"), "{found:?}");
+        assert!(
+            found[2].problem.contains("the server of n1 whom to follow (REPLICAOF, 5 times"),
+            "{found:?}"
+        );
         assert!(
             found[3].problem.ends_with("n1, the new master: the hook master_moved failed: no route"),
             "{found:?}"

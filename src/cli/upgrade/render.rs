@@ -165,7 +165,7 @@ pub(super) fn node(node: &UpgradeNode) -> [String; 7] {
     ]
 }
 
-/// Returns the role, such as `master, shard 2`, and whether the store is away.
+/// Returns the role, such as `master, shard 2`, and whether the server is away.
 fn role_in_shard(node: &UpgradeNode) -> String {
     let shard = node.shard.map(|shard| format!(", shard {shard}")).unwrap_or_default();
     let away = if node.reachable { "" } else { ", away" };
@@ -279,7 +279,7 @@ fn blocked_nodes(status: &UpgradeStatus, transaction: &TransactionStatus) -> Vec
         let Some(blocked) = &progress.blocked else { continue };
         let (id, reason) = (escape_control(&node.id), escape_control(blocked));
         let code = causes::of_node(transaction, &node.id, blocked).unwrap_or(Code::StepFailed).label();
-        let down = if node.reachable { "" } else { ", and its store is down" };
+        let down = if node.reachable { "" } else { ", and its server is down" };
         if progress.heading.as_deref() == Some("old") {
             let from = escape_control(&transaction.from);
             found.push(Cause::new(
@@ -455,11 +455,11 @@ pub(in crate::cli) fn obstacles(status: &UpgradeStatus) -> Vec<Cause> {
     for node in status.nodes.iter().filter(|node| !node.reachable && node.role != NodeRole::Witness) {
         // A node that is being upgraded has no running store for a while, or is listed as blocked.
         if running.is_none() || node.part.as_ref().is_none_or(|progress| progress.heading.is_none()) {
-            let problem = format!("The store of {} does not answer", escape_control(&node.id));
+            let problem = format!("The server of {} does not answer", escape_control(&node.id));
             found.push(Cause::new(
                 Code::StoreSilent.label(),
                 problem,
-                "check the store, and the log of its sidecar",
+                "check the server, and the log of its sidecar",
             ));
         }
     }
@@ -529,7 +529,7 @@ pub(super) fn plan_notes(plan: &PlanStatus, apart: &str) -> String {
     }
     if !plan.apart.is_empty() {
         text += &format!(
-            "sentinels run on the hosts of {apart}: one of these nodes is upgraded at a time, so that the others keep their majority\n\n"
+            "Sentinels run on the hosts of {apart}: one of these nodes is upgraded at a time, so that the others keep their majority\n\n"
         );
     }
     if !plan.absences_ms.is_empty() {
@@ -539,7 +539,7 @@ pub(super) fn plan_notes(plan: &PlanStatus, apart: &str) -> String {
     }
     if !plan.modules.is_empty() {
         text += &format!(
-            "{to} does not bring these modules of the stores by itself: {}; load them there too, in these versions or newer ones\n\n",
+            "{to} does not bring these modules of the servers by itself: {}; load them there too, in these versions or newer ones\n\n",
             escape_control(&plan.modules.join(", "))
         );
     }

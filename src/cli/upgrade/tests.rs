@@ -177,11 +177,11 @@ fn the_status_lists_nodes_steps_and_the_next_step() {
     let text = render::status(&upgrading());
     for part in [
         "upgrade 1, redis-6.0 to redis-8.0: rolling\n3 of 3 sidecars answer; their leader is n1 (as n1 sees it)\n",
-        "n2    secondary  redis-6.0.16  old → new",
+        "n2    replica  redis-6.0.16  old → new",
         "0/9 gate-before",
         "n2: gate-before, 1s so far, ",
         "waits for its sidecar to start it",
-        "next: n2: stop the store",
+        "next: n2: stop the server",
         "3 of 31 steps done\n",
         "operator starts the upgrade from redis-6.0 to redis-8.0",
     ] {
@@ -193,9 +193,9 @@ fn the_status_lists_nodes_steps_and_the_next_step() {
 fn the_status_names_the_sentinels_also_without_an_upgrade() {
     let control = FakeControl::new();
     let status =
-        UpgradeStatus { managers: vec!["3 sentinels of \"cache\"".to_owned()], ..status_of(&control) };
+        UpgradeStatus { managers: vec!["3 Sentinels of \"cache\"".to_owned()], ..status_of(&control) };
     let text = render::status(&status);
-    assert!(text.contains("\nwatched by 3 sentinels of \"cache\"\n"), "{text}");
+    assert!(text.contains("\nwatched by 3 Sentinels of \"cache\"\n"), "{text}");
 }
 
 #[test]
@@ -207,7 +207,7 @@ fn the_status_names_a_new_master_that_clients_may_not_find() {
         detail: "the hook master_moved failed: no route".to_owned(),
     }];
     let text = render::status(&status);
-    let expected = "\n[clients-misled] Clients may not find the store of n1, the new master: the hook master_moved failed: \
+    let expected = "\n[clients-misled] Clients may not find the server of n1, the new master: the hook master_moved failed: \
                     no route\nwhat to do: repair what the hook needs on n1; ";
     assert!(text.contains(expected), "{text}");
 }
@@ -248,10 +248,10 @@ fn a_node_that_cannot_return_is_named_with_the_reason() {
     let progress = n2.part.as_mut().unwrap();
     (progress.heading, progress.blocked) = (Some("old".to_owned()), Some("install of n2 failed".to_owned()));
     let text = render::status(&status);
-    let row = "n2    secondary,  redis-6.0.16  back to old  -        -       0/9 gate-before";
+    let row = "n2    replica,  redis-6.0.16  back to old  -        -       0/9 gate-before";
     for part in [
         &*format!("{row}\n{:<64}blocked\n", "        away"),
-        "n2 can't return to redis-6.0, and its store is down: install of n2 failed\n",
+        "n2 can't return to redis-6.0, and its server is down: install of n2 failed\n",
     ] {
         assert!(text.contains(part), "{part} is not in\n{text}");
     }
@@ -274,7 +274,7 @@ fn a_plan_names_the_modules_that_the_new_release_has_to_load() {
     assert!(!render::plan(&plan).contains("modules"));
     plan.modules = vec!["bf 20802".to_owned(), "search 21005".to_owned()];
     let text = render::plan(&plan);
-    let line = "\nredis-8.0 does not bring these modules of the stores by itself: bf 20802, search 21005; load them there too";
+    let line = "\nredis-8.0 does not bring these modules of the servers by itself: bf 20802, search 21005; load them there too";
     assert!(text.contains(line), "{text}");
 }
 
@@ -290,10 +290,10 @@ fn a_plan_tells_which_nodes_are_kept_apart_for_their_sentinels() {
     let text = plan(2);
     assert!(text.contains(" in this order: n2 + n4, n3, n1; "), "{text}");
     assert!(
-        text.contains("sentinels run on the hosts of n1, n2, n3: one of these nodes is upgraded at a time"),
+        text.contains("Sentinels run on the hosts of n1, n2, n3: one of these nodes is upgraded at a time"),
         "{text}"
     );
-    assert!(!plan(1).contains("sentinels run"), "the nodes go one by one anyway");
+    assert!(!plan(1).contains("Sentinels run"), "the nodes go one by one anyway");
 }
 
 #[test]

@@ -262,7 +262,7 @@ mod tests {
             "secondary",
             "old → new",
             "▶········ 0/9 gate-before",
-            "next: n2: stop the store",
+            "next: n2: stop the server",
             "3 of 31 steps done",
             "not up to date: no answer",
         ] {
@@ -286,7 +286,7 @@ mod tests {
         for part in [
             "│this device  ",
             "what to do: repair it, then resume",
-            "secondary  redis-6.0.16",
+            "replica  redis-6.0.16",
             "▶········ 0/9 gate-before",
         ] {
             assert!(text.contains(part), "{part} is not in\n{text}");
@@ -303,7 +303,7 @@ mod tests {
         let mut terminal = Terminal::new(TestBackend::new(80, 24)).unwrap();
         terminal.draw(|frame| draw(frame, &status, None, PAINT)).unwrap();
         let text = terminal.backend().to_string();
-        for part in ["n2 ", "more nodes: segue upgrade status", "next: n2: stop the store", "journal"] {
+        for part in ["n2 ", "more nodes: segue upgrade status", "next: n2: stop the server", "journal"] {
             assert!(text.contains(part), "{part} is not in\n{text}");
         }
     }

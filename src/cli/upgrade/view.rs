@@ -210,7 +210,7 @@ fn attention(nodes: &[UpgradeNode]) -> Vec<String> {
     for node in nodes {
         let state = match node {
             _ if is_blocked(node) => Some("blocked"),
-            // The store of a node that is being upgraded is down for a while.
+            // The server of a node that is being upgraded is down for a while.
             _ if is_under_way(node) || node.role == NodeRole::Witness => None,
             UpgradeNode { reachable: false, .. } => Some("away"),
             UpgradeNode { in_sync: false, .. } => Some("not in sync"),
@@ -247,7 +247,7 @@ fn kinds_of_steps(steps: &[PlannedStep]) -> String {
     for (position, PlannedStep { step, does, .. }) in steps.iter().enumerate() {
         // Each move names another node.
         let does = if has_several_moves && is_move(step) {
-            "pause writes, let a secondary catch up and become master"
+            "pause writes, let a replica catch up and become master"
         } else {
             does.as_str()
         };

@@ -120,9 +120,9 @@ fn reports_of_a_missing_master_come_first_and_once() {
         }
         assert_no_master_first(&status, "No server accepts writes: the switchover", "wait a few seconds");
         status.nodes[1].problems =
-            vec![report(Some("n3"), "no store is master, and that of n3 does not answer")];
+            vec![report(Some("n3"), "no server is master, and that of n3 does not answer")];
         let remedy = "start or reconnect the server and the sidecar of n3";
-        assert_no_master_first(&status, "No store is master, and that of n3", remedy);
+        assert_no_master_first(&status, "No server is master, and that of n3", remedy);
     }
 }
 

@@ -7,7 +7,7 @@ fn each_event_is_printed_once_and_in_order() {
     let first = events.update(&status);
     assert!(
         first.contains("Z upgrade 1, redis-6.0 to redis-8.0: rolling\n")
-            && first.contains("Z next: n2: stop the store"),
+            && first.contains("Z next: n2: stop the server"),
         "{first}"
     );
     assert_eq!(events.update(&status), "");

@@ -40,7 +40,7 @@ mesh = "127.0.0.1:9902"
 listen = "127.0.0.1:9922"
 "#;
 
-/// Creates a folder with the files that `[mesh]` names.
+/// Creates a directory with the files that `[mesh]` names.
 pub(super) fn folder_with_keys() -> TempDir {
     let folder = tempfile::tempdir().unwrap();
     let ca = TestCa::new("the lab").unwrap();
@@ -67,7 +67,7 @@ fn the_example_loads_and_its_comments_are_the_defaults() {
     let members: Vec<_> = mesh.members.iter().map(|member| (&*member.id, member.witness)).collect();
     assert_eq!(members, [("n1", false), ("n2", false), ("w1", true)]);
     assert_eq!(mesh.keys.as_ref().unwrap().options().files.ca, folder.path().join("mesh-ca.crt"));
-    // A witness has no store, so that it is not among the peers of links.
+    // A witness has no server, so that it is not among the peers of links.
     assert_eq!(config.peers.len(), 1);
     let uncommented = FILE.replace("\n#verify", "\nverify").replace("\n#election", "\nelection");
     let uncommented = uncommented.replace("\n#propose", "\npropose");
@@ -95,7 +95,7 @@ fn a_witness_has_neither_store_nor_link() {
     assert_refused(
         &(WITNESS.to_owned() + "[[link]]\nlisten = \"127.0.0.1:7401\"\nto = \"store\"\n"),
         &[
-            "segue.toml:12: [[link]] listen = \"127.0.0.1:7401\": a witness has no store; remove its links and [intercept]",
+            "segue.toml:12: [[link]] listen = \"127.0.0.1:7401\": a witness has no server; remove its links and [intercept]",
         ],
     );
     let end = WITNESS.find("[mesh]").unwrap();

@@ -14,20 +14,20 @@ mod upgrade;
 const EXAMPLE: &str = r#"[node]
 id = "n1"
 protocol = "redis"
-store = "127.0.0.1:6401"      # where this node's store listens
+store = "127.0.0.1:6401"      # where this node's server listens
 release = "auto"              # or a fixed one, such as "redis-8.0"
 
 [[peer]]
 id = "n2"
-store = "127.0.0.1:6402"      # the address the peer's store is known by
+store = "127.0.0.1:6402"      # the address the peer's server is known by
 release = "auto"              # or a hint for a peer that announces nothing
 
-[[link]]                      # explicit interception, inbound: peers dial 7401 to reach this node's store
+[[link]]                      # explicit interception, inbound: peers dial 7401 to reach this node's server
 listen = "127.0.0.1:7401"
 to = "store"
 peer = "n2"                   # optional: who dials here, where the address can't tell
 
-[[link]]                      # explicit interception, outbound: this node's store dials 7412 to reach n2
+[[link]]                      # explicit interception, outbound: this node's server dials 7412 to reach n2
 listen = "127.0.0.1:7412"
 to = "n2"
 

@@ -43,7 +43,7 @@ fn a_bus_link_requires_bus_ports() {
     assert_refused(
         &bus.replace("127.0.0.1:6402", "127.0.0.1:60402"),
         &[
-            "segue.toml:9: [[peer]] store = \"127.0.0.1:60402\": the bus port would be above 65535, because it is the store's port + 10000; set bus_port",
+            "segue.toml:9: [[peer]] store = \"127.0.0.1:60402\": the bus port would be above 65535, because it is the server's port + 10000; set bus_port",
         ],
     );
     assert_refused(
@@ -59,8 +59,10 @@ fn a_bus_link_requires_bus_ports() {
 fn wrong_types_are_refused() {
     assert_refused(
         &changed("store = \"127.0.0.1:6401\"", "store = 6401"),
-        &["segue.toml:4: [node] store = 6401: expected a string in quotes, the address of a store, such as \
-           \"127.0.0.1:6401\"; found a whole number"],
+        &[
+            "segue.toml:4: [node] store = 6401: expected a string in quotes, the address of a server, such as \
+           \"127.0.0.1:6401\"; found a whole number",
+        ],
     );
     assert_refused(
         &(EXAMPLE.replacen("[node]", "[[node]]", 1)),
@@ -91,7 +93,7 @@ fn missing_keys_and_tables_are_reported() {
         &changed("id = \"n2\"\nstore = \"127.0.0.1:6402\"", "").replace("to = \"n2\"", "to = \"store\""),
         &[
             "segue.toml:7: [[peer]]: the key \"id\" is missing; expected a name, such as \"n1\"",
-            "segue.toml:7: [[peer]]: the key \"store\" is missing; expected the address of a store, such as \
+            "segue.toml:7: [[peer]]: the key \"store\" is missing; expected the address of a server, such as \
              \"127.0.0.1:6401\"",
             "segue.toml:14: [[link]] peer = \"n2\": no [[peer]] has this id; expected the id of a [[peer]], and \
              there is none",
@@ -131,9 +133,9 @@ fn unknown_releases_are_refused() {
     assert_refused(
         &EXAMPLE.replace("release = \"auto\"", "release = \"mariadb-11.4\""),
         &[
-            "segue.toml:5: [node] release = \"mariadb-11.4\": \"mariadb\" is not a store of protocol \"redis\"; \
+            "segue.toml:5: [node] release = \"mariadb-11.4\": \"mariadb\" is not a server of protocol \"redis\"; \
              expected a release of redis or valkey",
-            "segue.toml:10: [[peer]] release = \"mariadb-11.4\": \"mariadb\" is not a store of protocol \"redis\"; \
+            "segue.toml:10: [[peer]] release = \"mariadb-11.4\": \"mariadb\" is not a server of protocol \"redis\"; \
              expected a release of redis or valkey",
         ],
     );
@@ -154,7 +156,7 @@ fn unknown_translation_modes_are_refused() {
     assert_refused(
         &changed("mode = \"auto\"", "mode = \"kvrocks-2.0\""),
         &[
-            "segue.toml:22: [translation] mode = \"kvrocks-2.0\": \"kvrocks\" is not a store of protocol \"redis\"; \
+            "segue.toml:22: [translation] mode = \"kvrocks-2.0\": \"kvrocks\" is not a server of protocol \"redis\"; \
            expected a release of redis or valkey",
         ],
     );
@@ -195,7 +197,7 @@ fn references_to_unknown_peers_are_refused() {
     assert_refused(
         &changed("to = \"n2\"", "to = \"n2\"\npeer = \"n2\""),
         &[
-            "segue.toml:20: [[link]] peer = \"n2\": only this node's store dials an outbound link; remove the key peer",
+            "segue.toml:20: [[link]] peer = \"n2\": only this node's server dials an outbound link; remove the key peer",
         ],
     );
 }
@@ -219,7 +221,7 @@ fn duplicate_and_reserved_ids_are_refused() {
     assert_refused(
         &changed("id = \"n1\"", "id = \"store\""),
         &[
-            "segue.toml:2: [node] id = \"store\": \"store\" stands for this node's store in [[link]] to; choose another id",
+            "segue.toml:2: [node] id = \"store\": \"store\" stands for this node's server in [[link]] to; choose another id",
         ],
     );
     assert_refused(
@@ -251,7 +253,7 @@ fn listeners_that_clash_are_refused() {
     assert_refused(
         &changed("127.0.0.1:7412", "0.0.0.0:6401"),
         &[
-            "segue.toml:18: [[link]] listen = \"0.0.0.0:6401\": the port is already used by this node's store at \
+            "segue.toml:18: [[link]] listen = \"0.0.0.0:6401\": the port is already used by this node's server at \
            line 4; give each its own",
         ],
     );
@@ -264,7 +266,7 @@ fn listeners_that_clash_are_refused() {
     assert_refused(
         &changed("127.0.0.1:7412", "127.0.0.1:6402"),
         &[
-            "segue.toml:18: [[link]] listen = \"127.0.0.1:6402\": the link would dial itself: this is the store \
+            "segue.toml:18: [[link]] listen = \"127.0.0.1:6402\": the link would dial itself: this is the server \
            of peer \"n2\" at line 9; expected an address of this node",
         ],
     );

@@ -8,7 +8,7 @@ use super::*;
 
 const FILE: &str = include_str!("../../../config/examples/tls.toml");
 
-/// Creates a folder with the files that the example names.
+/// Creates a directory with the files that the example names.
 fn folder() -> TempDir {
     let folder = tempfile::tempdir().unwrap();
     let files = TestCa::new("the lab").unwrap();

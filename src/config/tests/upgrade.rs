@@ -144,14 +144,14 @@ fn hooks_that_start_no_secondary_do_not_know_the_master() {
     assert_refused(
         &with_check("{master_port}"),
         &[
-            "segue.toml:32: [upgrade.hooks] check_start: {master_port} is not known here, because this hook starts no secondary",
+            "segue.toml:32: [upgrade.hooks] check_start: {master_port} is not known here, because this hook starts no replica",
         ],
     );
 }
 
 #[test]
 fn a_store_must_start_as_a_secondary() {
-    let message = "segue.toml:32: [upgrade.hooks] start: a store that starts as a master accepts writes that are lost later; pass {master_host} and {master_port}, or set start_as_secondary = true in [upgrade] if the store learns its master in another way";
+    let message = "segue.toml:32: [upgrade.hooks] start: a server that starts as a master accepts writes that are lost later; pass {master_host} and {master_port}, or set start_as_secondary = true in [upgrade] if the server learns its master in another way";
     assert_refused(&replaced(", \"{master_host}\", \"{master_port}\"", ""), &[message]);
     assert_refused(&replaced(", \"{master_port}\"", ""), &[message]);
     parse(&replaced("\"{master_host}\", \"{master_port}\"", "\"{master}\"")).unwrap();

@@ -84,7 +84,7 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(300);
 pub struct EtcdOptions {
     pub node: PeerName,
     pub etcd: Etcd,
-    /// Folder that no other living process of this node uses.
+    /// Directory that no other living process of this node uses.
     pub folder: PathBuf,
     pub metrics: Metrics,
 }

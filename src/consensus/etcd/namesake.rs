@@ -2,7 +2,7 @@
 //!
 //! An earlier process of this sidecar, if it was killed, has the key until its lease ends, but writes it no more. One that goes on
 //! writing it belongs to another cluster or node with the same names. This sidecar then takes no part, because each would
-//! upgrade the stores of the other.
+//! upgrade the servers of the other.
 
 use std::time::Duration;
 
@@ -24,7 +24,7 @@ pub(super) struct Namesake {
     /// Number of its writes since it was found.
     writes: u32,
     seen_at: Instant,
-    /// Address of its store, if it has reported one.
+    /// Address of its server, if it has reported one.
     store: Option<String>,
 }
 
@@ -49,7 +49,7 @@ impl Namesake {
 
     /// Returns the reason why this sidecar takes no part, with the remedy.
     pub fn refusal(&self, key: &str) -> ProposeError {
-        let store = self.store.as_ref().map(|store| format!(" with the store {store}")).unwrap_or_default();
+        let store = self.store.as_ref().map(|store| format!(" with the server {store}")).unwrap_or_default();
         if self.lives() {
             ProposeError::Failed(format!(
                 "another sidecar{store} has this node's key in etcd, {key}: give each cluster its own etcd_cluster and each node \

@@ -16,7 +16,7 @@ use super::{
 };
 
 /// Time between two status reports to a member that does not lead. It shows them to operators, and waits for one before it stops
-/// the store of an old master.
+/// the server of an old master.
 const FOLLOWER_REPORT_PERIOD: Duration = Duration::from_secs(5);
 
 /// Returns the greeting of this node.

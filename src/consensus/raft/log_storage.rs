@@ -22,7 +22,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 use super::types::{Entry, Id, LogId, SnapshotMeta, Types, Vote};
 
-/// Name of the file in the mesh's folder.
+/// Name of the file in the mesh's directory.
 const FILE: &str = "mesh.redb";
 /// Time that the previous process may take to close the file before the start fails.
 const OPEN_TIME_MAX: Duration = Duration::from_secs(20);
@@ -122,7 +122,7 @@ impl LogStorage {
     /// Opens the file, or creates it. Waits for a previous process to close it.
     ///
     /// # Errors
-    /// The folder or the file can't be used, or belongs to another node.
+    /// The directory or the file can't be used, or belongs to another node.
     pub async fn open(folder: &Path, node: Id) -> Result<Self, LogStorageError> {
         let deadline = Instant::now().checked_add(OPEN_TIME_MAX);
         let path = Arc::new(folder.join(FILE));

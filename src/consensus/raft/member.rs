@@ -91,7 +91,7 @@ impl Member {
 
 /// End of a message about a sidecar that can't be a member of this mesh.
 pub const ANOTHER_MESH: &str = "belongs to another mesh: check its mesh address in [[peer]]; only if both are of one cluster, \
-                                stop one of the two sidecars, delete the folder mesh in its state.dir, and start it again";
+                                stop one of the two sidecars, delete the directory mesh in its state.dir, and start it again";
 
 /// Returns the ID of the mesh that this node is a member of.
 pub fn mesh_of(raft: &RaftMetrics) -> Option<u64> {

@@ -49,7 +49,7 @@ use member::Member;
 pub use messages::{BODY_BYTES_MAX, ENTRY_BYTES_MAX, REPORT_BYTES_MAX};
 pub use roster::VOTERS_MAX;
 
-/// Folder of the log, in `state.dir`.
+/// Directory of the log, in `state.dir`.
 const FOLDER: &str = "mesh";
 
 /// Everything that a member needs to start.
@@ -58,7 +58,7 @@ pub struct RaftOptions {
     pub mesh: Mesh,
     /// Socket that listens on [`Mesh::listen`].
     pub listener: TcpListener,
-    /// Folder of the log, created if it does not exist. Only one process can use it at a time.
+    /// Directory of the log, created if it does not exist. Only one process can use it at a time.
     pub folder: PathBuf,
     pub metrics: Metrics,
 }
@@ -81,10 +81,10 @@ pub enum MeshError {
     Storage(#[from] LogStorageError),
 }
 
-/// Joins the mesh, with tasks on this runtime. Waits if a previous process still uses the folder.
+/// Joins the mesh, with tasks on this runtime. Waits if a previous process still uses the directory.
 ///
 /// # Errors
-/// The folder can't be used, or belongs to another node.
+/// The directory can't be used, or belongs to another node.
 pub async fn start<M: StateMachine>(
     options: RaftOptions,
     runtime: &Handle,

@@ -1,4 +1,4 @@
-//! The users of a store, and the files from which it reads them and its options.
+//! The users of a server, and the files from which it reads them and its options.
 
 use std::{
     collections::BTreeSet,
@@ -10,7 +10,7 @@ use segue_store::driver::{ConnectOptions, DriverError};
 
 use super::connection::{Connection, StoreError, connect, not_yet};
 
-/// Returns the configuration file and the ACL file of a store, as far as it has them.
+/// Returns the configuration file and the ACL file of a server, as far as it has them.
 pub async fn settings_files(options: &ConnectOptions) -> Result<Vec<PathBuf>, DriverError> {
     let mut store = connect(options).await?;
     let info = store.info().await.map_err(not_yet(options))?;
@@ -25,7 +25,7 @@ pub async fn settings_files(options: &ConnectOptions) -> Result<Vec<PathBuf>, Dr
     Ok(files)
 }
 
-/// Returns the users as `ACL LIST` describes them, without their passwords. A store before 6.0 has none.
+/// Returns the users as `ACL LIST` describes them, without their passwords. A server before 6.0 has none.
 pub async fn rights(options: &ConnectOptions) -> Result<Vec<String>, DriverError> {
     let users = list(&mut connect(options).await?).await.map_err(refused(options))?;
     let without_passwords = |user: &String| {
@@ -66,7 +66,7 @@ pub async fn lost_rights(options: &ConnectOptions, before: &[String]) -> Result<
         {
             lost.push(format!(
                 "{name} can't use all channels any more: run ACL SETUSER {name} {channels} and save it, or set \
-                 acl-pubsub-default allchannels in the configuration file and restart the store",
+                 acl-pubsub-default allchannels in the configuration file and restart the server",
                 name = old.name,
                 channels = old.channels.rules(),
             ));
@@ -112,7 +112,7 @@ async fn uses_channels(store: &mut Connection, user: &str) -> Result<bool, Store
     Ok(false)
 }
 
-/// Returns whether the store doesn't know the command or the subcommand.
+/// Returns whether the server doesn't know the command or the subcommand.
 fn is_unknown(error: &RedisError) -> bool {
     error.to_string().to_ascii_lowercase().contains("unknown ")
 }

@@ -51,7 +51,7 @@ impl AsyncRead for Bounded {
         let bytes_left = self.answer.bytes_left.load(Relaxed);
         if bytes_left == 0 {
             let message = format!(
-                "the answer is too long to come from a store: it has more than {} bytes",
+                "the answer is too long to come from a server: it has more than {} bytes",
                 self.answer.bytes_max
             );
             return Poll::Ready(Err(io::Error::other(message)));

@@ -1,4 +1,4 @@
-//! Compares a sample of the keys of two stores, with commands that every release knows.
+//! Compares a sample of the keys of two servers, with commands that every release knows.
 //!
 //! Compared are the type, whether the key expires, the length and, up to a size, the whole value. Not compared are the
 //! time at which a key expires, the expiry of its parts, and what a stream keeps in addition to its entries.
@@ -21,11 +21,11 @@ const VALUE_BYTES_MAX: u64 = 1 << 20;
 /// not been replicated yet, or because it changes all the time.
 const ROUNDS_MAX: u32 = 6;
 const ROUND_PERIOD: Duration = Duration::from_millis(250);
-/// Number of keys that are read at a time. Clients of the store wait meanwhile.
+/// Number of keys that are read at a time. Clients of the server wait meanwhile.
 const READ_MAX: usize = 32;
-/// Number of keys that a store lists at a time.
+/// Number of keys that a server lists at a time.
 const LISTED_MAX: usize = 1000;
-/// Error of a store that has fewer databases than the other one.
+/// Error of a server that has fewer databases than the other one.
 const NO_DATABASE: &str = "DB index is out of range";
 
 /// A key in a database.
@@ -46,7 +46,7 @@ pub struct Comparison {
     pub differing: Vec<Key>,
 }
 
-/// Decides by a master's value whether the other store has to differ there. Receives the answer to `TYPE`, and that to `DUMP`
+/// Decides by a master's value whether the other server has to differ there. Receives the answer to `TYPE`, and that to `DUMP`
 /// unless the value is too large.
 pub type IsExpected<'a> = &'a (dyn Fn(&str, Option<&[u8]>) -> bool + Sync);
 
@@ -57,12 +57,12 @@ struct Summary {
     length: u64,
 }
 
-/// A key's value as one store has it.
+/// A key's value as one server has it.
 struct StoredValue {
     summary: Summary,
     /// Absent if the value is too large, or of a type that no command reads.
     content: Option<Vec<Vec<u8>>>,
-    /// Memory that the value takes, if the store tells.
+    /// Memory that the value takes, if the server tells.
     bytes: Option<u64>,
 }
 
@@ -92,7 +92,7 @@ pub async fn compare_unless(
         }
     }
     let half = keys.min(KEYS_MAX).div_ceil(2);
-    // Both stores are sampled, so that a key that only one of them has can be found.
+    // Both servers are sampled, so that a key that only one of them has can be found.
     let mut sampled = sample(&mut own_connection, half).await.map_err(not_yet(own))?;
     sampled.append(&mut sample(&mut master_connection, half).await.map_err(not_yet(master))?);
     let mut compared = Comparison { keys: sampled.len(), ..Comparison::default() };
@@ -138,7 +138,7 @@ pub async fn compare_unless(
     Ok(Comparison { differing, ..compared })
 }
 
-/// Returns a value in the store's own form, unless it is too large.
+/// Returns a value in the server's own form, unless it is too large.
 async fn dump(store: &mut Connection, key: &Key, value: &StoredValue) -> Result<Option<Vec<u8>>, StoreError> {
     if value.bytes.is_some_and(|bytes| bytes > VALUE_BYTES_MAX) {
         return Ok(None);
@@ -172,7 +172,7 @@ async fn sample(store: &mut Connection, keys: usize) -> Result<BTreeSet<(u64, Ve
     Ok(sampled)
 }
 
-/// Returns the keys of a database that had at most [`KEYS_MAX`] of them, or `None` if the store does not let the user list them.
+/// Returns the keys of a database that had at most [`KEYS_MAX`] of them, or `None` if the server does not let the user list them.
 async fn list(store: &mut Connection, db: u64) -> Result<Option<Vec<Vec<u8>>>, StoreError> {
     let (mut names, mut cursor) = (Vec::new(), 0_u64);
     loop {
@@ -252,7 +252,7 @@ async fn read_contents(
     for (key, mut value) in group {
         if reading_commands(&value.summary.kind, &key.name).is_some() {
             next::<Value>(&mut answers)?;
-            // The store refuses these commands if the key has got another type in the meantime.
+            // The server refuses these commands if the key has got another type in the meantime.
             value.summary.length = next(&mut answers).unwrap_or(0);
             if value.readable_bytes().is_some() {
                 let content = answers.next().and_then(Result::ok);
@@ -279,7 +279,7 @@ fn reading_commands(kind: &str, name: &[u8]) -> Option<(Cmd, Cmd)> {
     Some((command(length), content))
 }
 
-/// Returns `None` if the store has answered with an error.
+/// Returns `None` if the server has answered with an error.
 fn unless_refused<T>(answer: Result<T, StoreError>) -> Result<Option<T>, StoreError> {
     match answer {
         Ok(value) => Ok(Some(value)),

@@ -1,4 +1,4 @@
-//! Connections from the sidecar to a store.
+//! Connections from the sidecar to a server.
 
 use std::{fmt::Display, future::poll_fn, io, pin::Pin, time::Duration};
 
@@ -21,10 +21,10 @@ use super::{
     info::Info,
 };
 
-/// Largest answer of a store, or message of a subscription, where no smaller limit is set. The longest ones list the store's
+/// Largest answer of a server, or message of a subscription, where no smaller limit is set. The longest ones list the server's
 /// clients, with some 400 bytes for each.
 const ANSWER_BYTES_MAX: u64 = 64 << 20;
-/// Begins the part of a store's error that repeats the arguments of an unknown command.
+/// Begins the part of a server's error that repeats the arguments of an unknown command.
 const REPEATED_ARGUMENTS: &str = ", with args beginning with";
 
 #[derive(Debug, thiserror::Error)]
@@ -35,7 +35,7 @@ pub enum StoreError {
     Tls(#[from] TlsError),
     #[error(transparent)]
     Redis(#[from] redis::RedisError),
-    /// A refused login, without what the store repeats of it.
+    /// A refused login, without what the server repeats of it.
     #[error("{0}")]
     Login(String),
     #[error("no answer within {0:?}")]
@@ -45,7 +45,7 @@ pub enum StoreError {
 }
 
 impl StoreError {
-    /// Returns true if the store wants a login, and there was none.
+    /// Returns true if the server wants a login, and there was none.
     pub fn is_no_login(&self) -> bool {
         matches!(self, Self::Redis(error) if error.code() == Some("NOAUTH"))
     }
@@ -71,7 +71,7 @@ impl Connection {
     /// Connects and logs in.
     ///
     /// # Errors
-    /// The store can't be reached, refuses the login (`NOAUTH`: set `password_file`), or does not answer in time.
+    /// The server can't be reached, refuses the login (`NOAUTH`: set `password_file`), or does not answer in time.
     pub async fn open(options: &ConnectOptions) -> Result<Self, StoreError> {
         Self::open_on(options, open_stream(options).await?).await
     }
@@ -110,7 +110,7 @@ impl Connection {
         self.ask_all_within(commands, Duration::ZERO).await
     }
 
-    /// Sends the commands to a store that is expected to answer later than usual, by up to `delay`.
+    /// Sends the commands to a server that is expected to answer later than usual, by up to `delay`.
     pub async fn ask_all_within<T: FromRedisValue>(
         &mut self,
         commands: &Pipeline,
@@ -124,7 +124,7 @@ impl Connection {
         self.driver.is_finished()
     }
 
-    /// Waits until the store has closed the connection.
+    /// Waits until the server has closed the connection.
     pub async fn closed(self) {
         let _ended = self.driver.await;
     }
@@ -134,13 +134,13 @@ impl Connection {
         Ok(self.ask::<String>(&redis::cmd("INFO")).await?.into())
     }
 
-    /// Returns the value of a setting, or `None` if the store's release does not know it.
+    /// Returns the value of a setting, or `None` if the server's release does not know it.
     pub async fn setting(&mut self, name: &str) -> Result<Option<String>, StoreError> {
         let answer: Vec<String> = self.ask(redis::cmd("CONFIG").arg("GET").arg(name)).await?;
         Ok(answer.into_iter().nth(1))
     }
 
-    /// Returns the port at which the store lets others replicate. Of a plain port and one for TLS, a setting decides.
+    /// Returns the port at which the server lets others replicate. Of a plain port and one for TLS, a setting decides.
     pub async fn replication_port(&mut self) -> Option<u16> {
         if self.announced("tls-replication").await.as_deref() == Some("yes")
             && let Some(port) = self.announced("tls-port").await
@@ -150,7 +150,7 @@ impl Connection {
         self.info().await.ok()?.get("tcp_port")?.parse().ok()
     }
 
-    /// Returns the host or port that a store announces in place of its own, as far as the sidecar may ask for it.
+    /// Returns the host or port that a server announces in place of its own, as far as the sidecar may ask for it.
     pub async fn announced(&mut self, name: &str) -> Option<String> {
         self.setting(name).await.ok()?.filter(|value| !value.is_empty() && value != "0")
     }
@@ -171,7 +171,7 @@ impl Messages {
 /// Connects, logs in, and subscribes to a channel.
 ///
 /// # Errors
-/// As for [`Connection::open`], or the store's user may not subscribe.
+/// As for [`Connection::open`], or the server's user may not subscribe.
 pub async fn subscribe(options: &ConnectOptions, channel: &str) -> Result<Messages, StoreError> {
     let (mut subscription, message) = open_subscription(options).await?;
     within(options.limit, subscription.subscribe(channel)).await?;
@@ -202,7 +202,7 @@ fn rejected(login: &Credentials) -> StoreError {
     StoreError::Login(format!("the server rejects the password of the user {user}{hint}"))
 }
 
-/// Leaves out the end of an error in which a store that does not know `AUTH` repeats the password.
+/// Omits the end of an error in which a server that does not know `AUTH` repeats the password.
 fn without_login(error: StoreError) -> StoreError {
     match error.to_string().split_once(REPEATED_ARGUMENTS) {
         Some((start, _)) => StoreError::Login(start.to_owned()),
@@ -215,7 +215,7 @@ async fn open_stream(options: &ConnectOptions) -> Result<(Box<dyn Duplex>, Answe
     prepare_stream(options, tcp).await
 }
 
-/// Begins TLS on a connection to a store if it expects that, and limits its answers.
+/// Begins TLS on a connection to a server if it expects that, and limits its answers.
 pub async fn prepare_stream(
     options: &ConnectOptions,
     tcp: TcpStream,
@@ -234,7 +234,7 @@ pub async fn connect(options: &ConnectOptions) -> Result<Connection, DriverError
     Connection::open(options).await.map_err(not_yet(options))
 }
 
-/// Turns the error of a store on which nothing has been changed yet into a [`DriverError::NotYet`].
+/// Turns the error of a server on which nothing has been changed yet into a [`DriverError::NotYet`].
 pub fn not_yet<E: Display>(options: &ConnectOptions) -> impl Fn(E) -> DriverError {
     move |error| DriverError::NotYet(format!("{}: {error}", options.address))
 }
@@ -263,7 +263,7 @@ pub fn client_field<'a>(line: &'a str, name: &str) -> Option<&'a str> {
     line.split(' ').find_map(|field| field.strip_prefix(name)?.strip_prefix('='))
 }
 
-/// Returns true if both addresses lead to the same store. Host names are resolved, because `INFO` repeats the master's
+/// Returns true if both addresses lead to the same server. Host names are resolved, because `INFO` repeats the master's
 /// host as `REPLICAOF` gave it, which may be a name or an IP address.
 pub async fn same_address(one: &StoreAddress, other: &StoreAddress) -> bool {
     if one == other {
@@ -295,7 +295,7 @@ pub mod tests {
         ConnectOptions { address, credentials: None, keys: None, mark: None, limit: LIMIT, bytes_max: None }
     }
 
-    /// Plays a store that answers each command like this.
+    /// Plays a server that answers each command like this.
     pub async fn play(answer: &str) -> ConnectOptions {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap().into();

@@ -1,4 +1,4 @@
-//! Asks a store about its cluster and its host, for a config that is written from the answers.
+//! Asks a server about its cluster and its host, for a config that is written from the answers.
 
 use std::{collections::HashMap, path::PathBuf};
 
@@ -13,7 +13,7 @@ use super::{
     sentinels,
 };
 
-/// Asks all questions. Only `INFO` has to be answered: a store may forbid or rename the other commands.
+/// Asks all questions. Only `INFO` has to be answered: a server may forbid or rename the other commands.
 pub async fn describe(options: &ConnectOptions) -> Result<StoreDescription, StoreError> {
     let mut store = Connection::open(options).await?;
     let info = store.info().await?;
@@ -47,7 +47,7 @@ pub async fn describe(options: &ConnectOptions) -> Result<StoreDescription, Stor
         has_shards,
         neighbours,
         port: port.and_then(|port| port.parse().ok()),
-        // 0 stands for the usual distance from the store's port.
+        // 0 stands for the usual distance from the server's port.
         bus_port: setting(bus_port).and_then(|port| port.parse().ok()).filter(|port| *port != 0),
         uses_tls,
         sentinels: sentinels::count(&mut store).await.unwrap_or_default(),
@@ -58,12 +58,12 @@ pub async fn describe(options: &ConnectOptions) -> Result<StoreDescription, Stor
     })
 }
 
-/// Returns the path that a store names, unless it is empty.
+/// Returns the path that a server names, unless it is empty.
 fn path(text: Option<&str>) -> Option<PathBuf> {
     text.filter(|text| !text.is_empty()).map(PathBuf::from)
 }
 
-/// Reads the answer to `CONFIG GET` with one name. `None` if the store refuses it, or has no such setting.
+/// Reads the answer to `CONFIG GET` with one name. `None` if the server refuses it, or has no such setting.
 fn setting(answer: RedisResult<Value>) -> Option<String> {
     let settings: HashMap<String, String> = from_redis_value(answer.ok()?).ok()?;
     settings.into_values().next()

@@ -41,10 +41,10 @@ use super::{
     write_refusal,
 };
 
-/// Pause before the sidecar watches this node's store again, after that has closed the connection.
+/// Pause before the sidecar watches this node's server again, after that has closed the connection.
 const WATCH_RETRY_PERIOD: Duration = Duration::from_secs(1);
 
-/// Settings that replace a store's own address, for its master and for the nodes of its cluster.
+/// Settings that replace a server's own address, for its master and for the nodes of its cluster.
 const ANNOUNCEMENTS: [&str; 6] = [
     "replica-announce-ip",
     "replica-announce-port",
@@ -61,7 +61,7 @@ enum Watch<'a> {
     ForeignOrders,
 }
 
-/// Controls a store with the credentials that the config gives for it. Their ACL has to allow `INFO`, `COMMAND`,
+/// Controls a server with the credentials that the config gives for it. Their ACL has to allow `INFO`, `COMMAND`,
 /// `CLIENT`, `REPLICAOF`, `CONFIG`, `MULTI`, `EXEC` and, to compare keys, reading.
 pub struct RedisDriver {
     pub(crate) directory: Arc<NodeDirectory>,
@@ -107,7 +107,7 @@ impl RedisDriver {
         }
     }
 
-    /// Watches this node's store, and begins again whenever the connection has ended.
+    /// Watches this node's server, and begins again whenever the connection has ended.
     async fn repeat(&self, watch: Watch<'_>) {
         let log_throttle = LogThrottle::default();
         loop {
@@ -125,7 +125,7 @@ impl RedisDriver {
                     Watch::Promotions(_) => "promotions by other sidecars",
                     Watch::ForeignOrders => "`REPLICAOF` of others",
                 };
-                tracing::info!(%error, unsaid, "cannot watch this node's store for {sought}");
+                tracing::info!(%error, unsaid, "cannot watch this node's server for {sought}");
             }
             tokio::time::sleep(WATCH_RETRY_PERIOD).await;
         }
@@ -219,7 +219,7 @@ impl Store for RedisDriver {
 
     async fn has_followed_since(&self, replication_id: &str) -> bool {
         let Ok(options) = self.directory.own_options().await else { return true };
-        // If it is unknown, a hook that runs in vain is better than one that is left out.
+        // If it is unknown, a hook that runs in vain is better than one that is omitted.
         read_info(&options).await.map_or(true, |info| info.has_followed_since(replication_id))
     }
 
@@ -348,12 +348,12 @@ impl Managers for RedisDriver {
     }
 
     fn hidden_address(&self) -> &'static str {
-        "sentinels watch the stores, and [intercept] mode = \"redirect\" shows a master its replicas at an address of its own, so \
-         that they would make it a replica of itself: use mode = \"tproxy\", or set replica-announce-ip on each store"
+        "Sentinels watch the servers, and [intercept] mode = \"redirect\" shows a master its replicas at an address of its own, so \
+         that they would make it a replica of itself: use mode = \"tproxy\", or set replica-announce-ip on each server"
     }
 }
 
-/// Checks that the sidecar's user may run a transaction, by which older stores are paused for a switchover. An empty one
+/// Checks that the sidecar's user may run a transaction, by which older servers are paused for a switchover. An empty one
 /// changes nothing, also for replicas.
 async fn check_transactions(own: &mut Connection, options: &ConnectOptions) -> Result<(), DriverError> {
     let mut transaction = redis::pipe();
@@ -375,7 +375,7 @@ async fn read_info(options: &ConnectOptions) -> Result<Info, DriverError> {
 
 pub fn status(info: &Info, options: &ConnectOptions) -> Result<StoreStatus, DriverError> {
     info.status().ok_or_else(|| {
-        let why = "INFO names no version, offset or replication ID; check that this is the port of a store";
+        let why = "INFO names no version, offset or replication ID; check that this is the port of a server";
         DriverError::Failed(format!("{}: {why}", options.address))
     })
 }

@@ -1,4 +1,4 @@
-//! Notices that somebody else keeps telling this node's store whom to follow, such as an operator of Kubernetes.
+//! Notices that somebody else keeps telling this node's server whom to follow, such as an operator of Kubernetes.
 //!
 //! Such orders change nothing as long as they name the present master, and would undo a switchover.
 
@@ -56,7 +56,7 @@ impl Count {
         if self.switchovers != last.switchovers || !self.switchovers.is_multiple_of(2) {
             return 0;
         }
-        // A new role may be due to the sidecar of another node, or to sentinels.
+        // A new role may be due to the sidecar of another node, or to Sentinels.
         let own = self.own.saturating_sub(last.own) + u64::from(self.follows != last.follows);
         self.orders.saturating_sub(last.orders).saturating_sub(own)
     }
@@ -75,7 +75,7 @@ impl ForeignOrders {
     /// Counts the orders until the connection ends.
     pub async fn watch(&self, options: &ConnectOptions) -> Result<(), StoreError> {
         let mut store = Connection::open(options).await?;
-        // The store may have been restarted, and counts from zero then.
+        // The server may have been restarted, and counts from zero then.
         self.seen.lock().last = None;
         loop {
             let mut ask = redis::pipe();
@@ -85,7 +85,7 @@ impl ForeignOrders {
             let is_order = |name: &str| matches!(name, "replicaof" | "slaveof");
             let orders = stats.calls().into_iter().filter(|(name, _)| is_order(name)).map(|(_, calls)| calls);
             let orders: u64 = orders.sum();
-            // The list is long on a store with many clients.
+            // The list is long on a server with many clients.
             let from = if self.seen.lock().last.as_ref().is_some_and(|last| last.orders < orders) {
                 orderer(&store.ask::<String>(redis::cmd("CLIENT").arg("LIST")).await?)
             } else {

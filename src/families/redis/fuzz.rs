@@ -8,7 +8,7 @@ use super::{
     sentinels::Hello,
 };
 
-/// Reads a store's answer as each of those that are texts, and as a line of a config file, a command and a manifest.
+/// Reads a server's answer as each of those that are texts, and as a line of a config file, a command and a manifest.
 pub fn fuzz_answer(text: &str) {
     let info = Info::from(text.to_owned());
     drop((info.status(), info.replicas(), info.databases(), info.calls(), unserved(&info)));

@@ -28,7 +28,7 @@ impl Info {
         self.text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':')).map(str::trim)
     }
 
-    /// Returns the store's program and version. The forks are looked for first, because they report a `redis_version`
+    /// Returns the server's program and version. The forks are looked for first, because they report a `redis_version`
     /// as well, for clients that know only Redis.
     pub fn version(&self) -> Option<ServerVersion> {
         [("valkey", "valkey_version"), ("redict", "redict_version"), ("redis", "redis_version")]
@@ -50,13 +50,13 @@ impl Info {
         products.into_iter().any(|product| !OWN.contains(&product))
     }
 
-    /// Returns true if the store knows `CLIENT PAUSE … WRITE`, `CLIENT UNPAUSE` and `FAILOVER`. All three came with
+    /// Returns true if the server knows `CLIENT PAUSE … WRITE`, `CLIENT UNPAUSE` and `FAILOVER`. All three came with
     /// Redis 6.2, and every release of the forks is newer.
     pub fn can_pause_writes_only(&self) -> bool {
         self.is_since(6, 2)
     }
 
-    /// Returns true if the store executes all that its master sends. Before 7.0, it refuses the writes of scripts while it
+    /// Returns true if the server executes all that its master sends. Before 7.0, it refuses the writes of scripts while it
     /// can't save its data.
     pub fn obeys_scripts_of_master(&self) -> bool {
         self.is_since(7, 0)
@@ -70,7 +70,7 @@ impl Info {
         })
     }
 
-    /// Returns `None` if a field is missing that every store reports.
+    /// Returns `None` if a field is missing that every server reports.
     pub fn status(&self) -> Option<StoreStatus> {
         let ServerVersion { store, version, .. } = self.version()?;
         let link_is_up = self.get("master_link_status") == Some("up");
@@ -96,10 +96,10 @@ impl Info {
         self.replicas().iter().filter(|line| line.online && !self.may_withhold_stream(line.offset)).count()
     }
 
-    /// Returns true if the store writes its append-only file, or is about to. A replica rewrites that file after each
+    /// Returns true if the server writes its append-only file, or is about to. A replica rewrites that file after each
     /// snapshot from its master, and ignores signals to stop until it is complete ("Writing initial AOF, can't exit").
     ///
-    /// A store that loads a snapshot may report that it has no such file. So every store that loads counts, and so does
+    /// A server that loads a snapshot may report that it has no such file. So every server that loads counts, and so does
     /// a replica with such a file while its link is down, because a snapshot may follow.
     pub fn is_saving(&self) -> bool {
         let rewrites = self.is_set("aof_rewrite_in_progress") || self.is_set("aof_rewrite_scheduled");
@@ -123,7 +123,7 @@ impl Info {
         self.get("role") == Some("master")
     }
 
-    /// Returns the master's address, as `REPLICAOF` gave it to the store.
+    /// Returns the master's address, as `REPLICAOF` gave it to the server.
     pub fn follows(&self) -> Option<StoreAddress> {
         StoreAddress::from_parts(self.get("master_host")?, self.get("master_port")?)
     }
@@ -154,7 +154,7 @@ impl Info {
         self.text.lines().filter_map(database).collect()
     }
 
-    /// Returns how often each command was executed since the store started. Needs the section `commandstats`.
+    /// Returns how often each command was executed since the server started. Needs the section `commandstats`.
     pub fn calls(&self) -> Vec<(&str, u64)> {
         let mut counts = Vec::new();
         for line in self.text.lines() {

@@ -1,4 +1,4 @@
-//! Finds sidecars' addresses by which others know the stores. They would be dead without Segue: sentinels could replace no
+//! Finds sidecars' addresses by which others know the servers. They would be dead without Segue: Sentinels could replace no
 //! master, and would send clients there.
 
 use std::net::{IpAddr, SocketAddr};
@@ -10,12 +10,12 @@ use segue_store::{control::Store, driver::Manager};
 
 use crate::connection::same_address;
 
-/// Names in the store's data folder that the example hooks give to the data of another release.
+/// Names in the server's data directory that the example hooks give to the data of another release.
 pub const KEPT_COPIES: [&str; 2] = ["before-upgrade.rdb", "aside"];
 /// Settings in which a server may still have the address of a sidecar.
 pub const ADDRESS_SETTINGS: &str = "replicaof, replica-announce-* or cluster-announce-*";
 
-/// Checks that this node's store and those who watch it name the stores themselves.
+/// Checks that this node's server and those who watch it name the servers themselves.
 ///
 /// # Errors
 /// Names each address of a sidecar, with the commands that replace it.
@@ -31,7 +31,7 @@ pub async fn check_addresses(config: &Config, driver: &dyn Store) -> Result<(), 
     if problems.is_empty() { Ok(()) } else { Err(Error::failed(problems.join("\n"))) }
 }
 
-/// Returns what to do if this node's store announces the address of a link. `announced` is as in [`Setup::announced`](segue_store::control::Setup::announced).
+/// Returns what to do if this node's server announces the address of a link. `announced` is as in [`Setup::announced`](segue_store::control::Setup::announced).
 fn announced_link(config: &Config, own: &StoreAddress, announced: &[(&str, String)]) -> Option<String> {
     let listens = |port: u16| config.links.iter().filter(move |link| link.listen.port() == port);
     let own_ports = [Some(own.port()), config.node.bus_port];
@@ -51,14 +51,14 @@ fn announced_link(config: &Config, own: &StoreAddress, announced: &[(&str, Strin
     (!commands.is_empty()).then(|| {
         let node = &config.node.id;
         format!(
-            "the store of {node} announces the address of its sidecar, where nobody answers without Segue. Run this on the \
+            "the server of {node} announces the address of its sidecar, where nobody answers without Segue. Run this on the \
              store at {own}, and correct its config file in the same way. The last line lets a replica connect again, so that \
              its master knows the new address:\n{commands}  CLIENT KILL TYPE master"
         )
     })
 }
 
-/// Returns the store to which an address leads, if it is a sidecar's.
+/// Returns the server to which an address leads, if it is a sidecar's.
 async fn store_behind(config: &Config, own: &StoreAddress, address: &StoreAddress) -> Option<StoreAddress> {
     if same_address(own, address).await {
         return None;
@@ -82,7 +82,7 @@ async fn store_behind(config: &Config, own: &StoreAddress, address: &StoreAddres
     if !ips.iter().any(is_own) {
         return None;
     }
-    // The sidecar may reach its store at an address that others can't use.
+    // The sidecar may reach its server at an address that others can't use.
     let is_hidden =
         own.socket_addr().is_some_and(|own| own.ip().is_loopback()) && !ips.iter().any(IpAddr::is_loopback);
     Some(if is_hidden { address.with_port(own.port()) } else { own.clone() })
@@ -95,8 +95,8 @@ fn watched_link(manager: &Manager, store: &StoreAddress) -> String {
     let (host, port) = (store.host(), store.port());
     format!(
         "{who} know the master as {master}, which is the address of a sidecar: without Segue, they would send clients there, \
-         and could not replace the master. First let every store announce its own address; segue leave tells how. Then note \
-         the quorum and the options that SENTINEL MASTER {group} shows, and run each of these on every sentinel before the \
+         and could not replace the master. First let every server announce its own address; segue leave tells how. Then note \
+         the quorum and the options that SENTINEL MASTER {group} shows, and run each of these on every Sentinel before the \
          next one. At the end, restart clients that wait for +switch-master:\n  \
          SENTINEL REMOVE {group}\n  \
          SENTINEL MONITOR {group} {host} {port} QUORUM\n  \

@@ -35,16 +35,16 @@ use super::{
 /// Asks stores for these capabilities besides their version.
 pub struct RedisProbe(pub Vec<&'static Capability>);
 
-/// Memory that a value may use on its store to be asked for: a larger one could delay the store's clients.
+/// Memory that a value may use on its server to be asked for: a larger one could delay the server's clients.
 const VALUE_BYTES_MAX: u64 = 1 << 20;
 
-/// Largest number of databases that a store can have.
+/// Largest number of databases that a server can have.
 const COUNTED_MAX: u64 = 1 << 31;
 
-/// Largest answer to the question who a store is. Real ones take some KiB, most of them for modules.
+/// Largest answer to the question who a server is. Real ones take some KiB, most of them for modules.
 const IDENTITY_BYTES_MAX: u64 = 256 << 10;
 
-/// Bytes of a store's first answer that are read to find out whether it accepts other hosts.
+/// Bytes of a server's first answer that are read to find out whether it accepts other hosts.
 const FIRST_LINE_BYTES_MAX: usize = 64;
 
 /// An address of loopback that no program chooses. Who answers there listens on all addresses of the host.
@@ -62,7 +62,7 @@ impl Probe for RedisProbe {
             }
         }
         let mut asked = redis::pipe();
-        // Only the first answer is required. A store may forbid or rename the other commands.
+        // Only the first answer is required. A server may forbid or rename the other commands.
         asked.ignore_errors().cmd("INFO").arg("server");
         questions.iter().filter_map(|question| question.split_first()).for_each(|(name, arguments)| {
             asked.cmd(name).arg(arguments);
@@ -132,7 +132,7 @@ impl Probe for RedisProbe {
     }
 
     async fn trusts_its_host(&self, options: &ConnectOptions) -> Result<bool, DriverError> {
-        // A store with a password refuses these questions.
+        // A server with a password refuses these questions.
         let options = ConnectOptions { credentials: None, ..options.clone() };
         match within(options.limit, ask_protection(&options)).await {
             Ok(Some(is_protected)) => Ok(is_protected),
@@ -214,7 +214,7 @@ async fn replication(options: &ConnectOptions) -> Result<Info, DriverError> {
     within(options.limit, pool::info(options, "replication")).await.map_err(not_yet(options))
 }
 
-/// Asks a store for content. Values of up to [`VALUE_BYTES_MAX`] come with the answer.
+/// Asks a server for content. Values of up to [`VALUE_BYTES_MAX`] come with the answer.
 async fn ask_content(options: &ConnectOptions, content: &Content) -> Result<Held, StoreError> {
     let mut connection = Connection::open(options).await?;
     if let Content::Key { db, .. } | Content::Database(db) = content
@@ -247,7 +247,7 @@ async fn ask_content(options: &ConnectOptions, content: &Content) -> Result<Held
     }
 }
 
-/// Connects as another host would. Protected mode refuses that before any command, whatever the store's clients may do.
+/// Connects as another host would. Protected mode refuses that before any command, whatever the server's clients may do.
 async fn try_as_other_host(
     options: &ConnectOptions,
     from: IpAddr,
@@ -267,7 +267,7 @@ async fn try_as_other_host(
     if !is_direct {
         let clients: String = connection.ask(redis::cmd("CLIENT").arg("LIST")).await?;
         if !clients.lines().any(|client| client_field(client, "addr") == Some(&own_address)) {
-            return Err(io::Error::other("the store sees another address than this host's").into());
+            return Err(io::Error::other("the server sees another address than this host's").into());
         }
     }
     if is_on_loopback {
@@ -280,7 +280,7 @@ async fn try_as_other_host(
     Ok(true)
 }
 
-/// Returns whether a store accepts a connection, by its first answer.
+/// Returns whether a server accepts a connection, by its first answer.
 async fn is_accepted(options: &ConnectOptions, tcp: TcpStream) -> Result<bool, StoreError> {
     let (mut stream, _) = prepare_stream(options, tcp).await?;
     stream.write_all(b"PING\r\n").await?;
@@ -296,7 +296,7 @@ async fn is_accepted(options: &ConnectOptions, tcp: TcpStream) -> Result<bool, S
     Ok(!answer.starts_with(b"-DENIED"))
 }
 
-/// Asks a store without a password whether it refuses clients of other hosts, or returns `None` if it does not tell. Before Redis 7.0, `protected-mode` has no effect
+/// Asks a server without a password whether it refuses clients of other hosts, or returns `None` if it does not tell. Before Redis 7.0, `protected-mode` has no effect
 /// where `bind` names the addresses.
 async fn ask_protection(options: &ConnectOptions) -> Result<Option<bool>, StoreError> {
     let mut connection = Connection::open(options).await?;
@@ -316,7 +316,7 @@ async fn ask_protection(options: &ConnectOptions) -> Result<Option<bool>, StoreE
     }
 }
 
-/// Returns whether a store with this `bind` listens on explicit addresses that other hosts reach.
+/// Returns whether a server with this `bind` listens on explicit addresses that other hosts reach.
 fn is_open(bind: &str) -> bool {
     let addresses = bind.split_whitespace().map(|address| address.trim_start_matches('-'));
     addresses.into_iter().any(|address| !(address.starts_with("127.") || address == "::1"))
@@ -329,13 +329,13 @@ fn binds_before_protecting(server: &Info) -> bool {
     })
 }
 
-/// Asks a single question. Returns `None` if the store refuses it.
+/// Asks a single question. Returns `None` if the server refuses it.
 async fn ask(connection: &mut Connection, question: &[&str]) -> Option<Reply> {
     let (name, arguments) = question.split_first()?;
     reply(connection.ask(redis::cmd(name).arg(arguments)).await.ok()?)
 }
 
-/// Counts something that a store does not tell, such as its databases: the command fails behind the last one. Returns `None` if the
+/// Counts something that a server does not tell, such as its databases: the command fails behind the last one. Returns `None` if the
 /// store refuses that command too.
 async fn count(connection: &mut Connection, command: &str) -> Option<u64> {
     if !accepts(connection, command, 0).await? {
@@ -378,7 +378,7 @@ fn reply(answer: Value) -> Option<Reply> {
     }
 }
 
-/// Returns the next answer of a store. After the last one, there is nil.
+/// Returns the next answer of a server. After the last one, there is nil.
 pub fn next<T: FromRedisValue>(answers: &mut impl Iterator<Item = RedisResult<Value>>) -> RedisResult<T> {
     let answer = answers.next().unwrap_or(Ok(Value::Nil))?;
     from_redis_value(answer).map_err(RedisError::from)
@@ -391,7 +391,7 @@ fn original_name(command: &Value) -> Option<String> {
     String::from_redis_value_ref(fields.first()?).ok()
 }
 
-/// Returns whether the store itself has refused the command.
+/// Returns whether the server itself has refused the command.
 fn is_answer(error: &StoreError) -> bool {
     matches!(error, StoreError::Redis(error) if error.code().is_some())
 }

@@ -1,4 +1,4 @@
-//! What `segue rehearse` asks of the live store, and what it sets on the scratch store that follows it for a while.
+//! What `segue rehearse` asks of the live server, and what it sets on the scratch server that follows it for a while.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -21,21 +21,21 @@ use super::{
 const REPLICATION: &[&[&str]] = &[&["REPLCONF"], &["PSYNC", "?", "-1"]];
 /// The rights to them. Some releases tell only about one.
 const REPLICATION_RIGHTS: [&str; 2] = ["+replconf", "+psync"];
-/// Write commands that many stores have disabled. If one was renamed instead, both scratch stores keep keys that the live one has
+/// Write commands that many servers have disabled. If one was renamed instead, both scratch servers keep keys that the live one has
 /// dropped, which makes no difference between them.
 const OFTEN_DISABLED: [&str; 2] = ["flushall", "flushdb"];
-/// Time without a byte from its master after which a store of the rehearsal would give up the link. The stream stands still
+/// Time without a byte from its master after which a server of the rehearsal would give up the link. The stream stands still
 /// during a comparison.
 const LINK_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
-/// Messages for every kind of write. The kinds `m` and `n` are left out, because reads cause the one, and the other one repeats
+/// Messages for every kind of write. The kinds `m` and `n` are omitted, because reads cause the one, and the other one repeats
 /// what a second message says.
 const WRITE_MESSAGES: &str = "EA";
 /// Largest value, by the memory that it takes, in which losses are looked for.
 const DUMPED_BYTES_MAX: u64 = 64 << 20;
-/// Memory of the values that a store is asked for at a time, unless a single one takes more.
+/// Memory of the values that a server is asked for at a time, unless a single one takes more.
 const DUMPED_TOGETHER_BYTES_MAX: u64 = 4 << 20;
 
-/// Load of a store, as far as it reports it.
+/// Load of a server, as far as it reports it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Load {
     /// Memory that the data take.
@@ -46,7 +46,7 @@ pub struct Load {
     pub fork: Duration,
     /// Memory that was copied because clients wrote during that snapshot.
     pub copied_bytes: u64,
-    /// True while the store writes a snapshot.
+    /// True while the server writes a snapshot.
     pub is_saving: bool,
 }
 
@@ -63,15 +63,15 @@ impl From<&Info> for Load {
     }
 }
 
-/// Asks a store for its load.
+/// Asks a server for its load.
 ///
 /// # Errors
-/// The store can't be reached, or refuses the question.
+/// The server can't be reached, or refuses the question.
 pub async fn load(store: &ConnectOptions) -> Result<Load, DriverError> {
     Ok(Load::from(&connect(store).await?.info().await.map_err(not_yet(store))?))
 }
 
-/// Reports a store's load again and again. A store that does not answer is asked again.
+/// Reports a server's load again and again. A server that does not answer is asked again.
 pub async fn watch_load(store: &ConnectOptions, period: Duration, report: impl Fn(Load)) {
     loop {
         if let Ok(mut connection) = Connection::open(store).await {
@@ -84,19 +84,19 @@ pub async fn watch_load(store: &ConnectOptions, period: Duration, report: impl F
     }
 }
 
-/// Returns the command that lets the user replicate, if the store refuses that.
+/// Returns the command that lets the user replicate, if the server refuses that.
 ///
 /// # Errors
-/// The store can't be reached.
+/// The server can't be reached.
 pub async fn missing_grant(store: &ConnectOptions) -> Result<Option<String>, DriverError> {
     let missing = survey::missing_rights(connect(store).await?, REPLICATION).await.map_err(not_yet(store))?;
     Ok((!missing.is_empty()).then(|| survey::grant(store, &REPLICATION_RIGHTS.map(str::to_owned))))
 }
 
-/// Gives a new store a password, and keeps it from saving snapshots and from becoming master.
+/// Gives a new server a password, and keeps it from saving snapshots and from becoming master.
 ///
 /// # Errors
-/// The store can't be reached, or has a password already.
+/// The server can't be reached, or has a password already.
 pub async fn protect(scratch: &ConnectOptions, password: &Secret) -> Result<(), DriverError> {
     let mut store = connect(scratch).await?;
     for (name, value) in [("save", ""), ("replica-priority", "0"), ("requirepass", password.reveal())] {
@@ -105,10 +105,10 @@ pub async fn protect(scratch: &ConnectOptions, password: &Secret) -> Result<(), 
     Ok(())
 }
 
-/// Makes a store follow the master at `address`, with this login.
+/// Makes a server follow the master at `address`, with this login.
 ///
 /// # Errors
-/// The store can't be reached, or its release knows no users.
+/// The server can't be reached, or its release knows no users.
 pub async fn follow(
     scratch: &ConnectOptions,
     address: &StoreAddress,
@@ -138,19 +138,19 @@ async fn set(
         .map_err(|error| DriverError::Failed(format!("{}: CONFIG SET {name}: {error}", options.address)))
 }
 
-/// Prepares a store of the rehearsal for a stream that stands still at times.
+/// Prepares a server of the rehearsal for a stream that stands still at times.
 ///
 /// # Errors
-/// The store can't be reached.
+/// The server can't be reached.
 pub async fn expect_pauses(scratch: &ConnectOptions) -> Result<(), DriverError> {
     let mut store = connect(scratch).await?;
     set(&mut store, scratch, "repl-timeout", &LINK_TIMEOUT.as_secs().to_string()).await
 }
 
-/// Prepares the store that others compare with: it sends its snapshot at once, and reports which keys are written.
+/// Prepares the server that others compare with: it sends its snapshot at once, and reports which keys are written.
 ///
 /// # Errors
-/// The store can't be reached.
+/// The server can't be reached.
 pub async fn prepare_reference(reference: &ConnectOptions) -> Result<(), DriverError> {
     let mut store = connect(reference).await?;
     for (name, value) in [("repl-diskless-sync-delay", "0"), ("notify-keyspace-events", WRITE_MESSAGES)] {
@@ -159,19 +159,19 @@ pub async fn prepare_reference(reference: &ConnectOptions) -> Result<(), DriverE
     Ok(())
 }
 
-/// What another store needs to hold the same data.
+/// What another server needs to hold the same data.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Program {
-    /// Path of the program, as the store tells it. It may be on another host.
+    /// Path of the program, as the server tells it. It may be on another host.
     pub path: Option<String>,
     /// Number of its databases.
     pub databases: Option<u64>,
 }
 
-/// Asks a store for its program.
+/// Asks a server for its program.
 ///
 /// # Errors
-/// The store can't be reached.
+/// The server can't be reached.
 pub async fn program(store: &ConnectOptions) -> Result<Program, DriverError> {
     let mut connection = connect(store).await?;
     let info = connection.info().await.map_err(not_yet(store))?;
@@ -181,11 +181,11 @@ pub async fn program(store: &ConnectOptions) -> Result<Program, DriverError> {
     Ok(Program { path, databases: databases.and_then(|number| number.parse().ok()) })
 }
 
-/// Returns a command that the live store may send to its replicas, and that the reference store doesn't know by that name. Of two
+/// Returns a command that the live server may send to its replicas, and that the reference server doesn't know by that name. Of two
 /// stores of the same release, one has a module, or has renamed the command.
 ///
 /// # Errors
-/// A store can't be reached.
+/// A server can't be reached.
 pub async fn missing_command(
     live: &ConnectOptions,
     reference: &ConnectOptions,
@@ -244,7 +244,7 @@ impl Position {
     }
 }
 
-/// A connection to the store that others are compared with.
+/// A connection to the server that others are compared with.
 pub struct Reader {
     connection: Connection,
     options: ConnectOptions,
@@ -262,13 +262,13 @@ pub enum Dumped {
 
 impl Reader {
     /// # Errors
-    /// The store can't be reached.
+    /// The server can't be reached.
     pub async fn open(options: &ConnectOptions) -> Result<Self, DriverError> {
         Ok(Self { connection: connect(options).await?, options: options.clone() })
     }
 
     /// # Errors
-    /// The store does not answer, or is no replica.
+    /// The server does not answer, or is no replica.
     pub async fn position(&mut self) -> Result<Position, DriverError> {
         let info = self.connection.info().await.map_err(not_yet(&self.options))?;
         Position::read(&info).ok_or_else(|| {
@@ -276,10 +276,10 @@ impl Reader {
         })
     }
 
-    /// Returns the values of keys in the store's own form.
+    /// Returns the values of keys in the server's own form.
     ///
     /// # Errors
-    /// The store does not answer.
+    /// The server does not answer.
     pub async fn dump(&mut self, db: u64, keys: &[Vec<u8>]) -> Result<Vec<Dumped>, DriverError> {
         self.dumped(db, keys).await.map_err(not_yet(&self.options))
     }
@@ -345,10 +345,10 @@ impl Reader {
     }
 }
 
-/// Opens a blocking connection to a store of the rehearsal, which listens on loopback without TLS.
+/// Opens a blocking connection to a server of the rehearsal, which listens on loopback without TLS.
 ///
 /// # Errors
-/// The store can't be reached.
+/// The server can't be reached.
 pub fn connect_blocking(store: &ConnectOptions) -> Result<redis::Connection, DriverError> {
     let mut login = redis::RedisConnectionInfo::default();
     if let Some(credentials) = &store.credentials {
@@ -365,7 +365,7 @@ pub fn connect_blocking(store: &ConnectOptions) -> Result<redis::Connection, Dri
 /// Returns keys that are written within the given time, at most `keys_max`. Blocks the thread meanwhile.
 ///
 /// # Errors
-/// The store can't be reached, or closes the connection.
+/// The server can't be reached, or closes the connection.
 pub fn written_keys(
     reference: &ConnectOptions,
     time: Duration,
@@ -409,7 +409,7 @@ pub struct Sync {
 /// Asks a replica for the progress of its sync.
 ///
 /// # Errors
-/// The store can't be reached.
+/// The server can't be reached.
 pub async fn sync(scratch: &ConnectOptions) -> Result<Sync, DriverError> {
     let info = connect(scratch).await?.info().await.map_err(not_yet(scratch))?;
     let loaded = info.get("loading_loaded_bytes").and_then(|bytes| bytes.parse().ok());
@@ -417,10 +417,10 @@ pub async fn sync(scratch: &ConnectOptions) -> Result<Sync, DriverError> {
     Ok(Sync { is_complete, loaded_bytes: loaded.unwrap_or(0) })
 }
 
-/// Ends a store without saving its data. Returns false if none can be reached.
+/// Ends a server without saving its data. Returns false if none can be reached.
 pub async fn shut_down(scratch: &ConnectOptions) -> bool {
     let Ok(mut store) = Connection::open(scratch).await else { return false };
-    // The store closes the connection in place of an answer.
+    // The server closes the connection in place of an answer.
     let _closed = store.ask::<()>(redis::cmd("SHUTDOWN").arg("NOSAVE")).await;
     true
 }

@@ -1,6 +1,6 @@
-//! Notices between the sidecars of a switchover, through the store that becomes master.
+//! Notices between the sidecars of a switchover, through the server that becomes master.
 //!
-//! The sidecar of that store listens on [`CHANNEL`] if it has something to do before clients write there. The old master's
+//! The sidecar of that server listens on [`CHANNEL`] if it has something to do before clients write there. The old master's
 //! sidecar publishes the notice, and waits until nobody listens any more.
 
 use std::time::Duration;

@@ -20,7 +20,7 @@ pub fn write(key: &str) -> Cmd {
 /// Checks that a client can write a key and read it again.
 ///
 /// # Errors
-/// [`DriverError::NotYet`] tells what the store has answered instead.
+/// [`DriverError::NotYet`] tells what the server has answered instead.
 pub async fn check(master: &ConnectOptions, key: &str) -> Result<(), DriverError> {
     let mut client = connection::connect(master).await?;
     let address = &master.address;
@@ -28,7 +28,7 @@ pub async fn check(master: &ConnectOptions, key: &str) -> Result<(), DriverError
     probe.add_command(write(key)).ignore().cmd("GET").arg(key);
     match client.ask_all::<(Option<String>,)>(&probe).await {
         Ok((Some(read),)) if read == PROBE_VALUE => Ok(()),
-        // The sidecar's user needs no keys, and the store has understood the command.
+        // The sidecar's user needs no keys, and the server has understood the command.
         Err(error) if is_denied(&error) => Ok(()),
         Ok((read,)) => {
             let why = format!("a client wrote to the new master {address} and read {read:?}");
@@ -41,7 +41,7 @@ pub async fn check(master: &ConnectOptions, key: &str) -> Result<(), DriverError
     }
 }
 
-/// Returns whether the store's user has no right to a command or key.
+/// Returns whether the server's user has no right to a command or key.
 pub fn is_denied(error: &StoreError) -> bool {
     matches!(error, StoreError::Redis(error) if error.code() == Some("NOPERM"))
 }

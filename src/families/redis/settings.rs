@@ -1,4 +1,4 @@
-//! Settings of stores that a switchover changes for a moment.
+//! Settings of servers that a switchover changes for a moment.
 //!
 //! Their old values are saved first, so that they come back whatever happens to the sidecar or its machine.
 
@@ -18,13 +18,13 @@ use super::{
 
 const FILE: &str = "store-settings.json";
 
-/// Makes a store refuse writes while it has fewer replicas.
+/// Makes a server refuse writes while it has fewer replicas.
 pub const REPLICAS: &str = "min-replicas-to-write";
 /// The number of replicas counts only with a limit of their lag, in seconds.
 pub const LAG: &str = "min-replicas-max-lag";
 /// Lets a replica without its master answer.
 pub const STALE_DATA: &str = "replica-serve-stale-data";
-/// The settings with the values that they have for a moment. No store has that many replicas.
+/// The settings with the values that they have for a moment. No server has that many replicas.
 const TEMPORARY: [(&str, &str); 3] = [(REPLICAS, "1000"), (LAG, "10"), (STALE_DATA, "yes")];
 
 #[derive(Debug, thiserror::Error)]
@@ -34,7 +34,7 @@ pub enum SettingsError {
     #[error("the old settings can't be saved: {0}")]
     File(#[from] io::Error),
     #[error(
-        "the settings that the store had before a switchover can't be read: {0}; let the sidecar's user read that file, or set \
+        "the settings that the server had before a switchover can't be read: {0}; let the sidecar's user read that file, or set \
          min-replicas-to-write, min-replicas-max-lag and replica-serve-stale-data to your values and delete it"
     )]
     Unread(io::Error),
@@ -52,7 +52,7 @@ impl TemporarySettings {
         Self { dir }
     }
 
-    /// Returns the sidecar's state folder.
+    /// Returns the sidecar's state directory.
     pub fn dir(&self) -> &Path {
         &self.dir
     }
@@ -81,7 +81,7 @@ impl TemporarySettings {
     }
 
     /// Returns the saved values, if there are any. In place of a damaged file, which must neither stop a switchover nor leave a
-    /// store that refuses writes, the store tells what they probably were.
+    /// store that refuses writes, the server tells what they probably were.
     async fn read(&self, store: &mut Connection) -> Result<Option<OldValues>, SettingsError> {
         let damage = match atomic_file::read_json(&self.file()) {
             Err(error) if error.kind() == io::ErrorKind::InvalidData => error,
@@ -92,7 +92,7 @@ impl TemporarySettings {
             old.insert(name.to_owned(), probable_value(name, get(store, name).await?));
         }
         tracing::error!(error = %damage, settings = ?old,
-            "the settings that the store had before a switchover are lost: it gets these; correct them if yours are others");
+            "the settings that the server had before a switchover are lost: it gets these; correct them if yours are others");
         Ok(Some(old))
     }
 
@@ -114,17 +114,17 @@ impl TemporarySettings {
         }
         let info = store.info().await?;
         if info.follows() == Some(parking_address()) {
-            // The file may name that master too. The settings are restored again when the store has got its role back.
+            // The file may name that master too. The settings are restored again when the server has got its role back.
             return Ok(());
         }
-        // Somebody, such as a sentinel, may have saved the temporary values meanwhile.
+        // Somebody, such as a Sentinel, may have saved the temporary values meanwhile.
         match ConfigFile::of(&info) {
             ConfigFile::Read(text) if is_temporary(&text, &temporary) => rewrite(store).await?,
             ConfigFile::Unreadable(file) if !temporary.is_empty() => match rewrite(store).await {
                 Err(StoreError::Redis(error)) if error.code().is_some() => {
                     let names: Vec<_> = temporary.iter().map(|(name, _)| *name).collect();
                     tracing::warn!(%error, file,
-                        "the store can't write its config file, and the sidecar can't read it: if others write it, check {} there",
+                        "the server can't write its config file, and the sidecar can't read it: if others write it, check {} there",
                         names.join(" and "));
                 }
                 rewritten => rewritten?,
@@ -135,7 +135,7 @@ impl TemporarySettings {
     }
 }
 
-/// The config file of a store, as far as the sidecar can see it.
+/// The config file of a server, as far as the sidecar can see it.
 enum ConfigFile {
     None,
     Read(String),
@@ -152,7 +152,7 @@ impl ConfigFile {
     }
 }
 
-/// Returns whether a config file has a temporary value, or the master that a store follows only during a switchover.
+/// Returns whether a config file has a temporary value, or the master that a server follows only during a switchover.
 fn is_temporary(text: &str, temporary: &[(&str, String)]) -> bool {
     let unreachable = parking_address();
     temporary.iter().any(|(name, value)| has_setting(text, name, &[value]))
@@ -178,11 +178,11 @@ fn temporary_value(name: &str) -> Option<&'static str> {
 
 /// Returns the value that a setting probably had before a switchover that may have changed it.
 fn probable_value(name: &str, present: String) -> String {
-    // The other temporary values are the defaults of the stores.
+    // The other temporary values are the defaults of the servers.
     if name == REPLICAS && temporary_value(name) == Some(&*present) { "0".to_owned() } else { present }
 }
 
-/// Returns the value of a setting that the store has to have.
+/// Returns the value of a setting that the server has to have.
 pub async fn get(store: &mut Connection, name: &str) -> Result<String, StoreError> {
     let (_, value): (String, String) = store.ask(redis::cmd("CONFIG").arg("GET").arg(name)).await?;
     Ok(value)
@@ -197,7 +197,7 @@ pub fn set(name: &str, value: &str) -> redis::Cmd {
     redis::cmd("CONFIG").arg("SET").arg(name).arg(value).take()
 }
 
-/// Returns whether a config file sets this value. Stores before 6.0 write `slave` for `replica` in some names.
+/// Returns whether a config file sets this value. Servers before 6.0 write `slave` for `replica` in some names.
 fn has_setting(text: &str, name: &str, value: &[&str]) -> bool {
     let old_name = name.replace("replica", "slave");
     text.lines().any(|line| {

@@ -1,6 +1,6 @@
-//! Finds out what a store would refuse the sidecar in an upgrade, and who else watches it. Changes nothing.
+//! Finds out what a server would refuse the sidecar in an upgrade, and who else watches it. Changes nothing.
 //!
-//! Rights are checked by commands in a transaction that is never executed: a store checks them when it queues a command.
+//! Rights are checked by commands in a transaction that is never executed: a server checks them when it queues a command.
 
 use std::{
     fmt::{self, Display, Formatter},
@@ -34,7 +34,7 @@ const ROLE_COMMANDS: &[&[&str]] = &[
 /// The same in a cluster.
 const CLUSTER_ROLE_COMMANDS: &[&[&str]] =
     &[&["CLUSTER", "REPLICATE", NAME], &["CLUSTER", "FAILOVER", "no-option"]];
-/// Other commands that a sidecar sends to every store during an upgrade.
+/// Other commands that a sidecar sends to every server during an upgrade.
 const COMMANDS: &[&[&str]] =
     &[PAUSE, &["COMMAND", "INFO", "get"], &["CONFIG", "GET", "replica-announce-port"]];
 /// The same from Redis 6.2 on, and for the forks.
@@ -61,7 +61,7 @@ const READING_COMMANDS: &[&[&str]] = &[
 ];
 /// The same before Redis 6.2, where a setting holds writes back.
 const OLDER_COMMANDS: &[&[&str]] = &[&["CONFIG", "SET", "min-replicas-to-write", "no-number"]];
-/// Commands by which sentinels are heard and told of a new master.
+/// Commands by which Sentinels are heard and told of a new master.
 const SENTINEL_COMMANDS: &[&[&str]] = &[
     &["PUBSUB", "NUMSUB", sentinels::CHANNEL],
     &["PSUBSCRIBE", sentinels::CHANNEL],
@@ -91,7 +91,7 @@ impl Display for Missing {
     }
 }
 
-/// Examines a store. With `compares_keys`, the rights to do that count as needed.
+/// Examines a server. With `compares_keys`, the rights to do that count as needed.
 pub async fn survey(options: &ConnectOptions, compares_keys: bool) -> Result<Survey, DriverError> {
     let mut store = connect(options).await?;
     let failed = not_yet(options);
@@ -119,7 +119,7 @@ pub async fn survey(options: &ConnectOptions, compares_keys: bool) -> Result<Sur
     Ok(Survey { missing_rights, grant, sentinels, clock_ahead_ms })
 }
 
-/// Returns the rights that the sidecar's user lacks to hold writes for as short a time as the store allows.
+/// Returns the rights that the sidecar's user lacks to hold writes for as short a time as the server allows.
 pub async fn missing_to_hold_writes(
     options: &ConnectOptions,
     info: &Info,
@@ -190,7 +190,7 @@ pub async fn missing_rights(mut store: Connection, commands: &[&[&str]]) -> Resu
     if missing.contains(&Missing::Right("+multi".to_owned())) {
         return Ok(missing);
     }
-    // The commands are sent only once the store has confirmed that it queues them.
+    // The commands are sent only once the server has confirmed that it queues them.
     store.ask::<()>(&redis::cmd("MULTI")).await?;
     let mut queued = redis::pipe();
     queued.ignore_errors();
@@ -205,7 +205,7 @@ pub async fn missing_rights(mut store: Connection, commands: &[&[&str]]) -> Resu
     Ok(missing)
 }
 
-/// Returns the right that the store misses when it refuses a command. Other errors say nothing about rights.
+/// Returns the right that the server misses when it refuses a command. Other errors say nothing about rights.
 fn missing_right(command: &[&str], error: &RedisError) -> Option<Missing> {
     let text = error.to_string();
     let name = command.first()?.to_lowercase();
@@ -225,13 +225,13 @@ fn missing_right(command: &[&str], error: &RedisError) -> Option<Missing> {
     }))
 }
 
-/// Returns how far the clock of the store's host is ahead of the one of this host.
+/// Returns how far the clock of the server's host is ahead of the one of this host.
 async fn clock_ahead_ms(store: &mut Connection) -> Option<i64> {
     let asked_at = unix_ms()?;
     let told = store.info().await.ok()?.get("server_time_usec").and_then(|time| time.parse::<i64>().ok());
     let theirs = match told {
         Some(us) => us / 1000,
-        // An older store tells it only if the user may ask.
+        // An older server tells it only if the user may ask.
         None => {
             let (s, us) = store.ask::<(i64, i64)>(&redis::cmd("TIME")).await.ok()?;
             s.checked_mul(1000)?.checked_add(us / 1000)?

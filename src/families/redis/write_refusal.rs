@@ -11,7 +11,7 @@ use super::{
 /// Returns why a replica refuses the writes of its master's scripts, with the remedy. It executes all other commands of its master.
 ///
 /// # Errors
-/// The store doesn't answer `INFO`.
+/// The server doesn't answer `INFO`.
 pub async fn of_scripts(store: &mut Connection) -> Result<Option<String>, StoreError> {
     let info = store.info().await?;
     let (mut stops, mut save) = (None, None);
@@ -46,10 +46,10 @@ pub enum Refusal {
     Memory { used: u64, max: u64 },
 }
 
-/// Returns why the store refuses writes. Returns `None` for a secondary, and for a reason that the sidecar may not ask for.
+/// Returns why the server refuses writes. Returns `None` for a replica, and for a reason that the sidecar may not ask for.
 ///
 /// # Errors
-/// The store doesn't answer `INFO`.
+/// The server doesn't answer `INFO`.
 pub async fn reason(options: &ConnectOptions) -> Result<Option<Refusal>, StoreError> {
     let info = pool::info(options, "default").await?;
     let mut settings = [None, None, None];
@@ -129,7 +129,7 @@ mod tests {
         let failed = "rdb_last_bgsave_status:err";
         assert!(reason(failed, saves).contains("snapshot"));
         assert_eq!(reason(failed, [Some("no"), Some("3600 1"), None]), "");
-        assert_eq!(reason(failed, [Some("yes"), Some(""), None]), "", "a store without a schedule goes on");
+        assert_eq!(reason(failed, [Some("yes"), Some(""), None]), "", "a server without a schedule goes on");
         assert_eq!(reason(failed, [None; 3]), "", "the sidecar may not ask");
         assert!(reason("aof_enabled:1 aof_last_write_status:err", [None; 3]).contains("append-only"));
         assert_eq!(reason("aof_enabled:0 aof_last_write_status:err", [None; 3]), "");

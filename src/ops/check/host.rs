@@ -26,7 +26,7 @@ pub fn check(config: &Config, search_path: Option<&OsStr>, findings: &mut Findin
         findings.failed(
             "config",
             node,
-            "there is no [upgrade], which tells how to upgrade the store",
+            "there is no [upgrade], which tells how to upgrade the server",
             remedy,
         );
         return;
@@ -38,13 +38,13 @@ pub fn check(config: &Config, search_path: Option<&OsStr>, findings: &mut Findin
     check_dial(config, findings);
     check_programs(config, upgrade, search_path, findings);
     let problem = space_obstacle(existing(&config.state.dir), upgrade).map(|cause| cause.to_string());
-    findings.result("disk", node, problem, "state folder and data folder have room", "make room there");
+    findings.result("disk", node, problem, "state directory and data directory have room", "make room there");
 }
 
 fn check_dial(config: &Config, findings: &mut Findings) {
     for peer in config.peers_without_dial() {
         let text = format!(
-            "[[peer]] {} has no dial: while it is master, this store would replicate from {} past all sidecars",
+            "[[peer]] {} has no dial: while it is master, this server would replicate from {} past all sidecars",
             peer.id, peer.store
         );
         let remedy = format!(
@@ -75,7 +75,7 @@ fn check_programs(config: &Config, upgrade: &Upgrade, search_path: Option<&OsStr
         ("compare", &commands.compare),
     ];
     for (key, command) in commands {
-        // A program with a placeholder in its path depends on the store.
+        // A program with a placeholder in its path depends on the server.
         let Some(program) = command.first().filter(|program| !program.contains('{')) else { continue };
         let problem = preflight::check_program(program, search_path).err();
         let problem = problem.map(|why| format!("the command {key} can't run: {why}"));
@@ -84,7 +84,7 @@ fn check_programs(config: &Config, upgrade: &Upgrade, search_path: Option<&OsStr
     }
 }
 
-/// Returns the folder, or the nearest one above it that exists: the sidecar creates its state folder when it starts.
+/// Returns the directory, or the nearest one above it that exists: the sidecar creates its state directory when it starts.
 fn existing(folder: &Path) -> &Path {
     folder.ancestors().find(|folder| folder.exists()).unwrap_or(Path::new("."))
 }

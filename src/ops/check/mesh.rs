@@ -33,7 +33,7 @@ pub async fn check(config: &Config, findings: &mut Findings) {
     let node = &*config.node.id;
     if let Some(keys) = &config.tls {
         check_validity("[tls]", keys, node, findings);
-        // The name counts only for stores, which are asked with the others.
+        // The name counts only for servers, which are asked with the others.
         check_own_certificate("[tls]", keys, false, node, findings).await;
     }
     if let Some(mesh) = &config.mesh {
@@ -65,7 +65,7 @@ pub async fn check(config: &Config, findings: &mut Findings) {
     }
 }
 
-/// Repeats what the running sidecar has noticed over time, such as somebody else who keeps telling its store whom to follow.
+/// Repeats what the running sidecar has noticed over time, such as somebody else who keeps telling its server whom to follow.
 async fn check_problems(admin: &Sidecar, node: &str, findings: &mut Findings) {
     let Ok(answer) = client::get(admin, "/v1/upgrade").await else { return };
     let Ok(status) = serde_json::from_value::<UpgradeStatus>(answer) else { return };

@@ -64,10 +64,10 @@ fn release_warnings(config: &Config, protocol: &dyn Protocol) -> Vec<String> {
 
 fn unknown_release(protocol: &dyn Protocol, release: &Release) -> Option<String> {
     let known = protocol.stand_in(release)?;
-    Some(format!("this Segue does not know the release, and takes the store for {known}"))
+    Some(format!("this Segue does not know the release, and takes the server for {known}"))
 }
 
-/// Asks this node's store, if it listens on loopback, for what the file can't tell. A store that does not answer is no
+/// Asks this node's server, if it listens on loopback, for what the file can't tell. A server that does not answer is no
 /// problem of the file.
 async fn store_warnings(
     config: &Config,
@@ -104,12 +104,12 @@ async fn store_warnings(
     warnings
 }
 
-/// Returns whether a store takes connections of the sidecar for those of a client on its own host.
+/// Returns whether a server takes connections of the sidecar for those of a client on its own host.
 fn is_on_loopback(store: &StoreAddress) -> bool {
     store.host() == "localhost" || store.socket_addr().is_some_and(|address| address.ip().is_loopback())
 }
 
-/// Returns an address at which clients of other hosts reach this node's store without a certificate.
+/// Returns an address at which clients of other hosts reach this node's server without a certificate.
 fn open_listener(config: &Config) -> Option<SocketAddr> {
     let mut to_store = config.links.iter().filter(|link| link.to == LinkTarget::Store && !link.bus);
     let is_open = |listen: SocketAddr| !listen.ip().is_loopback();
@@ -127,7 +127,7 @@ mod tests {
 
     use super::*;
 
-    /// A store of a release that no table has, with `protected-mode` and no password.
+    /// A server of a release that no table has, with `protected-mode` and no password.
     struct Unknown;
 
     #[async_trait]
@@ -154,25 +154,25 @@ mod tests {
     #[test]
     fn unknown_releases_in_the_file_are_named() {
         let config = config("store = \"127.0.0.1:6401\"\nrelease = \"redis-8.0\"", "127.0.0.1:7401");
-        let expected = "[[peer]] n2 release = \"redis-7.1\": this Segue does not know the release, and takes the store \
+        let expected = "[[peer]] n2 release = \"redis-7.1\": this Segue does not know the release, and takes the server \
                         for redis-7.0";
         assert_eq!(release_warnings(&config, &Redis), [expected]);
     }
 
     #[tokio::test]
     async fn the_store_is_asked_for_its_release_and_its_protection() {
-        let wording = Wording { unprotected: "the store has no password", ..Wording::default() };
+        let wording = Wording { unprotected: "the server has no password", ..Wording::default() };
         let warnings = async |store: &str, listen: &str| {
             store_warnings(&config(&format!("store = \"{store}\""), listen), &Redis, &Unknown, &wording).await
         };
         let open = warnings("127.0.0.1:6401", "0.0.0.0:7401").await;
         assert!(open[0].starts_with("[node] store = \"127.0.0.1:6401\": it reports valkey-99.1"), "{open:?}");
         assert!(
-            open[1].starts_with("[[link]] listen = \"0.0.0.0:7401\": the store has no password"),
+            open[1].starts_with("[[link]] listen = \"0.0.0.0:7401\": the server has no password"),
             "{open:?}"
         );
         assert_eq!(warnings("127.0.0.1:6401", "127.0.0.1:7401").await, open[..1], "not open to other hosts");
-        // Such a store refuses the sidecar itself.
+        // Such a server refuses the sidecar itself.
         assert!(warnings("192.0.2.1:6401", "0.0.0.0:7401").await.is_empty());
     }
 }

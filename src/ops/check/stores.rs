@@ -1,4 +1,4 @@
-//! Checks all stores as an upgrade will use them: from this node, with the logins and the TLS that its config names.
+//! Checks all servers as an upgrade will use them: from this node, with the logins and the TLS that its config names.
 
 use std::{collections::HashMap, time::Duration};
 
@@ -96,14 +96,14 @@ pub async fn check(config: &Config, servers: &Servers, findings: &mut Findings) 
     Ok(())
 }
 
-/// Checks that each `dial` leads to the store of its peer. `run_ids` has those of the stores that have answered.
+/// Checks that each `dial` leads to the server of its peer. `run_ids` has those of the servers that have answered.
 async fn check_dials(
     config: &Config,
     servers: &Servers,
     run_ids: &HashMap<&StoreAddress, String>,
     findings: &mut Findings,
 ) -> Result<(), Error> {
-    // The sidecar passes the login on to the store.
+    // The sidecar passes the login on to the server.
     let dialled =
         |peer: &Peer| Peer { store: peer.dial.clone().unwrap_or(peer.store.clone()), ..peer.clone() };
     let through_links = Config { peers: config.peers.iter().map(dialled).collect(), ..config.clone() };
@@ -113,19 +113,19 @@ async fn check_dials(
         let id = &*peer.id;
         let problem = if let Err(error) = net::dial(&dial.to_string(), DIAL_TIME_MAX).await {
             Some(format!(
-                "{dial}, from which this store replicates while {id} is master, can't be reached: {error}"
+                "{dial}, from which this server replicates while {id} is master, can't be reached: {error}"
             ))
         } else if config.tls.is_some() {
             // Only the config of the peer tells whether its link uses TLS.
             None
         } else {
             match driver.status_of(dial).await {
-                Err(error) => Some(format!("no store answers through the sidecar of {id}: {error}")),
+                Err(error) => Some(format!("no server answers through the sidecar of {id}: {error}")),
                 Ok(status) => {
                     let is_other =
                         run_ids.get(&peer.store).zip(status.run_id).is_some_and(|(own, found)| *own != found);
                     is_other.then(|| {
-                        format!("{dial} leads to another store than the one of {id} at {}", peer.store)
+                        format!("{dial} leads to another server than the one of {id} at {}", peer.store)
                     })
                 }
             }
@@ -133,19 +133,19 @@ async fn check_dials(
         let remedy = format!(
             "start the sidecar of {id}, let this host reach it, and set dial in [[peer]] {id} to its [[link]] with to = \"store\""
         );
-        findings.result("dial", id, problem, &format!("{dial} leads to the store of {id}"), &remedy);
+        findings.result("dial", id, problem, &format!("{dial} leads to the server of {id}"), &remedy);
     }
     Ok(())
 }
 
-/// Checks the shards as the preflight of an upgrade does. Returns false if this node's store is not a node of a cluster.
+/// Checks the shards as the preflight of an upgrade does. Returns false if this node's server is not a node of a cluster.
 async fn check_cluster(
     config: &Config,
     driver: &dyn Store,
     is_complete: bool,
     findings: &mut Findings,
 ) -> bool {
-    // By its status, the driver learns whether this node's store is one.
+    // By its status, the driver learns whether this node's server is one.
     let (Some(cluster), Ok(_), Some(own)) = (driver.cluster(), driver.status().await, &config.node.store)
     else {
         return false;
@@ -167,7 +167,7 @@ async fn check_cluster(
         Ok(shards) => {
             findings.ok("shards", node, format_args!("the cluster is healthy; number of shards: {shards}"));
         }
-        // A store that does not answer is reported already.
+        // A server that does not answer is reported already.
         Err(_) if !is_complete => {}
         Err(why) => findings.failed("shards", node, why, "correct that before the upgrade"),
     }
@@ -212,7 +212,7 @@ fn check_status(servers: &Servers, store: &Server<'_>, status: &StoreStatus, fin
             "store",
             store.node,
             text,
-            "see segue status on its master's node, and the store's log",
+            "see segue status on its master's node, and the server's log",
         );
     }
     let unknown =
@@ -236,11 +236,11 @@ fn check_ways_to_master(config: &Config, is_watched: bool, wording: &Wording, fi
             "neither {}s, nor a hook master_moved, nor a [[link]] with to = \"master\" lead clients to a new master",
             wording.manager
         ),
-        "see docs/master.md, Load balancers, unless yours checks the roles of the stores itself",
+        "see docs/master.md, Load balancers, unless yours checks the roles of the servers itself",
     );
 }
 
-/// Returns whether managers watch the store.
+/// Returns whether managers watch the server.
 async fn check_survey(
     config: &Config,
     driver: &dyn Store,
@@ -253,7 +253,7 @@ async fn check_survey(
     let Survey { missing_rights, grant, sentinels, clock_ahead_ms } = match survey {
         Ok(survey) => survey,
         Err(error) => {
-            findings.failed("rights", store.node, error, "try again; see the store's log");
+            findings.failed("rights", store.node, error, "try again; see the server's log");
             return false;
         }
     };
@@ -270,10 +270,10 @@ async fn check_survey(
     }
     match sentinels {
         Some(0) => {
-            findings.ok("sentinels", store.node, format_args!("no {} watches the store", wording.manager))
+            findings.ok("sentinels", store.node, format_args!("no {} watches the server", wording.manager))
         }
         Some(count) => {
-            let text = format!("the store is watched by {}s: {count}", wording.manager);
+            let text = format!("the server is watched by {}s: {count}", wording.manager);
             findings.ok("sentinels", store.node, text);
         }
         None => {}
@@ -304,10 +304,10 @@ fn check_masters(
             let command =
                 driver.setup().promotion_command().map(|command| format!(" ({command})")).unwrap_or_default();
             let remedy = format!("make one the master{command}, then let the others follow it");
-            findings.failed("master", node, "no store is a master", remedy);
+            findings.failed("master", node, "no server is a master", remedy);
         }
         several => {
-            let text = format!("several stores are masters: {}", several.join(", "));
+            let text = format!("several servers are masters: {}", several.join(", "));
             findings.failed("master", node, text, "let all others follow the one with the newest data");
         }
     }

@@ -1,4 +1,4 @@
-//! Finds all stores of a cluster from one of them.
+//! Finds all servers of a cluster from one of them.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -16,10 +16,10 @@ use segue_store::{
 
 use crate::Error;
 
-/// Time limit for each step of a conversation with a store.
+/// Time limit for each step of a conversation with a server.
 const STORE_TIME_MAX: Duration = Duration::from_secs(3);
 
-/// A store that was found.
+/// A server that was found.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Node {
     /// Name that its sidecar gets.
@@ -34,7 +34,7 @@ impl Node {
     }
 }
 
-/// Returns true if a store refuses to describe itself without a login.
+/// Returns true if a server refuses to describe itself without a login.
 pub async fn wants_login(store: &StoreAddress, keys: Option<&Arc<Keys>>, probe: &dyn Probe) -> bool {
     matches!(probe.describe(&options(store.clone(), None, keys)).await, Err(DriverError::NoLogin(_)))
 }
@@ -74,10 +74,10 @@ fn options(
     }
 }
 
-/// Asks one store after the other for the nodes that it knows, and returns all in the order of their addresses.
+/// Asks one server after the other for the nodes that it knows, and returns all in the order of their addresses.
 ///
 /// # Errors
-/// A store can't be reached from here, or not in the way in which the others reach it, or there are too many.
+/// A server can't be reached from here, or not in the way in which the others reach it, or there are too many.
 pub async fn find(
     first: &StoreAddress,
     credentials: Option<&Credentials>,
@@ -87,7 +87,7 @@ pub async fn find(
 ) -> Result<Vec<Node>, Error> {
     let mut waiting = vec![(first.clone(), None)];
     let mut asked = BTreeSet::new();
-    // Several addresses can lead to one store. Its run ID tells.
+    // Several addresses can lead to one server. Its run ID tells.
     let mut found: BTreeMap<String, (StoreAddress, StoreDescription)> = BTreeMap::new();
     while let Some((address, named_by)) = waiting.pop() {
         if !asked.insert(address.clone()) {
@@ -96,8 +96,8 @@ pub async fn find(
         let mut options = options(address, credentials, keys);
         let description = probe.describe(&options).await.map_err(|error| unreachable(&error, named_by))?;
         check_tls(&options.address, description.uses_tls, keys.is_some(), wording)?;
-        // The address may be that of a sidecar's link, which the store announces. Its own port may also be out of reach, or belong
-        // to another store, where a host forwards ports.
+        // The address may be that of a sidecar's link, which the server announces. Its own port may also be out of reach, or belong
+        // to another server, where a host forwards ports.
         if let Some(port) = description.port.filter(|port| *port != options.address.port()) {
             let own = options.address.with_port(port);
             let announced = std::mem::replace(&mut options.address, own);
@@ -128,7 +128,7 @@ pub async fn find(
     Ok(named(found.into_values().collect()))
 }
 
-/// Refuses a store that others reach at another port than this command, because sidecars need the same one as they.
+/// Refuses a server that others reach at another port than this command, because sidecars need the same one as they.
 fn check_tls(
     address: &StoreAddress,
     uses_tls: Option<bool>,
@@ -138,12 +138,12 @@ fn check_tls(
     let Wording { tls_port, enable_tls, .. } = wording;
     match (uses_tls, has_keys) {
         (Some(true), false) => Err(Error::failed(format_args!(
-            "the store at {address} connects to the others by TLS: name its {tls_port} by --store, and the files for it by \
+            "the server at {address} connects to the others by TLS: name its {tls_port} by --store, and the files for it by \
              --tls-ca, --tls-certificate and --tls-key"
         ))),
         (Some(false), true) => Err(Error::failed(format_args!(
-            "the store at {address} connects to the others without TLS: {enable_tls}, or name its plain port by --store \
-             and leave out --tls-ca"
+            "the server at {address} connects to the others without TLS: {enable_tls}, or name its plain port by --store \
+             and omit --tls-ca"
         ))),
         _ => Ok(()),
     }
@@ -164,7 +164,7 @@ fn unreachable(error: &DriverError, named_by: Option<StoreAddress>) -> Error {
     })
 }
 
-/// Names the stores `n1`, `n2` and so on, in the order of their addresses.
+/// Names the servers `n1`, `n2` and so on, in the order of their addresses.
 fn named(mut stores: Vec<(StoreAddress, StoreDescription)>) -> Vec<Node> {
     stores.sort_by_key(|(address, _)| (address.socket_addr(), address.clone()));
     let node = |(at, (address, description))| Node { id: format!("n{at}"), address, description };

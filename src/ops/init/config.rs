@@ -70,13 +70,13 @@ pub enum Way {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Member {
     pub id: String,
-    /// The store; `None` for a witness.
+    /// The server; `None` for a witness.
     pub store: Option<StoreAddress>,
-    /// Port of the store's cluster bus, unless it is the usual one.
+    /// Port of the server's cluster bus, unless it is the usual one.
     pub bus_port: Option<u16>,
     /// Host of its sidecar.
     pub host: String,
-    /// IP addresses of its store.
+    /// IP addresses of its server.
     pub addresses: Vec<IpAddr>,
     pub ports: Ports,
 }
@@ -118,16 +118,16 @@ pub struct Content<'a> {
     pub own: &'a Member,
     pub members: &'a [Member],
     pub way: &'a Way,
-    /// True if the stores connect to each other by TLS.
+    /// True if the servers connect to each other by TLS.
     pub uses_tls: bool,
     pub has_login: bool,
     pub username: Option<&'a str>,
     /// Name of the file with the managers' password, if they have one.
     pub manager_password_file: Option<&'a str>,
-    /// Folder for the sidecar's state, unless it is beside the file.
+    /// Directory for the sidecar's state, unless it is beside the file.
     pub state_dir: Option<&'a str>,
     pub data_dir: Option<String>,
-    /// True for a cluster with shards, whose stores can't be told their master when they start.
+    /// True for a cluster with shards, whose servers can't be told their master when they start.
     pub has_shards: bool,
     pub starter: &'a Starter,
     pub uses_systemd: bool,
@@ -178,7 +178,7 @@ impl Content<'_> {
         if own.store.is_some() {
             self.write_way(text)?;
             if self.uses_tls {
-                writeln!(text, "\n# Shown to the stores, and to check theirs.\n[tls]")?;
+                writeln!(text, "\n# Shown to the servers, and to check theirs.\n[tls]")?;
                 write_files(text, [tls::CERTIFICATE_FILE, tls::KEY_FILE, tls::CA_FILE])?;
             }
         }
@@ -200,7 +200,7 @@ impl Content<'_> {
     }
 
     fn write_login(&self, text: &mut String) -> std::fmt::Result {
-        // A witness asks no store.
+        // A witness asks no server.
         if !self.has_login || self.own.store.is_none() {
             return Ok(());
         }
@@ -216,7 +216,7 @@ impl Content<'_> {
                 let listen = quoted(&self.own.listen(self.own.ports.link));
                 writeln!(
                     text,
-                    "\n# The other stores replicate from here.\n[[link]]\nlisten = {listen}\nto = \"store\""
+                    "\n# The other servers replicate from here.\n[[link]]\nlisten = {listen}\nto = \"store\""
                 )?;
                 if !self.has_shards {
                     return Ok(());
@@ -224,14 +224,14 @@ impl Content<'_> {
                 let listen = quoted(&self.own.listen(self.own.ports.bus_link));
                 writeln!(
                     text,
-                    "\n# The cluster bus. The store announces the ports of both links.\n[[link]]\nlisten = {listen}\n\
+                    "\n# The cluster bus. The server announces the ports of both links.\n[[link]]\nlisten = {listen}\n\
                      to = \"store\"\nbus = true"
                 )
             }
             Way::Interception { store_user, mode, bus } => {
                 writeln!(
                     text,
-                    "\n# The kernel redirects the stores' connections, so that they keep their addresses.\n[intercept]\n\
+                    "\n# The kernel redirects the servers' connections, so that they keep their addresses.\n[intercept]\n\
                      mode = \"{mode}\"\non_failure = \"open\"\nstore_user = {}",
                     quoted(store_user)
                 )?;
@@ -241,7 +241,7 @@ impl Content<'_> {
                 let others = self.members.iter().filter(|member| member.id != self.own.id);
                 let addresses: BTreeSet<_> = others.flat_map(|member| &member.addresses).collect();
                 let include = Value::from(addresses.into_iter().map(ToString::to_string).collect::<Vec<_>>());
-                writeln!(text, "# Clients on other hosts reach the store directly.\ninclude = {include}")
+                writeln!(text, "# Clients on other hosts reach the server directly.\ninclude = {include}")
             }
         }
     }

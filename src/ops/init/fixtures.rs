@@ -9,7 +9,7 @@ use segue_config::StoreAddress;
 use segue_core::Capabilities;
 use segue_store::driver::{ConnectOptions, DriverError, Probe, ServerVersion, StoreDescription};
 
-/// Returns what a store of 7.0 from a Debian package says.
+/// Returns what a server of 7.0 from a Debian package says.
 pub fn description(run_id: &str, neighbours: &[&str]) -> StoreDescription {
     StoreDescription {
         version: ServerVersion {

@@ -5,7 +5,7 @@ pub use segue_config::host::VERSION;
 use super::cluster::Node;
 use crate::split_command;
 
-/// Folder of the sidecar's files on a host with systemd.
+/// Directory of the sidecar's files on a host with systemd.
 pub const SYSTEM_FOLDER: &str = "/etc/segue";
 
 /// Names of the hooks that every upgrade needs, as in `[upgrade.hooks]`.
@@ -45,7 +45,7 @@ pub fn parse_hook(text: &str) -> Result<Hook, String> {
     Ok(Hook { name, words })
 }
 
-/// Name of the file with the stores' password, beside the config.
+/// Name of the file with the servers' password, beside the config.
 pub const PASSWORD_FILE: &str = "store.password";
 
 /// A family's knowledge of how its servers are installed and started.

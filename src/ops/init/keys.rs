@@ -42,10 +42,10 @@ pub struct Identity {
 }
 
 impl MeshCa {
-    /// Makes a CA, and keeps it in a new folder.
+    /// Makes a CA, and keeps it in a new directory.
     ///
     /// # Errors
-    /// The folder can't be written.
+    /// The directory can't be written.
     pub fn create(folder: &Path) -> Result<Self, Error> {
         let key = KeyPair::generate().map_err(Error::failed)?;
         let certificate = ca_params().self_signed(&key).map_err(Error::failed)?.pem();
@@ -55,7 +55,7 @@ impl MeshCa {
         Ok(Self { issuer: Issuer::new(ca_params(), key), certificate })
     }
 
-    /// Reads the CA that [`Self::create`] has kept in a folder.
+    /// Reads the CA that [`Self::create`] has kept in a directory.
     ///
     /// # Errors
     /// A file is missing or damaged.

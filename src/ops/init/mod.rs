@@ -2,12 +2,12 @@
 //!
 //! | module | holds |
 //! |---|---|
-//! | `cluster` | finds all stores from one of them |
+//! | `cluster` | finds all servers from one of them |
 //! | `hooks` | hooks, and the trait by which a family recognizes the kind of host |
 //! | `set_up` | installs a written directory under systemd |
 //! | `config` | the text of each config file |
 //! | `keys` | the CA of the mesh, and its certificates |
-//! | `tls` | files for stores that use TLS |
+//! | `tls` | files for servers that use TLS |
 
 mod cluster;
 mod config;
@@ -42,12 +42,12 @@ use keys::MeshCa;
 
 pub const CONFIG_FILE: &str = "segue.toml";
 pub const CA_FOLDER: &str = "ca";
-/// Folder of the sidecar's state that `segue.service` provides.
+/// Directory of the sidecar's state that `segue.service` provides.
 const SYSTEM_STATE_DIR: &str = "/var/lib/segue";
 /// Name of the file with the managers' password, beside the config.
 const MANAGER_PASSWORD_FILE: &str = "sentinel.password";
 const WITNESS: &str = "w1";
-/// Starts a sidecar under systemd from the written folder.
+/// Starts a sidecar under systemd from the written directory.
 const SET_UP: &str = "set-up.sh";
 
 /// Options of `segue init`; its help describes them.
@@ -98,7 +98,7 @@ pub async fn run(options: &Options, context: &Context<'_>) -> Result<Plan, Error
     let Context { probe, questions, wording, .. } = *context;
     if options.out.exists() {
         return Err(Error::failed(format_args!(
-            "{0} exists already: name a new folder by --out, or renew its certificates by --renew --out {0}",
+            "{0} exists already: name a new directory by --out, or renew its certificates by --renew --out {0}",
             options.out.display()
         )));
     }
@@ -139,9 +139,9 @@ pub(crate) fn password(file: &Path) -> Result<Secret, Error> {
     })
 }
 
-/// Asks for the login of the stores, which want one.
+/// Asks for the login of the servers, which want one.
 fn asked_login(questions: &dyn Questions, out: &Path) -> Option<Credentials> {
-    let password = questions.ask_secretly("The store wants a password:")?;
+    let password = questions.ask_secretly("The server wants a password:")?;
     Some(Credentials {
         username: questions.ask("User that the sidecars log in with (empty for the default user):"),
         password_file: out.join("n1").join(PASSWORD_FILE),
@@ -153,7 +153,7 @@ fn asked_login(questions: &dyn Questions, out: &Path) -> Option<Credentials> {
 pub struct Access {
     pub credentials: Option<Credentials>,
     pub(crate) manager_password: Option<Secret>,
-    /// Absent for stores without TLS.
+    /// Absent for servers without TLS.
     pub keys: Option<Arc<Keys>>,
     /// True if each sidecar uses the TLS files of its own server instead.
     pub(crate) has_own_keys: bool,
@@ -177,7 +177,7 @@ pub struct Plan {
 
 pub struct PlannedNode {
     pub node: Node,
-    /// Folder of its files on its host.
+    /// Directory of its files on its host.
     pub folder: PathBuf,
 }
 
@@ -257,7 +257,7 @@ impl Plan {
         self.nodes.iter().find(|planned| planned.node.id == member.id)
     }
 
-    /// Returns the secondaries that have to follow another address, with the sidecar at which it is.
+    /// Returns the replicas that have to follow another address, with the sidecar at which it is.
     pub fn follow(&self) -> Vec<(&PlannedNode, &Member)> {
         let master = self.nodes.iter().find(|planned| planned.node.description.is_master);
         let master = master.and_then(|master| self.members.iter().find(|member| member.id == master.node.id));
@@ -276,7 +276,7 @@ impl Plan {
         secondaries.map(|secondary| (secondary, source(secondary))).collect()
     }
 
-    /// Writes all folders, or none.
+    /// Writes all directories, or none.
     fn write(&self, out: &Path, context: &Context<'_>) -> Result<(), Error> {
         let failed = Error::cannot("write", out);
         let parent = out.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
@@ -295,7 +295,7 @@ impl Plan {
             Config::load(&folder.join(CONFIG_FILE), context.protocols)?;
         }
         fs::rename(new.path(), out).map_err(failed)?;
-        // The folder has moved, so there is nothing to remove.
+        // The directory has moved, so there is nothing to remove.
         let _moved = new.keep();
         Ok(())
     }
@@ -371,11 +371,11 @@ fn check_starter(starter: Starter, nodes: &[Node], wording: &Wording) -> Result<
     }
 }
 
-/// Finds out how the stores are started. Where they don't tell, the operator is asked.
+/// Finds out how the servers are started. Where they don't tell, the operator is asked.
 fn starter(options: &Options, nodes: &[Node], shares_host: bool, context: &Context<'_>) -> Starter {
     let Some(first) = nodes.first() else { return Starter::Unknown };
     let starter = match context.recipes.starter(first, options.program.as_deref()) {
-        // A package has one program and one unit for all stores of a host.
+        // A package has one program and one unit for all servers of a host.
         Starter::Package(_) if shares_host => Starter::Unknown,
         starter => starter,
     };
@@ -384,7 +384,7 @@ fn starter(options: &Options, nodes: &[Node], shares_host: bool, context: &Conte
     }
     let example = context.wording.example_program;
     let program =
-        context.questions.ask(&format!("Path of the store's program in every release, such as {example}:"));
+        context.questions.ask(&format!("Path of the server's program in every release, such as {example}:"));
     program.map_or(Starter::Unknown, Starter::Program)
 }
 
@@ -404,11 +404,11 @@ fn way(
     let has_managers = nodes.iter().any(|node| node.description.sentinels > 0);
     let needs_user = has_shards && !shares_host && !options.links;
     let store_user = options.store_user.clone().or(of_package);
-    let question = format!("User that the stores run as, such as {}:", context.wording.example_user);
+    let question = format!("User that the servers run as, such as {}:", context.wording.example_user);
     let asked = || needs_user.then(|| context.questions.ask(&question)).flatten();
     match store_user.or_else(asked) {
         Some(_) if shares_host => Err(Error::failed(
-            "several stores run on one host, whose connections can't be told apart: leave out --store-user",
+            "several servers run on one host, whose connections can't be told apart: omit --store-user",
         )),
         // Managers take the replicas' addresses from the master, so it has to see the real ones.
         Some(store_user) => Ok(Way::Interception {
@@ -418,13 +418,13 @@ fn way(
         }),
         None if needs_user => Err(Error::failed(
             "the nodes of a cluster with shards keep their addresses if the kernel redirects their connections: name the user \
-             that the stores run as by --store-user, or let them announce the addresses of their sidecars by --links",
+             that the servers run as by --store-user, or let them announce the addresses of their sidecars by --links",
         )),
         None => Ok(Way::Links),
     }
 }
 
-/// Returns the folder of a node's files on its host. On this one, they stay where they are written.
+/// Returns the directory of a node's files on its host. On this one, they stay where they are written.
 fn folder(node: &Node, out: &Path, shares_host: bool) -> Result<PathBuf, Error> {
     if node.is_on_loopback() {
         let out = std::path::absolute(out).map_err(Error::failed)?;

@@ -1,4 +1,4 @@
-//! The files by which sidecars connect to stores that use TLS.
+//! The files by which sidecars connect to servers that use TLS.
 
 use std::{fs, path::PathBuf, sync::Arc};
 

@@ -35,11 +35,11 @@ fn a_new_config_applies_at_once_and_unchanged_nodes_keep_their_release() {
     assert_eq!(directory.own_store().unwrap().port(), 6501);
     assert_eq!(directory.by_address([127, 0, 0, 1].into(), Some(6402)), None);
     assert_eq!(directory.by_address([127, 0, 0, 1].into(), Some(6502)), Some(n2.clone()));
-    // The new address may belong to another store, so its release is unknown.
+    // The new address may belong to another server, so its release is unknown.
     assert_eq!((directory.last_known(&n2), directory.last_known(&n3)), (None, Some(known)));
 }
 
-/// All stores have this version.
+/// All servers have this version.
 struct Reports(ServerVersion);
 
 #[async_trait]
@@ -53,7 +53,7 @@ impl Probe for Reports {
 async fn the_release_of_a_peer_in_the_config_counts_unless_the_peer_reports_a_known_one_of_its_own() {
     let text = TEXT.replace(":6402\"\n", ":6402\"\nrelease = \"redis-6.0\"\n");
     for (version, is_borrowed, expected, reported) in [
-        // The store was upgraded after the config was written.
+        // The server was upgraded after the config was written.
         ("7.0.15", false, "redis-7.0", None),
         ("7.0.15", true, "redis-6.0", Some("redis-7.0")),
         ("6.0.16", true, "redis-6.0", None),

@@ -46,7 +46,7 @@ impl StateMachine for Notes {
 
 pub type Member = Arc<dyn Consensus<Notes>>;
 
-/// Members of a mesh, which keep their addresses and folders over restarts.
+/// Members of a mesh, which keep their addresses and directories over restarts.
 pub struct Lab {
     folder: TempDir,
     members: Vec<MeshMember>,

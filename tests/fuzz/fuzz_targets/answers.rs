@@ -1,4 +1,4 @@
-//! Answers of stores, of the operator's own commands and of etcd, and the files in which streams are saved.
+//! Answers of servers, of the operator's own commands and of etcd, and the files in which streams are saved.
 #![no_main]
 
 mod outside;

@@ -5,7 +5,7 @@ use segue::{consensus::etcd, relay::stream_state, stores};
 const FROM_ETCD: u8 = 254;
 const SAVED_STREAM: u8 = 255;
 
-/// Reads an input, whose first byte selects where it comes from: a store if it is even, a command if it is odd.
+/// Reads an input, whose first byte selects where it comes from: a server if it is even, a command if it is odd.
 pub fn read(data: &[u8]) {
     let Some((&from, answer)) = data.split_first() else { return };
     let text = || String::from_utf8_lossy(answer);

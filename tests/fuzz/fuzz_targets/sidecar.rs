@@ -87,7 +87,7 @@ fn start(tables: &str) -> [u16; 2] {
         "requests can name any address: run this in a network namespace of its own (unshare --net)"
     );
 
-    let folder: PathBuf = tempfile::tempdir().expect("a folder").keep();
+    let folder: PathBuf = tempfile::tempdir().expect("a directory").keep();
     let [admin, mesh] = [(); 2].map(|()| {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a port");
         listener.local_addr().expect("its number").port()

@@ -8,7 +8,7 @@ use clap::Parser;
 use segue_lab::progress::Progress;
 use segue_lab::stores::{self, StoreName};
 
-/// Fetches real stores without installing them
+/// Fetches real servers without installing them
 #[derive(Parser)]
 struct Arguments {
     /// Releases (redis-8.0) or exact versions (redis-8.0.2); without any, the whole catalogue

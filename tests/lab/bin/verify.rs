@@ -314,7 +314,7 @@ impl Tally {
             self.failed += count("test").saturating_sub(count("passed"));
             self.passing = 0;
         }
-        let routine = ["Executable ", "Doc-tests ", "running ", "test result: ok.", "left out: "];
+        let routine = ["Executable ", "Doc-tests ", "running ", "test result: ok.", "omitted: "];
         if !text.is_empty() && !routine.iter().any(|start| text.starts_with(start)) {
             println!("{line}");
             self.shown = Instant::now();

@@ -28,7 +28,7 @@ pub enum Library {
     RedisPy,
     /// Library for Node.js. Comes from npm, which has to be installed.
     Ioredis,
-    /// Library for Go, with the packages for sentinels and clusters. Comes from Debian, with the compiler.
+    /// Library for Go, with the packages for Sentinels and clusters. Comes from Debian, with the compiler.
     Redigo,
     /// redis-py, Celery and RQ from PyPI, only through a link.
     PythonJobs,
@@ -90,7 +90,7 @@ impl Library {
 /// The way in which a library finds the master of a key.
 #[derive(Clone, Debug)]
 pub enum Access<'a> {
-    /// The sentinels at these addresses, which know the master by this name.
+    /// The Sentinels at these addresses, which know the master by this name.
     Sentinels(&'a str, Vec<SocketAddr>),
     /// The nodes of a Redis Cluster.
     Cluster(Vec<SocketAddr>),
@@ -171,7 +171,7 @@ fn install(command: &mut Command) -> Result<()> {
     Ok(())
 }
 
-/// Compiles the program for redigo into a folder, and returns its path.
+/// Compiles the program for redigo into a directory, and returns its path.
 fn build_redigo(source: &Path, folder: &Path) -> Result<PathBuf> {
     let root = Programs::redigo()?.root().to_owned();
     let program = folder.join("redigo");

@@ -16,7 +16,7 @@ use crate::{child::write_script, workspace};
 const DISK_BYTES: u64 = 64 << 20;
 const BALLAST: &str = "ballast";
 
-/// A small file system in memory, mounted on a folder. It is unmounted when this value is dropped.
+/// A small file system in memory, mounted on a directory. It is unmounted when this value is dropped.
 pub struct Disk {
     pub folder: PathBuf,
 }
@@ -62,7 +62,7 @@ impl Drop for Disk {
     }
 }
 
-/// The disks of a node, for its store's data and its sidecar's state.
+/// The disks of a node, for its server's data and its sidecar's state.
 pub struct Disks {
     pub data: Disk,
     pub state: Disk,

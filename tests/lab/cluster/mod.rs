@@ -276,7 +276,7 @@ impl Cluster {
         assert_all_run(&self.stores, version)
     }
 
-    /// Checks that the master has every acknowledged write, and every other store the same data.
+    /// Checks that the master has every acknowledged write, and every other server the same data.
     pub fn assert_nothing_lost(&self, history: &History) -> Result<()> {
         let master = self.await_in_sync()?;
         let lost = master.host.enter(|| history.lost(master.port))?;

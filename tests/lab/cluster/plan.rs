@@ -12,7 +12,7 @@ use crate::{
     workspace,
 };
 
-/// Shell command of every hook. It runs the script, and before it a file in the sidecar's folder that has the hook's name.
+/// Shell command of every hook. It runs the script, and before it a file in the sidecar's directory that has the hook's name.
 const HOOK_COMMAND: &str = r#"[ ! -e "./$0" ] || . "./$0"; exec "$@""#;
 /// The arguments of a `client-reconfig-script`, as docs/master.md lists them.
 const RECONFIG_ARGUMENTS: &str =

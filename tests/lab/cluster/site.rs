@@ -164,13 +164,13 @@ impl Site {
         answer.with_context(|| format!("CLUSTER {words:?} at {}", self.address()))
     }
 
-    /// Returns what the store has refused to the sidecars.
+    /// Returns what the server has refused to the sidecars.
     pub fn denied(&self) -> Result<Vec<String>> {
         let log: Vec<redis::Value> = redis::cmd("ACL").arg("LOG").query(&mut self.connect()?)?;
         Ok(log.iter().map(|entry| format!("{entry:?}")).collect())
     }
 
-    /// Waits until the append-only file of a running store has every acknowledged write. After a full sync, the store
+    /// Waits until the append-only file of a running store has every acknowledged write. After a full sync, the server
     /// first has to write the file anew.
     pub fn await_file(&self) -> Result<()> {
         let is_whole = wait_for(SYNC_TIME_MAX, || {

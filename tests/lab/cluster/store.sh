@@ -1,7 +1,7 @@
 #!/bin/sh
-# Hooks of a node in the tests. FOLDER has the store's data, its programs as bin/RELEASE, and these files:
-#   options    more options for the store
-#   as         a command that runs the store, such as setpriv
+# Hooks of a node in the tests. FOLDER has the server's data, its programs as bin/RELEASE, and these files:
+#   options    more options for the server
+#   as         a command that runs the server, such as setpriv
 #   hold-HOOK  makes that hook wait while the file exists
 #   held       has a line for each hook that began to wait
 #
@@ -22,7 +22,7 @@ while [ -e "hold-$what" ]; do sleep 0.05; done
 case $what in
 stop)
     is_running || exit 0
-    # A 6.0 that writes its first AOF refuses to end, so the signal is repeated. A store that hangs is killed after 20 s, as
+    # A 6.0 that writes its first AOF refuses to end, so the signal is repeated. A server that hangs is killed after 20 s, as
     # service managers do: 8.0.6 can hang after CLUSTER FAILOVER.
     tries=0
     while is_running; do

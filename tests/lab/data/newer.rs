@@ -35,7 +35,7 @@ impl Newer {
         Self::Imported,
     ];
 
-    /// Returns the kinds that this store can hold.
+    /// Returns the kinds that this server can hold.
     pub fn known_to(connection: &mut Connection) -> Result<Vec<Self>> {
         let mut known = Vec::new();
         for newer in Self::ALL {
@@ -82,7 +82,7 @@ pub const LIBRARY: &str = "segue_lab";
 /// Adds content of one newer kind to database 0.
 ///
 /// # Errors
-/// The store does not answer, or is too old for this kind.
+/// The server does not answer, or is too old for this kind.
 pub fn fill_newer(connection: &mut Connection, what: Newer) -> Result<()> {
     let mut writer = Writer::new(connection);
     match what {

@@ -13,7 +13,7 @@ const MIX: u32 = 10;
 /// Number of different words. Words repeat as in real texts; with more of them, the data would compress less.
 const WORDS: usize = 2000;
 
-/// Fills the store with `keys` keys of 40 elements on average, about 2 KB each in a snapshot. The same number gives
+/// Fills the server with `keys` keys of 40 elements on average, about 2 KB each in a snapshot. The same number gives
 /// the same data. Returns the number of commands.
 pub fn fill_typical(connection: &mut Connection, keys: u32) -> Result<u64> {
     let mut rng = Rng::with_seed(1);

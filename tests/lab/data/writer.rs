@@ -1,4 +1,4 @@
-//! Sends many commands in pipelines of limited size, and fails if the store refuses one.
+//! Sends many commands in pipelines of limited size, and fails if the server refuses one.
 
 use anyhow::{Result, bail};
 use redis::{Cmd, Connection, ConnectionLike, Value};

@@ -1,7 +1,7 @@
 //! Every form of every write command that a client can send to a master, and so everything that a master can send to
 //! its replicas.
 //!
-//! The text files in this folder hold a form in each line: `name | set-up | command`. Steps are separated by ` ; `
+//! The text files in this directory hold a form in each line: `name | set-up | command`. Steps are separated by ` ; `
 //! and words by blanks. A word in double quotes may contain blanks, and `\n` in it is a line end. In a word,
 //!
 //! - `@` at the beginning is the form's own key, `f:<name>:`, and `@1` is the same key with a `1` at its end;
@@ -24,15 +24,15 @@ pub struct Form {
     steps: Vec<Step>,
 }
 
-/// Outcome of a form: whether the store has it.
+/// Outcome of a form: whether the server has it.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Taken {
     Yes,
-    /// The store refused a command with this error.
+    /// The server refused a command with this error.
     No(String),
 }
 
-/// The forms of the first file empty the store, so it has to stay first.
+/// The forms of the first file empty the server, so it has to stay first.
 const FILES: [&str; 8] = [
     include_str!("whole.txt"),
     include_str!("strings.txt"),
@@ -61,10 +61,10 @@ impl Form {
         std::str::from_utf8(name).ok()
     }
 
-    /// Runs the form on the store on this loopback port.
+    /// Runs the form on the server on this loopback port.
     ///
     /// # Errors
-    /// The store does not answer. A refused command is not an error.
+    /// The server does not answer. A refused command is not an error.
     pub fn run(&self, port: u16) -> Result<Taken> {
         let mut runner = Runner::new(client::connect(port)?, port);
         for step in &self.steps {

@@ -84,7 +84,7 @@ impl Runner {
         Self { connection, port, background: None }
     }
 
-    /// Runs a step. Returns the store's error if it refused the command.
+    /// Runs a step. Returns the server's error if it refused the command.
     pub fn run(&mut self, step: &Step) -> Result<Option<String>> {
         match step {
             Step::Run(words) => {
@@ -121,7 +121,7 @@ impl Runner {
             Ok((blocked || background.is_finished()).then_some(()))
         })?
         .context("the command in the background does not block")?;
-        // A store that does not know the command answers at once.
+        // A server that does not know the command answers at once.
         if background.is_finished() {
             return background.join().map_err(|_| anyhow!("the command in the background panicked"))?;
         }
@@ -138,7 +138,7 @@ impl Runner {
                     let dump: Vec<u8> = redis::cmd("DUMP").arg(key).query(&mut self.connection)?;
                     command.arg(dump)
                 }
-                // Without an answer, the argument stays empty: a store without functions refuses the whole command
+                // Without an answer, the argument stays empty: a server without functions refuses the whole command
                 // anyway.
                 Word::Functions => {
                     let dump = ask(&mut self.connection, redis::cmd("FUNCTION").arg("DUMP"))?;
@@ -153,7 +153,7 @@ impl Runner {
     }
 }
 
-/// Returns the answer or the store's error, even if the error is inside the answer to a transaction.
+/// Returns the answer or the server's error, even if the error is inside the answer to a transaction.
 fn ask(connection: &mut Connection, command: &Cmd) -> Result<Result<Value, String>> {
     let answers = connection.req_packed_commands(&command.get_packed_command(), 0, 1)?;
     let answer = answers.into_iter().next().context("no answer")?;

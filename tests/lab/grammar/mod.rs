@@ -1,4 +1,4 @@
-//! The grammar of write commands, as a store tells it by `COMMAND DOCS`, and commands generated from it.
+//! The grammar of write commands, as a server tells it by `COMMAND DOCS`, and commands generated from it.
 
 mod episode;
 mod values;
@@ -20,8 +20,8 @@ const LEFT_OUT: &[(&str, &str)] = &[
     ("EVALSHA", "wraps other commands"),
     ("FCALL", "needs a function"),
     ("FLUSHALL", "would delete the data of all other commands"),
-    ("MIGRATE", "needs another store"),
-    ("PFDEBUG", "is for developers of the store"),
+    ("MIGRATE", "needs another server"),
+    ("PFDEBUG", "is for developers of the server"),
     ("PUBLISH", "marks the end of each episode"),
     ("REPLICAOF", "has no data"),
     ("RESTORE-ASKING", "needs a cluster"),
@@ -62,7 +62,7 @@ impl Argument {
 }
 
 impl Grammar {
-    /// Asks a store of 7.0 or later. Words that are newer than `newest` are left out, which tells the grammar of
+    /// Asks a server of 7.0 or later. Words that are newer than `newest` are omitted, which tells the grammar of
     /// older releases.
     pub fn ask(store: &mut Connection, newest: Version) -> Result<Self> {
         let commands: Vec<Value> = redis::cmd("COMMAND").query(store)?;

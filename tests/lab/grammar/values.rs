@@ -34,7 +34,7 @@ const COMMON: [Data; 8] = [
 pub struct Keys {
     prefix: String,
     known: Vec<(String, Data)>,
-    /// Commands that fill the keys, for all stores from 5.0 on.
+    /// Commands that fill the keys, for all servers from 5.0 on.
     pub filling: Vec<Vec<Word>>,
 }
 

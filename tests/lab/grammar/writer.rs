@@ -144,7 +144,7 @@ impl<'a> Writer<'a> {
                     self.announced = Some(count);
                     vec![text(&count.to_string())]
                 } else if argument.name == "vector" {
-                    // The documentation leaves out the number of components.
+                    // The documentation omits the number of components.
                     ["2", "0.5", "1"].map(text).to_vec()
                 } else {
                     vec![value(argument, self.command, self.random, self.keys)]

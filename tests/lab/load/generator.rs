@@ -24,7 +24,7 @@ const FAMILIES: &[Family] = &[
     (4, Generator::database_step),
 ];
 
-/// An endless sequence of commands, which depends only on the seed and never on the store's answers.
+/// An endless sequence of commands, which depends only on the seed and never on the server's answers.
 #[derive(Debug)]
 pub struct Generator {
     pub(super) rng: Rng,

@@ -35,7 +35,7 @@ const RECONNECT_PAUSE: Duration = Duration::from_millis(50);
 #[derive(Clone, Copy, Debug)]
 pub struct Options {
     pub seed: u64,
-    /// Approximate number of commands a second. Without it, the load is as fast as the store.
+    /// Approximate number of commands a second. Without it, the load is as fast as the server.
     pub rate_per_s: Option<u32>,
     /// Number of keys of each type.
     pub keys_per_type: u32,
@@ -58,9 +58,9 @@ pub struct Load {
 /// Numbers of commands since the start of the load.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Counts {
-    /// Commands that the store answered without an error.
+    /// Commands that the server answered without an error.
     pub acknowledged: u64,
-    /// Commands that the store answered with an error.
+    /// Commands that the server answered with an error.
     pub errors: u64,
     /// Lost connections. Nobody knows whether the commands under way on them were carried out.
     pub disconnects: u64,
@@ -78,11 +78,11 @@ struct Shared {
 }
 
 impl Load {
-    /// Creates the load's streams, and starts writing to the store on this loopback port. One connection sends
+    /// Creates the load's streams, and starts writing to the server on this loopback port. One connection sends
     /// ordinary commands, another one blocking commands.
     ///
     /// # Errors
-    /// The store does not answer, or refuses to create a stream.
+    /// The server does not answer, or refuses to create a stream.
     pub fn start(port: u16, options: Options) -> Result<Self> {
         streams::prepare(&mut client::connect(port)?, options.keys_per_type)?;
         let shared = Arc::new(Shared::default());

@@ -1,4 +1,4 @@
-//! Steps on streams. The generator chooses the IDs in `l:x:<n>`, which have two groups, and the store those in
+//! Steps on streams. The generator chooses the IDs in `l:x:<n>`, which have two groups, and the server those in
 //! `l:xa:<n>`.
 
 use anyhow::{Result, bail};
@@ -13,7 +13,7 @@ const CONSUMERS: [&str; 3] = ["consumer-1", "consumer-2", "consumer-3"];
 /// Creates the groups that the steps use.
 ///
 /// # Errors
-/// The store does not answer, or refuses to create a group.
+/// The server does not answer, or refuses to create a group.
 pub fn prepare(connection: &mut Connection, keys_per_type: u32) -> Result<()> {
     for n in 0..keys_per_type.max(2) {
         for group in GROUPS {
@@ -34,7 +34,7 @@ impl Generator {
         let consumer = self.one_of(&CONSUMERS, "consumer-1");
         let (id, past) = (self.next_id(), self.past_id());
         // A read that finds nothing creates its consumer on the master but not on the replicas, which is a defect of
-        // the store. A consumer that is created by name is replicated.
+        // the server. A consumer that is created by name is replicated.
         let named = command!("XGROUP", "CREATECONSUMER", &key, group, consumer);
         match self.rng.u32(0..24) {
             0..=5 => vec![command!("XADD", key, id, "field", self.value(), "n", self.member())],

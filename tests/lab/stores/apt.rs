@@ -1,4 +1,4 @@
-//! Installs packages of any Debian suite into private folders. This changes nothing else on the machine and needs no
+//! Installs packages of any Debian suite into private directories. This changes nothing else on the machine and needs no
 //! privileges. Mirror, proxy and keys are those of the machine's own apt configuration.
 
 use std::collections::BTreeSet;
@@ -26,7 +26,7 @@ pub struct Apt {
 }
 
 impl Apt {
-    /// Creates the private folders below `folder` and updates the index. The folders are kept between runs, so an
+    /// Creates the private directories below `folder` and updates the index. The directories are kept between runs, so an
     /// unchanged index is not downloaded again.
     pub fn open(folder: &Path, suites: &[&str]) -> Result<Self> {
         let label = suites.join("+");
@@ -176,7 +176,7 @@ fn dependency(line: &str) -> Option<&str> {
 }
 
 /// Lets links that begin at the root of the file system lead to the same place below `root`, if it exists there. `up` leads from
-/// the folder to `root`.
+/// the directory to `root`.
 fn keep_links_inside(root: &Path, folder: &Path, up: &Path) -> Result<()> {
     for entry in fs::read_dir(folder)? {
         let entry = entry?;

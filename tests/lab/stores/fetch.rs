@@ -1,4 +1,4 @@
-//! Fetches missing stores in parallel. Each source is fetched once, and only one fetch at a time uses a folder.
+//! Fetches missing stores in parallel. Each source is fetched once, and only one fetch at a time uses a directory.
 
 use std::{
     collections::HashMap,
@@ -22,18 +22,18 @@ use super::{
 };
 use crate::progress::Progress;
 
-/// Number of progress steps for each store: fetching it, and trying to run it.
+/// Number of progress steps for each server: fetching it, and trying to run it.
 const STEPS_PER_STORE: u64 = 2;
 
-/// Fetches the stores that are missing, and returns all of them in the order of `names`.
+/// Fetches the servers that are missing, and returns all of them in the order of `names`.
 pub fn missing(stores: &Path, names: &[StoreName], progress: &Progress) -> Result<Vec<Store>> {
     if !cfg!(all(target_os = "linux", target_arch = "x86_64")) {
-        bail!("the store catalogue holds programs for Linux on x86_64 only");
+        bail!("the server catalogue holds programs for Linux on x86_64 only");
     }
     fs::create_dir_all(stores).with_context(|| format!("cannot make {}", stores.display()))?;
     let stores = &stores.canonicalize()?;
     let _lock = lock(stores, progress)?;
-    // While the folder is locked nobody else fetches, so these files are left from an interrupted fetch. A program
+    // While the directory is locked nobody else fetches, so these files are left from an interrupted fetch. A program
     // that outlived that fetch may still write to them and prevent their removal. Then the next fetch removes them.
     let builds = stores.join(".build");
     let _ = step::remove_folder(&builds);
@@ -65,13 +65,13 @@ pub fn missing(stores: &Path, names: &[StoreName], progress: &Progress) -> Resul
     if failures.is_empty() { Ok(found) } else { Err(Error::msg(failures.join("\n"))) }
 }
 
-/// Locks the folder, and waits if another process is fetching into it. The lock is released when the returned file is
+/// Locks the directory, and waits if another process is fetching into it. The lock is released when the returned file is
 /// dropped.
 fn lock(stores: &Path, progress: &Progress) -> Result<File> {
     let path = stores.join(".lock");
     let file = File::options().create(true).truncate(false).write(true).open(&path)?;
     if file.try_lock().is_err() {
-        progress.step("waiting for another fetch into the same folder");
+        progress.step("waiting for another fetch into the same directory");
         file.lock().with_context(|| format!("cannot lock {}", path.display()))?;
     }
     Ok(file)
@@ -79,7 +79,7 @@ fn lock(stores: &Path, progress: &Progress) -> Result<File> {
 
 struct Fetcher<'a> {
     stores: PathBuf,
-    /// Folder in which stores are built before they are moved to their place. It is removed at the end.
+    /// Directory in which stores are built before they are moved to their place. It is removed at the end.
     build: PathBuf,
     progress: &'a Progress,
     apts: Once<&'static [&'static str], Apt>,
@@ -189,7 +189,7 @@ fn unpack_debian(apt: &Apt, family: Family, downloads: &Path, root: &Path) -> Re
 }
 
 /// Returns the catalogue's list that contains only this suite. Package indexes are identified by these lists, so one
-/// index serves all stores that need it.
+/// index serves all servers that need it.
 fn suite_list(suite: &str) -> Result<&'static [&'static str]> {
     let suite_list = super::CATALOGUE.iter().find_map(|entry| match entry.source {
         Source::Debian { suites } if suites == [suite] => Some(suites),

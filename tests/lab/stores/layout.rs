@@ -1,8 +1,8 @@
-//! The folder of a store, and the wrapper scripts that run its programs from there.
+//! The directory of a server, and the wrapper scripts that run its programs from there.
 //!
 //! ```text
 //! <stores>/redis-8.0.2/
-//!   VERSION              the version and the source, a line each; exists only if the store is complete
+//!   VERSION              the version and the source, a line each; exists only if the server is complete
 //!   bin/redis-server     wrapper script that runs the server with the libraries below root/
 //!   bin/redis-cli        if the source has one
 //!   bin/redis-check-rdb
@@ -10,7 +10,7 @@
 //!   root/                the unpacked files: programs in usr/bin, libraries, and modules in modules
 //! ```
 //!
-//! A folder is built elsewhere and tried out, and moved to its place as the last step. It may be moved again.
+//! A directory is built elsewhere and tried out, and moved to its place as the last step. It may be moved again.
 
 use std::fs;
 use std::io;
@@ -23,9 +23,9 @@ use anyhow::{Context, Result, anyhow, bail};
 use super::name::{Family, Version};
 use super::step;
 
-/// Folder of the modules below `root`.
+/// Directory of the modules below `root`.
 pub const MODULE_FOLDER: &str = "modules";
-/// Libraries that modules need, and that the stores of newer suites lack.
+/// Libraries that modules need, and that the servers of newer suites lack.
 const MODULE_LIBRARIES: [&str; 2] = ["libcrypto.so.1.1", "libssl.so.1.1"];
 
 /// A fetched store, ready to run.
@@ -47,7 +47,7 @@ impl Store {
         folder_name(self.family, self.version)
     }
 
-    /// Returns the store below `stores` if it is there and complete.
+    /// Returns the server below `stores` if it is there and complete.
     #[must_use]
     pub fn at(stores: &Path, family: Family, version: Version) -> Option<Self> {
         let folder = stores.join(folder_name(family, version));
@@ -57,7 +57,7 @@ impl Store {
     /// Returns the checker of append-only files.
     ///
     /// # Errors
-    /// The store's folder can't be written to.
+    /// The server's directory can't be written to.
     pub fn check_aof(&self) -> Result<PathBuf> {
         let name = format!("{}-check-aof", self.family);
         let wrapper = self.folder.join("bin").join(&name);
@@ -72,7 +72,7 @@ impl Store {
         Ok(wrapper)
     }
 
-    /// Returns the module files that came with the store.
+    /// Returns the module files that came with the server.
     ///
     /// # Errors
     /// No module came with it.
@@ -92,7 +92,7 @@ impl Store {
     }
 }
 
-/// Returns the libraries that came with a module's own store, so that other stores can load the module, too.
+/// Returns the libraries that came with a module's own server, so that other servers can load the module, too.
 #[must_use]
 pub fn module_libraries(module: &Path) -> Vec<String> {
     let Some(root) = module.parent().and_then(Path::parent) else { return Vec::new() };
@@ -104,7 +104,7 @@ fn folder_name(family: Family, version: Version) -> String {
     format!("{family}-{version}")
 }
 
-/// Turns `built/root` into a store and moves it below `stores`, unless the same store is there already. The server
+/// Turns `built/root` into a server and moves it below `stores`, unless the same server is there already. The server
 /// itself reports its version.
 pub fn install(stores: &Path, built: &Path, family: Family, source: &str) -> Result<Store> {
     let root = built.join("root");
@@ -133,7 +133,7 @@ pub fn install(stores: &Path, built: &Path, family: Family, source: &str) -> Res
     }
     fs::write(built.join("VERSION"), format!("{version}\n{source}\n"))?;
     let folder = stores.join(folder_name(family, version));
-    // A folder without VERSION is not a complete store.
+    // A directory without VERSION is not a complete store.
     step::remove_folder(&folder)?;
     fs::rename(built, &folder)
         .with_context(|| format!("cannot move the finished store to {}", folder.display()))?;
@@ -164,7 +164,7 @@ fn prune(root: &Path) -> Result<()> {
     step::remove_folder(&root.join("usr/lib/x86_64-linux-gnu/gconv"))
 }
 
-/// Returns the path of the dynamic loader below `root`, if the store came with its own libraries.
+/// Returns the path of the dynamic loader below `root`, if the server came with its own libraries.
 fn loader(root: &Path) -> Option<String> {
     ["lib64", "usr/lib64", "lib/x86_64-linux-gnu", "usr/lib/x86_64-linux-gnu"]
         .into_iter()
@@ -190,7 +190,7 @@ fn wrapper_script(root: &Path, loader: Option<&str>, program: &str) -> String {
         return format!("#!/bin/sh\nexec \"${{0%/*}}/../root/usr/bin/{program}\" \"$@\"\n");
     };
     let libraries = "$root/lib/x86_64-linux-gnu:$root/usr/lib/x86_64-linux-gnu";
-    // The server of Debian 11 loads Lua libraries from the distribution's folders.
+    // The server of Debian 11 loads Lua libraries from the distribution's directories.
     let lua = if root.join("usr/lib/x86_64-linux-gnu/lua").is_dir() {
         "export LUA_PATH=\"$root/usr/share/lua/5.1/?.lua\" LUA_CPATH=\"$root/usr/lib/x86_64-linux-gnu/lua/5.1/?.so\"\n"
     } else {

@@ -1,4 +1,4 @@
-//! Real stores of many releases, fetched into one folder without being installed.
+//! Real servers of many releases, fetched into one directory without being installed.
 //!
 //! ```no_run
 //! use segue_lab::progress::Progress;
@@ -34,18 +34,18 @@ use crate::progress::Progress;
 
 /// Returns the named stores in the order of `names`, and fetches the missing ones.
 ///
-/// If all stores are present, this takes only a look at the file system. Missing ones are fetched in parallel, after
-/// any other process that fetches into the same folder. An interrupted fetch leaves nothing that counts as present,
+/// If all servers are present, this takes only a look at the file system. Missing ones are fetched in parallel, after
+/// any other process that fetches into the same directory. An interrupted fetch leaves nothing that counts as present,
 /// so the next one repairs it.
 ///
 /// # Errors
-/// No source has a store of that name (any more), or a step failed [`STEP_TRIES_MAX`] times. The message lists every
+/// No source has a server of that name (any more), or a step failed [`STEP_TRIES_MAX`] times. The message lists every
 /// store that failed, with the step, its command and the end of the command's output.
 pub fn fetch(names: &[StoreName], progress: &Progress) -> Result<Vec<Store>> {
     fetch_into(&folder(), names, progress)
 }
 
-/// Fetches stores like [`fetch()`], into a folder of the caller's choice.
+/// Fetches stores like [`fetch()`], into a directory of the caller's choice.
 pub fn fetch_into(folder: &Path, names: &[StoreName], progress: &Progress) -> Result<Vec<Store>> {
     let present = |name: &StoreName| version_cache::find(folder, *name);
     if let Some(stores) = names.iter().map(present).collect() {
@@ -55,22 +55,22 @@ pub fn fetch_into(folder: &Path, names: &[StoreName], progress: &Progress) -> Re
 }
 
 impl Store {
-    /// Returns the store with a name such as `redis-8.0` or `redis-8.0.2`, and fetches it if it is missing.
+    /// Returns the server with a name such as `redis-8.0` or `redis-8.0.2`, and fetches it if it is missing.
     pub fn want(name: &str) -> Result<Self> {
         let progress = Progress::new("stores");
         let result = fetch(&[name.parse()?], &progress);
         progress.finish();
-        result?.pop().ok_or_else(|| anyhow!("no store was returned for {name}"))
+        result?.pop().ok_or_else(|| anyhow!("no server was returned for {name}"))
     }
 
-    /// Returns the line that `--bin stores` prints for a store of this name: name, version, path of the server.
+    /// Returns the line that `--bin stores` prints for a server of this name: name, version, path of the server.
     #[must_use]
     pub fn listing(&self, name: StoreName) -> String {
         format!("{name} {} {}", self.version, self.server.display())
     }
 }
 
-/// Returns the folder of the fetched stores: `SEGUE_STORES`, or else `target/stores` in the workspace.
+/// Returns the directory of the fetched stores: `SEGUE_STORES`, or else `target/stores` in the workspace.
 #[must_use]
 pub fn folder() -> PathBuf {
     env::var_os("SEGUE_STORES").map_or_else(|| crate::workspace().join("target/stores"), PathBuf::from)

@@ -1,11 +1,11 @@
-//! Names of stores: `redis-8.0` (a release) or `redis-8.0.2` (an exact version).
+//! Names of servers: `redis-8.0` (a release) or `redis-8.0.2` (an exact version).
 
 use std::fmt;
 use std::str::FromStr;
 
 use anyhow::{Error, anyhow};
 
-/// Stores that share a code base and version numbers.
+/// Servers that share a code base and version numbers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum Family {
     Redis,
@@ -14,7 +14,7 @@ pub enum Family {
 }
 
 impl Family {
-    /// Returns the first part of the names of stores, packages and programs.
+    /// Returns the first part of the names of servers, packages and programs.
     #[must_use]
     pub const fn label(self) -> &'static str {
         match self {
@@ -38,7 +38,7 @@ impl FromStr for Family {
         [Self::Redis, Self::Valkey, Self::Redict]
             .into_iter()
             .find(|family| family.label() == text)
-            .ok_or_else(|| anyhow!("`{text}` is not a known store; expected redis, valkey or redict"))
+            .ok_or_else(|| anyhow!("`{text}` is not a known server; expected redis, valkey or redict"))
     }
 }
 
@@ -133,7 +133,7 @@ impl FromStr for StoreName {
 
     fn from_str(text: &str) -> Result<Self, Error> {
         let expected =
-            || anyhow!("`{text}` is not the name of a store: expected one such as redis-8.0 or redis-8.0.2");
+            || anyhow!("`{text}` is not the name of a server: expected one such as redis-8.0 or redis-8.0.2");
         let (family, version) = text.split_once('-').ok_or_else(expected)?;
         let family = family.parse()?;
         if let Ok(exact) = version.parse() {

@@ -101,7 +101,7 @@ fn show(command: &Command) -> String {
     words.map(|word| word.to_string_lossy()).collect::<Vec<_>>().join(" ")
 }
 
-/// Removes a folder if it exists.
+/// Removes a directory if it exists.
 pub fn remove_folder(path: &std::path::Path) -> Result<()> {
     match fs::remove_dir_all(path) {
         Err(error) if error.kind() != std::io::ErrorKind::NotFound => {

@@ -12,7 +12,7 @@ use super::catalogue::{Entry, candidates};
 use super::layout::Store;
 use super::name::{StoreName, Version, Wanted};
 
-/// Returns the store with this name if it is present and no source has to be asked.
+/// Returns the server with this name if it is present and no source has to be asked.
 #[must_use]
 pub fn find(stores: &Path, name: StoreName) -> Option<Store> {
     if let Wanted::Exact(version) = name.version {

@@ -1,4 +1,4 @@
-//! The comparison finds every kind of difference between two real stores, and reports nothing else.
+//! The comparison finds every kind of difference between two real servers, and reports nothing else.
 
 #![allow(clippy::unwrap_used, reason = "a test may panic")]
 
@@ -9,7 +9,7 @@ use segue_lab::data::{self, Newer};
 use segue_lab::server::{self, Server};
 use segue_lab::stores::Store;
 
-/// A Redis 8.0 and an older store.
+/// A Redis 8.0 and an older server.
 struct Lab {
     first: Server,
     second: Server,
@@ -52,7 +52,7 @@ fn run(connection: &mut Connection, commands: &[&str]) -> Result<()> {
     Ok(())
 }
 
-/// Writes the same data to both stores, changes the second one by `changes`, and checks that this is
+/// Writes the same data to both servers, changes the second one by `changes`, and checks that this is
 /// found.
 fn check_finds(commands: &[&str], changes: &[&str], key: &str, words: &str) {
     check_finds_in("redis-6.0", commands, changes, key, words);
@@ -74,7 +74,7 @@ fn check_finds_in(second: &str, commands: &[&str], changes: &[&str], key: &str, 
 #[test]
 fn the_same_data_in_old_and_new_releases_is_equal() {
     let lab = Lab::new("redis-5.0").unwrap();
-    // The stores set relative expiries at different times, so those of the first are copied to the second.
+    // The servers set relative expiries at different times, so those of the first are copied to the second.
     data::fill_core(&mut lab.first.client().unwrap(), 1).unwrap();
     data::fill_core(&mut lab.second.client().unwrap(), 1).unwrap();
     copy_expiries(&lab).unwrap();

@@ -15,7 +15,7 @@ use serde_json::Value;
 
 use super::{contract::PATIENCE, lab::Server};
 
-/// Time for which writes move the store's offset.
+/// Time for which writes move the server's offset.
 const LOAD_TIME: Duration = Duration::from_secs(9);
 const TRIES: usize = 6;
 /// Period of reports without news, as in `src/agent/report.rs`.
@@ -36,7 +36,7 @@ fn without_an_upgrade_a_sidecar_reports_news_at_once_and_writes_little_else() ->
     let _sidecar = Config::node("n1", master.address()).link(port::free()?, "store").lines(mesh).start()?;
     await_report(&etcd, "the release", |store| store["release"].is_string())?;
 
-    // On a slow machine a store may not answer for a second, or a lease may expire, and both are news.
+    // On a slow machine a server may not answer for a second, or a lease may expire, and both are news.
     let mut counts = Vec::new();
     while counts.last().is_none_or(|(reports, limit)| reports > limit) {
         assert!(counts.len() < TRIES, "too many reports in every try; reports and their limit: {counts:?}");
@@ -44,7 +44,7 @@ fn without_an_upgrade_a_sidecar_reports_news_at_once_and_writes_little_else() ->
     }
 
     drop(master);
-    await_report(&etcd, "that the store is gone", |store| store["silent"].is_string())
+    await_report(&etcd, "that the server is gone", |store| store["silent"].is_string())
 }
 
 /// Returns the number of reports written during a load, and how many there may be.

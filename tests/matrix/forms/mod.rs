@@ -68,7 +68,7 @@ fn every_form_reaches_every_replica() -> Result<()> {
     board.verdict(&forms, stores.len())
 }
 
-/// Returns true unless Segue refuses a pair with this master. A master with a refused pair is left out.
+/// Returns true unless Segue refuses a pair with this master. A master with a refused pair is omitted.
 fn is_linked_to_all(master: &Store, replicas: &[Store]) -> bool {
     replicas.iter().all(|replica| match (release(master), release(replica)) {
         (Some(from), Some(to)) => !matches!(verdict(&from, &to), Verdict::Refuse(_)),

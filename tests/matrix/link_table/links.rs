@@ -24,7 +24,7 @@ use super::{
 };
 use crate::cluster::SYNC_TIME_MAX;
 
-/// Distance from a store's port to its bus port, which is fixed before 7.0.
+/// Distance from a server's port to its bus port, which is fixed before 7.0.
 const BUS_OFFSET: u16 = 10_000;
 /// Number of keys in the master's snapshot. That other content is translated rightly is tested elsewhere.
 const KEYS: u32 = 200;
@@ -42,7 +42,7 @@ const UNREADABLE: [&str; 3] =
 pub struct Links {
     mode: Mode,
     master: Server,
-    /// The names by which the rows call the replicas, and the stores.
+    /// The names by which the rows call the replicas, and the servers.
     replicas: Vec<(String, Server)>,
     sidecar: Option<Sidecar>,
     /// Ports at which replicas reach the master: this one for their links, and that of the bus.
@@ -65,7 +65,7 @@ impl Links {
         let master = start(&store, mode, arguments)?;
         let start_replica = |name: &String| -> Result<Option<(String, Server)>> {
             let store = Store::want(name)?;
-            // Not every store can load the modules.
+            // Not every server can load the modules.
             match start(&store, mode, mode.arguments(&store)?) {
                 Ok(server) => Ok(Some((name.clone(), server))),
                 Err(_) if mode == Mode::Modules => Ok(None),

@@ -1,6 +1,6 @@
 //! The table of links that need no sidecar: what replicates over a plain link replicates through Segue, too.
 //!
-//! A row is a master in one [`Mode`], with a replica of every store. The replicas first follow the master directly, which
+//! A row is a master in one [`Mode`], with a replica of every server. The replicas first follow the master directly, which
 //! shows the pairs that link natively. All of these must then follow it through a sidecar, with equal data.
 //!
 //! By default, `SEGUE_SEED` chooses one master for each mode. `SEGUE_TIER=all` tries every row, and
@@ -174,7 +174,7 @@ fn the_content_of_modules_reaches_every_store_that_has_them() -> Result<()> {
         let links = Links::start(master, Mode::Modules, &stores, true)?;
         let results = links.follow()?;
         println!("{master:12} modules through Segue: {} replicas", results.len());
-        ensure!(!results.is_empty(), "no store can load the modules");
+        ensure!(!results.is_empty(), "no server can load the modules");
         wrong.extend(results.into_iter().filter_map(|(replica, result)| {
             result.err().map(|problem| format!("{master} to {replica}: {problem:#}\n{}", links.refusals()))
         }));

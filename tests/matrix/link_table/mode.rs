@@ -7,7 +7,7 @@ use segue_lab::stores::{Family, Store, Version};
 
 use super::modules;
 
-/// Password of the default users of both stores, and of the user by which replicas log in.
+/// Password of the default users of both servers, and of the user by which replicas log in.
 pub const SECRET: &str = "secret-of-the-table";
 pub const REPLICATOR: &str = "replicator";
 
@@ -20,13 +20,13 @@ pub enum Mode {
     Diskless,
     /// The snapshot comes on a connection of its own.
     DualChannel,
-    /// Both stores need a password, and the replica logs in as a user of its own.
+    /// Both servers need a password, and the replica logs in as a user of its own.
     Login,
-    /// Both stores have renamed and disabled the same commands.
+    /// Both servers have renamed and disabled the same commands.
     Renamed,
-    /// Both stores have loaded the same modules.
+    /// Both servers have loaded the same modules.
     Modules,
-    /// Both stores are nodes of a Redis Cluster.
+    /// Both servers are nodes of a Redis Cluster.
     Cluster,
 }
 
@@ -53,12 +53,12 @@ impl Mode {
         }
     }
 
-    /// Returns whether this store, named as in the catalogue, can be a master in this mode.
+    /// Returns whether this server, named as in the catalogue, can be a master in this mode.
     pub fn is_for(self, master: &str) -> bool {
         self != Self::DualChannel || master.starts_with("redis-8") || master.starts_with("valkey")
     }
 
-    /// Returns the options with which a store is started, as far as it has them.
+    /// Returns the options with which a server is started, as far as it has them.
     pub fn arguments(self, store: &Store) -> Result<Vec<String>> {
         let has =
             |family: Family, major: u32| store.family == family && store.version >= Version::new(major, 0, 0);

@@ -39,7 +39,7 @@ const RESTORED: &str = ":restored";
 /// A word in every indexed hash.
 const WORD: &str = "word";
 
-/// Returns the options that load every module file in the folder `SEGUE_MODULES`, or else those of Redis 7.4.
+/// Returns the options that load every module file in the directory `SEGUE_MODULES`, or else those of Redis 7.4.
 pub fn arguments() -> Result<Vec<String>> {
     let files = match env::var("SEGUE_MODULES") {
         Ok(folder) => {
@@ -83,7 +83,7 @@ fn restore(master: &mut Connection) -> Result<()> {
     Ok(())
 }
 
-/// Runs a command if the store has it.
+/// Runs a command if the server has it.
 fn run(store: &mut Connection, command: &[&str]) -> Result<()> {
     let known: Vec<Value> = command!("COMMAND", "INFO", command[0]).query(store)?;
     if known != [Value::Nil] {
@@ -92,7 +92,7 @@ fn run(store: &mut Connection, command: &[&str]) -> Result<()> {
     Ok(())
 }
 
-/// Checks that both stores have the same keys and find the same by the same indexes.
+/// Checks that both servers have the same keys and find the same by the same indexes.
 pub fn check_equal(master: &mut Connection, replica: &mut Connection) -> Result<()> {
     // The last ten bytes hold the version of the format and a checksum.
     let value = |store: &mut Connection, key: &str| -> Result<Option<Vec<u8>>> {
@@ -127,7 +127,7 @@ pub fn check_equal(master: &mut Connection, replica: &mut Connection) -> Result<
                 .query::<(u32,)>(store)
                 .map_or(0, |found| found.0)
         };
-        // Both stores build their indexes in the background.
+        // Both servers build their indexes in the background.
         let is_equal = |master: &mut Connection, replica: &mut Connection| {
             let on_master = found(master);
             on_master > 0 && found(replica) == on_master

@@ -19,7 +19,7 @@ use segue_lab::{
 
 use super::site::{Raw, encode};
 
-/// Parts of a session. A `WATCH` is left out, because it is meant to behave differently after a move.
+/// Parts of a session. A `WATCH` is omitted, because it is meant to behave differently after a move.
 const PARTS: [&str; 24] = [
     "INCR n",
     "GET n",

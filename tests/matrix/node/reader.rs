@@ -16,7 +16,7 @@ use crate::cluster::SYNC_TIME_MAX;
 
 /// Options that take any bytes, each in all of its spellings.
 const OPTIONS: [&[&str]; 2] = [&["masterauth"], &["replica-announce-ip", "slave-announce-ip"]];
-/// Valkey 9.1 drops the byte 0xff from a value, so that is left out.
+/// Valkey 9.1 drops the byte 0xff from a value, so that is omitted.
 const BYTES: &[u8] = b"ab9 \t\"'\\#x\n\r\xe9\xfe*";
 
 fn pick<T: Copy>(rng: &mut Rng, items: &[T]) -> T {

@@ -3,7 +3,7 @@
 //! A rejected command or a difference is excused in these cases only:
 //!
 //! - A link without Segue carries the same bytes, because the replica's release understands all that the master sends.
-//! - The same command is rejected, or the same difference found, between two stores of the master's release. Some forms
+//! - The same command is rejected, or the same difference found, between two servers of the master's release. Some forms
 //!   are for replicas only, so that every client is refused: `XADD` with `LIMIT` and `=`, or with `IDMP` and an ID.
 //! - A master before 7.0 sent the remaining time of a key, and the key expires a little later on the replica.
 //! - `SORT` orders elements without weights by chance (`BY` with `ALPHA`): it begins with the order of a hash table, which is

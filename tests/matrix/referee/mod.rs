@@ -1,7 +1,7 @@
 //! Sends every replica what Segue makes of generated commands, and has an independent store of the replica's release
 //! judge it.
 //!
-//! A replica doesn't answer its master, and older ones don't even log a syntax error. A store that gets the same
+//! A replica doesn't answer its master, and older ones don't even log a syntax error. A server that gets the same
 //! commands from a client does answer, so each release also runs as a referee. The commands are generated from the
 //! grammar that the master itself tells, in orders and letter cases that its parser may or may not accept. They come in
 //! episodes: short sequences on keys of their own.
@@ -24,7 +24,7 @@ use trial::Trial;
 /// Number of episodes for each master, by default and in the full tier.
 const ROUNDS: u64 = 50;
 const ROUNDS_ALL: u64 = 600;
-/// Number of episodes after which the stores are compared and emptied.
+/// Number of episodes after which the servers are compared and emptied.
 const COMPARED_AFTER: usize = 50;
 /// The oldest release that tells its grammar. The older ones have a part of it.
 const OLDEST_DOCUMENTED: &str = "redis-7.0";
@@ -88,7 +88,7 @@ fn no_replica_is_sent_a_command_that_its_release_refuses() -> Result<()> {
     findings.verdict()
 }
 
-/// Links the stores, and plays the episodes with these seeds.
+/// Links the servers, and plays the episodes with these seeds.
 fn play(
     master: &Server,
     replicas: &[Server],

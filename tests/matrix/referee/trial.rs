@@ -67,7 +67,7 @@ pub struct Outcome {
     pub judged_otherwise: BTreeMap<u64, Found>,
 }
 
-/// The differences between two stores in one episode.
+/// The differences between two servers in one episode.
 pub struct Found {
     stores: String,
     differences: Vec<Difference>,
@@ -78,7 +78,7 @@ impl<'a> Trial<'a> {
     pub fn start(master: &'a Server, replicas: &'a [Server], referees: &'a [Server]) -> Result<Self> {
         let (sidecar, link_port) = sidecar_of(master, replicas, "strip")?;
         let mut recorders = Vec::new();
-        // A store can hang while it writes the report about its crash. Releases before 6.2 always write one.
+        // A server can hang while it writes the report about its crash. Releases before 6.2 always write one.
         let _ =
             redis::cmd("CONFIG").arg("SET").arg("crash-log-enabled").arg("no").exec(&mut master.client()?);
         for (replica, referee) in replicas.iter().zip(referees) {
@@ -166,7 +166,7 @@ impl<'a> Trial<'a> {
         Ok(())
     }
 
-    /// Has the referees judge what was sent, compares all data, and empties the stores.
+    /// Has the referees judge what was sent, compares all data, and empties the servers.
     pub fn judge(&mut self, played: &[Played], findings: &mut Findings) -> Result<()> {
         self.catch_up()?;
         await_acknowledged_by(self.replicas.len(), self.master)?;
@@ -213,7 +213,7 @@ impl Outcome {
     }
 }
 
-/// Compares two stores, and returns their differences by episode.
+/// Compares two servers, and returns their differences by episode.
 fn differences(first: &Server, second: &Server) -> Result<BTreeMap<u64, Found>> {
     let options = compare::Options { field_ttls: true };
     let comparison = compare::compare_with(first.port(), second.port(), options)
@@ -248,7 +248,7 @@ impl Found {
         other.is_some_and(|other| texts(self).is_subset(&texts(other)))
     }
 
-    /// Returns true if all differences are keys that expire later in the second store.
+    /// Returns true if all differences are keys that expire later in the second server.
     pub fn is_later(&self) -> bool {
         let is_later =
             |difference: &Difference| matches!(&difference.what, What::Expiry { later_ms: Some(1..), .. });
@@ -264,7 +264,7 @@ impl fmt::Display for Found {
     }
 }
 
-/// Sends commands as a client, and returns those that the store answers with an error.
+/// Sends commands as a client, and returns those that the server answers with an error.
 fn ask(client: &mut Connection, commands: &[Command]) -> Result<Vec<(Command, String)>> {
     let mut packed = Vec::new();
     for command in commands {

@@ -1,4 +1,4 @@
-//! The example of an exec driver, `config/examples/driver.sh`, with real stores.
+//! The example of an exec driver, `config/examples/driver.sh`, with real servers.
 
 use std::sync::Arc;
 
@@ -54,7 +54,7 @@ fn the_example_exec_driver_moves_the_masters_role() -> Result<()> {
     .context("the example's switch command does not move the role")?;
     ensure!(
         site.runtime.block_on(second.status())?.is_master,
-        "the second store is not master after the switchover"
+        "the second server is not master after the switchover"
     );
     site.await_follows(0)?;
     // A repeated switchover has nothing to do, and must succeed.

@@ -35,7 +35,7 @@ pub fn requests(first: usize) -> impl Iterator<Item = usize> {
 }
 
 impl Site {
-    /// Puts a gate between the drivers and the stores.
+    /// Puts a gate between the drivers and the servers.
     pub fn gated(mut self) -> Result<(Self, Arc<Gate>)> {
         let gate = Arc::new(Gate::default());
         let [first, second] = self.ports();
@@ -60,7 +60,7 @@ impl Site {
         was_cut
     }
 
-    /// Makes a restarted store follow `to` if that has become master, as a sidecar does after its store restarted
+    /// Makes a restarted store follow `to` if that has become master, as a sidecar does after its server restarted
     /// during a switchover. Returns true if `to` was master.
     fn follow_new_master(&self, from: usize, to: usize) -> Result<bool> {
         for _ in 0..TRIES_MAX {
@@ -78,7 +78,7 @@ impl Site {
                 Err(error) => return Err(error.into()),
             }
         }
-        anyhow::bail!("the other store does not answer in {TRIES_MAX} tries\n{}", self.logs())
+        anyhow::bail!("the other server does not answer in {TRIES_MAX} tries\n{}", self.logs())
     }
 }
 
@@ -109,11 +109,11 @@ fn assert_finished_after_a_crash_at_every_request(
     writers.assert_nothing_lost(site.stores[master].port())
 }
 
-/// Waits until the append-only file is complete. After a full sync the store writes it anew, and until then it lacks
+/// Waits until the append-only file is complete. After a full sync the server writes it anew, and until then it lacks
 /// all data.
 fn await_on_disk(store: &Server) -> Result<()> {
     let written = wait_for(SYNC_TIME_MAX, || Ok((!store.rewrites_aof()?).then_some(())))?;
-    written.context("the store does not finish its append-only file")
+    written.context("the server does not finish its append-only file")
 }
 
 /// Kills the old master together with the driver, and restarts it as a master, as a service manager would. It must
@@ -171,7 +171,7 @@ fn the_next_call_finishes_an_interrupted_switchover_of_8_0() -> Result<()> {
     )
 }
 
-/// Lost requests are left out, because each switchover of 6.0 takes half a second.
+/// Lost requests are omitted, because each switchover of 6.0 takes half a second.
 #[test]
 fn the_next_call_finishes_an_interrupted_switchover_of_6_0() -> Result<()> {
     assert_finished_after_a_crash_at_every_request(
@@ -181,7 +181,7 @@ fn the_next_call_finishes_an_interrupted_switchover_of_6_0() -> Result<()> {
     )
 }
 
-/// The store refuses nearly all commands once it has lost its master.
+/// The server refuses nearly all commands once it has lost its master.
 #[test]
 fn a_5_0_that_serves_no_stale_data_has_a_master_after_every_crash() -> Result<()> {
     assert_finished_after_a_crash_at_every_request(

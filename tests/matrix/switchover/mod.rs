@@ -1,4 +1,4 @@
-//! Switchovers by the Redis driver while clients write: the master's role moves to a secondary and back.
+//! Switchovers by the Redis driver while clients write: the master's role moves to a replica and back.
 
 mod commands;
 mod crashes;
@@ -51,13 +51,13 @@ impl SwitchoverControl for Wanted {
     }
 }
 
-/// Two stores, and a sidecar through which each follows the other.
+/// Two servers, and a sidecar through which each follows the other.
 struct Site {
     runtime: Runtime,
     drivers: [RedisDriver; 2],
-    /// State folders of the drivers.
+    /// State directories of the drivers.
     folders: [TempDir; 2],
-    /// Ports at which the drivers reach the stores. `dials` are the links at which the stores reach each other.
+    /// Ports at which the drivers reach the servers. `dials` are the links at which the servers reach each other.
     seen_at: [u16; 2],
     dials: [u16; 2],
     sidecar: Sidecar,
@@ -65,7 +65,7 @@ struct Site {
 }
 
 impl Site {
-    /// Starts both stores, the first as the master. With `announced`, each announces the link that leads to it.
+    /// Starts both servers, the first as the master. With `announced`, each announces the link that leads to it.
     fn start(stores: [&str; 2], announced: bool) -> Result<Self> {
         Self::start_with(stores, announced, &[])
     }
@@ -160,7 +160,7 @@ impl Site {
         let logs: [String; 3] =
             [tail(self.sidecar.log_text()), tail(self.stores[0].log_text()), tail(self.stores[1].log_text())];
         format!(
-            "logs of the sidecar, the first and the second store, newest lines first:\n{}",
+            "logs of the sidecar, the first and the second server, newest lines first:\n{}",
             logs.join("\n")
         )
     }
@@ -172,7 +172,7 @@ fn sidecar(stores: &[Server; 2], dials: [u16; 2]) -> Result<Sidecar> {
     config.lines("[translation]").set("loss", "degrade").start()
 }
 
-/// Returns the driver of each store.
+/// Returns the driver of each server.
 fn drivers(seen_at: [u16; 2], folders: &[TempDir; 2]) -> Result<[RedisDriver; 2]> {
     drivers_with_login(seen_at, folders, "")
 }
@@ -197,7 +197,7 @@ fn drivers_with(
     }))
 }
 
-/// Returns the directory of nodes that the sidecar of each store has.
+/// Returns the directory of nodes that the sidecar of each server has.
 fn peers(seen_at: [u16; 2], login: &str, tables: &str) -> Result<[NodeDirectory; 2]> {
     let peers = |own: usize| -> Result<NodeDirectory> {
         let text = format!(
@@ -221,7 +221,7 @@ fn assert_role_moves_under_load(stores: [&str; 2], announced: bool) -> Result<Si
     assert_role_moves_on(Site::start(stores, announced)?)
 }
 
-/// Does the same with a site that runs, and checks that the driver finds differences between its stores.
+/// Does the same with a site that runs, and checks that the driver finds differences between its servers.
 fn assert_role_moves_on(site: Site) -> Result<Site> {
     assert_role_moves(&site)?;
     assert_a_difference_is_found(&site)?;
@@ -343,7 +343,7 @@ fn stores_whose_writes_can_not_be_paused_use_failover() -> Result<()> {
     );
     let site = assert_role_moves_on(site)?;
     let log = site.stores[0].log_text();
-    ensure!(log.contains("FAILOVER requested to"), "the stores did not use FAILOVER: {log}");
+    ensure!(log.contains("FAILOVER requested to"), "the servers did not use FAILOVER: {log}");
     for store in &site.stores {
         ensure!(syncs(store)?.0 <= 1, "the failovers caused a full sync: {:?}", syncs(store)?);
     }
@@ -426,7 +426,7 @@ fn a_node_of_a_cluster_is_refused_as_a_store_without_shards() -> Result<()> {
         let [driver, _] = drivers([store.port(), store.port()], &folders)?;
         Ok(runtime.block_on(driver.check_supported()).map(drop))
     };
-    ensure!(check_supported_with(&[])? == Ok(()), "the driver refuses a store without Redis Cluster");
+    ensure!(check_supported_with(&[])? == Ok(()), "the driver refuses a server without Redis Cluster");
     let refused = check_supported_with(&["--cluster-enabled", "yes"])?.unwrap_err();
     let expected = "is a node of a cluster, and its shards were not known when the upgrade began";
     ensure!(

@@ -1,4 +1,4 @@
-//! A proxy between a driver and the stores that can cut the driver off at any of its requests.
+//! A proxy between a driver and the servers that can cut the driver off at any of its requests.
 
 use std::{
     sync::{
@@ -30,9 +30,9 @@ const RELEASE: &[u8] = b"UNPAUSE\r\n";
 pub enum Fate {
     Lost,
     Delivered,
-    /// Delivered to the store after this time.
+    /// Delivered to the server after this time.
     Late(Duration),
-    /// Delivered to the store, but no answer comes back over that connection.
+    /// Delivered to the server, but no answer comes back over that connection.
     Unanswered,
 }
 
@@ -83,7 +83,7 @@ impl Gate {
     }
 }
 
-/// Starts the proxy of a store, and returns its port.
+/// Starts the proxy of a server, and returns its port.
 pub async fn start(store: u16, gate: Arc<Gate>) -> Result<u16> {
     let listener = TcpListener::bind("127.0.0.1:0").await?;
     let port = listener.local_addr()?.port();

@@ -1,4 +1,4 @@
-//! Switchovers of stores that sentinels watch.
+//! Switchovers of servers that Sentinels watch.
 
 use std::{
     future::poll_fn,
@@ -18,7 +18,7 @@ use segue_lab::{
 
 use super::{proxy::Fate, *};
 
-/// A sidecar that has nothing to do when its store becomes master.
+/// A sidecar that has nothing to do when its server becomes master.
 struct NoHook;
 
 #[async_trait]
@@ -34,7 +34,7 @@ fn address(port: u16) -> SocketAddr {
     (Ipv4Addr::LOCALHOST, port).into()
 }
 
-/// Starts the sentinels of a site, with more lines in their configs, and waits until they know each other.
+/// Starts the Sentinels of a site, with more lines in their configs, and waits until they know each other.
 fn start_sentinels(site: &Site, release: &str, lines: &[String]) -> Result<Vec<Sentinel>> {
     let (store, master) = (Store::want(release)?, address(site.dials[0]));
     let start = |lines: &String| {
@@ -52,7 +52,7 @@ fn start_sentinels(site: &Site, release: &str, lines: &[String]) -> Result<Vec<S
     Ok(sentinels)
 }
 
-/// Moves the role there and back, and checks that every sentinel names the new master when the driver has finished.
+/// Moves the role there and back, and checks that every Sentinel names the new master when the driver has finished.
 fn assert_sentinels_follow(stores: [&str; 2], count: usize) -> Result<()> {
     let site = Site::start(stores, true)?;
     let sentinels = start_sentinels(&site, stores[0], &vec![String::new(); count])?;
@@ -71,7 +71,7 @@ fn assert_sentinels_follow_on(site: &Site, mut sentinels: Vec<Sentinel>) -> Resu
                 let named = sentinel.master()?;
                 ensure!(
                     named.port() == site.dials[to],
-                    "a sentinel names {named} after the move\n{}",
+                    "a Sentinel names {named} after the move\n{}",
                     logs()
                 );
             }
@@ -96,7 +96,7 @@ fn assert_sentinels_follow_on(site: &Site, mut sentinels: Vec<Sentinel>) -> Resu
         }
     };
     let is_missed = async { tokio::time::timeout(SYNC_TIME_MAX, is_missed).await };
-    site.listen_during(0, is_missed)?.context("nobody misses a sentinel")
+    site.listen_during(0, is_missed)?.context("nobody misses a Sentinel")
 }
 
 /// Checks that no Sentinel has started a failover, or has gained a peer in its memory or its config file.
@@ -112,7 +112,7 @@ fn assert_only_informed(sentinels: &[Sentinel]) -> Result<()> {
 }
 
 impl Site {
-    /// Starts another replica of the first store.
+    /// Starts another replica of the first server.
     fn third(&self, priority: &str) -> Result<Server> {
         let options = Options::new().arguments(&["--replica-priority", priority]);
         let third = Server::start(self.stores[0].store(), options)?;
@@ -121,7 +121,7 @@ impl Site {
         Ok(third)
     }
 
-    /// Applies ACL rules to the sidecar's user on both stores.
+    /// Applies ACL rules to the sidecar's user on both servers.
     fn grant(&self, rules: &str) -> Result<()> {
         let set = command!("ACL", "SETUSER", "segue", Vec::from_iter(rules.split(' ')));
         self.stores.iter().try_for_each(|store| Ok(set.exec(&mut store.client()?)?))
@@ -137,7 +137,7 @@ impl Site {
         Ok(())
     }
 
-    /// Moves the role while the old master's driver listens to the sentinels. Tries again for as long as the driver answers that it
+    /// Moves the role while the old master's driver listens to the Sentinels. Tries again for as long as the driver answers that it
     /// is too early.
     fn switch_while_listening(&self, to: usize) -> Result<()> {
         let (driver, switch) = (&self.drivers[1 - to], self.to(to));
@@ -155,7 +155,7 @@ impl Site {
         self.listen_during(1 - to, moved)?
     }
 
-    /// Runs a task while the driver of a store listens to the sentinels.
+    /// Runs a task while the driver of a server listens to the Sentinels.
     fn listen_during<T>(&self, store: usize, task: impl Future<Output = T>) -> Result<T> {
         self.runtime.block_on(async {
             tokio::select! {
@@ -166,7 +166,7 @@ impl Site {
     }
 }
 
-/// Among these requests are the promotion and the message to the sentinels.
+/// Among these requests are the promotion and the message to the Sentinels.
 #[test]
 fn sentinels_name_the_new_master_whenever_the_driver_dies() -> Result<()> {
     let (mut site, gate) = Site::start(["redis-8.0", "redis-8.0"], true)?.gated()?;
@@ -192,7 +192,7 @@ fn sentinels_name_the_new_master_whenever_the_driver_dies() -> Result<()> {
             let named = sentinel.master()?.port();
             ensure!(
                 named == site.dials[to],
-                "cut off at request {request}, a sentinel names {named}\n{}",
+                "cut off at request {request}, a Sentinel names {named}\n{}",
                 sentinel.log_text()
             );
         }
@@ -254,12 +254,12 @@ fn sentinels_are_informed_directly_without_the_right_to_publish() -> Result<()> 
     let logs = || sentinels.iter().map(Sentinel::log_text).collect::<Vec<_>>().join("\n");
     for sentinel in &sentinels {
         let named = sentinel.master()?.port();
-        ensure!(named == site.dials[1], "a sentinel names {named}\n{}", logs());
+        ensure!(named == site.dials[1], "a Sentinel names {named}\n{}", logs());
     }
     assert_only_informed(&sentinels)
 }
 
-/// A sidecar that can't read the sentinels' messages does not know where they answer, and can't inform them directly either.
+/// A sidecar that can't read the Sentinels' messages does not know where they answer, and can't inform them directly either.
 #[test]
 fn the_role_stays_where_sentinels_can_not_be_heard() -> Result<()> {
     let mut site = Site::start(["redis-8.0", "redis-8.0"], true)?;
@@ -269,7 +269,7 @@ fn the_role_stays_where_sentinels_can_not_be_heard() -> Result<()> {
     site.listen_during(0, async {
         let refused = driver.check_supported().await.unwrap_err().to_string();
         ensure!(
-            refused.contains("3 sentinels watch this store, and the sidecar can't hear them")
+            refused.contains("3 Sentinels watch this server, and the sidecar can't hear them")
                 && refused.contains("the channel __sentinel__:hello"),
             "the preflight does not name the right: {refused}"
         );
@@ -300,23 +300,23 @@ fn the_role_stays_where_sentinels_could_not_learn_of_a_new_master() -> Result<()
         ensure!(refused.contains(&remedy), "the preflight does not name the right: {refused}");
         let refused = driver.switch_over(&site.to(1), &Wanted(true)).await;
         ensure!(matches!(refused, Err(DriverError::NotYet(_))), "the role moved: {refused:?}");
-        ensure!(driver.status().await?.is_master, "the role moved, and the sentinels don't know it");
+        ensure!(driver.status().await?.is_master, "the role moved, and the Sentinels don't know it");
         site.grant("+publish")?;
         ensure!(driver.check_supported().await?.is_empty(), "something is still missing");
         driver.switch_over(&site.to(1), &Wanted(true)).await?;
         ensure!(
             driver.managers().iter().all(|manager| !manager.names_own_store),
-            "sentinels name the old master"
+            "Sentinels name the old master"
         );
         Ok(())
     };
     site.listen_during(0, tried)?
 }
 
-/// The sentinel ignores a message in its own name, and refuses to be asked without its password.
+/// The Sentinel ignores a message in its own name, and refuses to be asked without its password.
 #[test]
 fn a_single_sentinel_with_a_password_names_the_new_master() -> Result<()> {
-    const PASSWORD: &str = "secret of the sentinel";
+    const PASSWORD: &str = "secret of the Sentinel";
     let site = Site::start(["redis-8.0", "redis-8.0"], true)?;
     let sentinels = start_sentinels(&site, "redis-8.0", &[String::new()])?;
     let mut client = sentinels[0].client()?;
@@ -338,7 +338,7 @@ fn a_single_sentinel_with_a_password_names_the_new_master() -> Result<()> {
     site.listen_during(0, tried)??;
     let ask = redis::cmd("SENTINEL").arg("GET-MASTER-ADDR-BY-NAME").arg(sentinel::GROUP).take();
     let (_, port): (String, u16) = ask.query(&mut client)?;
-    ensure!(port == site.dials[1], "the sentinel names the old master\n{}", sentinels[0].log_text());
+    ensure!(port == site.dials[1], "the Sentinel names the old master\n{}", sentinels[0].log_text());
     Ok(())
 }
 
@@ -349,7 +349,7 @@ fn three_sentinels_name_the_new_master() -> Result<()> {
 
 #[test]
 fn sentinels_name_the_new_master_where_all_use_tls() -> Result<()> {
-    let authority = TestCa::new("the stores")?;
+    let authority = TestCa::new("the servers")?;
     let certificate = authority.issue("n1")?;
     let site = Site::start_with_tls(["redis-8.0", "redis-8.0"], &certificate)?;
     let files = certificate.store_arguments();
@@ -360,7 +360,7 @@ fn sentinels_name_the_new_master_where_all_use_tls() -> Result<()> {
     assert_sentinels_follow_on(&site, start_sentinels(&site, "redis-8.0", &lines)?)
 }
 
-/// Moves the role where the stores announce the name of their host. Sentinels know it and name the IP address, unless they are to
+/// Moves the role where the servers announce the name of their host. Sentinels know it and name the IP address, unless they are to
 /// announce names too.
 fn assert_named_hosts_are_followed(announce_hostnames: &str, count: usize) -> Result<()> {
     let site = Site::start_with(["redis-7.0", "redis-7.0"], true, &["--replica-announce-ip", "localhost"])?;

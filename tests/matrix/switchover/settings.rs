@@ -1,4 +1,4 @@
-//! Settings that a switchover changes for a moment, in the store's memory and in its config file.
+//! Settings that a switchover changes for a moment, in the server's memory and in its config file.
 
 use std::{fs, path::PathBuf, process::Command};
 
@@ -9,7 +9,7 @@ use super::*;
 /// A comment that is no UTF-8, so that the sidecar can't read the file. Its user normally has no right to.
 const UNREADABLE: &[u8] = b"# caf\xe9\n";
 
-/// Returns a store that reads a config file in this folder.
+/// Returns a server that reads a config file in this directory.
 fn with_config_file(release: &str, folder: &TempDir, name: &str) -> Result<(Store, PathBuf)> {
     let store = Store::want(release)?;
     let (program, file) = (folder.path().join(name), folder.path().join(format!("{name}.conf")));
@@ -28,7 +28,7 @@ fn replicas_to_write(store: &Server) -> Result<String> {
     Ok(value)
 }
 
-/// Returns the lines of a config file that would make the store refuse writes, or follow nobody.
+/// Returns the lines of a config file that would make the server refuse writes, or follow nobody.
 fn left(file: &Path) -> Result<Vec<String>> {
     let text = String::from_utf8_lossy(&fs::read(file)?).into_owned();
     let is_left = |line: &&str| line.ends_with("-to-write 1000") || line.ends_with("of 127.0.0.1 1");
@@ -61,7 +61,7 @@ fn assert_file_is_restored(mut site: Site, file: &Path, then: Then) -> Result<()
         let switching = site.drivers[0].switch_over(&switch, &Wanted(true));
         tokio::pin!(switching);
         let written = tokio::select! {
-            ended = &mut switching => bail!("the store never refused writes: {ended:?}"),
+            ended = &mut switching => bail!("the server never refused writes: {ended:?}"),
             written = rewrite => written?,
         };
         match then {
@@ -71,7 +71,7 @@ fn assert_file_is_restored(mut site: Site, file: &Path, then: Then) -> Result<()
         }
         Ok(written)
     })?;
-    ensure!(written.len() == 1, "the store did not write that it refuses writes: {written:?}");
+    ensure!(written.len() == 1, "the server did not write that it refuses writes: {written:?}");
     let stats = site.stores[0].info("commandstats")?;
     ensure!(stats.get("cmdstat_exec").is_none(), "all clients were paused by a transaction");
     await_restored(&site, file)?;
@@ -90,7 +90,7 @@ fn await_restored(site: &Site, file: &Path) -> Result<()> {
             .then_some(()))
     };
     let restored = wait_for(SYNC_TIME_MAX, is_restored)?;
-    restored.with_context(|| format!("the store refuses writes, or its file keeps {:?}", left(file)))
+    restored.with_context(|| format!("the server refuses writes, or its file keeps {:?}", left(file)))
 }
 
 fn assert_files_are_restored(then: Then) -> Result<()> {
@@ -102,7 +102,7 @@ fn assert_files_are_restored(then: Then) -> Result<()> {
     }
     let folder = tempfile::tempdir()?;
     let (store, file) = with_config_file("redis-6.0", &folder, "first")?;
-    let authority = TestCa::new("the stores")?;
+    let authority = TestCa::new("the servers")?;
     let certificate = authority.issue("n1")?;
     let site = Site::start_programs_with_tls([store, Store::want("redis-6.0")?], &certificate)?;
     assert_file_is_restored(site, &file, then).context("redis-6.0 with TLS")

@@ -14,7 +14,7 @@ use parking_lot::Mutex;
 use redis::{Connection, RedisResult};
 use segue_lab::{client, command};
 
-/// Number of clients that go on to the next store when one refuses a write.
+/// Number of clients that go on to the next server when one refuses a write.
 const ROAMING: usize = 6;
 /// Pause between two writes of a client.
 const WRITE_PAUSE: Duration = Duration::from_millis(3);
@@ -31,7 +31,7 @@ pub struct Written {
     acknowledged: Instant,
 }
 
-/// A store that was a second master beside another one, and the time for which it was.
+/// A server that was a second master beside another one, and the time for which it was.
 pub struct Second {
     pub store: usize,
     pub from: Instant,
@@ -98,18 +98,18 @@ impl Writers {
         self.all.extend(written);
     }
 
-    /// Returns true if every roaming client has written to this store since the last check.
+    /// Returns true if every roaming client has written to this server since the last check.
     pub fn have_written(&self, store: usize) -> bool {
         let written = self.written.lock();
         (0..ROAMING).all(|writer| written.iter().any(|write| (write.writer, write.store) == (writer, store)))
     }
 
-    /// Ends the clients, and checks that the store has every acknowledged write.
+    /// Ends the clients, and checks that the server has every acknowledged write.
     pub fn assert_nothing_lost(self, port: u16) -> Result<()> {
         self.assert_lost_by(&[], port).map(drop)
     }
 
-    /// Ends the clients, and checks that the store has every acknowledged write except those that second masters
+    /// Ends the clients, and checks that the server has every acknowledged write except those that second masters
     /// took. Returns the number of acknowledged and of lost writes.
     pub fn assert_lost_by(self, seconds: &[Second], port: u16) -> Result<(usize, usize)> {
         let (written, lost) = self.lost(port)?;
@@ -123,7 +123,7 @@ impl Writers {
         Ok((written, lost.len()))
     }
 
-    /// Ends the clients. Returns the number of acknowledged writes, and those that the store does not have.
+    /// Ends the clients. Returns the number of acknowledged writes, and those that the server does not have.
     fn lost(mut self, port: u16) -> Result<(usize, Vec<Written>)> {
         self.stop.store(true, Relaxed);
         for thread in std::mem::take(&mut self.threads) {
@@ -161,7 +161,7 @@ fn write(
         number += 1;
         let done = connection.take().map_or_else(|| client::connect(ports[at]), Ok).and_then(
             |mut open: Connection| {
-                // The time is taken once the connection is open, because a store that restarts meanwhile does not
+                // The time is taken once the connection is open, because a server that restarts meanwhile does not
                 // accept it.
                 let sent = Instant::now();
                 write_one(&mut open, number, &key)?;
@@ -191,7 +191,7 @@ fn write_one(client: &mut Connection, number: u64, key: &str) -> RedisResult<()>
             command!("EVAL", script, 1, key, number).exec(client)
         }
         _ => {
-            // The client library panics if a store refuses the MULTI of its own transactions.
+            // The client library panics if a server refuses the MULTI of its own transactions.
             command!("MULTI").exec(client)?;
             command!("SET", key, number).exec(client)?;
             command!("INCR", "transactions").exec(client)?;

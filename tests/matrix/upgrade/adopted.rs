@@ -1,4 +1,4 @@
-//! Changes of the master by an operator or a sentinel while an upgrade runs.
+//! Changes of the master by an operator or a Sentinel while an upgrade runs.
 
 use anyhow::{Result, ensure};
 use redis::Connection;
@@ -38,7 +38,7 @@ fn follow(store: &mut Connection, host: &str, port: &str) -> Result<()> {
     Ok(command!("REPLICAOF", host, port).exec(store)?)
 }
 
-/// Waits until `to` is master and all other stores follow it.
+/// Waits until `to` is master and all other servers follow it.
 pub fn await_adopted(lab: &Lab, to: usize) -> Result<()> {
     let link = lab.stores[to].link.to_string();
     await_condition("all follow the new master", || {
@@ -66,7 +66,7 @@ fn an_upgrade_continues_with_a_master_that_an_operator_promoted() -> Result<()> 
     lab.await_phase("upgraded")?;
     ensure!(lab.await_in_sync()? == 1, "another node became master");
 
-    // All stores are of the same release now, so that a client library or an operator can use FAILOVER.
+    // All servers are of the same release now, so that a client library or an operator can use FAILOVER.
     let to = ["127.0.0.1".to_owned(), lab.stores[2].port.to_string()];
     await_condition("the master accepts the FAILOVER", || {
         // The master refuses until it sees the target as online, which takes the target's first acknowledgement.

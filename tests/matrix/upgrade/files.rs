@@ -14,7 +14,7 @@ use segue_redis::releases::settings;
 
 use super::lab::{Lab, NODES, Plan, SYNC_TIME_MAX};
 
-/// Shell commands of the optional hooks. They run the files of these names in the sidecar's folder.
+/// Shell commands of the optional hooks. They run the files of these names in the sidecar's directory.
 const CHECK_START: &str = r#"check_start = ["sh", "-c", ". ./check_start", "{release}"]"#;
 const BOTH_HOOKS: &str = r#"check_start = ["sh", "-c", ". ./check_start", "{release}"]
 save_snapshot = ["sh", "-c", ". ./save_snapshot", "{from}", "{store_port}"]"#;
@@ -25,7 +25,7 @@ fn config_file(lab: &Lab, number: usize) -> PathBuf {
     lab.stores[number].folder().join("redis.conf")
 }
 
-/// Lets the store of a node start from a configuration file with these lines. `start` is the command before the server.
+/// Lets the server of a node start from a configuration file with these lines. `start` is the command before the server.
 fn use_config_file(lab: &Lab, number: usize, lines: &str, start: &str) -> Result<()> {
     let (port, folder) = (lab.stores[number].port, lab.stores[number].folder().display());
     let text = format!(
@@ -79,7 +79,7 @@ fn the_example_hooks_keep_the_way_back_open() -> Result<()> {
     ensure!(saved.starts_with("n2: ") && saved.ends_with(&place), "the status names no snapshot: {saved:?}");
     let kept = lab.stores.iter().map(|site| site.folder().join("before-upgrade.rdb").is_file());
     let kept: Vec<bool> = kept.collect();
-    ensure!(kept == [false, true, false], "not only the first secondary has kept a snapshot: {kept:?}");
+    ensure!(kept == [false, true, false], "not only the first replica has kept a snapshot: {kept:?}");
     for number in 0..NODES.len() {
         rewrite_config(&lab, number)?;
         redis::cmd("ACL").arg("SAVE").exec(&mut client::connect(lab.ports()[number])?)?;
@@ -146,15 +146,15 @@ fn the_example_start_hook_starts_a_node_of_a_cluster() -> Result<()> {
     hook.args(["redis-8.0", "redis-7.0", "127.0.0.1", "1"]).arg(&config).arg(&store.server).arg(&config);
     let mut running = ChildProcess::spawn(&mut hook)?;
     let info = wait_for(SYNC_TIME_MAX, || {
-        ensure!(running.exited()?.is_none(), "the store has ended");
+        ensure!(running.exited()?.is_none(), "the server has ended");
         Ok(client::connect(port).and_then(|mut store| client::Info::ask(&mut store, "cluster")).ok())
     })?;
     let info = info.context("the store does not answer")?;
-    ensure!(info.get("cluster_enabled") == Some("1"), "the store is no node of a cluster");
+    ensure!(info.get("cluster_enabled") == Some("1"), "the server is no node of a cluster");
     Ok(())
 }
 
-/// Starts an upgrade to 8.0 whose stores share a configuration file with 6.0, and lets 8.0 rewrite it on all nodes.
+/// Starts an upgrade to 8.0 whose servers share a configuration file with 6.0, and lets 8.0 rewrite it on all nodes.
 fn upgrade_and_rewrite(plan: &Plan) -> Result<Lab> {
     let lab = Lab::start(plan)?;
     for number in 0..NODES.len() {

@@ -11,7 +11,7 @@ use super::lab::{Lab, NODES, Plan, SYNC_TIME_MAX};
 /// Time after which repeated orders are no coincidence, with that of a slow machine.
 const ORDERS_TIME_MAX: Duration = Duration::from_secs(120);
 
-/// Shell command of the hook `master_moved`. It runs the file of this name in the sidecar's folder.
+/// Shell command of the hook `master_moved`. It runs the file of this name in the sidecar's directory.
 const MASTER_MOVED: &str = r#"master_moved = ["sh", "-c", ". ./master_moved"]"#;
 const LEADS_NOBODY: &str = "date +%s >>failed-at; echo 'no balancer answers' >&2; exit 1";
 const LEADS_NOBODY_WHY: &str =
@@ -19,7 +19,7 @@ const LEADS_NOBODY_WHY: &str =
 
 struct BrokenHook {
     hook: &'static str,
-    /// Lines of shell that break the hook for `redis-8.0` only, so that the way back works.
+    /// Lines of shell that break the hook for `redis-8.0` only, so that the rollback works.
     lines: &'static str,
     /// Texts that the reported reason must contain.
     why: &'static [&'static str],
@@ -35,7 +35,7 @@ const BROKEN_HOOKS: [BrokenHook; 4] = [
         hook: "install",
         lines: "case $4 in redis-8*) echo 'it is the newest already'; exit 0 ;; esac",
         why: &[
-            "start of n2 failed: the store is redis-6.0",
+            "start of n2 failed: the server is redis-6.0",
             " and not redis-8.0: see the install and start hooks",
         ],
     },
@@ -43,7 +43,7 @@ const BROKEN_HOOKS: [BrokenHook; 4] = [
         hook: "install",
         lines: "case $4 in redis-8*) set -- \"$1\" \"$2\" \"$3\" redis-7.0 \"$5\" ;; esac",
         why: &[
-            "start of n2 failed: the store is redis-7.0",
+            "start of n2 failed: the server is redis-7.0",
             " and not redis-8.0: see the install and start hooks",
         ],
     },
@@ -51,7 +51,7 @@ const BROKEN_HOOKS: [BrokenHook; 4] = [
         hook: "start",
         lines: "case $4 in redis-8*) set -- \"$1\" \"$2\" \"$3\" \"$4\" \"$5\" ;; esac",
         why: &[
-            "start of n2 failed: the start hook started the store as a second master; it now replicates from n1",
+            "start of n2 failed: the start hook started the server as a second master; it now replicates from n1",
         ],
     },
 ];
@@ -144,7 +144,7 @@ fn an_address_that_the_master_could_not_follow_is_found_before_the_upgrade() -> 
     lab.start_upgrade(0, "redis-8.0")?;
     let status = lab.await_status("the upgrade fails", |status| status["transaction"]["over"] == true)?;
     let why = status["transaction"]["reason"].to_string();
-    let expected = "the store of n1 could not follow n2 at 127.0.0.1:1 (";
+    let expected = "the server of n1 could not follow n2 at 127.0.0.1:1 (";
     ensure!(why.contains(expected) && why.contains("correct dial in [[peer]] n2 on n1"), "{why}");
     Ok(())
 }
@@ -159,7 +159,7 @@ fn somebody_who_keeps_sending_replicaof_is_named_before_the_upgrade() -> Result<
     let explained = wait_for(ORDERS_TIME_MAX, || {
         redis::cmd("REPLICAOF").arg(&master).exec(&mut store)?;
         let explained = lab.command(0, &["explain"])?;
-        Ok(explained.contains("keeps telling the store of n2 whom to follow").then_some(()))
+        Ok(explained.contains("keeps telling the server of n2 whom to follow").then_some(()))
     })?;
     explained.context("nobody explains the orders")?;
     lab.start_upgrade(0, "redis-8.0")?;
@@ -172,7 +172,7 @@ fn somebody_who_keeps_sending_replicaof_is_named_before_the_upgrade() -> Result<
     Ok(())
 }
 
-/// Starts an upgrade in which no hook `master_moved` succeeds, and waits until the old master's store is to be stopped.
+/// Starts an upgrade in which no hook `master_moved` succeeds, and waits until the old master's server is to be stopped.
 fn upgrade_without_leading_clients(upgrade: &'static str) -> Result<Lab> {
     let plan = Plan { upgrade, tables: MASTER_MOVED, ..Plan::new("redis-6.0", "redis-8.0") };
     let lab = Lab::start(&plan)?;
@@ -198,14 +198,14 @@ fn the_old_master_is_stopped_once_the_hook_master_moved_succeeds() -> Result<()>
     for words in ["status", "explain"] {
         let text = lab.command(0, &[words])?;
         let problem = format!(
-            "[clients-misled] Clients may not find the store of {master}, the new master: {LEADS_NOBODY_WHY}"
+            "[clients-misled] Clients may not find the server of {master}, the new master: {LEADS_NOBODY_WHY}"
         );
         let remedy = format!("what to do: repair what the hook needs on {master}");
         ensure!(text.contains(&problem) && text.contains(&remedy), "segue upgrade {words}: {text}");
     }
     lab.command(0, &["pause"])?;
     lab.command(0, &["resume"])?;
-    ensure!(lab.stores[0].version()?.starts_with("6.0."), "the store of the old master was stopped");
+    ensure!(lab.stores[0].version()?.starts_with("6.0."), "the server of the old master was stopped");
     let failed_at = lab.nodes[lab.master()?].sidecar.folder().join("failed-at");
     let pause_s = wait_for(SYNC_TIME_MAX, || {
         let times: Vec<u64> = fs::read_to_string(&failed_at)?.lines().flat_map(str::parse).collect();

@@ -23,7 +23,7 @@ pub const SEGUE: &str = env!("CARGO_BIN_EXE_segue");
 
 pub struct Lab {
     cluster: Cluster,
-    /// The gate before each store, after [`Self::start_gated`].
+    /// The gate before each server, after [`Self::start_gated`].
     pub gates: Vec<Arc<Gate>>,
     _gates_runtime: Option<Runtime>,
 }
@@ -41,7 +41,7 @@ impl Lab {
         Ok(Self { cluster: Cluster::start(plan.clone())?, gates: Vec::new(), _gates_runtime: None })
     }
 
-    /// Starts a cluster whose sidecars reach the stores of other nodes through gates.
+    /// Starts a cluster whose sidecars reach the servers of other nodes through gates.
     pub fn start_gated(plan: &Plan) -> Result<Self> {
         let runtime = runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
         let mut gates = Vec::new();
@@ -54,7 +54,7 @@ impl Lab {
     }
 
     /// Makes a hook of the node run these lines of shell before the script, whose arguments they can use or change:
-    /// `$2` is the hook, `$3` the folder, `$4` the release, `$5` the port, `$6` and `$7` are the master.
+    /// `$2` is the hook, `$3` the directory, `$4` the release, `$5` the port, `$6` and `$7` are the master.
     pub fn override_hook(&self, number: usize, hook: &str, lines: &str) -> Result<()> {
         Ok(fs::write(self.nodes[number].sidecar.folder().join(hook), lines)?)
     }
@@ -115,7 +115,7 @@ impl Lab {
             .with_context(|| format!("segue upgrade {words:?}: the outcome stays unknown after many tries"))
     }
 
-    /// Starts an upgrade. It is tried again while it is refused, because a secondary may lag behind for a moment.
+    /// Starts an upgrade. It is tried again while it is refused, because a replica may lag behind for a moment.
     pub fn start_upgrade(&self, number: usize, to: &str) -> Result<()> {
         self.start_upgrade_with(number, to, &[])
     }
@@ -191,15 +191,15 @@ impl Lab {
         self.stores[number].info("stats")?.number("sync_full")
     }
 
-    /// Returns the only master among all stores, or an error if there is not exactly one.
+    /// Returns the only master among all servers, or an error if there is not exactly one.
     pub fn master(&self) -> Result<usize> {
         self.master_of(&[0, 1, 2])
     }
 
-    /// Returns the only master among these stores.
+    /// Returns the only master among these servers.
     pub fn master_of(&self, numbers: &[usize]) -> Result<usize> {
         let port = cluster::master(numbers.iter().map(|number| &self.stores[*number]))?.port;
-        self.ports().iter().position(|other| *other == port).context("no such store")
+        self.ports().iter().position(|other| *other == port).context("no such server")
     }
 
     /// Waits until the links of both replicas are up, and returns the master. Clients may write meanwhile.
@@ -208,10 +208,10 @@ impl Lab {
         let are_linked =
             |master: &usize| (0..NODES.len()).all(|number| number == *master || is_linked(number));
         let synced = wait_for(SYNC_TIME_MAX, || Ok(self.master().ok().filter(are_linked)))?;
-        synced.context("the stores are not in sync")
+        synced.context("the servers are not in sync")
     }
 
-    /// Waits until the store follows that master through the master's sidecar.
+    /// Waits until the server follows that master through the master's sidecar.
     pub fn await_follows(&self, number: usize, master: usize) -> Result<()> {
         let link = self.stores[master].link.to_string();
         let follows = wait_for(SYNC_TIME_MAX, || {

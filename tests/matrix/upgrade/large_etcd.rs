@@ -1,4 +1,4 @@
-//! Upgrades of three stores whose sidecars use an etcd in the ways of a large cluster, because they have many witnesses.
+//! Upgrades of three servers whose sidecars use an etcd in the ways of a large cluster, because they have many witnesses.
 
 use std::path::Path;
 
@@ -65,7 +65,7 @@ fn an_upgrade_begins_a_log_and_a_circle_of_stores_after_it_is_ended() -> Result<
 
     let link = lab.stores[(master + 1) % NODES.len()].link;
     command!("REPLICAOF", "127.0.0.1", link).exec(&mut client::connect(lab.ports()[master])?)?;
-    await_condition("a store is master again", || Ok(lab.master_of(&[0, 1, 2]).is_ok()))?;
+    await_condition("a server is master again", || Ok(lab.master_of(&[0, 1, 2]).is_ok()))?;
     lab.await_in_sync().map(drop)
 }
 

@@ -66,13 +66,13 @@ fn after_an_upgrade_the_stores_leave_their_sidecars_without_a_full_sync() -> Res
     for sidecar in lab.nodes.iter().map(|node| &node.sidecar) {
         sidecar.stop()?;
     }
-    ensure!(lab.await_in_sync()? == master, "another store is master");
-    ensure!(lab.full_syncs(master)? == full_syncs, "a store needed a full sync");
+    ensure!(lab.await_in_sync()? == master, "another server is master");
+    ensure!(lab.full_syncs(master)? == full_syncs, "a server needed a full sync");
     assert_nothing_lost(&lab, writers).map(drop)
 }
 
 /// Sentinels watch the master through its sidecar, as `docs/upgrade.md` asks for explicit links. The commands that `leave`
-/// prints make them watch the stores themselves, and without sidecars they still replace a master.
+/// prints make them watch the servers themselves, and without sidecars they still replace a master.
 #[test]
 fn sentinels_still_replace_the_master_after_the_sidecars_have_left() -> Result<()> {
     let lab = Lab::start(&Plan::new("redis-8.0", "redis-8.0"))?;
@@ -91,16 +91,16 @@ fn sentinels_still_replace_the_master_after_the_sidecars_have_left() -> Result<(
     let sentinels = port::free_ports::<3>()?.map(|port| Sentinel::start(&release, &options(port)));
     let sentinels = sentinels.into_iter().collect::<Result<Vec<_>>>()?;
     let await_known = || {
-        await_condition("the sentinels know each other and two replicas", || {
+        await_condition("the Sentinels know each other and two replicas", || {
             Ok(sentinels.iter().all(|sentinel| sentinel.knows(2, 2)))
         })
     };
     await_known()?;
     let (exit, text) = segue(&lab, 1, &["check", "--live"])?;
     let words = text.split_whitespace().collect::<Vec<_>>().join(" ");
-    ensure!(exit == 0 && words.contains("leads to the store of n1"), "the check failed with {exit}: {text}");
+    ensure!(exit == 0 && words.contains("leads to the server of n1"), "the check failed with {exit}: {text}");
 
-    // Each store learns to announce itself, and only then do the sentinels learn the new address of the master.
+    // Each server learns to announce itself, and only then do the Sentinels learn the new address of the master.
     let mut advice = String::new();
     for (number, site) in lab.stores.iter().enumerate() {
         let (exit, text) = segue(&lab, number, &["leave"])?;
@@ -134,15 +134,15 @@ fn sentinels_still_replace_the_master_after_the_sidecars_have_left() -> Result<(
         sidecar.stop()?;
     }
     lab.await_in_sync()?;
-    ensure!(lab.stores[0].kill(), "the store was not running");
-    await_condition("the sentinels replace the master", || Ok(lab.master_of(&[1, 2]).is_ok()))?;
+    ensure!(lab.stores[0].kill(), "the server was not running");
+    await_condition("the Sentinels replace the master", || Ok(lab.master_of(&[1, 2]).is_ok()))?;
     let port = lab.ports()[lab.master_of(&[1, 2])?];
-    await_condition("all sentinels name the new master", || {
+    await_condition("all Sentinels name the new master", || {
         Ok(sentinels.iter().all(|sentinel| sentinel.master().is_ok_and(|named| named.port() == port)))
     })
 }
 
-/// Runs a line of advice, up to its comment, on the store or sentinel at this port.
+/// Runs a line of advice, up to its comment, on the server or sentinel at this port.
 fn run_line(line: &str, port: u16) -> Result<()> {
     let words: Vec<&str> = line.split('#').next().unwrap_or_default().split_whitespace().collect();
     let (name, arguments) = words.split_first().context("an empty line")?;
@@ -172,5 +172,5 @@ fn every_sidecar_explains_what_the_masters_sidecar_refuses_and_stores_that_follo
     segue(&lab, 0, &["translate", "auto"])?;
     let link = lab.stores[1].link;
     command!("REPLICAOF", "127.0.0.1", link).exec(&mut client::connect(lab.ports()[0])?)?;
-    await_explained("The stores of n1, n2 follow each other in a circle")
+    await_explained("The servers of n1, n2 follow each other in a circle")
 }

@@ -30,7 +30,7 @@ fn losses_stop_the_upgrade_at_its_gate_and_a_rollback_must_accept_them() -> Resu
     lab.start_upgrade(0, "redis-8.0")?;
     lab.await_blocked_hook("n1", "stop")?;
     let master = lab.master()?;
-    // The secondaries must be in sync first, because losses in a snapshot are counted differently.
+    // The replicas must be in sync first, because losses in a snapshot are counted differently.
     lab.await_follows(0, master)?;
     lab.await_follows(3 - master, master)?;
     let mut client = client::connect(lab.ports()[master])?;
@@ -38,7 +38,7 @@ fn losses_stop_the_upgrade_at_its_gate_and_a_rollback_must_accept_them() -> Resu
     data::fill_newer(&mut client, Newer::Functions)?;
     redis::cmd("SET").arg("newest").arg("kept").exec(&mut client)?;
 
-    // The old secondary loses twenty vectors, an attribute and a library. The upgraded one gets them. A rollback would take from it
+    // The old replica loses twenty vectors, an attribute and a library. The upgraded one gets them. A rollback would take from it
     // the key of the vectors, which is counted once, and the library.
     let status = lab.await_status("losses", |status| total(status) >= 24)?;
     let mut by_node = Vec::new();

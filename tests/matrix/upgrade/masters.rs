@@ -11,7 +11,7 @@ use super::{
 use crate::switchover::writers::{Second, Writers};
 
 impl Lab {
-    /// Starts the store as a master, as a service manager that knows nothing of roles would. Returns the time of the
+    /// Starts the server as a master, as a service manager that knows nothing of roles would. Returns the time of the
     /// start.
     fn start_as_master(&self, store: usize) -> Result<Instant> {
         let from = Instant::now();
@@ -24,7 +24,7 @@ impl Lab {
         Ok(Second { store, from, to: Instant::now() })
     }
 
-    /// Returns the number of writes that the store took as a second master, as its sidecar reports it.
+    /// Returns the number of writes that the server took as a second master, as its sidecar reports it.
     fn reported_writes(&self, node: usize) -> Result<f64> {
         let counted = |name: &str| {
             let name = format!("segue_upgrade_second_master{name}_total");
@@ -48,10 +48,10 @@ fn an_old_master_that_restarts_as_a_master_is_made_to_follow_the_new_one() -> Re
     let writers = Writers::start(lab.ports());
     lab.start_upgrade(1, "redis-8.0")?;
 
-    // The whole node dies, and its store is back before its sidecar.
+    // The whole node dies, and its server is back before its sidecar.
     let [old, new] = await_interrupted_switchover(&lab)?;
     lab.nodes[old].sidecar.kill9()?;
-    ensure!(lab.stores[old].kill(), "the store was not running");
+    ensure!(lab.stores[old].kill(), "the server was not running");
     let from = lab.start_as_master(old)?;
     await_condition("the old master takes writes", || is_master(&lab, old))?;
     lab.nodes[old].sidecar.restart()?;
@@ -61,10 +61,10 @@ fn an_old_master_that_restarts_as_a_master_is_made_to_follow_the_new_one() -> Re
     ensure!(lab.await_in_sync()? == new, "another node became master");
     let mut reported = lab.reported_writes(old)?;
 
-    // Only the store dies.
+    // Only the server dies.
     lab.command(1, &["rollback"])?;
     let [old, new] = await_interrupted_switchover(&lab)?;
-    ensure!(lab.stores[old].kill(), "the store was not running");
+    ensure!(lab.stores[old].kill(), "the server was not running");
     let from = lab.start_as_master(old)?;
     let second = lab.await_demotion(old, from)?;
     ensure!(is_master(&lab, new)?, "the new master lost its role to the restarted one");

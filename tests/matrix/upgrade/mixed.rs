@@ -1,4 +1,4 @@
-//! Upgrade of Segue itself while it upgrades the stores: sidecars of an earlier and of the current release work in
+//! Upgrade of Segue itself while it upgrades the servers: sidecars of an earlier and of the current release work in
 //! one mesh.
 
 use std::path::Path;

@@ -58,14 +58,14 @@ fn assert_nothing_lost(lab: &Lab, writers: paced::Writers) -> Result<usize> {
 /// Waits until a master has given its role away and its sidecar got no answer from the new one. Returns the old and
 /// the new master.
 fn await_interrupted_switchover(lab: &Lab) -> Result<[usize; 2]> {
-    // A store that is being upgraded does not answer.
+    // A server that is being upgraded does not answer.
     let from = (0..NODES.len()).find(|store| is_master(lab, *store).unwrap_or(false)).context("no master")?;
     lab.gates.iter().for_each(|gate| gate.cut_promotion(true));
     let to = wait_for(TRANSACTION_TIME_MAX, || {
         Ok((0..NODES.len()).find(|store| !lab.gates[*store].waits_for_promotion()))
     })?;
     lab.gates.iter().for_each(|gate| gate.cut_promotion(false));
-    let to = to.context("no store is promoted")?;
+    let to = to.context("no server is promoted")?;
     await_condition("the promoted store is master", || is_master(lab, to))?;
     Ok([from, to])
 }
@@ -105,25 +105,25 @@ fn an_upgrade_a_rollback_and_a_second_upgrade_lose_no_write() -> Result<()> {
     lab.assert_all_run("8.0.")?;
     let master = lab.await_in_sync()?;
     let full_syncs = lab.full_syncs(master)? - before;
-    ensure!(full_syncs == 2, "{full_syncs} full syncs after finalize, expected one for each secondary");
+    ensure!(full_syncs == 2, "{full_syncs} full syncs after finalize, expected one for each replica");
     writers.assert_nothing_lost(lab.ports()[master])
 }
 
-/// Returns the lines of a store's log that tell of its starts, ends and synchronizations.
+/// Returns the lines of a server's log that tell of its starts, ends and synchronizations.
 fn lifecycle(log: &str) -> String {
     const SIGNS: [&str; 6] = ["version=", "Loading RDB", "SIGTERM", "exit", "esync", "FAILOVER"];
     let tells = |line: &&str| SIGNS.iter().any(|sign| line.contains(sign));
     log.lines().filter(tells).collect::<Vec<_>>().join("\n")
 }
 
-/// Checks that the stores of the old release started from the files that `config/hooks/set-aside.sh` has converted.
+/// Checks that the servers of the old release started from the files that `config/hooks/set-aside.sh` has converted.
 fn assert_rolled_back_with_data(lab: &Lab) -> Result<()> {
     let mut resumed = 0;
     for (number, node) in NODES.iter().enumerate() {
         let log = lab.stores[number].log();
         let (_, since) =
-            log.rsplit_once("Redis version=6.0.").context("the store's log has no start of 6.0")?;
-        // A store of 8.0 that is stopped while it loads a full sync keeps its master's snapshot, which may be one of 6.0.
+            log.rsplit_once("Redis version=6.0.").context("the server's log has no start of 6.0")?;
+        // A server of 8.0 that is stopped while it loads a full sync keeps its master's snapshot, which may be one of 6.0.
         ensure!(
             since.contains("Loading RDB produced by version "),
             "{node} started without the converted data: {}\n{}",
@@ -132,11 +132,11 @@ fn assert_rolled_back_with_data(lab: &Lab) -> Result<()> {
         );
         resumed += u32::from(since.contains("Successful partial resynchronization with master"));
     }
-    ensure!(resumed > 0, "no store resumed after the rollback; all needed a full sync");
+    ensure!(resumed > 0, "no server resumed after the rollback; all needed a full sync");
     Ok(())
 }
 
-/// Gives each secondary a replication ID of its own, by a full sync from the upgraded master, which is pinned to 6.0.
+/// Gives each replica a replication ID of its own, by a full sync from the upgraded master, which is pinned to 6.0.
 /// Returns the number of full syncs that the master has given.
 fn force_own_replication_ids(lab: &Lab) -> Result<u64> {
     let master = lab.await_in_sync()?;
@@ -144,7 +144,7 @@ fn force_own_replication_ids(lab: &Lab) -> Result<u64> {
     for number in (0..NODES.len()).filter(|number| *number != master) {
         let before = lab.full_syncs(master)?;
         let whole = wait_for(TRANSACTION_TIME_MAX, || {
-            // The sidecar makes the store follow its master again. By then, more was written than the master's
+            // The sidecar makes the server follow its master again. By then, more was written than the master's
             // backlog holds.
             command!("REPLICAOF", "127.0.0.1", 1).exec(&mut client::connect(lab.ports()[number])?)?;
             lab.await_in_sync()?;
@@ -155,7 +155,7 @@ fn force_own_replication_ids(lab: &Lab) -> Result<u64> {
     lab.full_syncs(master)
 }
 
-/// Watches that the secondaries do not lose their master all at the same time.
+/// Watches that the replicas do not lose their master all at the same time.
 struct LinkWatch {
     stop: Arc<AtomicBool>,
     checks: JoinHandle<Result<u32>>,
@@ -181,7 +181,7 @@ impl LinkWatch {
                     // The first one is asked twice, because its link may have come up while the other was asked.
                     ensure!(
                         !(is_down(0)? && is_down(1)? && is_down(0)?),
-                        "both secondaries have no link to their master"
+                        "both replicas have no link to their master"
                     );
                     checks += 1;
                 }
@@ -197,7 +197,7 @@ impl LinkWatch {
             .checks
             .join()
             .map_err(|_| anyhow::anyhow!("the thread that watches the links panicked"))??;
-        ensure!(checks > 0, "the secondaries were never asked");
+        ensure!(checks > 0, "the replicas were never asked");
         Ok(())
     }
 }
@@ -317,9 +317,9 @@ fn an_upgrade_pauses_while_a_node_cannot_catch_up_and_can_be_resumed() -> Result
         paused["node"] == "n2" && paused["cause"] == "gate",
         "the upgrade did not pause at the gate of n2: {status:#}"
     );
-    // The end of the reason varies, because the store may be trying to sync in vain.
+    // The end of the reason varies, because the server may be trying to sync in vain.
     ensure!(
-        why.starts_with("catch-up of n2 took too long: the store "),
+        why.starts_with("catch-up of n2 took too long: the server "),
         "the reason does not name the step that took too long: {why}"
     );
     ensure!(

@@ -2,7 +2,7 @@
 //! answer.
 
 #[path = "../../compat/outline.rs"]
-#[allow(dead_code, reason = "the outline of commands needs no stores")]
+#[allow(dead_code, reason = "the outline of commands needs no servers")]
 mod outline;
 
 use std::{
@@ -31,7 +31,7 @@ use crate::etcd::lab::Server;
 const LOSSES_MIN: u64 = 22;
 const TABLES: &str = "[translation]\nloss = \"degrade\"\n";
 
-/// Environment variable that names the folder to write.
+/// Environment variable that names the directory to write.
 const FOLDER: &str = "SEGUE_SAMPLES";
 /// Environment variable with the path of the `segue` that writes the samples. By default it is the one of this build.
 const PROGRAM: &str = "SEGUE_SAMPLED";

@@ -15,7 +15,7 @@ fn plan(from: &'static str) -> Plan {
         nodes: 6,
         cluster: true,
         upgrade: "start_as_secondary = true\nbatch = 3",
-        tables: r#"save_snapshot = ["echo", "the store at port {store_port}"]"#,
+        tables: r#"save_snapshot = ["echo", "the server at port {store_port}"]"#,
         ..Plan::new(from, "redis-8.0")
     }
 }
@@ -79,7 +79,7 @@ fn a_cluster_with_shards_goes_up_and_back_and_up_without_a_lost_write() -> Resul
     let upgraded = status["transaction"].take();
     lab.assert_all_run("8.0.")?;
     let snapshots =
-        [3, 4, 5].map(|number| format!("n{}: the store at port {}", number + 1, lab.stores[number].port));
+        [3, 4, 5].map(|number| format!("n{}: the server at port {}", number + 1, lab.stores[number].port));
     ensure!(upgraded["snapshots"] == json!(snapshots), "not each shard has a snapshot: {upgraded:#}");
     let pause_ms = upgraded["longest_pause_ms"].as_u64();
     ensure!(pause_ms.is_some_and(|ms| (1..2000).contains(&ms)), "longest pause of writes: {pause_ms:?} ms");
@@ -119,7 +119,7 @@ fn shards_on_explicit_links_go_back_to_6_0_without_a_lost_write() -> Result<()> 
     Ok(())
 }
 
-/// Gates ask only some of the stores here, and the offsets are no part of the agreed state.
+/// Gates ask only some of the servers here, and the offsets are no part of the agreed state.
 #[test]
 #[ignore = "too long for every change"]
 fn a_large_cluster_goes_up_and_back_without_a_lost_write() -> Result<()> {

@@ -177,7 +177,7 @@ impl Ensemble {
         Ok(text.into_owned())
     }
 
-    /// Returns the nodes of a server with all that it tells of them, one on each line. Its own below `/zookeeper` are left out.
+    /// Returns the nodes of a server with all that it tells of them, one on each line. Its own below `/zookeeper` are omitted.
     pub fn nodes(&self, at: usize) -> Result<Vec<String>> {
         let text = self.client("read", at)?;
         Ok(text.lines().filter(|line| !line.starts_with("/zookeeper")).map(str::to_owned).collect())

@@ -8,7 +8,7 @@ use segue_lab::programs::Programs as Unpacked;
 const JARS: &str = "usr/share/java";
 const JAVA_HOME: &str = "usr/lib/jvm/java-17-openjdk-amd64";
 
-/// Packages that are unpacked into a folder of their own.
+/// Packages that are unpacked into a directory of their own.
 struct Packages {
     folder: &'static str,
     suite: &'static str,
@@ -107,7 +107,7 @@ impl Programs {
 }
 
 impl Packages {
-    /// Returns the folder that the packages are unpacked in.
+    /// Returns the directory that the packages are unpacked in.
     fn fetch(&self) -> Result<PathBuf> {
         let folder = segue_lab::workspace().join("target/peers").join(self.folder);
         Ok(Unpacked::from_debian(self.suite, &folder, self.names)?.root().to_owned())

@@ -1,4 +1,4 @@
-//! Lab for Redis Clusters: each store has a host of its own, and the newer ones have a sidecar.
+//! Lab for Redis Clusters: each server has a host of its own, and the newer ones have a sidecar.
 
 use std::{collections::BTreeSet, fs, time::Duration};
 
@@ -128,7 +128,7 @@ impl Cluster {
 
     pub fn await_all(&self, what: &str, is_so: impl Fn(&Node) -> Result<bool>) -> Result<()> {
         for node in &self.nodes {
-            // On a busy machine, a store may not answer in time.
+            // On a busy machine, a server may not answer in time.
             let mut last = Ok(false);
             let so = wait_for(SETTLE_TIME_MAX, || {
                 last = is_so(node);
@@ -205,13 +205,13 @@ impl Cluster {
 }
 
 impl Node {
-    /// Starts the store again.
+    /// Starts the server again.
     pub fn restart(&mut self) -> Result<()> {
         let Self { server, host, .. } = self;
         host.clone().enter(|| server.restart())
     }
 
-    /// Replaces the store by one of another release. It keeps its node ID and its view of the cluster, and gets the data
+    /// Replaces the server by one of another release. It keeps its node ID and its view of the cluster, and gets the data
     /// from its master.
     pub fn change_release(&mut self, release: &str) -> Result<()> {
         let Self { server, host, .. } = self;

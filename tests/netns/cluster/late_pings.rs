@@ -17,10 +17,10 @@ use crate::lab::STORE_PORT;
 
 const BUS_PORT: u16 = STORE_PORT + 10_000;
 const HEADER_BYTES: usize = 2256;
-/// Time without an answer after which a store counts as stopped.
+/// Time without an answer after which a server counts as stopped.
 const STOPPED_TIME: Duration = Duration::from_secs(3);
 
-/// Returns the answer of the store on this host to a ping.
+/// Returns the answer of the server on this host to a ping.
 fn pong_of(host: &Host, time_max: Duration) -> Result<Vec<u8>> {
     let mut ping = b"RCmb\0\0\x08\xd0\0\x01".to_vec();
     ping.resize(HEADER_BYTES, 0);
@@ -60,7 +60,7 @@ fn a_late_ping_of_6_0_does_not_stop_8_0() -> Result<()> {
         .with_context(|| cluster.logs())?;
 
     let _link = send(&new.host, &old.host.ipv4(), &late)?;
-    let sidecar = old.sidecar.as_ref().context("the newer store has no sidecar")?;
+    let sidecar = old.sidecar.as_ref().context("the newer server has no sidecar")?;
     let renewed = || old.host.enter(|| sidecar.metric("segue_messages_translated_total{rule=\"bus-role\"}"));
     wait_for(SETTLE_TIME_MAX, renewed)?.with_context(|| cluster.logs())?;
     cluster.await_settled()?;
@@ -70,6 +70,6 @@ fn a_late_ping_of_6_0_does_not_stop_8_0() -> Result<()> {
 
     let _link = send(&old.host, "127.0.0.1", &late)?;
     wait_for(SETTLE_TIME_MAX, || Ok(pong_of(&old.host, STOPPED_TIME).err()))?
-        .context("the same message must stop the store if it comes past the sidecar")?;
+        .context("the same message must stop the server if it comes past the sidecar")?;
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! `CLUSTER FAILOVER` between stores of different releases, there and back.
+//! `CLUSTER FAILOVER` between servers of different releases, there and back.
 
 use std::time::{Duration, Instant};
 
@@ -10,9 +10,9 @@ use super::{
     writers::Writers,
 };
 
-/// Time after which a handover is requested again. The stores give up after 5 s, which a busy machine can need.
+/// Time after which a handover is requested again. The servers give up after 5 s, which a busy machine can need.
 const RETRY_PERIOD: Duration = Duration::from_secs(10);
-/// Node timeout that outlasts a restart. A store takes part in another election after four times as long.
+/// Node timeout that outlasts a restart. A server takes part in another election after four times as long.
 pub const NODE_TIMEOUT_MS: u32 = 10_000;
 /// Most bytes by which a replica may be behind before a handover.
 const LAG_BYTES_MAX: u64 = 20_000;
@@ -71,8 +71,8 @@ fn start(master: &str, replica: &str, sidecars_on: &[&str], mode: &str) -> Resul
     })
 }
 
-/// Moves the master's role there and back while clients write. A store whose last election is less than four node
-/// timeouts ago counts the old votes, so each store takes over only once.
+/// Moves the master's role there and back while clients write. A server whose last election is less than four node
+/// timeouts ago counts the old votes, so each server takes over only once.
 fn assert_role_moves(older: &str, newer: &str, sidecars_on: &[&str], mode: &str) -> Result<()> {
     let cluster = start(older, newer, sidecars_on, mode)?;
     let writers = Writers::start(&cluster);

@@ -15,7 +15,7 @@ use super::{client::Client, lab::Cluster};
 
 /// Hash tags whose slots belong to the first, second and third of three masters.
 const TAGS: [&str; 3] = ["b", "c", "d"];
-/// Time between two writes of a client, so that the stores get most of the machine.
+/// Time between two writes of a client, so that the servers get most of the machine.
 const WRITE_PERIOD: Duration = Duration::from_millis(2);
 const KEYS_READ_AT_ONCE: usize = 1000;
 

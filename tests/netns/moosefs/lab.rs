@@ -42,7 +42,7 @@ pub fn programs(suite: &str) -> Result<Programs> {
 pub struct Daemon<'a> {
     pub host: &'a Host,
     pub program: &'static str,
-    /// Declared before `folder`, so that the process has ended when the folder is removed.
+    /// Declared before `folder`, so that the process has ended when the directory is removed.
     child: Option<ChildProcess>,
     folder: TempDir,
 }
@@ -117,7 +117,7 @@ impl<'a> Daemon<'a> {
         self.child.take().context("it does not run")?.kill().map(drop)
     }
 
-    /// Returns the folder with its config, data and log.
+    /// Returns the directory with its config, data and log.
     pub fn folder(&self) -> &Path {
         self.folder.path()
     }

@@ -68,14 +68,14 @@ impl Node<'_> {
     }
 }
 
-/// Writes programs of both releases into a node's folder, each of which finds its own libraries.
+/// Writes programs of both releases into a node's directory, each of which finds its own libraries.
 fn add_programs(folder: &Path, name: &str, programs: &[(&str, &Programs)]) -> Result<()> {
     for (major, programs) in programs {
         let command = programs.command(name)?;
         let words = [command.get_program()].into_iter().chain(command.get_args());
         let words: Vec<_> = words.map(|word| word.to_string_lossy().into_owned()).collect();
         let file = folder.join("programs").join(major).join(name);
-        fs::create_dir_all(file.parent().context("no folder")?)?;
+        fs::create_dir_all(file.parent().context("no directory")?)?;
         segue_lab::child::write_script(&file, &format!("#!/bin/sh\nexec {} \"$@\"\n", words.join(" ")))?;
     }
     Ok(())
@@ -211,7 +211,7 @@ fn the_only_master_is_upgraded_in_its_place_and_then_the_chunkservers() -> Resul
     let plan = wait_for(READY_TIME_MAX, || Ok(plan().ok()))?.with_context(|| format!("{:?}", plan()))?;
     // The table breaks its lines.
     let plan = plan.split_whitespace().collect::<Vec<_>>().join(" ");
-    let one_way = format!("no way back then: moosefs-3.0 can't read data of {to}");
+    let one_way = format!("no rollback then: moosefs-3.0 can't read data of {to}");
     for text in ["clients wait, for at most 30s", &one_way] {
         ensure!(plan.contains(text), "the plan does not tell {text:?}:\n{plan}");
     }
@@ -244,7 +244,7 @@ fn the_only_master_is_upgraded_in_its_place_and_then_the_chunkservers() -> Resul
     ensure!(found.values().all(|release| release.starts_with(&to)), "{found:?}");
 
     let refused = first.segue(&["upgrade", "rollback"]).err().context("the master returns")?.to_string();
-    ensure!(refused.contains("there is no way back"), "{refused}");
+    ensure!(refused.contains("there is no rollback"), "{refused}");
     first.segue(&[&["upgrade", "finalize"], &wait[..]].concat())?;
     let (files, pause) = writers.stop()?;
     println!("{files} files were written; for {pause:?}, none was completed");

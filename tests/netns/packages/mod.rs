@@ -99,7 +99,7 @@ impl Machine {
         PathBuf::from(format!("/proc/{}/root{file}", self.init))
     }
 
-    /// Starts the store and its sentinel with the files of the packages. The first host's store is the master.
+    /// Starts the server and its Sentinel with the files of the packages. The first host's store is the master.
     fn start_store(&self, kind: &str, master: &Host) -> Result<()> {
         copy(&workspace().join("tests/netns/packages/hosts.sh"), &self.path("/root/hosts.sh"))?;
         let unit = self.run(&format!("sh /root/hosts.sh {kind}"))?;
@@ -160,7 +160,7 @@ impl Machine {
         self.run("redis-cli role | head -n 1").is_ok_and(|role| role.trim() == "master")
     }
 
-    /// Waits until all other stores follow this one.
+    /// Waits until all other servers follow this one.
     fn await_secondaries(&self) -> Result<()> {
         let mut replication = String::new();
         let followed = wait_for(SETTLE_TIME_MAX, || {
@@ -168,10 +168,10 @@ impl Machine {
             let secondaries = replication.matches("state=online").count();
             Ok((secondaries == usize::from(HOSTS) - 1).then_some(()))
         })?;
-        followed.with_context(|| format!("the secondaries do not follow the master: {replication}"))
+        followed.with_context(|| format!("the replicas do not follow the master: {replication}"))
     }
 
-    /// Returns the address to which the sentinel of this host leads clients.
+    /// Returns the address to which the Sentinel of this host leads clients.
     fn named_master(&self) -> Result<String> {
         let named =
             self.run(&format!("redis-cli -p {SENTINEL_PORT} sentinel get-master-addr-by-name mymaster"))?;
@@ -215,7 +215,7 @@ fn freeze_sidecar(machine: &Machine) -> Result<()> {
     restarted.context("systemd does not replace a frozen sidecar")
 }
 
-/// Removes Segue from all hosts, the master's last, and returns the master. The others must follow it, and the sentinels name it.
+/// Removes Segue from all hosts, the master's last, and returns the master. The others must follow it, and the Sentinels name it.
 fn remove_segue(machines: &[Machine]) -> Result<&Machine> {
     let (masters, secondaries): (Vec<_>, Vec<_>) = machines.iter().partition(|machine| machine.is_master());
     let master = masters.first().copied().context("there is no master")?;
@@ -238,7 +238,7 @@ fn remove_segue(machines: &[Machine]) -> Result<&Machine> {
     master.await_secondaries()?;
     for machine in machines {
         let named = machine.named_master()?;
-        ensure!(named == master.host.ipv4(), "{}: the sentinel names {named}", machine.host.ipv4());
+        ensure!(named == master.host.ipv4(), "{}: the Sentinel names {named}", machine.host.ipv4());
     }
     Ok(master)
 }

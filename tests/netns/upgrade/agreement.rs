@@ -1,4 +1,4 @@
-//! A watch that compares the masters that sentinels or the nodes of a cluster name with the stores' own roles, all the time.
+//! A watch that compares the masters that Sentinels or the nodes of a cluster name with the servers' own roles, all the time.
 
 use std::{
     collections::BTreeSet,
@@ -19,18 +19,18 @@ use super::{masters::Watched, sentinels::Sentinels};
 use crate::lab::STORE_PORT;
 
 const LOOK_PERIOD: Duration = Duration::from_millis(50);
-/// Time after which a thread that listens to a sentinel looks whether it should end.
+/// Time after which a thread that listens to a Sentinel looks whether it should end.
 const LISTEN_TIME: Duration = Duration::from_millis(100);
-/// Times for which managers and stores may disagree: on an idle machine, and under load. Without Segue's message, sentinels need
+/// Times for which managers and stores may disagree: on an idle machine, and under load. Without Segue's message, Sentinels need
 /// half a minute.
 pub const AGREE_TIME_MAX: [Duration; 2] = [Duration::from_secs(1), Duration::from_secs(20)];
-/// Message of a sentinel by which libraries such as Jedis learn of a new master.
+/// Message of a Sentinel by which libraries such as Jedis learn of a new master.
 const SWITCH: &str = "+switch-master";
 
 /// Asks a manager for the masters that it knows.
 type Ask = fn(&mut Watched) -> Result<BTreeSet<SocketAddr>>;
 
-/// Threads that ask all stores and their managers, and listen to sentinels. They end when this value is dropped.
+/// Threads that ask all servers and their managers, and listen to Sentinels. They end when this value is dropped.
 pub struct Agreement {
     stop: Arc<AtomicBool>,
     watcher: Option<JoinHandle<Seen>>,
@@ -66,7 +66,7 @@ impl Agreement {
             thread::spawn(move || {
                 let mut heard = Vec::new();
                 while !stop.load(Relaxed) {
-                    // A sentinel that was killed comes back.
+                    // A Sentinel that was killed comes back.
                     if listen(&mut sentinel, &stop, &mut heard).is_err() {
                         thread::sleep(LISTEN_TIME);
                     }
@@ -89,7 +89,7 @@ impl Agreement {
         Self { stop, watcher: Some(watcher), listeners: Vec::new() }
     }
 
-    /// Checks that managers and stores never disagreed for longer than this, and that at least this many sentinels announced each
+    /// Checks that managers and stores never disagreed for longer than this, and that at least this many Sentinels announced each
     /// move of the role.
     pub fn assert_kept(mut self, time_max: Duration, announcing_min: usize) -> Result<()> {
         self.stop.store(true, Relaxed);
@@ -105,7 +105,7 @@ impl Agreement {
         );
         ensure!(time <= time_max, "managers and stores disagreed for {time:?}: {what}");
         for (at, to) in seen.moves.iter().enumerate().skip(1) {
-            // The same store may have been announced for an earlier or a later move, too.
+            // The same server may have been announced for an earlier or a later move, too.
             let before = seen.moves[at - 1].at;
             let after = seen.moves.get(at + 1).map(|next| next.at);
             let is_for_it = |switch: &Switch| {
@@ -116,7 +116,7 @@ impl Agreement {
             let announcing = heard.iter().filter(|heard| heard.iter().any(is_for_it)).count();
             ensure!(
                 announcing >= announcing_min,
-                "{announcing} sentinels announced that {} is master: moves {:?}, announced {heard:?}",
+                "{announcing} Sentinels announced that {} is master: moves {:?}, announced {heard:?}",
                 to.master,
                 seen.moves
             );
@@ -193,7 +193,7 @@ fn named_by_node(node: &mut Watched) -> Result<BTreeSet<SocketAddr>> {
     Ok(masters)
 }
 
-/// Notes the new masters that a sentinel announces, until it is killed or `stop` is set.
+/// Notes the new masters that a Sentinel announces, until it is killed or `stop` is set.
 fn listen(sentinel: &mut Watched, stop: &AtomicBool, heard: &mut Vec<Switch>) -> Result<()> {
     let mut connection = sentinel.connect()?;
     let mut messages = connection.as_pubsub();

@@ -28,7 +28,7 @@ fn assert_named(node: &Node) -> Result<()> {
     Ok(())
 }
 
-/// Hosts whose clocks differ by minutes are upgraded, and a clock that jumps closes no way back, whoever leads then.
+/// Hosts whose clocks differ by minutes are upgraded, and a clock that jumps closes no rollback, whoever leads then.
 #[test]
 fn clocks_that_differ_and_jump_delay_and_finalize_nothing() -> Result<()> {
     let plan = Plan {

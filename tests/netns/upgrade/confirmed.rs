@@ -1,4 +1,4 @@
-//! A client that asks the sentinels for the master, and remembers each write that a replica has confirmed (`WAIT 1`).
+//! A client that asks the Sentinels for the master, and remembers each write that a replica has confirmed (`WAIT 1`).
 
 use std::{
     net::SocketAddr,
@@ -104,7 +104,7 @@ fn write(sentinels: &[SocketAddr], stop: &AtomicBool, longest_pause_us: &AtomicU
     written
 }
 
-/// Connects to the master that a sentinel names.
+/// Connects to the master that a Sentinel names.
 fn master(sentinel: SocketAddr) -> Result<Connection> {
     let ask = cmd("SENTINEL").arg("GET-MASTER-ADDR-BY-NAME").arg(sentinel::GROUP).take();
     let (host, port): (String, u16) = ask.query(&mut connect(&sentinel.to_string())?)?;

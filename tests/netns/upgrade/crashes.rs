@@ -32,7 +32,7 @@ enum Persistence {
 /// Consequences of a crash.
 struct Cost {
     acknowledged: usize,
-    /// Number of acknowledged writes that were in no file when the store was killed.
+    /// Number of acknowledged writes that were in no file when the server was killed.
     at_risk: u64,
     lost: usize,
     pause: Duration,
@@ -64,7 +64,7 @@ fn without_segue(persistence: Persistence) -> Result<Cost> {
     let (clients, hosts) = network.hosts.split_last().context("no hosts")?;
     let plan = plan(persistence);
     let sites = hosts.iter().map(|host| Site::start(&plan, host)).collect::<Result<Vec<_>>>()?;
-    let (master, replicas) = sites.split_first().context("no stores")?;
+    let (master, replicas) = sites.split_first().context("no servers")?;
     master.await_connection()?;
     replicas.iter().try_for_each(|replica| replica.replicate_from(master.address()))?;
     await_in_sync(&sites)?;
@@ -87,10 +87,10 @@ fn in_an_upgrade(persistence: Persistence) -> Result<Cost> {
     Ok(cost)
 }
 
-/// Begins an upgrade, and waits until the first secondary has been stopped and is to start as the new release.
+/// Begins an upgrade, and waits until the first replica has been stopped and is to start as the new release.
 fn begin_until_a_store_is_started(lab: &Cluster) -> Result<()> {
     lab.command(&["start", "--to", lab.plan.to])?;
-    let begun = lab.await_status("a store is started", |status| {
+    let begun = lab.await_status("a server is started", |status| {
         let pending = &status["transaction"]["pending"][0];
         pending["node"] == *lab.nodes[1].id && pending["step"] == "start"
     });
@@ -110,7 +110,7 @@ fn crash(
     before()?;
     let saved_before = writers.acknowledged();
     if persistence == Persistence::Snapshots {
-        // The command fails while the store writes a snapshot for a replica.
+        // The command fails while the server writes a snapshot for a replica.
         let saved =
             wait_for(RECOVERY_TIME_MAX, || Ok(redis::cmd("SAVE").exec(&mut crashed.connect()?).ok()))?;
         saved.context("the master does not save a snapshot")?;
@@ -119,7 +119,7 @@ fn crash(
     crashed.kill();
     let killed_at = writers.elapsed();
     sleep(DOWN_TIME);
-    // The store starts as a master, as a service manager that knows nothing of roles would start it.
+    // The server starts as a master, as a service manager that knows nothing of roles would start it.
     crashed.run("start", "", None)?;
     await_more(&writers)?;
     let pause = writers.longest_pause();
@@ -157,7 +157,7 @@ fn assert_same_cost(persistence: Persistence) -> Result<()> {
     Ok(())
 }
 
-/// All hosts lose their power at once while a node is upgraded. The stores come back as they were, and the upgrade goes on.
+/// All hosts lose their power at once while a node is upgraded. The servers come back as they were, and the upgrade goes on.
 #[test]
 fn an_upgrade_continues_after_all_hosts_have_crashed_at_once() -> Result<()> {
     let lab = Cluster::start(plan(Persistence::EachWrite))?;

@@ -1,4 +1,4 @@
-//! Upgrades with full disks, of a store's data or of a sidecar's state.
+//! Upgrades with full disks, of a server's data or of a sidecar's state.
 
 use std::{thread::sleep, time::Duration};
 
@@ -25,7 +25,7 @@ pub fn disks(node: &Node) -> Result<&Disks> {
 /// Checks that an upgrade fails because this disk of the node is full, before any node is touched.
 fn assert_refused(lab: &Cluster, node: &Node, disk: &Disk) -> Result<()> {
     let mut reason = String::new();
-    // On a slow machine another reason may come first, such as a store that does not answer in time.
+    // On a slow machine another reason may come first, such as a server that does not answer in time.
     let found = wait_for(TRANSACTION_TIME_MAX, || {
         lab.command(&["start", "--to", lab.plan.to])?;
         let status = lab.await_phase("failed")?;

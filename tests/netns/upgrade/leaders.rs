@@ -42,7 +42,7 @@ const MASTER_NAME: &str = "redis.example.org";
 const DNS_KEY: &str =
     "key \"segue\" { algorithm hmac-sha256; secret \"c2VndWUgbGVhZHMgY2xpZW50cyB0byB0aGUgbWFzdGVy\"; };\n";
 
-/// The example script, with a folder of the programs that it runs.
+/// The example script, with a directory of the programs that it runs.
 struct Script {
     folder: TempDir,
     programs: Programs,

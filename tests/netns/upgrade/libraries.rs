@@ -15,7 +15,7 @@ use super::limits::is_idle;
 /// Time for which a library may not write, on a machine under load. Sentinels and clusters that replace a master by themselves
 /// cost it longer.
 const PAUSE_TIME_MAX: Duration = Duration::from_secs(6);
-/// Time in which sentinels or a cluster replace a master on an idle machine, and a library finds the new one. Measured: 6 to 8 s.
+/// Time in which Sentinels or a cluster replace a master on an idle machine, and a library finds the new one. Measured: 6 to 8 s.
 const FAILOVER_TIME_MAX: Duration = Duration::from_secs(60);
 /// Number of writes after which a library has found the new master, and not only sent what it had begun.
 const WRITES: usize = 100;
@@ -63,7 +63,7 @@ impl<'a> Libraries<'a> {
     fn fail_over(mut self) -> Result<Vec<Duration>> {
         self.await_writes(&vec![0; self.writers.len()])?;
         let written: Vec<usize> = self.writers.iter().map(|writer| count(self.lab, writer.library)).collect();
-        masters(self.lab).first().context("no store is master")?.kill();
+        masters(self.lab).first().context("no server is master")?.kill();
         self.await_writes(&written)?;
         self.writers.into_iter().map(|writer| Ok(writer.stop()?.longest_pause())).collect()
     }

@@ -1,4 +1,4 @@
-//! Upgrades in batches where each sentinel is upgraded with the store on its host, as packages do it.
+//! Upgrades in batches where each Sentinel is upgraded with the server on its host, as packages do it.
 
 use std::{
     fs,
@@ -21,16 +21,16 @@ use segue_lab::{
 
 use super::{sentinels::Sentinels, under_load, upgrade};
 
-/// Number of sentinels. A node more has none.
+/// Number of Sentinels. A node more has none.
 const SENTINELS: usize = 3;
 const MAJORITY: usize = 2;
-/// Time for which a sentinel is down while its package is installed.
+/// Time for which a Sentinel is down while its package is installed.
 const DOWN_TIME: Duration = Duration::from_secs(3);
-/// Time within which all sidecars know where sentinels run.
+/// Time within which all sidecars know where Sentinels run.
 const HEARD_TIME_MAX: Duration = Duration::from_secs(60);
 const LOOK_PERIOD: Duration = Duration::from_millis(50);
 
-/// Installs the release of the store for the sentinel on its host too, each time that the hook `install` runs.
+/// Installs the release of the server for the Sentinel on its host too, each time that the hook `install` runs.
 fn upgrade_with_store(site: &Site, sentinel: &Mutex<Sentinel>, stop: &AtomicBool) -> Result<()> {
     let file = |name: &str| site.folder().join(name);
     let text = |name: &str| fs::read_to_string(file(name)).unwrap_or_default();
@@ -63,7 +63,7 @@ fn fit_file(release: &str, file: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Asks all sentinels for the master again and again, and returns the smallest number that has answered.
+/// Asks all Sentinels for the master again and again, and returns the smallest number that has answered.
 fn fewest_answering(sentinels: &Sentinels<'_>, stop: &AtomicBool) -> Result<usize> {
     let mut fewest = SENTINELS;
     while !stop.load(Relaxed) {
@@ -74,7 +74,7 @@ fn fewest_answering(sentinels: &Sentinels<'_>, stop: &AtomicBool) -> Result<usiz
     Ok(fewest)
 }
 
-/// Runs `transactions` while sentinels are upgraded with their stores, and returns the smallest number that has answered.
+/// Runs `transactions` while Sentinels are upgraded with their servers, and returns the smallest number that has answered.
 fn with_sentinels(sentinels: &Sentinels<'_>, transactions: impl FnOnce() -> Result<()>) -> Result<usize> {
     let stop = AtomicBool::new(false);
     thread::scope(|scope| {
@@ -105,8 +105,8 @@ fn a_majority_of_the_sentinels_answers_while_nodes_are_upgraded_in_batches() -> 
     let lab = Cluster::start(plan)?;
     let sentinels = Sentinels::start_some(&lab, "redis-6.0", SENTINELS)?;
     let (mut planned, mut status) = (String::new(), String::new());
-    let watched = format!("watched by {SENTINELS} sentinels of \"{GROUP}\"");
-    let apart = "sentinels run on the hosts of n1, n2, n3: one of these nodes is upgraded at a time";
+    let watched = format!("watched by {SENTINELS} Sentinels of \"{GROUP}\"");
+    let apart = "Sentinels run on the hosts of n1, n2, n3: one of these nodes is upgraded at a time";
     let are_apart = wait_for(HEARD_TIME_MAX, || {
         planned = lab.command(&["plan", "--to", lab.plan.to])?;
         status = lab.node(0)?.command(&["status"])?;
@@ -114,8 +114,8 @@ fn a_majority_of_the_sentinels_answers_while_nodes_are_upgraded_in_batches() -> 
         let is_planned = parts.into_iter().all(|part| planned.contains(part));
         Ok((is_planned && status.contains(&watched)).then_some(()))
     })?;
-    are_apart.with_context(|| format!("the sentinels are not planned for or shown: {planned}\n{status}"))?;
-    // A sidecar that was just started has heard no sentinel when the upgrade begins.
+    are_apart.with_context(|| format!("the Sentinels are not planned for or shown: {planned}\n{status}"))?;
+    // A sidecar that was just started has heard no Sentinel when the upgrade begins.
     for node in &lab.nodes {
         node.sidecar.kill9()?;
         node.restart_sidecar()?;
@@ -130,7 +130,7 @@ fn a_majority_of_the_sentinels_answers_while_nodes_are_upgraded_in_batches() -> 
         })?;
         ensure!(
             (MAJORITY..SENTINELS).contains(&fewest),
-            "at a time, {fewest} of {SENTINELS} sentinels answered\n{}",
+            "at a time, {fewest} of {SENTINELS} Sentinels answered\n{}",
             sentinels.logs()
         );
         sentinels.assert_agree()
@@ -143,10 +143,10 @@ fn a_rollback_waits_for_a_sentinel_that_does_not_come_back() -> Result<()> {
     let sentinels = Sentinels::start(&lab, "redis-7.0")?;
     upgrade(&lab)?;
     // The old master's node goes back first.
-    let (first, lost) = sentinels.pairs().next().context("no sentinel")?;
+    let (first, lost) = sentinels.pairs().next().context("no Sentinel")?;
     lost.lock().kill9()?;
     lab.command(&["rollback"])?;
-    let waiting = lab.await_status("a store that is not stopped", |status| {
+    let waiting = lab.await_status("a server that is not stopped", |status| {
         let pending = &status["transaction"]["pending"][0];
         let waits = pending["waits_for"].as_str().is_some_and(|why| why.contains("is not heard"));
         pending["step"] == "stop" && pending["node"] != "n1" && waits

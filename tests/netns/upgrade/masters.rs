@@ -1,4 +1,4 @@
-//! A watch that checks that two stores never accept writes at the same time.
+//! A watch that checks that two servers never accept writes at the same time.
 
 use std::{
     net::SocketAddr,
@@ -19,7 +19,7 @@ use crate::lab::STORE_PORT;
 const LOOK_PERIOD: Duration = Duration::from_millis(10);
 const ANSWER_TIME_MAX: Duration = Duration::from_millis(500);
 
-/// A thread that asks all stores for their roles. It ends when this value is dropped.
+/// A thread that asks all servers for their roles. It ends when this value is dropped.
 pub struct Watch {
     stop: Arc<AtomicBool>,
     checks: Arc<AtomicU64>,
@@ -27,7 +27,7 @@ pub struct Watch {
 }
 
 impl Watch {
-    /// Starts the watch. It connects from each store's own host, so that a cut network hides nothing from it.
+    /// Starts the watch. It connects from each server's own host, so that a cut network hides nothing from it.
     pub fn start<'a>(sites: impl Iterator<Item = &'a Arc<Site>>) -> Self {
         let (stop, checks) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicU64::new(0)));
         let mut stores: Vec<Watched> = sites.map(|site| Watched::new(&site.host, STORE_PORT)).collect();
@@ -48,8 +48,8 @@ impl Watch {
 
     pub fn assert_never_two_masters(mut self) -> Result<()> {
         let found = self.end().map_err(|_| anyhow!("the thread that watches the masters panicked"))?;
-        ensure!(self.checks.load(Relaxed) > 0, "the watch never asked the stores");
-        ensure!(found.is_empty(), "two stores accepted writes at the same time: {found:?}");
+        ensure!(self.checks.load(Relaxed) > 0, "the watch never asked the servers");
+        ensure!(found.is_empty(), "two servers accepted writes at the same time: {found:?}");
         Ok(())
     }
 
@@ -65,7 +65,7 @@ impl Drop for Watch {
     }
 }
 
-/// A store or sentinel that is asked again and again, from its own host.
+/// A server or sentinel that is asked again and again, from its own host.
 pub struct Watched {
     host: Host,
     port: u16,

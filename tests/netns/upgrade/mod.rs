@@ -63,7 +63,7 @@ fn finalize(lab: &Cluster) -> Result<()> {
     lab.await_phase("done").map(drop)
 }
 
-/// Lets the stores of intercepted links reach each other directly again, ends all sidecars, and waits until clients have written
+/// Lets the servers of intercepted links reach each other directly again, ends all sidecars, and waits until clients have written
 /// again. `acknowledged` counts their writes.
 fn leave(lab: &Cluster, acknowledged: impl Fn() -> u64) -> Result<()> {
     let connect = |node: &Node| Ok(redis::Client::open((node.host.ipv4(), STORE_PORT))?.get_connection()?);
@@ -99,7 +99,7 @@ fn a_cluster_with_intercepted_links_is_upgraded_without_a_lost_write() -> Result
     })
 }
 
-/// Upgrades two nodes, the first of which is master. After the preflight, its store can't reach the other node any more, and keeps its
+/// Upgrades two nodes, the first of which is master. After the preflight, its server can't reach the other node any more, and keeps its
 /// role until it can.
 fn upgrade_after_a_refused_move(lab: &Cluster) -> Result<()> {
     let (master, next) = (lab.node(0)?, lab.node(1)?);
@@ -111,7 +111,7 @@ fn upgrade_after_a_refused_move(lab: &Cluster) -> Result<()> {
     );
     next.host.output(Command::new("nft").arg(cut))?;
     lab.command(&["resume"])?;
-    let refusal = format!("the store of {} could not follow {} at ", master.id, next.id);
+    let refusal = format!("the server of {} could not follow {} at ", master.id, next.id);
     lab.await_status("a refused move of the master's role", |status| {
         let waits_for = status["transaction"]["pending"][0]["waits_for"].as_str();
         waits_for.is_some_and(|why| why.contains(&refusal))

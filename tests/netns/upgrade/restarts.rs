@@ -14,12 +14,12 @@ use crate::lab::STORE_PORT;
 
 /// Time within which the cluster has a master again.
 const MASTER_TIME_MAX: Duration = Duration::from_secs(60);
-/// Longest pause of clients under sentinels. By themselves, these replace a master that calls itself a secondary after 25 s.
+/// Longest pause of clients under Sentinels. By themselves, these replace a master that calls itself a replica after 25 s.
 const PAUSE_TIME_MAX: Duration = Duration::from_secs(20);
-/// Longer than the stores' `repl-timeout`.
+/// Longer than the servers' `repl-timeout`.
 const GIVEN_UP_TIME: Duration = Duration::from_secs(16);
 
-/// Restarts the master's host. The service manager starts the store with the options of the start hook, which made it a secondary
+/// Restarts the master's host. The service manager starts the server with the options of the start hook, which made it a replica
 /// of `follows`. That one follows it in turn.
 fn assert_a_restarted_master_is_replaced(lab: &Cluster, release: &str, follows: &Node) -> Result<()> {
     let master = lab.master()?.clone();
@@ -27,7 +27,7 @@ fn assert_a_restarted_master_is_replaced(lab: &Cluster, release: &str, follows: 
     let mut client = master.connect()?;
     redis::cmd("SET").arg("before").arg("1").exec(&mut client)?;
     let confirmed: u64 = redis::cmd("WAIT").arg(2).arg(20_000).query(&mut client)?;
-    ensure!(confirmed == 2, "{confirmed} secondaries have the write");
+    ensure!(confirmed == 2, "{confirmed} replicas have the write");
 
     let restarted =
         lab.nodes.iter().find(|node| node.site.as_ref().is_some_and(|site| Arc::ptr_eq(site, &master)));
@@ -37,7 +37,7 @@ fn assert_a_restarted_master_is_replaced(lab: &Cluster, release: &str, follows: 
     master.run("start", release, Some(follows.site()?.dial_address()))?;
     restarted.restart_sidecar()?;
     let master = wait_for(MASTER_TIME_MAX, || Ok(lab.master().ok()))?;
-    let master = master.with_context(|| format!("no store becomes master\n{}", lab.logs()))?;
+    let master = master.with_context(|| format!("no server becomes master\n{}", lab.logs()))?;
     let kept: Option<u32> = redis::cmd("GET").arg("before").query(&mut master.connect()?)?;
     ensure!(kept == Some(1), "a confirmed write is lost\n{}", lab.logs());
     lab.await_in_sync().map(drop)
@@ -61,17 +61,17 @@ fn a_cluster_has_a_master_again_after_a_restart_when_its_upgrade_is_over() -> Re
     let is_secondary = |node: &&Node| {
         node.site().is_ok_and(|site| lab.master().is_ok_and(|master| !Arc::ptr_eq(site, master)))
     };
-    let follows = lab.nodes.iter().find(is_secondary).context("there is no secondary")?;
+    let follows = lab.nodes.iter().find(is_secondary).context("there is no replica")?;
     assert_a_restarted_master_is_replaced(&lab, lab.plan.from, follows)?;
     // The next upgrade finds a healthy cluster.
     upgrade(&lab)?;
     finalize(&lab)?;
-    let follows = lab.nodes.iter().find(is_secondary).context("there is no secondary")?;
+    let follows = lab.nodes.iter().find(is_secondary).context("there is no replica")?;
     assert_a_restarted_master_is_replaced(&lab, lab.plan.to, follows)?;
     lab.assert_all_run("8.0.")
 }
 
-/// The store that has the last write is cut off, while the master loses it by its restart.
+/// The server that has the last write is cut off, while the master loses it by its restart.
 #[test]
 fn no_store_becomes_master_before_one_with_newer_data_answers() -> Result<()> {
     let lab = Cluster::start(Plan::on_hosts("redis-6.0", "redis-8.0"))?;
@@ -102,7 +102,7 @@ fn no_store_becomes_master_before_one_with_newer_data_answers() -> Result<()> {
             let role = site.info("replication").ok().and_then(|info| info.get("role").map(str::to_owned));
             ensure!(
                 role.as_deref() != Some("master"),
-                "a store without the last write is master\n{}",
+                "a server without the last write is master\n{}",
                 lab.logs()
             );
         }
@@ -112,15 +112,15 @@ fn no_store_becomes_master_before_one_with_newer_data_answers() -> Result<()> {
 
     lab.network()?.rejoin(&newest.host)?;
     let master = wait_for(MASTER_TIME_MAX, || Ok(lab.master().ok()))?;
-    let master = master.with_context(|| format!("no store becomes master\n{}", lab.logs()))?;
+    let master = master.with_context(|| format!("no server becomes master\n{}", lab.logs()))?;
     let kept: Option<u32> = redis::cmd("GET").arg("newest").query(&mut master.connect()?)?;
     ensure!(kept == Some(1), "the last write is lost\n{}", lab.logs());
     lab.await_in_sync().map(drop)
 }
 
-/// Sentinels replace the master whose host restarts. It comes back as the start hook has left it: as a secondary of the old master.
+/// Sentinels replace the master whose host restarts. It comes back as the start hook has left it: as a replica of the old master.
 #[test]
-#[ignore = "too long for every change: takes a minute, as an upgrade under sentinels"]
+#[ignore = "too long for every change: takes a minute, as an upgrade under Sentinels"]
 fn sentinels_replace_the_new_master_while_its_host_restarts() -> Result<()> {
     let lab = Cluster::start(Plan { routing: Routing::Tproxy, ..Plan::on_hosts("redis-6.0", "redis-8.0") })?;
     let sentinels = Sentinels::start(&lab, "redis-6.0")?;
@@ -145,12 +145,12 @@ fn sentinels_replace_the_new_master_while_its_host_restarts() -> Result<()> {
     written.assert_kept(&lab)
 }
 
-/// Restarts the master's store before the sentinels miss it, as a secondary of another one, which follows it. Waits until clients are
+/// Restarts the master's server before the Sentinels miss it, as a replica of another one, which follows it. Waits until clients are
 /// led to a master that all others follow.
 fn restart_at_once(sentinels: &Sentinels<'_>, loses_data: bool) -> Result<()> {
     let lab = sentinels.lab;
     let master = lab.master()?.clone();
-    let other = lab.sites().find(|site| !Arc::ptr_eq(site, &master)).context("there is no secondary")?;
+    let other = lab.sites().find(|site| !Arc::ptr_eq(site, &master)).context("there is no replica")?;
     if loses_data {
         master.kill();
     }
@@ -163,12 +163,12 @@ fn restart_at_once(sentinels: &Sentinels<'_>, loses_data: bool) -> Result<()> {
         Ok((followed == 2 && is_named).then_some(()))
     };
     let led = wait_for(MASTER_TIME_MAX, || Ok(is_led().unwrap_or_default()))?;
-    led.with_context(|| format!("no store becomes master\n{}", sentinels.logs()))
+    led.with_context(|| format!("no server becomes master\n{}", sentinels.logs()))
 }
 
-/// A store that saved its data before its restart becomes master again, and one that crashed gives the role away.
+/// A server that saved its data before its restart becomes master again, and one that crashed gives the role away.
 #[test]
-#[ignore = "too long for every change: takes a minute, as an upgrade under sentinels"]
+#[ignore = "too long for every change: takes a minute, as an upgrade under Sentinels"]
 fn a_master_that_restarts_before_its_sentinels_miss_it_is_replaced_at_once() -> Result<()> {
     let lab = Cluster::start(Plan { routing: Routing::Tproxy, ..Plan::on_hosts("redis-6.0", "redis-8.0") })?;
     let sentinels = Sentinels::start(&lab, "redis-6.0")?;
@@ -187,21 +187,21 @@ fn a_master_that_restarts_before_its_sentinels_miss_it_is_replaced_at_once() -> 
 }
 
 /// The connection between the master and the next one stands still. The master gives it up after a while, and lists only the other
-/// secondary, which has every write.
+/// replica, which has every write.
 #[test]
 fn a_secondary_that_its_master_has_given_up_does_not_take_over_without_the_latest_writes() -> Result<()> {
     let lab = Cluster::start(Plan { routing: Routing::Tproxy, ..Plan::on_hosts("redis-6.0", "redis-8.0") })?;
     under_load(&lab, || {
         upgrade(&lab)?;
         let master = lab.master()?.clone();
-        // Secondaries are taken back first. The first of them takes over from the master, because the other one is a reserve.
+        // Replicas are taken back first. The first of them takes over from the master, because the other one is a reserve.
         let secondaries = lab.sites().filter(|site| !Arc::ptr_eq(site, &master)).collect::<Vec<_>>();
-        let [next, other] = secondaries[..] else { bail!("there are {} secondaries", secondaries.len()) };
+        let [next, other] = secondaries[..] else { bail!("there are {} replicas", secondaries.len()) };
         let options = other.folder().join("options");
         fs::write(&options, fs::read_to_string(&options)? + " --replica-priority 0")?;
         other.block("start")?;
         lab.command(&["rollback"])?;
-        lab.await_status("the other secondary is about to start", |status| {
+        lab.await_status("the other replica is about to start", |status| {
             let pending = &status["transaction"]["pending"][0];
             pending["step"] == "start" && pending["node"] == crate::lab::node_id(&other.host)
         })?;
@@ -219,7 +219,7 @@ fn a_secondary_that_its_master_has_given_up_does_not_take_over_without_the_lates
             Ok((is_idle && is_elected).then_some(()))
         };
         wait_for(TRANSACTION_TIME_MAX, is_back)?.with_context(|| lab.logs())?;
-        // The secondary itself takes longer to notice.
+        // The replica itself takes longer to notice.
         redis::cmd("CONFIG").arg(&["SET", "repl-timeout", "600"]).exec(&mut next.connect()?)?;
         let of_master = master.host.ipv4();
         let cut = format!(

@@ -1,4 +1,4 @@
-//! Upgrades of a master and its secondaries that are watched by three sentinels.
+//! Upgrades of a master and its replicas that are watched by three Sentinels.
 
 use std::{fs, net::SocketAddr, sync::Arc, time::Duration};
 
@@ -26,13 +26,13 @@ use crate::lab::{STORE_PORT, STORE_USER};
 
 const SENTINEL_PORT: u16 = 26_379;
 const DOWN_AFTER_MS: u32 = 5000;
-/// Longest pauses of a client that asks sentinels and waits for a replica after each write. On an idle machine it is shorter than any
-/// failover by the sentinels.
+/// Longest pauses of a client that asks Sentinels and waits for a replica after each write. On an idle machine it is shorter than any
+/// failover by the Sentinels.
 const CONFIRMED_PAUSE_TIME_MAX: [Duration; 2] = [Duration::from_secs(5), Duration::from_secs(15)];
-/// Time in which sentinels replace a master, with the time that a slow machine needs besides.
+/// Time in which Sentinels replace a master, with the time that a slow machine needs besides.
 const FAILOVER_TIME_MAX: Duration = Duration::from_secs(60);
 const SETTLE_TIME_MAX: Duration = Duration::from_secs(60);
-/// Actions of sentinels that work against the sidecars.
+/// Actions of Sentinels that work against the sidecars.
 const INTERFERENCE: [&str; 4] = ["+try-failover", "+convert-to-slave", "+fix-slave-config", "+odown"];
 
 /// Sentinels on the hosts of the first nodes, or of all.
@@ -42,12 +42,12 @@ pub struct Sentinels<'a> {
 }
 
 impl<'a> Sentinels<'a> {
-    /// Starts a sentinel on the host of each node.
+    /// Starts a Sentinel on the host of each node.
     pub fn start(lab: &'a Cluster, release: &str) -> Result<Self> {
         Self::start_some(lab, release, lab.sites().count())
     }
 
-    /// Starts this many sentinels.
+    /// Starts this many Sentinels.
     pub fn start_some(lab: &'a Cluster, release: &str, count: usize) -> Result<Self> {
         let store = Store::want(release)?;
         let master = lab.master()?.host.address(STORE_PORT);
@@ -77,12 +77,12 @@ impl<'a> Sentinels<'a> {
         self.pairs().map(|(site, _)| site.host.address(SENTINEL_PORT)).collect()
     }
 
-    /// Returns all sentinels for questions that a killed one does not answer.
+    /// Returns all Sentinels for questions that a killed one does not answer.
     pub fn watched(&self) -> impl Iterator<Item = Watched> {
         self.pairs().map(|(site, _)| Watched::new(&site.host, SENTINEL_PORT))
     }
 
-    /// Returns each sentinel with the node on whose host it runs.
+    /// Returns each Sentinel with the node on whose host it runs.
     pub fn pairs(&self) -> impl Iterator<Item = (&Arc<Site>, &Mutex<Sentinel>)> {
         self.lab.sites().zip(&self.all)
     }
@@ -91,7 +91,7 @@ impl<'a> Sentinels<'a> {
         self.pairs().map(|(site, sentinel)| site.host.enter(|| ask(&sentinel.lock()))).collect()
     }
 
-    /// Kills the sentinel on the host of this node with SIGKILL.
+    /// Kills the Sentinel on the host of this node with SIGKILL.
     pub fn kill(&self, node: &Node) -> Result<()> {
         self.of(node)?.lock().kill9()
     }
@@ -103,10 +103,10 @@ impl<'a> Sentinels<'a> {
     fn of(&self, node: &Node) -> Result<&Mutex<Sentinel>> {
         let site = node.site()?;
         let found = self.pairs().find(|(other, _)| Arc::ptr_eq(other, site));
-        Ok(found.with_context(|| format!("{} has no sentinel", node.id))?.1)
+        Ok(found.with_context(|| format!("{} has no Sentinel", node.id))?.1)
     }
 
-    /// Checks that all sentinels name the store that is master.
+    /// Checks that all Sentinels name the server that is master.
     pub fn assert_agree(&self) -> Result<()> {
         let master: SocketAddr = self.lab.master()?.host.address(STORE_PORT);
         let mut named = Vec::new();
@@ -115,16 +115,16 @@ impl<'a> Sentinels<'a> {
             Ok(named.iter().all(|named| *named == master).then_some(()))
         })?;
         agree
-            .with_context(|| format!("{master} is master, and the sentinels name {named:?}\n{}", self.logs()))
+            .with_context(|| format!("{master} is master, and the Sentinels name {named:?}\n{}", self.logs()))
     }
 
-    /// Checks that the sentinels only followed.
+    /// Checks that the Sentinels only followed.
     fn assert_passive(&self) -> Result<()> {
         for sentinel in &self.all {
             let log = sentinel.lock().log_text();
             let found: Vec<&str> =
                 log.lines().filter(|line| INTERFERENCE.iter().any(|action| line.contains(action))).collect();
-            ensure!(found.is_empty(), "a sentinel acted by itself: {found:#?}\n{}", self.lab.logs());
+            ensure!(found.is_empty(), "a Sentinel acted by itself: {found:#?}\n{}", self.lab.logs());
         }
         Ok(())
     }
@@ -162,7 +162,7 @@ fn assert_sentinels_follow(plan: Plan, libraries: &[Library]) -> Result<()> {
     sentinels.assert_agree()?;
     let (history, written) = (writers.stop()?, client.stop()?);
     println!(
-        "{from} to {to}: longest pause {:?}, of a client that asks sentinels {:?}; {}",
+        "{from} to {to}: longest pause {:?}, of a client that asks Sentinels {:?}; {}",
         history.longest_pause, written.longest_pause, pauses
     );
     let served = libraries.assert_served()?;
@@ -213,7 +213,7 @@ fn assert_hook_ran(lab: &Cluster) -> Result<()> {
     Ok(())
 }
 
-/// Kills the master with its sidecar while a secondary is upgraded. The sentinels replace it, and the upgrade goes on with
+/// Kills the master with its sidecar while a replica is upgraded. The Sentinels replace it, and the upgrade goes on with
 /// their choice.
 #[test]
 fn an_upgrade_goes_on_with_the_master_that_sentinels_have_chosen() -> Result<()> {
@@ -224,7 +224,7 @@ fn an_upgrade_goes_on_with_the_master_that_sentinels_have_chosen() -> Result<()>
     second.site()?.block("start")?;
     lab.command(&["start", "--to", lab.plan.to])?;
     let is_starting = |status: &serde_json::Value| status["transaction"]["pending"][0]["step"] == "start";
-    lab.await_status("start of the first secondary", is_starting)?;
+    lab.await_status("start of the first replica", is_starting)?;
 
     first.sidecar.kill9()?;
     first.site()?.kill();
@@ -280,10 +280,10 @@ fn a_replica_that_sentinels_promote_while_it_catches_up_stays_master() -> Result
     Ok(())
 }
 
-/// Promotes a secondary behind the sentinels' back. They make it a secondary again.
+/// Promotes a replica behind the Sentinels' back. They make it a replica again.
 fn assert_disagreement_is_measured(lab: &Cluster) -> Result<()> {
     let master = lab.await_in_sync()?.address();
-    let promoted = lab.sites().position(|site| site.address() != master).context("there is no secondary")?;
+    let promoted = lab.sites().position(|site| site.address() != master).context("there is no replica")?;
     let promoted = lab.node(promoted)?;
     let await_metric = |value: u8| {
         let sample = format!("segue_store_manager_disagrees{{manager=\"{}\"}} {value}", sentinel::GROUP);

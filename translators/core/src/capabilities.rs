@@ -1,11 +1,11 @@
-//! Capabilities that a store has because of its configuration, whatever its release is.
+//! Capabilities that a server has because of its configuration, whatever its release is.
 //!
-//! A protocol lists its [`Capability`]s. The sidecar asks for each, keeps the [`Fact`]s with the store's release, and shows what
+//! A protocol lists its [`Capability`]s. The sidecar asks for each, keeps the [`Fact`]s with the server's release, and shows what
 //! one end of a link lacks.
 
 use std::collections::BTreeMap;
 
-/// A thing that a store can do or not, and how it is asked for it.
+/// A thing that a server can do or not, and how it is asked for it.
 #[derive(Debug)]
 pub struct Capability {
     /// Name of the capability among the facts, and in the status.
@@ -15,22 +15,22 @@ pub struct Capability {
     /// Reads the answers, in the order of the questions. `None` stands for a refused one, or for one in another form.
     pub read: fn(&[Option<Reply>]) -> Option<Fact>,
     pub untold: Option<Untold>,
-    /// Describes for a person what the first store lacks and the second one has. Without it, the status does not show the
+    /// Describes for a person what the first server lacks and the second one has. Without it, the status does not show the
     /// capability.
     pub lacking: Option<fn(&Fact, &Fact) -> Vec<String>>,
 }
 
-/// The fact that counts for a store that refuses the questions, or the way to find it.
+/// The fact that counts for a server that refuses the questions, or the way to find it.
 #[derive(Debug)]
 pub enum Untold {
     /// The fact is a number, which is found by trial.
     Counted {
         /// Command that accepts every number below the one in question.
         by: &'static str,
-        /// Decides if the store refuses that command too, by its other facts.
+        /// Decides if the server refuses that command too, by its other facts.
         otherwise: fn(&Capabilities) -> Option<Fact>,
     },
-    /// Another question, which costs the store more.
+    /// Another question, which costs the server more.
     Asked { question: &'static [&'static str], read: fn(&Reply) -> Option<Fact> },
 }
 
@@ -41,7 +41,7 @@ pub enum Fact {
     Modules(Vec<Module>),
 }
 
-/// The facts that a store told, by the names of the capabilities. Where one is missing, the store did not tell, or the answer is no.
+/// The facts that a server told, by the names of the capabilities. Where one is missing, the server did not tell, or the answer is no.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Capabilities(BTreeMap<&'static str, Fact>);
 
@@ -53,7 +53,7 @@ pub struct Module {
     pub version: u64,
 }
 
-/// A store's answer to a question.
+/// A server's answer to a question.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Reply {
     Text(String),
@@ -91,14 +91,14 @@ impl Capabilities {
         })
     }
 
-    /// Names what the store did not tell, of all that the status shows.
+    /// Names what the server did not tell, of all that the status shows.
     #[must_use]
     pub fn unknown(&self, all: &[&Capability]) -> Vec<&'static str> {
         let shown = all.iter().filter(|capability| capability.lacking.is_some());
         shown.map(|capability| capability.name).filter(|name| !self.has(name)).collect()
     }
 
-    /// Describes for a person what this store lacks and the other one has.
+    /// Describes for a person what this server lacks and the other one has.
     #[must_use]
     pub fn lacking(&self, other: &Self, all: &[&Capability]) -> Vec<String> {
         let compared = all.iter().filter_map(|capability| {

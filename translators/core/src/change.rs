@@ -4,7 +4,7 @@ use crate::Grade;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Change {
     pub part: Part,
-    /// Form that may be sent, written as in the store's documentation.
+    /// Form that may be sent, written as in the server's documentation.
     pub form: String,
     /// Form that is sent in its place.
     pub instead: String,

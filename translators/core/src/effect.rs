@@ -11,7 +11,7 @@ use crate::{
 pub enum Effect {
     /// Sends these bytes to this side.
     Send(Side, Bytes),
-    /// Sends a message to this side, in order with those of the same sender on its other links to that store.
+    /// Sends a message to this side, in order with those of the same sender on its other links to that server.
     SendRole(Side, RoleMessage),
     /// Asks for an [`Answer`]. The session waits for it.
     Ask(Question),
@@ -34,7 +34,7 @@ pub enum Effect {
     Close,
 }
 
-/// A message of the bus in which a store tells its role.
+/// A message of the bus in which a server tells its role.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RoleMessage {
     pub bytes: Bytes,
@@ -61,11 +61,11 @@ pub enum Note {
     Tapped(Box<TappedMessage>),
     /// The replica has been sent a whole rewritten snapshot: nothing in it was refused.
     SnapshotAccepted,
-    /// The dialer is a tool that reads the listener's data, and no store. It gets them unchanged.
+    /// The dialer is a tool that reads the listener's data, and no server. It gets them unchanged.
     PlainReader,
-    /// Content was left out.
+    /// Content was omitted.
     Lost(Loss),
-    /// The receiving store's stream position is ahead of the sender's by this many bytes.
+    /// The receiving server's stream position is ahead of the sender's by this many bytes.
     Shift(i64),
     /// The receiving store follows by a replication ID of its own, because its position may differ.
     OwnOffsets,
@@ -82,7 +82,7 @@ pub enum Note {
 pub enum Shadowed {
     /// A message would have been rewritten by this rule.
     Translated(&'static str),
-    /// Content would have been left out.
+    /// Content would have been omitted.
     Lost(Loss),
     /// The translation would have ended the link for this reason. It goes on without a shadow.
     Ended(FaultKind),
@@ -102,23 +102,23 @@ pub enum Question {
     Bus { listening_port: Option<u16>, address: Option<String> },
     /// Asks which stores are at the two ends of a client connection, and whether the dialer is one at all.
     Client,
-    /// Asks for the saved state of this stream, for the store at each end.
+    /// Asks for the saved state of this stream, for the server at each end.
     Stream(String),
     /// Asks whether the dialer's store, which is to take over from the listener's, can learn when it has
     /// everything from it.
     CanHandOver,
-    /// Asks which offset the other store reports once it has everything from its master, the store at this
+    /// Asks which offset the other server reports once it has everything from its master, the server at this
     /// side, up to this offset of the master's. A stream that is on its way there may delay the answer by some
     /// milliseconds.
     ReplicaOffset { master: Side, offset: u64 },
-    /// Asks both stores which commands have these names, because a store can rename its commands. The names may be none: the
+    /// Asks both servers which commands have these names, because a server can rename its commands. The names may be none: the
     /// answer also tells whether the dialer's store refuses scripts.
     CommandNames(Vec<Bytes>),
     /// Asks the listener's store whether it still has this content, for which the dialer was refused.
     Content(Content),
 }
 
-/// Content of a store, as a [`Loss`](crate::Loss) names it.
+/// Content of a server, as a [`Loss`](crate::Loss) names it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Content {
     Key {
@@ -157,7 +157,7 @@ pub enum Answer {
         capabilities: [Capabilities; 2],
         hidden: Option<String>,
     },
-    /// Answers [`Question::Client`] where the dialer is not a store.
+    /// Answers [`Question::Client`] where the dialer is not a server.
     NoStore,
     Stream {
         dialer: Option<Bytes>,
@@ -178,28 +178,28 @@ pub enum Answer {
     Content(Held),
 }
 
-/// A store's answer to [`Question::Content`].
+/// A server's answer to [`Question::Content`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Held {
     No,
-    /// The value of a key, in the form in which the store hands it over to another one.
+    /// The value of a key, in the form in which the server hands it over to another one.
     Yes(Bytes),
-    /// The store's name for the type of a key whose value is too large to be asked for.
+    /// The server's name for the type of a key whose value is too large to be asked for.
     Large(String),
-    /// The store did not tell.
+    /// The server did not tell.
     Unknown,
 }
 
-/// A store's answer to [`Question::CommandNames`]: for each name the original name of its command, or `None` if the
+/// A server's answer to [`Question::CommandNames`]: for each name the original name of its command, or `None` if the
 /// store has no such command. An error says which store can't be asked, why, and the remedy.
 pub type CommandNames = Result<Vec<Option<String>>, String>;
 
-/// The store at one end of a link.
+/// The server at one end of a link.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct End {
     pub name: PeerName,
     pub release: Option<Release>,
-    /// The operator has set the release, so it counts before what the store announces.
+    /// The operator has set the release, so it counts before what the server announces.
     pub is_fixed: bool,
     pub capabilities: Capabilities,
 }
@@ -207,7 +207,7 @@ pub struct End {
 /// The configured name of a node, or else its address.
 pub type PeerName = Arc<str>;
 
-/// The key of a saved stream state: the stream, and the store that follows it.
+/// The key of a saved stream state: the stream, and the server that follows it.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct StreamKey {
     pub stream: String,

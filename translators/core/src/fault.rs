@@ -17,7 +17,7 @@ pub enum FaultKind {
     #[error("refused: {0}")]
     Refused(Refusal),
     /// The release that an upgrade pins the link to can't hold this content, and the receiver's own can. The next link
-    /// of these stores must use the receiver's own release.
+    /// of these servers must use the receiver's own release.
     #[error("beyond the release that the link is pinned to: {0}")]
     ExceedsPin(Box<Loss>),
     /// The bytes are damaged, or of another protocol.
@@ -63,7 +63,7 @@ pub enum Refusal {
     #[error("the dialer does not announce the capability `{capability}`, which a rewritten snapshot needs")]
     MissingCapability { capability: &'static str },
     #[error(
-        "the replication offsets of the two stores differ because a translation shifted them: the replica needs a full sync instead of a handover"
+        "the replication offsets of the two servers differ because a translation shifted them: the replica needs a full sync instead of a handover"
     )]
     ShiftedOffsets,
     #[error(

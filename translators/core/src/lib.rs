@@ -9,7 +9,7 @@
 //! |---|---|
 //! | [`protocol`] | [`Protocol`] and [`Session`], the two traits that a translator implements |
 //! | [`effect`] | [`Effect`], [`Note`], [`Effects`]: what a session requests from the relay, and what it reports |
-//! | [`capabilities`] | [`Capability`]: what a store can do because of its configuration |
+//! | [`capabilities`] | [`Capability`]: what a server can do because of its configuration |
 //! | [`carry`] | [`Carrier`](carry::Carrier): follows a client's session, so that it survives a switchover |
 //! | [`change`] | [`Change`]: a difference between two releases, described for a person |
 //! | [`release`] | [`Release`], [`Verdict`]: the name of a release, and how a pair of them is linked |

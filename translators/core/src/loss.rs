@@ -26,7 +26,7 @@ impl Loss {
         self.key.as_ref().map(|key| key.escape_ascii().to_string())
     }
 
-    /// Returns the key as content that its store can be asked for; `None` if the loss names no whole key.
+    /// Returns the key as content that its server can be asked for; `None` if the loss names no whole key.
     #[must_use]
     pub fn content(&self) -> Option<Content> {
         // A longer key has been cut.

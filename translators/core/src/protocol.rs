@@ -4,7 +4,7 @@ use crate::{
     Answer, Capability, Change, Effects, Fault, Limits, LossPolicy, Release, Side, Verdict, carry::Carrier,
 };
 
-/// The protocol between the nodes of a store, in all its releases.
+/// The protocol between the nodes of a server, in all its releases.
 pub trait Protocol: Send + Sync {
     fn name(&self) -> &'static str;
 
@@ -16,7 +16,7 @@ pub trait Protocol: Send + Sync {
     /// well-formed but unknown is returned too; [`Self::stand_in`] tells how it is treated.
     fn recognize(&self, store: &str, version: &str) -> Option<Release>;
 
-    /// Returns the known release whose form a store of an unknown one gets; `None` if the release is known, or
+    /// Returns the known release whose form a server of an unknown one gets; `None` if the release is known, or
     /// nothing is known that it could read.
     fn stand_in(&self, _release: &Release) -> Option<Release> {
         None
@@ -44,13 +44,13 @@ pub trait Protocol: Send + Sync {
         None
     }
 
-    /// Returns the first line of a store's configuration file that a release is known not to read. A store that finds
+    /// Returns the first line of a server's configuration file that a release is known not to read. A server that finds
     /// such a line doesn't start.
     fn unknown_setting(&self, _settings: &str, _release: &Release) -> Option<UnknownSetting> {
         None
     }
 
-    /// Returns what the sidecar asks a store for in addition to its release.
+    /// Returns what the sidecar asks a server for in addition to its release.
     fn capabilities(&self) -> Vec<&'static Capability> {
         Vec::new()
     }
@@ -68,7 +68,7 @@ pub trait Protocol: Send + Sync {
         None
     }
 
-    /// Returns whether the relay waits for a listener that is not there yet, up to its limit for dialing. A store may dial
+    /// Returns whether the relay waits for a listener that is not there yet, up to its limit for dialing. A server may dial
     /// another one again only if it was refused, and draw other conclusions from a connection that ends at once.
     fn waits_for_listener(&self) -> bool {
         false
@@ -84,7 +84,7 @@ pub trait Protocol: Send + Sync {
         false
     }
 
-    /// Returns the distance from a store's port to the port of its bus, unless the store is configured
+    /// Returns the distance from a server's port to the port of its bus, unless the server is configured
     /// otherwise. `None` where stores of this protocol have no bus.
     fn bus_port_offset(&self) -> Option<u16> {
         None
@@ -157,10 +157,10 @@ pub enum Flow {
 }
 
 /// The facts known before the first byte. What the wire reveals takes precedence, because an upgrade changes
-/// the store at an address.
+/// the server at an address.
 #[derive(Clone, Debug)]
 pub struct Hints {
-    /// The end where the sidecar's own store is.
+    /// The end where the sidecar's own server is.
     pub near: Side,
     pub mode: Mode,
     pub on_loss: LossPolicy,
@@ -178,7 +178,7 @@ pub struct PeerSettings {
     pub without_rules: Vec<String>,
 }
 
-/// The treatment of a store's offer to take its snapshot over a second connection, on links that are
+/// The treatment of a server's offer to take its snapshot over a second connection, on links that are
 /// rewritten.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SecondConnection {

@@ -2,7 +2,7 @@ use std::{fmt, str::FromStr};
 
 use crate::Refusal;
 
-/// A named protocol release of a store: `redis-6.2`, `valkey-9.1`, `redis-8.0.6`.
+/// A named protocol release of a server: `redis-6.2`, `valkey-9.1`, `redis-8.0.6`.
 ///
 /// A release is an identity, not an ordered number: two forks may use the same format number, incompatibly.
 /// `patch` is set only where a patch release changed the wire. Without it, the name stands for the most

@@ -2,7 +2,7 @@
 
 use crate::Loss;
 
-/// A message that a session has rewritten or left out.
+/// A message that a session has rewritten or omitted.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TappedMessage {
     /// Names of the rules that applied, in their order.
@@ -53,7 +53,7 @@ impl Excerpt {
 }
 
 impl TappedWord {
-    /// Most words that are kept of a message. A further one tells how many were left out.
+    /// Most words that are kept of a message. A further one tells how many were omitted.
     pub const COUNT_MAX: usize = 32;
 
     /// Returns the word as an operator may see it.

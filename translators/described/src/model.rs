@@ -164,11 +164,11 @@ pub enum LossRule {
     /// The link is refused.
     #[default]
     Refuse,
-    /// The content is left out if the operator allows losses.
+    /// The content is omitted if the operator allows losses.
     Loss(&'static str),
-    /// The content is left out and counted.
+    /// The content is omitted and counted.
     Omit(&'static str),
-    /// The content is left out and not counted.
+    /// The content is omitted and not counted.
     Silent,
 }
 

@@ -113,7 +113,7 @@ pub enum Op {
     Load(Load),
     /// Bit fields that share their bytes, and whether all of them stay the same.
     Bits(Vec<Op>, bool),
-    /// Remembers where a text of this size begins. It is kept or left out by the next operation.
+    /// Remembers where a text of this size begins. It is kept or omitted by the next operation.
     Locate(Slot, Option<Expr>),
     Number(Box<Number>),
     /// Writes bytes that the sender doesn't have. The name says of which fields.
@@ -129,7 +129,7 @@ pub enum Op {
     Drop(Box<Dropped>),
     /// Inside [`Self::Drop`]: a number, and its slot.
     PassNumber(NumberType, Slot, Harmless),
-    /// Inside [`Self::Drop`]: everything up to the end of the part. These bytes can be left out without a loss.
+    /// Inside [`Self::Drop`]: everything up to the end of the part. These bytes can be omitted without a loss.
     PassRest(Box<[u8]>, Option<Fill>),
     /// Inside [`Self::Drop`]: a text with a zero byte.
     PassText(Box<[u8]>),
@@ -144,7 +144,7 @@ pub enum Op {
     Checksum(Box<Checksum>),
 }
 
-/// Values of a number that can be left out without a loss.
+/// Values of a number that can be omitted without a loss.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Harmless {
     All,

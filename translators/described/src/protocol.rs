@@ -57,7 +57,7 @@ impl Description {
             diagnostics.add(
                 place,
                 format!("the description has {count} releases, and {RELEASES_MAX} are possible"),
-                "leave out releases that do not differ on the wire",
+                "omit releases that do not differ on the wire",
             );
         } else {
             let maker = Plans::new(&model);
@@ -194,7 +194,7 @@ impl Protocol for Described {
             .collect()
     }
 
-    /// Stores of unknown kinds may need to be refused to try again.
+    /// Servers of unknown kinds may need to be refused to try again.
     fn waits_for_listener(&self) -> bool {
         true
     }

@@ -47,7 +47,7 @@ const fn bits(key: i128) -> u64 {
 }
 
 impl Questions {
-    /// The seed must be unknown to the stores, so that none can choose keys that take long to find.
+    /// The seed must be unknown to the servers, so that none can choose keys that take long to find.
     pub fn new(seed: u64) -> Self {
         Self { numbers: HashMap::with_hasher(Seed(seed)), ..Self::default() }
     }

@@ -42,16 +42,16 @@ pub struct DescribedSession {
 enum State {
     /// Nothing has been sent yet.
     New,
-    /// The relay has been asked for the stores at the two ends.
+    /// The relay has been asked for the servers at the two ends.
     Asked,
     Translating,
     Spliced,
 }
 
-/// Knowledge about the store at one end.
+/// Knowledge about the server at one end.
 #[derive(Clone, Copy, Default)]
 struct End {
-    /// Position of the store's release in the description.
+    /// Position of the server's release in the description.
     release: Option<usize>,
     /// The operator has set the release.
     is_fixed: bool,
@@ -68,7 +68,7 @@ struct Direction {
     needed: usize,
     /// The rest of an unchanged message.
     passing: usize,
-    /// The rest of a message that is left out.
+    /// The rest of a message that is omitted.
     leaving_out: usize,
     /// A part without frames, which begins behind that.
     unframed: Option<Unframed>,
@@ -522,7 +522,7 @@ impl DescribedSession {
         Some(is_same)
     }
 
-    /// Lets the link pass without the session if nothing can differ. A store that has not announced its release yet may have
+    /// Lets the link pass without the session if nothing can differ. A server that has not announced its release yet may have
     /// another one than was known.
     fn splice_if_same(&mut self, out: &mut Effects) {
         let is_certain = Side::BOTH.into_iter().all(|side| {
@@ -539,7 +539,7 @@ impl DescribedSession {
         out.push(Effect::Splice);
     }
 
-    /// Notes what a store has told of its release.
+    /// Notes what a server has told of its release.
     fn learn(&mut self, side: Side, release: usize, out: &mut Effects) {
         let end = &mut self.ends[index(side)];
         if !end.is_learned && !end.is_fixed {

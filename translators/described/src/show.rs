@@ -96,7 +96,7 @@ struct Walk<'a> {
     /// The slot of the kind, and its value.
     kind: Option<(Slot, i128)>,
     changes: Vec<ShownChange>,
-    /// The message is left out.
+    /// The message is omitted.
     is_over: bool,
     /// Number of operations so far that can change the size of the message.
     resizes: usize,
@@ -133,7 +133,7 @@ impl Walk<'_> {
                 Op::Drop(dropped) => {
                     let what = match dropped.loss {
                         LossRule::Refuse => format!("refuses {} unless it says nothing", dropped.name),
-                        _ => format!("leaves out {}", dropped.name),
+                        _ => format!("omits {}", dropped.name),
                     };
                     self.add(what, dropped.loss);
                 }
@@ -232,7 +232,7 @@ impl Walk<'_> {
                         self.add(format!("sends {there} in place of {from}"), *loss);
                     }
                     Outcome::Gone(loss, from) => {
-                        let verb = if *loss == LossRule::Refuse { "refuses" } else { "leaves out" };
+                        let verb = if *loss == LossRule::Refuse { "refuses" } else { "omits" };
                         self.add(format!("{verb} {from}"), *loss);
                         self.is_over = kind.is_some();
                     }
@@ -245,7 +245,7 @@ impl Walk<'_> {
                 Outcome::Becomes(there, loss, _) => {
                     self.add(format!("writes {there} in place of {range} in {name}"), *loss)
                 }
-                Outcome::Gone(loss, _) => self.add(format!("leaves out what has {range} in {name}"), *loss),
+                Outcome::Gone(loss, _) => self.add(format!("omits what has {range} in {name}"), *loss),
                 Outcome::Same => {}
             }
         }

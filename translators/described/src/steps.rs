@@ -40,7 +40,7 @@ pub enum Step {
     /// Writes these first bytes of a word in place of as many others.
     Replace([u8; WORD_BYTES], usize),
     Skip(usize),
-    /// Leaves out a number, which must have this value: nothing else can be left out without a loss.
+    /// Omits a number, which must have this value: nothing else can be omitted without a loss.
     Expect(NumberType, u64),
     /// Looks at a number that stands so many bytes further on. Its value must be one of these. The bits are for the values from 0
     /// to 63.

@@ -50,7 +50,7 @@ pub fn refused<T>(what: impl Into<String>, mend: &'static str) -> Result<T, Stop
 
 /// Advice for a description that does not mention content that the receiver can't hold.
 pub mod mend {
-    pub const LEAVE_OUT: &str = "if it may be left out, add `-segue-loss` or `-segue-omit` there; a value of an enum can also have `-segue-as`";
+    pub const LEAVE_OUT: &str = "if it may be omitted, add `-segue-loss` or `-segue-omit` there; a value of an enum can also have `-segue-as`";
     pub const UNKNOWN: &str = "add the value to the enum, or `-segue-unknown: pass` to the field";
     pub const TOO_LARGE: &str = "if another value may take its place, add that as `-segue-default`, and `-segue-loss` or `-segue-omit`";
     pub const DEFAULT: &str = "give the field a `-segue-default` that fits into its type";

@@ -1,4 +1,4 @@
-//! What a store of Redis's kind can do because of its configuration, and what a replica loses that can't.
+//! What a server of Redis's kind can do because of its configuration, and what a replica loses that can't.
 
 use segue_core::{Capability, Fact, Loss, Module, Reply, Untold};
 
@@ -66,7 +66,7 @@ pub static CAPABILITIES: [Entry; 3] = [
     },
 ];
 
-/// Returns what a store is asked for.
+/// Returns what a server is asked for.
 pub fn asked() -> Vec<&'static Capability> {
     CAPABILITIES.iter().map(|entry| &entry.asked).collect()
 }
@@ -81,7 +81,7 @@ pub fn causes(configuration: &Configuration, loss: &Loss) -> bool {
     CAPABILITIES.iter().any(|entry| entry.losses.contains(&loss.kind) && (entry.is_missing)(configuration))
 }
 
-/// Returns what a store tells that has this many databases, or these modules.
+/// Returns what a server tells that has this many databases, or these modules.
 #[cfg(test)]
 pub fn told(databases: impl Into<Option<u64>>, modules: Option<&[(&str, u64)]>) -> segue_core::Capabilities {
     let module = |&(name, version): &(&str, u64)| Module { name: name.to_owned(), version };
@@ -96,7 +96,7 @@ fn is_in_cluster(answers: &[Option<Reply>]) -> Option<Fact> {
 }
 
 fn databases(answers: &[Option<Reply>]) -> Option<Fact> {
-    /// The value of a setting. The inner one is `None` if the store has no such setting.
+    /// The value of a setting. The inner one is `None` if the server has no such setting.
     fn setting(answer: Option<&Option<Reply>>) -> Option<Option<u64>> {
         match answer?.as_ref()?.list()? {
             [_, value, ..] => value.number().map(Some),

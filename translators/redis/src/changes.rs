@@ -48,8 +48,8 @@ const UNKNOWN: &str = "a command that Segue does not know, such as a module's";
 const SCRIPT: &str =
     "a script of a client, with `lua-replicate-commands no`, whose commands the replica may not know";
 const UNKNOWN_OPTION: &str = "a command with an option that neither Segue nor the replica knows";
-const NEEDS_MISSING: &str = "a command that needs a key that was left out";
-const RENAMED: &str = "a command that a store has renamed or disabled";
+const NEEDS_MISSING: &str = "a command that needs a key that was omitted";
+const RENAMED: &str = "a command that a server has renamed or disabled";
 
 fn in_snapshot(pair: &Pair) -> impl Iterator<Item = Change> {
     snapshot::ROWS.iter().filter_map(|row| {

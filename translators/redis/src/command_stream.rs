@@ -43,7 +43,7 @@ pub struct CommandStream {
     /// The next command would make the offsets differ, and the replica still follows by the master's
     /// replication ID.
     diverging: bool,
-    /// Content of this stream was left out.
+    /// Content of this stream was omitted.
     lost: bool,
     /// The first loss has not been saved yet.
     loss_unsaved: bool,
@@ -61,7 +61,7 @@ pub struct CommandStream {
 
 /// The replication ID by which the replica follows.
 ///
-/// Equal offsets of one ID mean equal data to everyone who compares them: the master, a sub-replica, a store
+/// Equal offsets of one ID mean equal data to everyone who compares them: the master, a sub-replica, a server
 /// without a sidecar. So a replica follows by the master's ID only as long as its offset has never differed.
 /// Before it first does, the stream gets an ID of its own.
 #[derive(Debug)]
@@ -73,14 +73,14 @@ pub struct ReplicationIdentity {
     pub own_replid: Option<String>,
     /// The replica's previous own stream, until the replica has acknowledged something of this one.
     pub earlier: Option<StreamKey>,
-    /// Content that the policy allows to leave out is missing on the replica.
+    /// Content that the policy allows to omit is missing on the replica.
     pub incomplete: bool,
     /// The receiver is no replica and can't continue after a disconnect, so nothing is saved for it.
     pub is_reader: bool,
 }
 
 impl ReplicationIdentity {
-    /// Returns the key of a replica's own stream. It names no follower, because no other store follows that
+    /// Returns the key of a replica's own stream. It names no follower, because no other server follows that
     /// ID.
     pub const fn own_key(id: String) -> StreamKey {
         StreamKey { stream: id, follower: String::new() }
@@ -116,7 +116,7 @@ pub enum Fed {
     /// The next command needs a replication ID of the replica's own, which a master can announce only when
     /// the replica connects.
     NeedsOwnReplid,
-    /// The next command has a name that the tables lack. The stores have to be asked for these names.
+    /// The next command has a name that the tables lack. The servers have to be asked for these names.
     NeedsNames(Vec<Bytes>),
     /// The next command runs a script by its hash that an earlier link has judged. After a full sync, the master
     /// sends the script whole again.
@@ -410,13 +410,13 @@ impl CommandStream {
         self.rules.missing_keys().check(&self.limits)
     }
 
-    /// Replaces the selection of a database that the replica lacks. The commands behind it are left out, and
+    /// Replaces the selection of a database that the replica lacks. The commands behind it are omitted, and
     /// counted one by one.
     fn leave_database(&mut self, taken: usize, db: Option<u64>, out: &mut Effects) -> Result<(), FaultKind> {
         let db = db.unwrap_or(0);
         let what = format!("database {db}, which the replica lacks");
         self.refuse(&[Loss { kind: DATABASE, grade: Grade::Data, what, key: None, db }])?;
-        // Only the state of an own stream tells the next link what to leave out.
+        // Only the state of an own stream tells the next link what to omit.
         self.diverging = self.identity.own_replid.is_none();
         if !self.diverging {
             self.db = Some(db);

@@ -1,5 +1,5 @@
-//! Decides what a store lacks, or has in addition to its release, because of its configuration. Stores on a link tell it
-//! themselves; for a store that will load a file, a person does.
+//! Decides what a server lacks, or has in addition to its release, because of its configuration. Stores on a link tell it
+//! themselves; for a server that will load a file, a person does.
 
 use segue_core::{Capabilities, Loss};
 
@@ -15,7 +15,7 @@ use crate::{
 pub struct Configuration {
     /// The number of databases, where the sender has more.
     pub databases: Option<u64>,
-    /// The modules of both stores, in addition to those that ship with the release.
+    /// The modules of both servers, in addition to those that ship with the release.
     pub modules: MasterModules,
     /// All that the receiver told.
     pub replica: Capabilities,
@@ -52,17 +52,17 @@ impl Configuration {
     }
 }
 
-/// The configuration of the store that will load a file. The default says nothing about it.
+/// The configuration of the server that will load a file. The default says nothing about it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TargetStore {
     pub modules: SharedModules,
     /// The number of its databases.
     pub databases: Option<u64>,
-    /// Commands that it has renamed like the store that wrote the file: the original name and the new one.
+    /// Commands that it has renamed like the server that wrote the file: the original name and the new one.
     pub renamed: Vec<(String, String)>,
 }
 
-/// The modules that a store shares with the one that wrote a file.
+/// The modules that a server shares with the one that wrote a file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SharedModules {
     /// All that the file has content of.
@@ -78,7 +78,7 @@ impl Default for SharedModules {
 }
 
 impl TargetStore {
-    /// Adds what a person tells about the store to what is known of its release.
+    /// Adds what a person tells about the server to what is known of its release.
     pub fn add_to(&self, target: &mut rdb::Target) {
         target.configuration = Configuration {
             databases: self.databases,

@@ -1,12 +1,12 @@
-//! Tells which function libraries a store runs, and makes them run on stores that lack the name by which they call their
+//! Tells which function libraries a server runs, and makes them run on servers that lack the name by which they call their
 //! store.
 //!
 //! A library names its engine in its first line: `#!lua name=mylib`. Modules of Valkey can add engines, and from 9.1 on,
 //! Lua comes as a module too.
 //!
-//! Every store offers its functions to Lua as `redis`. Forks add a name of their own.
+//! Every server offers its functions to Lua as `redis`. Forks add a name of their own.
 //!
-//! A store that lacks the engine or the name refuses the library in the command stream, and its process exits if the
+//! A server that lacks the engine or the name refuses the library in the command stream, and its process exits if the
 //! library is in a snapshot.
 
 use segue_core::{Capabilities, Release};
@@ -19,7 +19,7 @@ use crate::releases::{
 /// The loss of a library.
 pub const LIBRARY: &str = "function-library";
 
-/// The engine of every store but a Valkey without the module of this name.
+/// The engine of every server but a Valkey without the module of this name.
 pub const LUA: &str = "lua";
 /// Releases that list Lua among their modules. It can be missing there.
 const LUA_IS_MODULE: Since = valkey(9, 1);
@@ -30,7 +30,7 @@ pub const REDICT: Since = never().redict(7, 3);
 /// The names of the forks, with the first releases that know each.
 const NAMES: [(&str, Since); 2] = [("server", SERVER), ("redict", REDICT)];
 
-/// Members that forks add to all names, and their values on stores that lack them. A library takes such a store for one of
+/// Members that forks add to all names, and their values on servers that lack them. A library takes such a server for one of
 /// before the fork's first release.
 const MEMBERS: [(&str, Since, &str); 5] = [
     ("SERVER_NAME", SERVER, "'redis'"),
@@ -40,7 +40,7 @@ const MEMBERS: [(&str, Since, &str); 5] = [
     ("REDICT_VERSION_NUM", REDICT, "0"),
 ];
 
-/// Returns whether a store is known to run no Lua. It has `EVAL` all the same, and answers with an error.
+/// Returns whether a server is known to run no Lua. It has `EVAL` all the same, and answers with an error.
 pub fn lacks_lua(release: &Release, store: &Capabilities) -> bool {
     let is_module = releases::level(release).is_some_and(|level| LUA_IS_MODULE.has(level));
     is_module && store.modules().is_some_and(|modules| modules.iter().all(|module| module.name != LUA))
@@ -73,7 +73,7 @@ fn library_name(code: &[u8]) -> Option<String> {
     Some(name.trim_matches(['"', '\'', '\\']).to_owned()).filter(|name| !name.is_empty())
 }
 
-/// Returns whether a library is for Lua. One without an engine counts as such, and is left to the store.
+/// Returns whether a library is for Lua. One without an engine counts as such, and is left to the server.
 pub fn is_lua(code: &[u8]) -> bool {
     engine(code).is_none_or(|engine| engine.eq_ignore_ascii_case(LUA.as_bytes()))
 }

@@ -29,7 +29,7 @@ pub enum CommandKind {
     Psync,
     /// `SYNC`, the predecessor of `PSYNC`.
     Sync,
-    /// A client of the store, not a replica.
+    /// A client of the server, not a replica.
     Client,
 }
 
@@ -50,7 +50,7 @@ pub struct Announced {
     pub address: Option<String>,
     /// The replica accepts a snapshot of unknown length.
     pub eof: bool,
-    /// The capabilities `eof` and `psync2` came in one command, as from every store. Tools that read the data of a
+    /// The capabilities `eof` and `psync2` came in one command, as from every server. Tools that read the data of a
     /// master announce none, or one after the other.
     pub is_store: bool,
     /// Valkey announces its version, Redis does not.
@@ -301,7 +301,7 @@ pub fn decide(hints: &Hints, dialer: &End, listener: &End) -> Decision {
     let is_same = by_release == Verdict::Same;
     let (master, replica) = (&listener.capabilities, &dialer.capabilities);
     let mut pair = Pair::new(from, target).map(|pair| pair.with_capabilities(master, replica, is_same));
-    // The release of the store itself counts, whatever release the replica gets the form of.
+    // The release of the server itself counts, whatever release the replica gets the form of.
     let lacks_lua = functions::lacks_lua(to, replica);
     let only_replica_lacks_lua = lacks_lua && !functions::lacks_lua(from, master);
     if let Some(pair) = &mut pair {
@@ -313,7 +313,7 @@ pub fn decide(hints: &Hints, dialer: &End, listener: &End) -> Decision {
         Some(pair) if is_same && (pair.rdb.configuration.lacks_anything() || only_replica_lacks_lua) => {
             Verdict::Rewrite
         }
-        // Nothing can be left out for stores that the tables lack.
+        // Nothing can be omitted for servers that the tables lack.
         None if is_same && !replica.lacking(master, &capabilities::asked()).is_empty() => {
             return refuse(Refusal::UnsupportedPair { from: from.clone(), to: to.clone() });
         }

@@ -14,9 +14,9 @@
 //! | [`rules`] | command forms that an older release lacks, and their replacements |
 //! | `changes` | the tables of [`rdb`] and [`rules`] for two releases, described for a person |
 //! | `modules` | the modules that a master and its replica share |
-//! | [`capabilities`] | what a store can do because of its configuration |
+//! | [`capabilities`] | what a server can do because of its configuration |
 //! | `configuration` | what a receiving store lacks, on a link or as the one that will load a file |
-//! | `functions` | function libraries that use a fork's name for their store |
+//! | `functions` | function libraries that use a fork's name for their server |
 //! | `offsets` | the map between replica offsets and master offsets |
 //! | `resume_state` | the state of a stream that is saved between two links |
 //! | `resp` | commands on the wire |

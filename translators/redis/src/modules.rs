@@ -1,10 +1,10 @@
 //! Decides which values and commands of modules a replica understands.
 //!
-//! A store tells the names and versions of its modules, but not which types and commands each has. The tables
+//! A server tells the names and versions of its modules, but not which types and commands each has. The tables
 //! list those of widespread modules. All others could belong to any module that the tables lack.
 //!
 //! Each value names its type and the version of its encoding. A module that doesn't know this version reports an
-//! error, after which the store exits. A newer module often writes the same encoding as before.
+//! error, after which the server exits. A newer module often writes the same encoding as before.
 
 use segue_core::{Capabilities, Module, capabilities::includes};
 
@@ -16,7 +16,7 @@ use crate::{
 
 /// The types and commands of a module.
 struct Widespread {
-    /// The names that it has in the different stores.
+    /// The names that it has in the different servers.
     names: &'static [&'static str],
     types: &'static [&'static str],
     /// The beginnings of its commands.
@@ -134,7 +134,7 @@ const NAMESAKES: &[&str] = &["bf", "search"];
 /// The end of the versions that those of Valkey have. Those of Redis had long passed it by then.
 const VALKEYS_END: u64 = version(2, 0, 0);
 
-/// A module of another store that reads the same values under another name.
+/// A module of another server that reads the same values under another name.
 #[derive(Debug, PartialEq, Eq)]
 struct Counterpart {
     master: &'static str,
@@ -193,7 +193,7 @@ struct Loaded {
     name: String,
     /// Its version, and the one that the replica has. `None` if a person has said that the replica understands it.
     versions: Option<(u64, Option<u64>)>,
-    /// Set if the replica has another store's module in its place.
+    /// Set if the replica has another server's module in its place.
     counterpart: Option<&'static Counterpart>,
 }
 
@@ -288,14 +288,14 @@ pub enum Support {
     Understood,
     /// The replica lacks the module, or has an older version of it.
     Missing,
-    /// A store did not list its modules, or none of them seems to have this value or command.
+    /// A server did not list its modules, or none of them seems to have this value or command.
     Unknown,
 }
 
 /// The modules of a master, as far as they matter to its replica.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct MasterModules {
-    /// `None` if a store did not tell.
+    /// `None` if a server did not tell.
     listed: Option<Vec<Loaded>>,
     /// The releases make no difference, so that everything unknown passes.
     passes_unknown: bool,
@@ -304,7 +304,7 @@ pub struct MasterModules {
 }
 
 impl MasterModules {
-    /// Compares the modules of two stores. `is_same` tells whether their releases make no difference.
+    /// Compares the modules of two servers. `is_same` tells whether their releases make no difference.
     pub fn new(
         (from, master): (StoreVersion, &Capabilities),
         (to, replica): (StoreVersion, &Capabilities),
@@ -326,7 +326,7 @@ impl MasterModules {
         Self { listed, passes_unknown: is_same, is_partial: false }
     }
 
-    /// Creates the modules of a store that hands values over to another one, from those of the latter alone. Only
+    /// Creates the modules of a server that hands values over to another one, from those of the latter alone. Only
     /// values of widespread modules can then be judged.
     pub fn of_receiver(receiver: &Capabilities, passes_unknown: bool) -> Self {
         let is_widespread =
@@ -343,7 +343,7 @@ impl MasterModules {
         Self { listed, passes_unknown, is_partial: true }
     }
 
-    /// Creates the modules of a store that wrote a file, from those that it shares with the one that will load it.
+    /// Creates the modules of a server that wrote a file, from those that it shares with the one that will load it.
     pub fn told(shared: &SharedModules) -> Self {
         match shared {
             SharedModules::All => Self { listed: None, passes_unknown: true, is_partial: false },
@@ -355,7 +355,7 @@ impl MasterModules {
         }
     }
 
-    /// Returns whether the stores have told their modules.
+    /// Returns whether the servers have told their modules.
     pub const fn are_listed(&self) -> bool {
         self.listed.is_some()
     }
@@ -384,7 +384,7 @@ impl MasterModules {
         self.support(|module| module.owns_command(name), |module| module.has_command(name))
     }
 
-    /// Returns whether the replica has an engine that a module adds. A store does not tell which of its modules does.
+    /// Returns whether the replica has an engine that a module adds. A server does not tell which of its modules does.
     pub fn of_engine(&self) -> Support {
         self.support(|_| false, Loaded::is_understood)
     }

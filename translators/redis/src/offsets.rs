@@ -15,7 +15,7 @@ struct Mark {
     replica: u64,
     master: u64,
     run: Run,
-    /// The commands from here on are left out, because the replica lacks the selected database.
+    /// The commands from here on are omitted, because the replica lacks the selected database.
     left_out: bool,
 }
 
@@ -89,7 +89,7 @@ impl OffsetMap {
         self.unwritten.reach(STEP_TRANSLATED, self.replica, self.master);
     }
 
-    /// Records whether the commands from here on are left out, because the replica lacks the selected
+    /// Records whether the commands from here on are omitted, because the replica lacks the selected
     /// database. A master does not repeat the selection in a partial resync.
     pub fn leave_out(&mut self, left_out: bool) {
         if left_out != self.leaves_out() {
@@ -99,7 +99,7 @@ impl OffsetMap {
         }
     }
 
-    /// Returns whether the next command is left out, unless it selects another database.
+    /// Returns whether the next command is omitted, unless it selects another database.
     pub fn leaves_out(&self) -> bool {
         self.marks.back().is_some_and(|last| last.left_out)
     }
@@ -203,7 +203,7 @@ impl OffsetMap {
 // === saved form ===
 //
 // The whole map: u8 version = 1 | u64 replica | u64 master | u64 acknowledged | u32 count | count x (u64
-// replica, u64 master, u8 run: 0 verbatim, 1 still, plus 2 if commands are left out). Any number of steps
+// replica, u64 master, u8 run: 0 verbatim, 1 still, plus 2 if commands are omitted). Any number of steps
 // follows, 17 bytes each: u8 kind (1: bytes passed unchanged, 2: a command was translated, 3: commands are left
 // out from here on, 4: no longer) | u64 replica | u64 master, at the end of the step. Big endian.
 
@@ -215,7 +215,7 @@ const STEP_PASSED: u8 = 1;
 const STEP_TRANSLATED: u8 = 2;
 const STEP_LEFT_OUT: u8 = 3;
 const STEP_KEPT: u8 = 4;
-/// The bit of a mark's run that says that commands are left out.
+/// The bit of a mark's run that says that commands are omitted.
 const LEFT_OUT: u8 = 2;
 
 impl OffsetMap {

@@ -27,7 +27,7 @@ const ARGUMENTS_MAX: i64 = 1 << 31;
 pub enum Head<'a> {
     /// Too few bytes to decide.
     Incomplete,
-    /// Bytes that the stores count and ignore.
+    /// Bytes that the servers count and ignore.
     Blank(usize),
     /// A command with this many arguments, its name, and the place behind the name's `\r\n`.
     Command { argc: u64, name: &'a [u8], end: usize },
@@ -123,7 +123,7 @@ impl Pass {
     }
 }
 
-/// Counts the replies of a store, of any form and in any version of the protocol. Nothing is held.
+/// Counts the replies of a server, of any form and in any version of the protocol. Nothing is held.
 #[derive(Debug, Default)]
 pub struct Replies {
     /// Elements that the reply under way still needs; 0 between two replies.

@@ -1,4 +1,4 @@
-//! AOF folders, and files of a known release.
+//! AOF directories, and files of a known release.
 
 use super::*;
 
@@ -109,7 +109,7 @@ async fn a_folder_needs_its_manifest_and_its_files() {
     fs::write(case.args.input.join("appendonly.aof.manifest"), "file a\n").unwrap();
     assert_refused(&case, Exit::Failed, "malformed AOF manifest: line 1: file a").await;
     fs::remove_file(case.args.input.join("appendonly.aof.manifest")).unwrap();
-    assert_refused(&case, Exit::Usage, "is a folder without an AOF manifest").await;
+    assert_refused(&case, Exit::Usage, "is a directory without an AOF manifest").await;
 }
 
 #[tokio::test]
@@ -144,7 +144,7 @@ async fn files_that_the_release_understands_are_copied() {
 #[tokio::test]
 async fn data_of_a_module_is_refused_where_the_rest_would_be_copied() {
     let mut case = folder(&[COMMAND, b"*3\r\n$8\r\nJSON.SET\r\n$1\r\nd\r\n$1\r\n1\r\n"], "redis-8.2");
-    assert_refused(&case, Exit::Failed, "of a module that both stores have, name that with --modules").await;
+    assert_refused(&case, Exit::Failed, "of a module that both servers have, name that with --modules").await;
     case.args.loss = LossChoice::Degrade;
     run(&case.args).await.unwrap();
     assert_eq!(fs::read(case.args.output.join(INCREMENT)).unwrap(), COMMAND);
@@ -172,7 +172,7 @@ async fn a_command_that_both_stores_have_renamed_keeps_its_name() {
     assert_refused(&case, Exit::Failed, "if both have renamed a command, add --renamed COMMAND=NAME").await;
     case.args.renamed = vec![("del".to_owned(), "zap".to_owned())];
     run(&case.args).await.unwrap();
-    // The store that wrote the file deletes expired keys under the original name, which the target lacks.
+    // The server that wrote the file deletes expired keys under the original name, which the target lacks.
     let zap = b"*2\r\n$3\r\nzap\r\n$1\r\nk\r\n";
     assert_eq!(fs::read(case.args.output.join(INCREMENT)).unwrap(), zap.repeat(2));
 }

@@ -110,7 +110,7 @@ async fn the_report_can_be_json() {
 async fn databases_that_a_cluster_lacks_are_named() {
     let mut case = Case::new(&[HEAD, STRING, b"\xfe\x03", STRING, TAIL], LossChoice::Refuse);
     let report = convert(&case.args).await.unwrap();
-    assert!(report.contains("it uses databases up to 3: for a store with fewer"), "{report}");
+    assert!(report.contains("it uses databases up to 3: for a server with fewer"), "{report}");
     case.args.databases = Some(16);
     assert!(!convert(&case.args).await.unwrap().contains("databases"));
 }

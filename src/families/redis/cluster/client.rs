@@ -13,7 +13,7 @@ use super::super::{
 /// Number of slots of every cluster.
 const SLOTS: u64 = 16384;
 
-/// Checks that this node's store, which was the master of this slot, leads clients to the new master, and that they can write and
+/// Checks that this node's server, which was the master of this slot, leads clients to the new master, and that they can write and
 /// read there.
 ///
 /// # Errors
@@ -42,7 +42,7 @@ pub async fn check_served(
     served::check(&ConnectOptions { address, ..new_master.clone() }, &key).await
 }
 
-/// Returns the address to which a redirection leads the client of this store. Without a host, only the port differs.
+/// Returns the address to which a redirection leads the client of this server. Without a host, only the port differs.
 fn led_to(redirection: &RedisError, asked: &ConnectOptions) -> Option<StoreAddress> {
     let (host, port) = redirection.redirect_node()?.0.rsplit_once(':')?;
     StoreAddress::from_parts(if host.is_empty() { asked.address.host() } else { host }, port)

@@ -1,7 +1,7 @@
-//! Moves the master's role of a shard from this node's store to a replica.
+//! Moves the master's role of a shard from this node's server to a replica.
 //!
 //! Asked to take over, a replica lets its master hold all writes. It takes over once its own offset equals the one that the
-//! master names on the bus. Where a sidecar rewrites the replica's stream, the two stores count differently. If the master's
+//! master names on the bus. Where a sidecar rewrites the replica's stream, the two servers count differently. If the master's
 //! messages pass that sidecar too, it corrects the offset in them. Otherwise, as on explicit links, the replica would wait in vain.
 //! The sidecar then holds the writes itself until the replica has them all, and lets it take over without its master (`FORCE`).
 
@@ -25,10 +25,10 @@ const FAILOVER_TIME_DEFAULT: Duration = Duration::from_secs(5);
 const FAILOVER_MARGIN: Duration = Duration::from_secs(1);
 /// Time in which a replica has to receive everything once the sidecar holds the writes.
 const RECEIPT_TIME_MAX: Duration = Duration::from_secs(2);
-/// Time between two looks at the stores while a role moves.
+/// Time between two looks at the servers while a role moves.
 const LOOK_PERIOD: Duration = Duration::from_millis(5);
 
-/// This node's store, which is master, and the replica that is to take over.
+/// This node's server, which is master, and the replica that is to take over.
 struct Pair<'a> {
     own_options: &'a ConnectOptions,
     replica_options: &'a ConnectOptions,
@@ -70,14 +70,14 @@ impl Pair<'_> {
         let followed = view.myself().and_then(|replica| replica.follows.as_deref());
         // Asked to take over, the replica of another shard would move the role there.
         if followed.is_none() || followed != own_view.myself().map(|own| &*own.id) {
-            return Err(self.wait("it does not follow this node's store"));
+            return Err(self.wait("it does not follow this node's server"));
         }
         let own = self.own.info().await.map_err(not_yet(self.own_options))?;
         let replica = self.replica.info().await.map_err(not_yet(self.replica_options))?;
         let counts_differently = own.replication_id() != replica.replication_id();
         let holds_writes = counts_differently && self.must_hold_writes(&own)?;
         if !self.control.still_wanted().await {
-            return Err(self.wait("the upgrade no longer wants this store to take over"));
+            return Err(self.wait("the upgrade no longer wants this server to take over"));
         }
         let has_moved = if holds_writes { self.force().await? } else { self.request().await? };
         if has_moved {
@@ -163,7 +163,7 @@ impl Pair<'_> {
         has_moved
     }
 
-    /// Waits until the replica has everything from this node's store, whose writes are held.
+    /// Waits until the replica has everything from this node's server, whose writes are held.
     async fn await_receipt(&mut self, until: Instant) -> Result<(), DriverError> {
         loop {
             let own = self.own.info().await.map_err(not_yet(self.own_options))?;
@@ -202,7 +202,7 @@ impl Pair<'_> {
         Ok(false)
     }
 
-    /// Returns whether the replica is master and this node's store is none. That one is asked last, because a store older than 6.2
+    /// Returns whether the replica is master and this node's server is none. That one is asked last, because a server older than 6.2
     /// answers nobody while it holds its writes.
     async fn has_moved(&mut self) -> Result<bool, DriverError> {
         let replica = self.replica.info().await.map_err(not_yet(self.replica_options))?;
@@ -212,7 +212,7 @@ impl Pair<'_> {
     async fn resume_writes(&mut self) {
         if let Err(error) = self.own.ask::<()>(redis::cmd("CLIENT").arg("UNPAUSE")).await {
             tracing::warn!(store = %self.own_options.address, %error,
-                "CLIENT UNPAUSE failed; the store resumes writes when their pause ends by itself");
+                "CLIENT UNPAUSE failed; the server resumes writes when their pause ends by itself");
         }
     }
 

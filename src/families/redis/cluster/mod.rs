@@ -1,4 +1,4 @@
-//! Controls a store as a node of a Redis Cluster or Valkey Cluster.
+//! Controls a server as a node of a Redis Cluster or Valkey Cluster.
 //!
 //! The nodes elect their masters themselves. A planned move is such an election too, to which `CLUSTER FAILOVER` invites
 //! a replica: its master then holds all writes until the replica has them.
@@ -39,12 +39,12 @@ pub use view::{View, unserved};
 /// Time limit for a node's first answer to the question for its ID.
 const ID_TIME_MAX: Duration = Duration::from_millis(200);
 
-/// Controls this node's store as a node of its cluster, if it is one.
+/// Controls this node's server as a node of its cluster, if it is one.
 pub struct RedisCluster {
     directory: Arc<NodeDirectory>,
-    /// True if this node's store was a node of a cluster when its status was last read.
+    /// True if this node's server was a node of a cluster when its status was last read.
     is_node: AtomicBool,
-    /// IDs of the stores that have answered. They stay the same over restarts.
+    /// IDs of the servers that have answered. They stay the same over restarts.
     ids: Mutex<HashMap<StoreAddress, String>>,
     empty_masters: Mutex<Vec<PeerName>>,
 }
@@ -100,10 +100,12 @@ impl ClusterDriver for RedisCluster {
         let options = self.directory.own_options().await?;
         let view = read_view(&options).await?;
         let wait = |why: &str| Err(DriverError::NotYet(format!("{}: {why}", options.address)));
-        let Some(myself) = view.myself() else { return wait("CLUSTER NODES does not name the store itself") };
+        let Some(myself) = view.myself() else {
+            return wait("CLUSTER NODES does not name the server itself");
+        };
         if view.nodes.len() == 1 {
             return wait(
-                "it knows no other node of the cluster: its nodes.conf has to stay in place when the store is installed; \
+                "it knows no other node of the cluster: its nodes.conf has to stay in place when the server is installed; \
                  invite it again by CLUSTER MEET",
             );
         }
@@ -121,7 +123,7 @@ impl ClusterDriver for RedisCluster {
         if myself.follows.as_ref() == Some(&id) && view.empty_masters().any(|node| node.id == id) {
             return Ok(());
         }
-        tracing::info!(%master, "this node's store is told to replicate the master of its shard");
+        tracing::info!(%master, "this node's server is told to replicate the master of its shard");
         let mut own = connect(&options).await?;
         own.ask::<()>(redis::cmd("CLUSTER").arg("REPLICATE").arg(id)).await.map_err(not_yet(&options))?;
         wait("it was told to replicate its shard's master")
@@ -148,12 +150,12 @@ impl RedisCluster {
         }
     }
 
-    /// Remembers whether this node's store is a node of a cluster, so that other stores are not asked about one.
+    /// Remembers whether this node's server is a node of a cluster, so that other servers are not asked about one.
     pub fn record_mode(&self, is_node: bool) {
         self.is_node.store(is_node, Relaxed);
     }
 
-    /// Returns the ID of a store in the cluster, if the view knows it.
+    /// Returns the ID of a server in the cluster, if the view knows it.
     async fn id_in(&self, view: &View, store: &StoreAddress) -> Option<String> {
         let known = self.ids.lock().get(store).cloned();
         if let Some(id) = known.filter(|id| view.node(id).is_some()) {

@@ -61,9 +61,9 @@ impl Kind {
 impl fmt::Display for LossSummary {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if self.0.is_empty() {
-            return writeln!(f, "nothing was left out");
+            return writeln!(f, "nothing was omitted");
         }
-        writeln!(f, "left out:")?;
+        writeln!(f, "omitted:")?;
         for (name, kind) in &self.0 {
             writeln!(f, "  {} × {name} ({}): {}", kind.count, kind.grade.label(), kind.list(NAMED_MAX))?;
         }
@@ -92,7 +92,7 @@ mod tests {
     #[test]
     fn kinds_are_counted_with_their_first_names() {
         let mut summary = LossSummary::default();
-        assert_eq!(summary.to_string(), "nothing was left out\n");
+        assert_eq!(summary.to_string(), "nothing was omitted\n");
         for key in ["a", "a", "b", "c\n", "d"] {
             summary.add(&loss("hash-field-ttl", Some(key)));
         }
@@ -100,7 +100,7 @@ mod tests {
         summary.add(&Loss { grade: Grade::Bookkeeping, ..loss("aux", None) });
         assert_eq!(
             summary.to_string(),
-            "left out:\n  1 × aux (bookkeeping): a field\n  \
+            "omitted:\n  1 × aux (bookkeeping): a field\n  \
              5 × hash-field-ttl (data): \"a\" in database 1, \"b\" in database 1, \"c\\n\" in database 1, …\n  \
              1 × vector-set (data): \"v\" in database 1\n"
         );

@@ -3,7 +3,7 @@
 //! | module | holds |
 //! |---|---|
 //! | this file | selects the translation, and runs it on a thread |
-//! | `source` | opens IN: a file, or a folder with a manifest |
+//! | `source` | opens IN: a file, or a directory with a manifest |
 //! | `rewrite` | moves bytes from IN through the translator to OUT |
 //! | `output` | writes OUT completely or not at all |
 //! | `loss_summary` | counts losses by kind |
@@ -101,17 +101,17 @@ fn target_store(options: &Options) -> TargetStore {
     TargetStore { modules, databases: options.databases, renamed: options.renamed.clone() }
 }
 
-/// Opens OUT. A folder becomes a folder if the target release keeps its AOF in one, and otherwise a file.
+/// Opens OUT. A directory becomes a directory if the target release keeps its AOF in one, and otherwise a file.
 fn output(options: &Options, source: &Source, progress: &Progress) -> Result<(Output, Vec<Sink>), Error> {
     if let Some(folder) = &source.folder {
         let Some(from) = &options.from else {
             return Err(Error::invalid(
-                "IN is an AOF folder, which does not name the release that wrote it: add --from RELEASE",
+                "IN is an AOF directory, which does not name the release that wrote it: add --from RELEASE",
             ));
         };
         if is_known(from) && aof::layout(from) == Some(Layout::File) {
             return Err(Error::invalid(format_args!(
-                "--from {from}: this release keeps its AOF in one file, but IN is an AOF folder"
+                "--from {from}: this release keeps its AOF in one file, but IN is an AOF directory"
             )));
         }
         if aof::layout(&options.to) == Some(Layout::Folder) {
@@ -136,7 +136,7 @@ fn warn_of_unknown_releases(options: &Options, progress: &Progress) {
     if let Some(from) = options.from.as_ref().filter(|from| !is_known(from)) {
         match read_as(from) {
             Some(newest) if newest == *from => {
-                warn("--from", from, "what no known release has is refused or left out by name");
+                warn("--from", from, "what no known release has is refused or omitted by name");
             }
             Some(newer) => {
                 warn("--from", from, &format!("IN is read as if {newer}, the next newer one, wrote it"))

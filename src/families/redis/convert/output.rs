@@ -16,7 +16,7 @@ use tempfile::{TempDir, TempPath};
 
 use super::source::{Folder, Part};
 
-/// Destination of the result. Regular files and folders are written under a temporary name beside OUT, and renamed by
+/// Destination of the result. Regular files and directories are written under a temporary name beside OUT, and renamed by
 /// [`Output::commit`]. If dropped before, they are deleted.
 pub(super) enum Output {
     /// Stdout, or a file that is not a regular one. Written bytes can't be taken back.
@@ -47,7 +47,7 @@ pub(super) struct Sink {
 
 impl Output {
     /// Creates the output at a path, where `-` is stdout. A new file gets the owner and the permissions of the file that
-    /// it replaces, or else of `input`, so that a store that runs as another user can load it.
+    /// it replaces, or else of `input`, so that a server that runs as another user can load it.
     pub(super) fn create(
         path: &Path,
         input: Option<&Metadata>,
@@ -83,7 +83,7 @@ impl Output {
         Ok((Self::File { temporary, file, path: target }, sink))
     }
 
-    /// Creates a folder with the same files and manifest as `folder`. Refuses to replace an existing folder, because it
+    /// Creates a directory with the same files and manifest as `folder`. Refuses to replace an existing directory, because it
     /// may hold the only complete AOF.
     pub(super) fn create_folder(
         path: &Path,
@@ -94,7 +94,7 @@ impl Output {
         let unwritable = Error::cannot("write", path);
         if fs::symlink_metadata(path).is_ok() {
             return Err(Error::failed(format_args!(
-                "cannot write {}: it exists already, and an AOF folder is never replaced; name a new one",
+                "cannot write {}: it exists already, and an AOF directory is never replaced; name a new one",
                 path.display()
             )));
         }
@@ -143,7 +143,7 @@ impl Output {
                 let folder = File::open(temporary.path()).map_err(unwritable)?;
                 copy_permissions(&folder, &model, &path, progress)?;
                 folder.sync_all().map_err(unwritable)?;
-                // If something was created at the path meanwhile, only an empty folder is replaced.
+                // If something was created at the path meanwhile, only an empty directory is replaced.
                 fs::rename(temporary.path(), &path).map_err(unwritable)?;
                 temporary.disable_cleanup(true);
                 sync_folder(folder_of(&path)).map_err(unwritable)
@@ -204,7 +204,7 @@ pub(crate) fn copy_permissions(
     if !same_owner && fchown(file, Some(model.uid()), Some(model.gid())).is_err() {
         let (path, uid, gid) = (path.display(), model.uid(), model.gid());
         progress(Event::Warning(format!(
-            "cannot give {path} to user {uid} and group {gid}: not permitted; check that the store can read it"
+            "cannot give {path} to user {uid} and group {gid}: not permitted; check that the server can read it"
         )));
     }
     // After the owner, because a change of owner may clear permission bits. The umask has cleared some, too.
@@ -215,7 +215,7 @@ fn sync_folder(folder: &Path) -> io::Result<()> {
     File::open(folder)?.sync_all()
 }
 
-/// Returns the folder of a file. The parent of a bare file name is an empty path, which system calls reject.
+/// Returns the directory of a file. The parent of a bare file name is an empty path, which system calls reject.
 fn folder_of(file: &Path) -> &Path {
     match file.parent() {
         Some(folder) if folder != Path::new("") => folder,

@@ -17,7 +17,7 @@ use super::{loss_summary::LossSummary, output::Sink, source::Part};
 const CHUNK_BYTES: usize = 128 << 10;
 
 /// Explains a first line such as `$EOF:…` or `$175`, which precedes a snapshot on a replication link.
-const TRANSFER_MARK: &str = "it begins with the mark of a transfer between stores, and no store loads such a file; \
+const TRANSFER_MARK: &str = "it begins with the mark of a transfer between servers, and no server loads such a file; \
                              remove the first line, such as with `tail -n +2`";
 
 /// A conversion that is ready to run.
@@ -31,7 +31,7 @@ pub(super) struct Job {
 
 /// Translation of the input.
 pub(super) enum Work {
-    /// Rewrites an RDB file of any release. Bytes behind its end are ignored, as a store does.
+    /// Rewrites an RDB file of any release. Bytes behind its end are ignored, as a server does.
     Snapshot { rewriter: Box<rdb::Rewriter>, progress: rdb::Progress, ignored_bytes: u64 },
     /// Rewrites an RDB file or an AOF of a known release. If `is_same`, the target release loads all of its files
     /// unchanged, apart from the content of modules.
@@ -44,7 +44,7 @@ pub struct Report {
     pub written_bytes: u64,
     pub losses: LossSummary,
     pub cut_off: Option<CutOff>,
-    /// Bytes behind the end of an RDB file, which were left out.
+    /// Bytes behind the end of an RDB file, which were omitted.
     pub ignored_bytes: u64,
     pub highest_database: u64,
     /// True if a part differs from its original.
@@ -144,7 +144,7 @@ fn read_chunk<'a>(from: &mut dyn Read, input: &'a mut BytesMut) -> io::Result<&'
 }
 
 impl Work {
-    /// Prepares for a file that is not in an AOF folder, and can therefore be an RDB file.
+    /// Prepares for a file that is not in an AOF directory, and can therefore be an RDB file.
     pub(super) fn of_single_file(self) -> Self {
         match self {
             Self::Log { rewriter, is_same } => Self::Log { rewriter: Box::new(rewriter.or_rdb()), is_same },
@@ -209,10 +209,10 @@ impl Work {
                          --loss degrade"
                     }
                     "unknown-command" => {
-                        "if it is of a module that both stores have, name that with --modules; if both have renamed a \
-                         command, add --renamed COMMAND=NAME; otherwise leave it out with --loss degrade"
+                        "if it is of a module that both servers have, name that with --modules; if both have renamed a \
+                         command, add --renamed COMMAND=NAME; otherwise omit it with --loss degrade"
                     }
-                    _ => "delete it from the store, or leave it out with --loss degrade",
+                    _ => "delete it from the server, or omit it with --loss degrade",
                 };
                 Error::failed(format_args!("refused: {to} cannot represent {loss}; {remedy}"))
             }

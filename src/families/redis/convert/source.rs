@@ -1,4 +1,4 @@
-//! Opens IN: a file, stdin, or an AOF folder.
+//! Opens IN: a file, stdin, or an AOF directory.
 
 use std::{
     ffi::{OsStr, OsString},
@@ -11,7 +11,7 @@ use std::{
 use segue_ops::Error;
 use segue_redis::aof::Manifest;
 
-/// Input: one file, or the files of an AOF folder in the order in which a store loads them.
+/// Input: one file, or the files of an AOF directory in the order in which a server loads them.
 pub(super) struct Source {
     pub parts: Vec<Part>,
     /// Length of all parts, if it is known.
@@ -27,7 +27,7 @@ pub(super) struct Part {
     pub metadata: Option<Metadata>,
 }
 
-/// An AOF folder. Its parts are the files that its manifest names, in the same order.
+/// An AOF directory. Its parts are the files that its manifest names, in the same order.
 pub(super) struct Folder {
     pub metadata: Metadata,
     pub manifest: Manifest,
@@ -53,7 +53,7 @@ impl Source {
         Self { parts: vec![Part { name: "IN".to_owned(), reader, metadata }], bytes, folder: None }
     }
 
-    /// Opens all files of a folder at once, because a running store may delete those that it has rewritten.
+    /// Opens all files of a directory at once, because a running store may delete those that it has rewritten.
     fn from_folder(path: &Path, metadata: Metadata) -> Result<Self, Error> {
         let manifest_path = manifest_path(path)?;
         let (file, manifest_metadata) = open_file(&manifest_path)?;
@@ -81,7 +81,7 @@ fn open_file(path: &Path) -> Result<(File, Metadata), Error> {
     opened.map_err(Error::cannot("read", path))
 }
 
-/// Finds the manifest in a folder. Ignores `temp-…`, which a store leaves behind if it stops while writing one.
+/// Finds the manifest in a directory. Ignores `temp-…`, which a server leaves behind if it stops while writing one.
 fn manifest_path(folder: &Path) -> Result<PathBuf, Error> {
     let mut found = None;
     for entry in fs::read_dir(folder).map_err(Error::cannot("read", folder))? {
@@ -90,7 +90,7 @@ fn manifest_path(folder: &Path) -> Result<PathBuf, Error> {
         let is_manifest = name.as_bytes().ends_with(b".manifest") && !name.as_bytes().starts_with(b"temp-");
         if is_manifest && found.replace(entry.path()).is_some() {
             return Err(Error::invalid(format_args!(
-                "{} has more than one AOF manifest; keep the one that the store uses",
+                "{} has more than one AOF manifest; keep the one that the server uses",
                 folder.display()
             )));
         }
@@ -98,7 +98,7 @@ fn manifest_path(folder: &Path) -> Result<PathBuf, Error> {
     found.ok_or_else(|| {
         let folder = folder.display();
         Error::invalid(format_args!(
-            "{folder} is a folder without an AOF manifest; name the store's AOF folder (appenddirname), such as \
+            "{folder} is a directory without an AOF manifest; name the server's AOF directory (appenddirname), such as \
              {folder}/appendonlydir"
         ))
     })

@@ -17,7 +17,7 @@ const LISTS: [&str; 6] = [
 
 impl ConfigFiles {
     /// Respells or comments out what a release doesn't know, as well as the `dropped` options, and returns the names of what it
-    /// has left out. An option that restricts access stays, so that the release refuses to start instead of being open.
+    /// has omitted. An option that restricts access stays, so that the release refuses to start instead of being open.
     pub fn fit(&mut self, level: StoreVersion, dropped: &[String]) -> Vec<String> {
         let mut left_out = Vec::new();
         self.edit(|line| {

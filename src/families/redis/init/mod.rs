@@ -36,7 +36,7 @@ fn with_login(plan: &Plan, mut commands: Vec<String>) -> Vec<String> {
     commands
 }
 
-/// Returns the command that connects to a store. It takes the password from its environment.
+/// Returns the command that connects to a server. It takes the password from its environment.
 fn redis_cli(plan: &Plan, planned: &PlannedNode) -> String {
     let store = &planned.node.address;
     let tls = plan.access.keys.as_ref().map(|keys| {

@@ -1,8 +1,8 @@
-//! Waits until stores are in sync, and compares the scratch store with the live one if there is no reference store.
+//! Waits until stores are in sync, and compares the scratch server with the live one if there is no reference server.
 //!
 //! A sample of keys is then compared twice: right after the sync, which checks the snapshot, and after some seconds of the clients'
-//! writes. Clients go on writing meanwhile, so a key is compared until both stores agree, or the live one has it unchanged while the
-//! scratch store still differs.
+//! writes. Clients go on writing meanwhile, so a key is compared until both servers agree, or the live one has it unchanged while the
+//! scratch server still differs.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -26,18 +26,18 @@ use super::{
 };
 use crate::rehearsal::{self, Key};
 
-/// Time for which the scratch store receives writes between the two comparisons.
+/// Time for which the scratch server receives writes between the two comparisons.
 const FOLLOW_TIME: Duration = Duration::from_secs(5);
 const POLL_PERIOD: Duration = Duration::from_millis(250);
 /// Time without any progress after which a sync counts as failed.
 const STALL_TIME_MAX: Duration = Duration::from_secs(60);
-/// Number of refused links after which a sync counts as failed. The first may be refused because a store answered slowly.
+/// Number of refused links after which a sync counts as failed. The first may be refused because a server answered slowly.
 const REFUSALS_MAX: usize = 3;
 
 pub struct Compared {
-    /// Number of bytes that the live store sent until the scratch store was in sync.
+    /// Number of bytes that the live server sent until the scratch server was in sync.
     pub snapshot_bytes: u64,
-    /// Number of keys in the last comparison of all keys, or of a sample without a reference store.
+    /// Number of keys in the last comparison of all keys, or of a sample without a reference server.
     pub keys: u64,
     /// Number of keys among them that differ because of a loss.
     pub explained: u64,
@@ -46,7 +46,7 @@ pub struct Compared {
     /// Number of all of them.
     pub differing_total: u64,
     pub losses: LossesStatus,
-    /// What only a reference store tells.
+    /// What only a reference server tells.
     pub exact: Option<Exact>,
 }
 
@@ -97,14 +97,14 @@ fn names(loss: &LossStatus, key: &Key) -> bool {
     name && loss.db == key.db && loss.grade == Grade::Data.label()
 }
 
-/// What stands between a store and the one that it follows.
+/// What stands between a server and the one that it follows.
 pub enum Source<'a> {
     Gate(&'a Gate),
     Sidecar(&'a Sidecar),
 }
 
 impl Source<'_> {
-    /// Returns the number of bytes that were sent to the store, and the reasons for which links were refused.
+    /// Returns the number of bytes that were sent to the server, and the reasons for which links were refused.
     async fn state(&self) -> Result<(u64, Vec<String>), Error> {
         match self {
             Self::Gate(gate) => Ok((gate.received(), Vec::new())),
@@ -118,7 +118,7 @@ impl Source<'_> {
     }
 }
 
-/// Waits until a store is in sync. Returns the number of bytes that it was sent.
+/// Waits until a server is in sync. Returns the number of bytes that it was sent.
 pub async fn sync(
     load: &LoadWatch,
     store: &ConnectOptions,
@@ -129,14 +129,14 @@ pub async fn sync(
     loop {
         stage.check()?;
         let (sent, refusals) = source.state().await?;
-        // While it loads, the store may answer late.
+        // While it loads, the server may answer late.
         let sync = rehearsal::sync(store).await.ok();
         if sync.is_some_and(|sync| sync.is_complete) {
             return Ok(sent);
         }
         let refusal = refusals.first();
         if let Some(refusal) = refusal.filter(|_| refusals.len() >= REFUSALS_MAX) {
-            return Err(Error::failed(format_args!("the link to the scratch store is refused: {refusal}")));
+            return Err(Error::failed(format_args!("the link to the scratch server is refused: {refusal}")));
         }
         let progress = Some((sent, sync));
         if last_progress != progress || load.seen().is_saving {

@@ -1,7 +1,7 @@
-//! Compares the scratch store with the reference store while both stand still.
+//! Compares the scratch server with the reference server while both stand still.
 //!
 //! All keys are compared, in pieces if the gate can't hold back so many writes at a time. Every piece is compared at an offset that
-//! both stores have reached, and again if that offset did not last. Then the stream goes on, and some of the keys that clients have
+//! both servers have reached, and again if that offset did not last. Then the stream goes on, and some of the keys that clients have
 //! written in the meantime are compared in the same way.
 
 use std::{
@@ -37,9 +37,9 @@ use crate::rehearsal::{self, Dumped, Key, Position, Reader};
 /// Number of times that newly written keys are compared, and the time of writes before each.
 const SAMPLES: usize = 2;
 const FOLLOW_TIME: Duration = Duration::from_secs(3);
-/// Time for the reference store to take what the gate has held back.
+/// Time for the reference server to take what the gate has held back.
 const RELEASE_TIME_MAX: Duration = Duration::from_secs(60);
-/// Time for both stores to reach the same offset behind a closed gate. Replicas acknowledge once a second.
+/// Time for both servers to reach the same offset behind a closed gate. Replicas acknowledge once a second.
 const SETTLE_TIME_MAX: Duration = Duration::from_secs(60);
 const POLL_PERIOD: Duration = Duration::from_millis(50);
 const LOSSES_PERIOD: Duration = Duration::from_millis(250);
@@ -50,7 +50,7 @@ const KEYS_TOGETHER_MAX: usize = 1000;
 /// Number of keys that are compared at a time if many differ. Each has at most two differences, its expiry and its value, so that
 /// all are kept.
 const DIFFERING_TOGETHER_MAX: usize = DIFFERENCES_KEPT_MAX / 2;
-/// Time for a scratch store to answer. A busy host delays it.
+/// Time for a scratch server to answer. A busy host delays it.
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(60);
 /// Number of differing keys that the report names. Further ones are counted.
 const NAMED_MAX: usize = rehearsal::KEYS_MAX;
@@ -59,10 +59,10 @@ const LOSSES_NAMED_MAX: usize = 100_000;
 /// Time after which a differing key is compared again, because a part of it may have expired between the two readings.
 const EXPIRY_PERIOD: Duration = Duration::from_millis(20);
 
-/// Compares until the scratch store was checked at several offsets.
+/// Compares until the scratch server was checked at several offsets.
 ///
 /// # Errors
-/// A store does not sync or does not answer, or the reference store can't keep up with the writes.
+/// A server does not sync or does not answer, or the reference server can't keep up with the writes.
 pub async fn run(
     options: &Options,
     load: &LoadWatch,
@@ -85,7 +85,7 @@ pub async fn run(
     );
     let comparer = Comparer::open(connections.0, connections.1, segue_compare::Options { field_ttls: true });
     let mut comparer = comparer.map_err(|error| Error::failed(format_args!("{error:#}")))?;
-    // The scratch store may receive a command that much later.
+    // The scratch server may receive a command that much later.
     comparer.accept_later_expiry(SETTLE_TIME_MAX);
     let mut examiner = Examiner {
         reference,
@@ -123,9 +123,9 @@ struct Examiner<'a> {
     comparer: Option<Comparer>,
     reader: Reader,
     target: Option<Target>,
-    /// Offset at which both stores stand.
+    /// Offset at which both servers stand.
     settled: Option<u64>,
-    /// Database and name of keys of which the sidecar has left out something.
+    /// Database and name of keys of which the sidecar has omitted something.
     named: HashSet<(u64, String)>,
     found: Found,
 }
@@ -217,7 +217,7 @@ impl Examiner<'_> {
         Ok(count)
     }
 
-    /// Compares keys at one offset. `listed_by` is the store that has listed them, if one has.
+    /// Compares keys at one offset. `listed_by` is the server that has listed them, if one has.
     async fn compare(&mut self, db: u64, listed_by: Option<Which>, keys: &[Vec<u8>]) -> Result<Piece, Error> {
         for _ in 0..TRIES_MAX {
             let offset = self.settle().await?;
@@ -323,7 +323,7 @@ impl Examiner<'_> {
         Ok(())
     }
 
-    /// Waits until both stores stand at the same offset, and returns it. Lets them go on first if the gate has held back much.
+    /// Waits until both servers stand at the same offset, and returns it. Lets them go on first if the gate has held back much.
     async fn settle(&mut self) -> Result<u64, Error> {
         let gate = &self.reference.gate;
         if let Some(offset) = self.settled.filter(|_| gate.is_closed() && !gate.is_filling()) {
@@ -336,7 +336,7 @@ impl Examiner<'_> {
         while Instant::now() < until {
             self.stage.check()?;
             let position = self.position().await?;
-            // Twice, because the reference store may not have read everything that the gate has sent.
+            // Twice, because the reference server may not have read everything that the gate has sent.
             if position.is_acknowledged && last == Some(position) {
                 self.settled = Some(position.offset);
                 return Ok(position.offset);
@@ -346,7 +346,7 @@ impl Examiner<'_> {
         }
         let waited = humantime::format_duration(SETTLE_TIME_MAX);
         Err(self.stage.failure(&format!(
-            "the scratch store has not reached the offset of the reference store within {waited}"
+            "the scratch server has not reached the offset of the reference server within {waited}"
         )))
     }
 
@@ -381,7 +381,7 @@ impl Examiner<'_> {
 
 fn too_many_writes() -> Error {
     Error::failed(
-        "the reference store can't keep up with the writes to the live store; rehearse when clients write less",
+        "the reference server can't keep up with the writes to the live server; rehearse when clients write less",
     )
 }
 

@@ -1,6 +1,6 @@
-//! The gate between the live store and the reference store: a copy loop that can hold the stream back for a while.
+//! The gate between the live server and the reference server: a copy loop that can hold the stream back for a while.
 //!
-//! The live store doesn't notice a closed gate, because its bytes are read on and kept here. Acknowledgements pass all the time.
+//! The live server doesn't notice a closed gate, because its bytes are read on and kept here. Acknowledgements pass all the time.
 
 use std::{
     io,
@@ -30,7 +30,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 /// Bytes that a closed gate keeps. Then it opens by itself.
 const HELD_BYTES_MAX: usize = 64 << 20;
-/// Bytes that an open gate keeps. Then it reads no more from the live store until the reference store has taken some.
+/// Bytes that an open gate keeps. Then it reads no more from the live server until the reference server has taken some.
 const PASSING_BYTES_MAX: usize = 256 << 10;
 const READ_BYTES: usize = 64 << 10;
 const POLL_PERIOD: Duration = Duration::from_millis(20);
@@ -43,13 +43,13 @@ pub struct Gate {
 
 struct Shared {
     is_closed: watch::Sender<bool>,
-    /// Number of bytes that were read from the live store.
+    /// Number of bytes that were read from the live server.
     received: AtomicU64,
     held: AtomicUsize,
 }
 
 impl Gate {
-    /// Listens on loopback, and connects everyone who comes to the live store.
+    /// Listens on loopback, and connects everyone who comes to the live server.
     pub async fn open(live: &ConnectOptions) -> io::Result<Self> {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?;
         let address: SocketAddr = listener.local_addr()?;
@@ -66,7 +66,7 @@ impl Gate {
         self.shared.is_closed.send_replace(true);
     }
 
-    /// Lets the stream go on, and waits until the reference store has been sent what was kept.
+    /// Lets the stream go on, and waits until the reference server has been sent what was kept.
     pub async fn release(&self) {
         self.shared.is_closed.send_replace(false);
         while self.shared.held.load(Ordering::Relaxed) >= PASSING_BYTES_MAX {
@@ -83,7 +83,7 @@ impl Gate {
         self.shared.held.load(Ordering::Relaxed) >= HELD_BYTES_MAX / 2
     }
 
-    /// Returns the number of bytes that the live store has sent.
+    /// Returns the number of bytes that the live server has sent.
     pub fn received(&self) -> u64 {
         self.shared.received.load(Ordering::Relaxed)
     }
@@ -122,7 +122,7 @@ async fn connect(replica: TcpStream, live: &ConnectOptions, shared: &Shared) -> 
     }
 }
 
-/// Copies the stream of the live store, but only reads it while the gate is closed.
+/// Copies the stream of the live server, but only reads it while the gate is closed.
 async fn pass(
     mut from: impl AsyncRead + Unpin,
     mut to: impl AsyncWrite + Unpin,
@@ -164,7 +164,7 @@ mod tests {
 
     use super::*;
 
-    /// Starts a closed gate. Returns it with the ends of the live and of the reference store, whose pipes hold this many bytes.
+    /// Starts a closed gate. Returns it with the ends of the live and of the reference server, whose pipes hold this many bytes.
     fn closed(bytes: usize) -> (Arc<Shared>, DuplexStream, DuplexStream, JoinHandle<io::Result<()>>) {
         let is_closed = watch::Sender::new(true);
         let shared = Arc::new(Shared { is_closed, received: AtomicU64::new(0), held: AtomicUsize::new(0) });

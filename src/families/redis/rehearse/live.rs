@@ -1,4 +1,4 @@
-//! The live store that the scratch store follows.
+//! The live server that the scratch server follows.
 
 use std::{fs, sync::Arc, time::Duration};
 
@@ -24,7 +24,7 @@ const LOAD_PERIOD: Duration = Duration::from_millis(250);
 pub struct Live {
     pub options: ConnectOptions,
     pub release: Release,
-    /// Version as the store writes it, such as `8.0.6`.
+    /// Version as the server writes it, such as `8.0.6`.
     pub version: String,
     is_master: bool,
     /// Its load before the rehearsal.
@@ -32,7 +32,7 @@ pub struct Live {
 }
 
 impl Live {
-    /// Checks that the store of the config can be followed by one of the release `to`.
+    /// Checks that the server of the config can be followed by one of the release `to`.
     pub async fn find(
         config: &Config,
         servers: &Servers,
@@ -44,7 +44,7 @@ impl Live {
             directory.filter(|_| config.node.protocol == protocol && config.node.store.is_some())
         else {
             return Err(Error::invalid(format_args!(
-                "only a node with a store of protocol \"{protocol}\" can be rehearsed; use the config file of one"
+                "only a node with a server of protocol \"{protocol}\" can be rehearsed; use the config file of one"
             )));
         };
         if let Some(unknown) = (servers.unknown_release)(&Redis, to) {
@@ -66,7 +66,7 @@ impl Live {
         }
         if description.is_master && description.sentinels > 0 {
             return Err(Error::failed(format_args!(
-                "sentinels watch the master at {address}, and would keep the scratch store in their list of replicas: run \
+                "Sentinels watch the master at {address}, and would keep the scratch server in their list of replicas: run \
                  this on the node of a replica"
             )));
         }
@@ -92,7 +92,7 @@ impl Live {
     pub fn announcement(&self, copies: u64) -> Result<String, Error> {
         let address = &self.options.address;
         let needed = BinaryBytes(self.load.data_bytes.saturating_mul(copies));
-        let stores = if copies == 1 { "the scratch store" } else { "two scratch stores" };
+        let stores = if copies == 1 { "the scratch server" } else { "two scratch servers" };
         let mut text = format!("{stores} will need about {needed} of memory on this host");
         if let Some(available) = available_memory() {
             if !self.has_memory_for(copies) {
@@ -106,7 +106,7 @@ impl Live {
         }
         if self.is_master {
             text += &format!(
-                "\n{address} is a master: it will count the scratch store as a replica, also for WAIT and \
+                "\n{address} is a master: it will count the scratch server as a replica, also for WAIT and \
                  min-replicas-to-write; on the node of a replica, this has no effect on clients"
             );
         }
@@ -121,7 +121,7 @@ fn available_memory() -> Option<u64> {
     line.trim().strip_suffix("kB")?.trim().parse::<u64>().ok()?.checked_mul(1024)
 }
 
-/// Observes what the live store bears, until it is dropped.
+/// Observes what the live server bears, until it is dropped.
 pub struct LoadWatch {
     seen: Arc<Mutex<Load>>,
     _watching: AbortOnDropHandle<()>,

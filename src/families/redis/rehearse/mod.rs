@@ -1,28 +1,28 @@
 //! `segue rehearse`: shows what an older release would hold of this node's data.
 //!
-//! A scratch store of that release follows the live store through a sidecar of its own. Everything is ended afterwards, and the
+//! A scratch server of that release follows the live server through a sidecar of its own. Everything is ended afterwards, and the
 //! cluster does not notice more than a replica that comes and goes.
 //!
 //! ```text
-//! live store ─► gate ─► reference store ─► sidecar ─► scratch store
+//! live server ─► gate ─► reference server ─► sidecar ─► scratch server
 //!                       live release                  older release
 //! ```
 //!
-//! While the gate is closed, both stores of the rehearsal stand still at the same offset, so that they can be compared exactly
-//! although clients write. Without a program for the reference store, the scratch store follows the live one directly.
+//! While the gate is closed, both servers of the rehearsal stand still at the same offset, so that they can be compared exactly
+//! although clients write. Without a program for the reference server, the scratch server follows the live one directly.
 //!
 //! | module | holds |
 //! |---|---|
 //! | this file | the order of events |
 //! | `options` | the options |
-//! | `live` | the live store: whether it can be followed, and what it bears |
-//! | `gate` | holds back the stream of the live store |
-//! | `reference` | finds the program of the reference store, and starts it |
-//! | `stage` | the temporary folder, and the programs that run there |
+//! | `live` | the live server: whether it can be followed, and what it bears |
+//! | `gate` | holds back the stream of the live server |
+//! | `reference` | finds the program of the reference server, and starts it |
+//! | `stage` | the temporary directory, and the programs that run there |
 //! | `scratch` | starts an empty store |
 //! | `sidecar` | starts the sidecar, and asks it for losses |
-//! | `exact` | compares the scratch store with the reference store |
-//! | `comparison` | waits for a sync; without a reference store, compares with the live one |
+//! | `exact` | compares the scratch server with the reference server |
+//! | `comparison` | waits for a sync; without a reference server, compares with the live one |
 //! | `report` | the result |
 
 mod comparison;
@@ -104,7 +104,7 @@ async fn rehearse(
         None => None,
     };
     let wanted = Wanted {
-        name: "the scratch store",
+        name: "the scratch server",
         command: &options.scratch,
         release: &options.to,
         option: scratch::OPTION,
@@ -113,7 +113,7 @@ async fn rehearse(
     let scratch = scratch::start(&wanted, config, store, stage).await?;
     let copied = reference.as_ref().map(|reference| &reference.store);
     let sidecar = sidecar::start(options, config, copied, &scratch, [link, admin], stage).await?;
-    stage.step(format!("{} follows the live store at {}", scratch.version, live.options.address));
+    stage.step(format!("{} follows the live server at {}", scratch.version, live.options.address));
     let compared = match &reference {
         Some(reference) => exact::run(options, &load, &scratch, reference, &sidecar, stage).await?,
         None => comparison::run(options, live, &load, &scratch, &sidecar, stage).await?,

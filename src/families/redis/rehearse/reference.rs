@@ -1,6 +1,6 @@
-//! The reference store: a store of the live release that follows the live one through a [`Gate`].
+//! The reference server: a server of the live release that follows the live one through a [`Gate`].
 //!
-//! While the gate is closed, it stands still with everything that follows it. So it can be compared exactly, and the live store
+//! While the gate is closed, it stands still with everything that follows it. So it can be compared exactly, and the live server
 //! bears no more than one replica.
 
 use std::{fmt::Display, process::Stdio, time::Duration};
@@ -18,7 +18,7 @@ use super::{
 };
 use crate::rehearsal;
 
-const NAME: &str = "the reference store";
+const NAME: &str = "the reference server";
 const OPTION: &str = "--reference";
 /// Time for a program to print its version.
 const VERSION_TIME_MAX: Duration = Duration::from_secs(10);
@@ -28,7 +28,7 @@ pub struct Reference {
     pub gate: Gate,
 }
 
-/// A program for the reference store.
+/// A program for the reference server.
 pub struct Choice {
     command: ScratchCommand,
     /// True if the operator has named it. Then the rehearsal fails without it.
@@ -36,13 +36,13 @@ pub struct Choice {
 }
 
 impl Choice {
-    /// Returns the operator's command, or the program of the live store if this host has it. The error says why there is none.
+    /// Returns the operator's command, or the program of the live server if this host has it. The error says why there is none.
     pub async fn find(options: &Options, live: &Live) -> Result<Self, String> {
         if let Some(command) = &options.reference {
             return Ok(Self { command: command.clone(), is_demanded: true });
         }
         let program = rehearsal::program(&live.options).await.map_err(|error| error.to_string())?;
-        let path = program.path.ok_or("the live store doesn't name its program")?;
+        let path = program.path.ok_or("the live server doesn't name its program")?;
         if !prints_version(&path, &live.version).await {
             return Err(format!("this host has no {path} of version {}", live.version));
         }
@@ -52,10 +52,10 @@ impl Choice {
         Ok(Self { command: ScratchCommand::of_program(&path, program.databases), is_demanded: false })
     }
 
-    /// Starts the store, and lets it follow the live one. Returns `None` if the live store's program doesn't do, and says why.
+    /// Starts the server, and lets it follow the live one. Returns `None` if the live server's program doesn't do, and says why.
     ///
     /// # Errors
-    /// The operator's command fails, or its store can't stand for the live one.
+    /// The operator's command fails, or its server can't stand for the live one.
     pub async fn start(
         &self,
         config: &Config,
@@ -92,7 +92,7 @@ impl Choice {
         let missing = rehearsal::missing_command(&live.options, &store.options).await;
         if let Some(command) = missing.map_err(|error| stage.failure(&error.to_string()))? {
             return Err(Error::failed(format_args!(
-                "{NAME} has no command \"{command}\" like that of the live store, which has renamed it or loads a module: start it \
+                "{NAME} has no command \"{command}\" like that of the live server, which has renamed it or loads a module: start it \
                  by {OPTION} with the same rename-command and loadmodule options"
             )));
         }
@@ -108,15 +108,15 @@ impl Choice {
     }
 }
 
-/// Explains what the rehearsal does without a reference store.
+/// Explains what the rehearsal does without a reference server.
 pub fn less_exact(reason: impl Display) -> String {
     format!(
-        "{reason}\nwithout a reference store, a sample of keys is compared while clients write, which is less exact; \
+        "{reason}\nwithout a reference server, a sample of keys is compared while clients write, which is less exact; \
          name a program of the live release by {OPTION}"
     )
 }
 
-/// Returns whether a program of this host prints this version of a store.
+/// Returns whether a program of this host prints this version of a server.
 async fn prints_version(program: &str, version: &str) -> bool {
     let mut command = Command::new(program);
     command.arg("--version").stdin(Stdio::null()).kill_on_drop(true);

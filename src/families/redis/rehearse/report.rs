@@ -21,13 +21,13 @@ pub struct Report {
     pub at_ms: u64,
     /// Value of `--to`.
     pub release: String,
-    /// Program and version of the scratch store.
+    /// Program and version of the scratch server.
     pub scratch: String,
-    /// Program and version of the reference store. Without one, only a sample of keys was compared, while clients wrote.
+    /// Program and version of the reference server. Without one, only a sample of keys was compared, while clients wrote.
     pub reference: Option<String>,
     pub live: LiveReport,
     pub keys: u64,
-    /// Number of keys that were compared again because clients had written them. Only a reference store tells which.
+    /// Number of keys that were compared again because clients had written them. Only a reference server tells which.
     pub written_keys: Option<u64>,
     /// Number of keys that differ because of a loss.
     pub explained: u64,
@@ -65,7 +65,7 @@ pub struct LossCount {
     /// `data` or `bookkeeping`.
     pub grade: String,
     pub count: u64,
-    /// Number of keys that held such content when all were compared. Only a reference store tells.
+    /// Number of keys that held such content when all were compared. Only a reference server tells.
     pub keys: Option<u64>,
     /// A key that the loss concerns.
     pub example: Option<String>,

@@ -1,4 +1,4 @@
-//! New, empty stores on this host: the scratch store of the older release, and the reference store of the live one.
+//! New, empty stores on this host: the scratch server of the older release, and the reference server of the live one.
 
 use std::{net::Ipv4Addr, path::Path, time::Duration};
 
@@ -64,7 +64,7 @@ impl ScratchCommand {
     }
 }
 
-/// A store that is to be started.
+/// A server that is to be started.
 pub struct Wanted<'a> {
     /// Name in messages, such as "the scratch store".
     pub name: &'static str,
@@ -72,7 +72,7 @@ pub struct Wanted<'a> {
     pub release: &'a Release,
     /// Option that names the command.
     pub option: &'static str,
-    /// Name of its folder and of its password file.
+    /// Name of its directory and of its password file.
     pub folder: &'static str,
 }
 
@@ -84,10 +84,10 @@ pub struct Scratch {
     pub databases: Option<u64>,
 }
 
-/// Starts the store, and waits until it answers.
+/// Starts the server, and waits until it answers.
 ///
 /// # Errors
-/// The command fails, or its store runs another release or can't be set up.
+/// The command fails, or its server runs another release or can't be set up.
 pub async fn start(
     wanted: &Wanted<'_>,
     config: &Config,
@@ -105,7 +105,7 @@ pub async fn start(
         bytes_max: None,
     };
     let command = wanted.command;
-    // Where the command doesn't say so, a store keeps its data in the folder in which it is started.
+    // Where the command doesn't say so, a server keeps its data in the directory in which it is started.
     let works_in = (!command.names(DIR)).then_some(&*data);
     stage.start(
         wanted.name,
@@ -116,7 +116,7 @@ pub async fn start(
     )?;
     let (version, databases) = await_release(wanted, &open, stage).await?;
 
-    // It will hold the data of the live store, which may have a password for them.
+    // It will hold the data of the live server, which may have a password for them.
     let password = random_password()?;
     let password_file = stage.folder().join(format!("{}.password", wanted.folder));
     std::fs::write(&password_file, password.reveal()).map_err(Error::cannot("write", &password_file))?;
@@ -128,7 +128,7 @@ pub async fn start(
     Ok(Scratch { options, version, databases })
 }
 
-/// Waits until the store answers, and checks its release. Returns its version and the number of its databases.
+/// Waits until the server answers, and checks its release. Returns its version and the number of its databases.
 async fn await_release(
     wanted: &Wanted<'_>,
     store: &ConnectOptions,
@@ -143,7 +143,7 @@ async fn await_release(
             Ok(identified) => break identified,
             Err(error) if error.to_string().contains("NOAUTH") => {
                 return Err(stage.failure(&format!(
-                    "{name} asks for a password; leave out its requirepass, because the rehearsal sets one"
+                    "{name} asks for a password; omit its requirepass, because the rehearsal sets one"
                 )));
             }
             Err(error) if Instant::now() >= until => {
@@ -166,7 +166,7 @@ async fn await_release(
     Ok((version, capabilities.number(DATABASES)))
 }
 
-/// Returns whether a store of release `found` can stand for `wanted`, which may lack the patch number.
+/// Returns whether a server of release `found` can stand for `wanted`, which may lack the patch number.
 fn is_of(found: &Release, wanted: &Release) -> bool {
     let has_one_patch = found.patch().is_none() || wanted.patch().is_none();
     found == wanted || has_one_patch && found.short() == wanted.short()
@@ -175,7 +175,7 @@ fn is_of(found: &Release, wanted: &Release) -> bool {
 fn random_password() -> Result<Secret, Error> {
     let mut bytes = [0; PASSWORD_BYTES];
     getrandom::fill(&mut bytes).map_err(|error| {
-        Error::failed(format_args!("cannot draw a password for a scratch store: {error}"))
+        Error::failed(format_args!("cannot draw a password for a scratch server: {error}"))
     })?;
     Ok(Secret::new(bytes.iter().map(|byte| format!("{byte:02x}")).collect()))
 }

@@ -1,4 +1,4 @@
-//! The sidecar of the rehearsal: an ordinary one with a link to the store that the scratch store follows.
+//! The sidecar of the rehearsal: an ordinary one with a link to the server that the scratch server follows.
 
 use std::{
     net::{Ipv4Addr, SocketAddr},
@@ -22,7 +22,7 @@ const POLL_PERIOD: Duration = Duration::from_millis(100);
 
 pub struct Sidecar {
     admin: client::Sidecar,
-    /// Address from which the scratch store replicates.
+    /// Address from which the scratch server replicates.
     pub link: StoreAddress,
 }
 
@@ -68,7 +68,7 @@ impl Sidecar {
     }
 }
 
-/// Returns the content of the config file: the reference store or else the live one, as the node's own file describes it, and
+/// Returns the content of the config file: the reference server or else the live one, as the node's own file describes it, and
 /// everything else for this rehearsal.
 fn settings(
     options: &Options,
@@ -128,7 +128,7 @@ fn add_login(store: &mut Value, login: Option<&Credentials>) {
     }
 }
 
-/// Returns a path that does not depend on the folder of the config file.
+/// Returns a path that does not depend on the directory of the config file.
 fn path(path: &Path) -> Value {
     json!(std::path::absolute(path).unwrap_or_else(|_| path.to_owned()).display().to_string())
 }

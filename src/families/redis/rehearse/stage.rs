@@ -1,4 +1,4 @@
-//! The temporary folder of a rehearsal, and the programs that run there.
+//! The temporary directory of a rehearsal, and the programs that run there.
 
 use std::{
     fs::{self, File},
@@ -23,13 +23,13 @@ use crate::rehearsal;
 /// Part of a program's output that an error shows: the last lines, from the last bytes.
 const SHOWN_LINES_MAX: usize = 8;
 const SHOWN_BYTES_MAX: u64 = 4096;
-/// Time for a store to answer whose program has ended without an error.
+/// Time for a server to answer whose program has ended without an error.
 const DETACHED_TIME_MAX: Duration = Duration::from_secs(5);
 const DETACHED_POLL_PERIOD: Duration = Duration::from_millis(100);
 /// By this value the kernel ends a process first if memory runs out.
 const FIRST_TO_END: &str = "1000";
 
-/// Folder and programs. Dropping them ends the programs by force; [`Stage::end`] is gentler and leaves no files.
+/// Directory and programs. Dropping them ends the programs by force; [`Stage::end`] is gentler and leaves no files.
 pub struct Stage {
     pub progress: Progress,
     programs: Vec<Program>,
@@ -44,15 +44,15 @@ struct Program {
     /// Ends the program if this process is killed.
     guard: Child,
     output: PathBuf,
-    /// The store that the program runs. It may have put it into the background.
+    /// The server that the program runs. It may have put it into the background.
     store: Option<ConnectOptions>,
 }
 
-/// Waits for the end of standard input, then ends a process group and removes a folder.
+/// Waits for the end of standard input, then ends a process group and removes a directory.
 const GUARD: &str = r#"read -r _; kill -s KILL -- "-$1"; sleep 1; rm -rf -- "$2""#;
 
 impl Stage {
-    /// Creates the folder in `parent`, or where the system keeps temporary files.
+    /// Creates the directory in `parent`, or where the system keeps temporary files.
     pub fn new(parent: Option<&Path>, progress: Progress) -> Result<Self, Error> {
         let mut folder = tempfile::Builder::new();
         folder.prefix("segue-rehearsal-");
@@ -62,7 +62,7 @@ impl Stage {
         };
         let folder = created.map_err(|error| {
             Error::failed(format_args!(
-                "cannot create a temporary folder; name another place by --dir: {error}"
+                "cannot create a temporary directory; name another place by --dir: {error}"
             ))
         })?;
         Ok(Self { progress, programs: Vec::new(), folder })
@@ -76,7 +76,7 @@ impl Stage {
         self.folder.path()
     }
 
-    /// Starts a program, with its output in a file. `works_in` is its working folder, unless it has that of this process. `store` is
+    /// Starts a program, with its output in a file. `works_in` is its working directory, unless it has that of this process. `store` is
     /// the one that it runs, if it does.
     pub fn start(
         &mut self,
@@ -97,7 +97,7 @@ impl Stage {
         });
         let (child, group) = started.map_err(Error::cannot("run", program))?;
         let pid = child.id().unwrap_or_default().to_string();
-        // Without it, the kernel would choose the largest process, which may be the live store.
+        // Without it, the kernel would choose the largest process, which may be the live server.
         let _not_allowed = fs::write(format!("/proc/{pid}/oom_score_adj"), FIRST_TO_END);
         let guard = Command::new("/bin/sh")
             .args(["-c", GUARD, "segue-guard", &pid])
@@ -114,7 +114,7 @@ impl Stage {
         Ok(())
     }
 
-    /// Remembers a new login of the store that was started last.
+    /// Remembers a new login of the server that was started last.
     pub fn set_login(&mut self, store: &ConnectOptions) {
         if let Some(program) = self.programs.last_mut() {
             program.store = Some(store.clone());
@@ -141,7 +141,7 @@ impl Stage {
         Error::failed(format_args!("{message}{outputs}"))
     }
 
-    /// Ends all programs, the first one first, and removes the folder.
+    /// Ends all programs, the first one first, and removes the directory.
     pub async fn end(mut self) {
         for program in self.programs.drain(..) {
             program.end().await;
@@ -171,7 +171,7 @@ impl Program {
         self.group.end(&mut self.child).await;
     }
 
-    /// Ends the store by command, because its program may have put it into the background, such as into a container.
+    /// Ends the server by command, because its program may have put it into the background, such as into a container.
     async fn end_store(&mut self) {
         let Some(store) = &self.store else { return };
         let is_detached = matches!(self.child.try_wait(), Ok(Some(status)) if status.success());
@@ -193,7 +193,7 @@ impl Program {
     }
 }
 
-/// Returns the path of a program for any working folder. A mere name is looked up in `PATH`.
+/// Returns the path of a program for any working directory. A mere name is looked up in `PATH`.
 fn from_anywhere(program: &Path) -> io::Result<PathBuf> {
     if program.components().count() > 1 { std::path::absolute(program) } else { Ok(program.to_owned()) }
 }

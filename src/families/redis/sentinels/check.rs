@@ -1,4 +1,4 @@
-//! Checks that sentinels and the sidecars will not work against each other.
+//! Checks that Sentinels and the sidecars will not work against each other.
 
 use std::{convert::Infallible, future::pending, time::Duration};
 
@@ -34,7 +34,7 @@ impl SentinelWatch {
         self.listen_during(self.check_heard(own, info, options), options).await
     }
 
-    /// Returns who watches this node's store, once every sentinel was heard.
+    /// Returns who watches this node's server, once every Sentinel was heard.
     pub async fn find(&self, options: &ConnectOptions) -> Result<Vec<Manager>, DriverError> {
         let mut own = connect(options).await?;
         self.listen_during(self.await_hellos(&mut own, options), options).await?;
@@ -76,7 +76,7 @@ impl SentinelWatch {
                 }
             }
         }
-        // After a move of the role, a sentinel names the old master until its next hello.
+        // After a move of the role, a Sentinel names the old master until its next hello.
         let until = Instant::now() + HELLO_AGE_MAX;
         loop {
             let info = own.info().await.map_err(not_yet(options))?;
@@ -102,7 +102,7 @@ impl SentinelWatch {
         Ok(missing)
     }
 
-    /// Waits until every sentinel that listens on this node's store was heard. Fails if the sidecar hears none, because they
+    /// Waits until every Sentinel that listens on this node's server was heard. Fails if the sidecar hears none, because they
     /// would have to find out by themselves that the master has moved, which stops the service for minutes.
     pub async fn await_hellos(
         &self,
@@ -124,7 +124,7 @@ impl SentinelWatch {
     }
 }
 
-/// Returns how many sentinels listen to each other at a store. A user without the right to ask knows them by the names of
+/// Returns how many Sentinels listen to each other at a server. A user without the right to ask knows them by the names of
 /// their connections.
 pub async fn count(store: &mut Connection) -> Result<u64, StoreError> {
     let listeners = redis::cmd("PUBSUB").arg("NUMSUB").arg(CHANNEL).take();
@@ -138,7 +138,7 @@ pub async fn count(store: &mut Connection) -> Result<u64, StoreError> {
     }
 }
 
-/// Counts the sentinels in a `CLIENT LIST`. Each has a connection for messages, such as `sentinel-5f1c0a2b-pubsub`.
+/// Counts the Sentinels in a `CLIENT LIST`. Each has a connection for messages, such as `sentinel-5f1c0a2b-pubsub`.
 fn count_by_name(clients: &str) -> u64 {
     let is_sentinel = |line: &&str| {
         client_field(line, "name")
@@ -151,7 +151,7 @@ fn unheard(listening: u64, options: &ConnectOptions) -> StepError {
     StepError::Failed(Cause::Family(
         Code::ManagerRights,
         format!(
-            "{}: {listening} sentinels watch this store, and the sidecar can't hear them: its user needs +psubscribe, +publish \
+            "{}: {listening} Sentinels watch this server, and the sidecar can't hear them: its user needs +psubscribe, +publish \
          and the channel {CHANNEL} (ACL SETUSER … &{CHANNEL})",
             options.address
         ),
@@ -164,7 +164,7 @@ fn own_replica(manager: &Manager, address: &StoreAddress) -> StepError {
         Code::ManagerAddress,
         format!(
             "the master lists a replica at its own address {address}, and the {who} would make it a replica of itself: set \
-         replica-announce-ip on each store, or intercept with mode = \"tproxy\""
+         replica-announce-ip on each server, or intercept with mode = \"tproxy\""
         ),
     ))
 }
@@ -174,7 +174,7 @@ fn other_address(manager: &Manager, follows: &StoreAddress, options: &ConnectOpt
     StepError::failed(format!(
         "{} follows {follows}, and the {who} know the master as {master}, so they would take it off its sidecar: \
          intercept the links ([intercept]), or let stores announce the links that lead to them \
-         (replica-announce-port) and sentinels monitor those",
+         (replica-announce-port) and Sentinels monitor those",
         options.address
     ))
 }

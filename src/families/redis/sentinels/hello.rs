@@ -1,30 +1,30 @@
-//! The message by which sentinels tell each other who they are, and which store they take for the master.
+//! The message by which Sentinels tell each other who they are, and which store they take for the master.
 
 use std::str::FromStr;
 
 use segue_config::StoreAddress;
 
-/// Channel on which every sentinel publishes a hello every 2 s, on each store that it watches.
+/// Channel on which every Sentinel publishes a hello every 2 s, on each server that it watches.
 pub const CHANNEL: &str = "__sentinel__:hello";
 
 /// `ip,port,run ID,current epoch,name,master's host,master's port,configuration epoch`
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Hello {
-    /// Address at which the sentinel answers.
+    /// Address at which the Sentinel answers.
     pub sentinel: StoreAddress,
     pub run_id: String,
     pub current_epoch: u64,
-    /// Name by which the sentinels know the master and its replicas.
+    /// Name by which the Sentinels know the master and its replicas.
     pub group: String,
     pub master: StoreAddress,
-    /// Number of the failover that made this store master. A hello with a higher one replaces the master that its
+    /// Number of the failover that made this server master. A hello with a higher one replaces the master that its
     /// readers know.
     pub config_epoch: u64,
-    /// True if a sidecar has published it in the sentinel's name, by [`Hello::with_master`].
+    /// True if a sidecar has published it in the Sentinel's name, by [`Hello::with_master`].
     pub is_told: bool,
 }
 
-/// Marks a hello of a sidecar: it stands before the current epoch, which sentinels read as the same number.
+/// Marks a hello of a sidecar: it stands before the current epoch, which Sentinels read as the same number.
 const TOLD: char = '0';
 
 impl FromStr for Hello {
@@ -49,7 +49,7 @@ impl FromStr for Hello {
 }
 
 impl Hello {
-    /// Returns this sentinel's hello with another master, as of a failover with the number `epoch`.
+    /// Returns this Sentinel's hello with another master, as of a failover with the number `epoch`.
     pub fn with_master(&self, master: &StoreAddress, epoch: u64) -> String {
         let Self { sentinel, run_id, group, .. } = self;
         format!(

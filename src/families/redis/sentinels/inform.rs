@@ -27,22 +27,22 @@ use super::{
 /// Distance from the highest epoch that was heard to that of the hello. A failover that begins meanwhile takes the next
 /// one.
 const EPOCH_STEP: u64 = 2;
-/// Time within which every sentinel should confirm the new master by a hello of its own. Each sends one every 2 s.
+/// Time within which every Sentinel should confirm the new master by a hello of its own. Each sends one every 2 s.
 const ADOPTION_TIME_MAX: Duration = Duration::from_secs(4);
 const POLL_PERIOD: Duration = Duration::from_millis(50);
 const ADOPTION_POLL_PERIOD: Duration = Duration::from_millis(1);
 /// Time that Sentinels get to read a hello, if the sidecar can't ask them.
 const UNSEEN_ADOPTION_TIME: Duration = Duration::from_millis(20);
-/// Time within which a sentinel connects with this node's store again. It tries once a second, and a switchover ends the
+/// Time within which a Sentinel connects with this node's server again. It tries once a second, and a switchover ends the
 /// connections of clients.
 const RECONNECT_TIME_MAX: Duration = Duration::from_secs(3);
-/// Length of the part of its run ID that a sentinel puts into the names of its connections.
+/// Length of the part of its run ID that a Sentinel puts into the names of its connections.
 const RUN_ID_PART: usize = 8;
-/// Largest answer of a sentinel. It describes each replica in a KiB.
+/// Largest answer of a Sentinel. It describes each replica in a KiB.
 const ANSWER_BYTES_MAX: u64 = 1 << 20;
 
 impl SentinelGroup {
-    /// Returns whether a hello reaches every sentinel of the group. A single one would ignore its own name.
+    /// Returns whether a hello reaches every Sentinel of the group. A single one would ignore its own name.
     pub fn can_be_told(&self) -> bool {
         self.heard.len() > 1
     }
@@ -53,7 +53,7 @@ impl SentinelGroup {
         heard.max().unwrap_or_default().saturating_add(EPOCH_STEP)
     }
 
-    /// Returns whether the sentinels have confirmed a master since a moment: all of them, or after a while those that
+    /// Returns whether the Sentinels have confirmed a master since a moment: all of them, or after a while those that
     /// speak at all. One may have died. They may name it by its IP address although it announces the name of its host.
     async fn confirms(&self, master: &StoreAddress, since: Instant, is_late: bool) -> bool {
         let mut is_confirmed = false;
@@ -67,7 +67,7 @@ impl SentinelGroup {
         is_confirmed
     }
 
-    /// Describes what the first sentinel says that names another master, for an operator.
+    /// Describes what the first Sentinel says that names another master, for an operator.
     async fn dissenter(&self, master: &StoreAddress) -> String {
         for other in self.hellos() {
             if !same_address(&other.master, master).await {
@@ -285,8 +285,8 @@ fn publish(message: &str) -> Cmd {
     redis::cmd("PUBLISH").arg(CHANNEL).arg(message).take()
 }
 
-/// Connects to a sentinel, and logs in if it asks for that. The login of the store must not reach an address that anybody can
-/// publish, and that of the sentinels only the host of one that is connected with this node's store.
+/// Connects to a Sentinel, and logs in if it asks for that. The login of the server must not reach an address that anybody can
+/// publish, and that of the Sentinels only the host of one that is connected with this node's server.
 pub(super) async fn open(
     hello: &Hello,
     group: &SentinelGroup,
@@ -306,7 +306,7 @@ pub(super) async fn open(
     }
 }
 
-/// Returns whether this node's store has, or soon gets, a connection from the host of this sentinel, with the name that the
+/// Returns whether this node's server has, or soon gets, a connection from the host of this Sentinel, with the name that the
 /// sentinel gives it.
 async fn is_connected(hello: &Hello, own: &ConnectOptions) -> Result<bool, StoreError> {
     let mut store = Connection::open(own).await?;

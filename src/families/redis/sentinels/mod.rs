@@ -1,7 +1,7 @@
-//! Sentinels: who watches this node's store, and which store they take for the master.
+//! Sentinels: who watches this node's server, and which store they take for the master.
 //!
-//! Sentinels talk to each other through the stores that they watch, by [`Hello`]s. The sidecar listens there too, so it
-//! needs neither the addresses nor the passwords of the sentinels.
+//! Sentinels talk to each other through the servers that they watch, by [`Hello`]s. The sidecar listens there too, so it
+//! needs neither the addresses nor the passwords of the Sentinels.
 
 mod check;
 mod hello;
@@ -28,20 +28,20 @@ pub use inform::{await_adoption, check_way, confirm, tell};
 pub use priority::OldPriority;
 pub use view::{address_of, check_at_rest};
 
-/// Age up to which a hello counts. A sentinel sends one every 2 s.
+/// Age up to which a hello counts. A Sentinel sends one every 2 s.
 const HELLO_AGE_MAX: Duration = Duration::from_secs(7);
-/// Age of its last hello from which on a sentinel is missed before a node is touched. A node is upgraded within 2 or 3 s, so a
-/// longer time would let the next one follow before its sentinel is back.
+/// Age of its last hello from which on a Sentinel is missed before a node is touched. A node is upgraded within 2 or 3 s, so a
+/// longer time would let the next one follow before its Sentinel is back.
 const MISSED_AFTER: Duration = Duration::from_secs(4);
-/// Time for which a sentinel that has become silent is expected back. One that was removed is forgotten then.
+/// Time for which a Sentinel that has become silent is expected back. One that was removed is forgotten then.
 const SILENCE_MAX: Duration = Duration::from_secs(10 * 60);
-/// Largest number of sentinels that are remembered. Anybody who may publish on the channel can invent some.
+/// Largest number of Sentinels that are remembered. Anybody who may publish on the channel can invent some.
 const SENTINELS_MAX: usize = 256;
 
-/// The sentinels that were heard on this node's store.
+/// The Sentinels that were heard on this node's server.
 #[derive(Default)]
 pub struct SentinelWatch {
-    /// By the name of the group and the sentinel's run ID.
+    /// By the name of the group and the Sentinel's run ID.
     heard: Mutex<BTreeMap<(String, String), ReceivedHello>>,
     login: Mutex<Option<Credentials>>,
 }
@@ -50,25 +50,25 @@ pub struct SentinelWatch {
 pub struct ReceivedHello {
     hello: Hello,
     at: Instant,
-    /// Time at which the sentinel itself has spoken last, and not a sidecar in its name.
+    /// Time at which the Sentinel itself has spoken last, and not a sidecar in its name.
     spoke_at: Option<Instant>,
     names_own_store: bool,
-    /// True if the sentinel runs on the host of this node's store.
+    /// True if the Sentinel runs on the host of this node's server.
     is_on_own_host: bool,
 }
 
 impl ReceivedHello {
-    /// Returns whether the sentinel is expected to be heard, now or soon.
+    /// Returns whether the Sentinel is expected to be heard, now or soon.
     fn is_expected(&self) -> bool {
         self.spoke_at.unwrap_or(self.at).elapsed() < SILENCE_MAX
     }
 }
 
-/// The sentinels that watch the same master under the same name.
+/// The Sentinels that watch the same master under the same name.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SentinelGroup {
     pub name: String,
-    /// The last hello of each sentinel.
+    /// The last hello of each Sentinel.
     heard: Vec<ReceivedHello>,
     /// Login for those that ask for one.
     login: Option<Credentials>,
@@ -84,7 +84,7 @@ impl SentinelGroup {
         self.heard.iter().map(|heard| &heard.hello)
     }
 
-    /// Returns the masters that the sentinels themselves have named after this moment. A sentinel that has not spoken since
+    /// Returns the masters that the Sentinels themselves have named after this moment. A Sentinel that has not spoken since
     /// names none.
     fn named_since(&self, since: Instant) -> impl Iterator<Item = Option<&StoreAddress>> {
         let is_new = move |heard: &ReceivedHello| heard.at >= since && !heard.hello.is_told;
@@ -97,10 +97,10 @@ impl SentinelWatch {
         *self.login.lock() = login.cloned();
     }
 
-    /// Listens on this node's store until the connection ends.
+    /// Listens on this node's server until the connection ends.
     ///
     /// # Errors
-    /// The store can't be reached, or its user may not subscribe to [`CHANNEL`].
+    /// The server can't be reached, or its user may not subscribe to [`CHANNEL`].
     pub async fn listen(&self, options: &ConnectOptions) -> Result<(), StoreError> {
         let own = OwnAddresses::ask(options).await?;
         let mut messages = subscribe_uncounted(options, CHANNEL).await?;
@@ -117,7 +117,7 @@ impl SentinelWatch {
         let mut heard = self.heard.lock();
         heard.retain(|_, heard| heard.at.elapsed() <= SILENCE_MAX);
         let key = (hello.group.clone(), hello.run_id.clone());
-        // A message that was delayed tells of an earlier master, and one of a sidecar nothing that its sentinel has confirmed.
+        // A message that was delayed tells of an earlier master, and one of a sidecar nothing that its Sentinel has confirmed.
         let is_outdated = |last: &ReceivedHello| {
             let (last_epoch, epoch) = (last.hello.config_epoch, hello.config_epoch);
             let is_known = last_epoch > epoch || (hello.is_told && last_epoch == epoch);
@@ -129,7 +129,7 @@ impl SentinelWatch {
             }
             return;
         }
-        // A sentinel whose state file is new has another run ID.
+        // A Sentinel whose state file is new has another run ID.
         heard.retain(|(group, run_id), heard| {
             *group != key.0 || *run_id == key.1 || heard.hello.sentinel != hello.sentinel
         });
@@ -141,7 +141,7 @@ impl SentinelWatch {
         }
     }
 
-    /// Returns a sentinel that was heard within [`SILENCE_MAX`], but not since this moment, or not lately. Such a sentinel is
+    /// Returns a Sentinel that was heard within [`SILENCE_MAX`], but not since this moment, or not lately. Such a Sentinel is
     /// also found when all are silent.
     pub fn silent(&self, since: Option<Instant>) -> Option<String> {
         let since = since.max(lately());
@@ -149,13 +149,13 @@ impl SentinelWatch {
         heard.values().find(|heard| heard.is_expected() && heard.spoke_at < since).map(not_heard)
     }
 
-    /// Returns whether a sentinel runs on the host of this node's store.
+    /// Returns whether a Sentinel runs on the host of this node's server.
     pub fn are_on_own_host(&self) -> bool {
         let heard = self.heard.lock();
         heard.values().any(|heard| heard.is_on_own_host && heard.is_expected())
     }
 
-    /// Returns a sentinel on another host that is silent, if one runs on the host of this node's store. They should not both be down.
+    /// Returns a Sentinel on another host that is silent, if one runs on the host of this node's server. They should not both be down.
     pub fn needed(&self) -> Option<String> {
         if !self.are_on_own_host() {
             return None;
@@ -202,7 +202,7 @@ impl SentinelWatch {
     }
 }
 
-/// Returns the time since which a sentinel has to have spoken.
+/// Returns the time since which a Sentinel has to have spoken.
 fn lately() -> Option<Instant> {
     Instant::now().checked_sub(MISSED_AFTER)
 }
@@ -215,7 +215,7 @@ fn not_heard(silent: &ReceivedHello) -> String {
     )
 }
 
-/// Addresses by which others may know this node's store.
+/// Addresses by which others may know this node's server.
 struct OwnAddresses {
     hosts: Vec<String>,
     ports: Vec<u16>,
@@ -224,7 +224,7 @@ struct OwnAddresses {
 impl OwnAddresses {
     async fn ask(options: &ConnectOptions) -> Result<Self, StoreError> {
         let mut store = Connection::open(options).await?;
-        // Without the right to ask, the store is known by the address that it listens at.
+        // Without the right to ask, the server is known by the address that it listens at.
         let announced = store.announced("replica-announce-ip").await;
         let port = store.announced("replica-announce-port").await.and_then(|port| port.parse().ok());
         let own = &options.address;
@@ -238,7 +238,7 @@ impl OwnAddresses {
         self.ports.contains(&address.port()) && self.share_host(address).await
     }
 
-    /// Returns whether an address belongs to the host of this node's store.
+    /// Returns whether an address belongs to the host of this node's server.
     async fn share_host(&self, address: &StoreAddress) -> bool {
         if self.hosts.iter().any(|host| host == address.host()) {
             return true;
@@ -324,7 +324,7 @@ mod tests {
         let told = managers.iter().map(|m| (&*m.description, m.master.host(), m.names_own_store));
         assert_eq!(
             told.collect::<Vec<_>>(),
-            [("2 sentinels of \"cache\"", "10.0.0.2", true), ("1 sentinel of \"queue\"", "10.0.0.1", false)]
+            [("2 Sentinels of \"cache\"", "10.0.0.2", true), ("1 sentinel of \"queue\"", "10.0.0.1", false)]
         );
     }
 

@@ -21,7 +21,7 @@ struct Saved {
     priority: String,
 }
 
-/// The priority that a replica had before sentinels were made to prefer it.
+/// The priority that a replica had before Sentinels were made to prefer it.
 pub struct OldPriority {
     dir: PathBuf,
     store: StoreAddress,
@@ -29,19 +29,19 @@ pub struct OldPriority {
 }
 
 impl OldPriority {
-    /// Returns the old priority of a store, if an earlier process has left a new one there.
+    /// Returns the old priority of a server, if an earlier process has left a new one there.
     pub fn of(dir: &Path, store: &StoreAddress) -> Self {
         let saved = read(dir);
         let value = saved.filter(|saved| saved.store == store.to_string()).map(|saved| saved.priority);
         Self { dir: dir.to_owned(), store: store.clone(), value }
     }
 
-    /// Returns the store whose priority an earlier process has not restored.
+    /// Returns the server whose priority an earlier process has not restored.
     pub fn left_at(dir: &Path) -> Option<StoreAddress> {
         read(dir)?.store.parse().ok()
     }
 
-    /// Gives the store its own priority again. The sentinels may have saved the other one in the store's config file.
+    /// Gives the server its own priority again. The Sentinels may have saved the other one in the server's config file.
     pub async fn restore(&mut self, store: &mut Connection) {
         let Some(old) = self.value.take() else { return };
         if let Err(error) = store.ask::<()>(&set(PRIORITY, &old)).await {
@@ -53,13 +53,13 @@ impl OldPriority {
             tracing::debug!(%error, "the new master's config file is not written");
         }
         if let Err(error) = atomic_file::remove(&self.dir.join(FILE)) {
-            tracing::warn!(%error, "the old {PRIORITY} of a store can't be forgotten, and is restored again later");
+            tracing::warn!(%error, "the old {PRIORITY} of a server can't be forgotten, and is restored again later");
         }
     }
 }
 
 fn read(dir: &Path) -> Option<Saved> {
-    let advice = "the replica-priority that a store had before a switchover is unknown: set that of each store to yours, then \
+    let advice = "the replica-priority that a server had before a switchover is unknown: set that of each server to yours, then \
                   delete the file";
     atomic_file::read_json_or_log(&dir.join(FILE), advice)
 }

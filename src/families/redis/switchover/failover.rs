@@ -1,4 +1,4 @@
-//! `FAILOVER`, with which the two stores exchange their roles themselves.
+//! `FAILOVER`, with which the two servers exchange their roles themselves.
 
 use std::time::Duration;
 
@@ -11,17 +11,17 @@ use super::{
     POLL_PERIOD, StorePair,
 };
 
-/// Time limit for the stores' handshake, which follows the time in which the secondary has to catch up.
+/// Time limit for the servers' handshake, which follows the time in which the replica has to catch up.
 const HANDSHAKE_TIME_MAX: Duration = Duration::from_secs(5);
 
-/// Field of `INFO` with the state of a failover, and its value once the secondary was asked to take over.
+/// Field of `INFO` with the state of a failover, and its value once the replica was asked to take over.
 const FAILOVER_STATE: &str = "master_failover_state";
 const IN_HANDSHAKE: &str = "failover-in-progress";
 
-/// Returns true if the stores can do this themselves. Both have to know `FAILOVER`, and this node's store has to list the
-/// secondary under `dial`: `FAILOVER` takes only a listed address, and afterwards this node's store follows that address.
+/// Returns true if the servers can do this themselves. Both have to know `FAILOVER`, and this node's server has to list the
+/// replica under `dial`: `FAILOVER` takes only a listed address, and afterwards this node's server follows that address.
 ///
-/// The replication IDs have to be equal. If the secondary has one of its own, a sidecar translates its stream and may
+/// The replication IDs have to be equal. If the replica has one of its own, a sidecar translates its stream and may
 /// have shifted its offsets, and would then refuse the handshake.
 fn is_possible(own: &Info, secondary: &Info, dial: &StoreAddress) -> bool {
     let is_dial = |ip: &str, port| ip == dial.host() && port == dial.port();
@@ -52,12 +52,12 @@ impl StorePair<'_> {
         failover.arg("TIMEOUT").arg(u64::try_from(time_ms).unwrap_or(u64::MAX));
         if let Err(error) = self.own.connection.ask::<()>(&failover).await {
             tracing::info!(store = %self.own.options.address, %error,
-                "the store did not accept FAILOVER; its role is moved by REPLICAOF instead");
+                "the server did not accept FAILOVER; its role is moved by REPLICAOF instead");
             return Ok(false);
         }
         let end = until + HANDSHAKE_TIME_MAX;
         loop {
-            // The secondary may go away in the middle.
+            // The replica may go away in the middle.
             if let Ok((own, secondary)) = self.read_both().await {
                 match (own.is_failing_over(), own.is_master(), secondary.is_master()) {
                     (false, false, true) => return Ok(true),
@@ -75,8 +75,8 @@ impl StorePair<'_> {
 
 /// Waits for a `FAILOVER` that an earlier call or somebody else has begun, and returns the reason to try again later.
 ///
-/// Its time limit holds only until the secondary has caught up. Afterwards the store is a replica that offers its role, and no
-/// store is master while the secondary is away. So the failover is aborted then, which makes the store master again.
+/// Its time limit holds only until the replica has caught up. Afterwards the server is a replica that offers its role, and no
+/// store is master while the replica is away. So the failover is aborted then, which makes the server master again.
 pub async fn end_failover(own: &mut Connection, options: &ConnectOptions) -> DriverError {
     let until = Instant::now() + HANDSHAKE_TIME_MAX;
     let not_yet = |why: &str| DriverError::NotYet(format!("{}: {why}", options.address));

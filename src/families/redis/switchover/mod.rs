@@ -246,11 +246,11 @@ impl Pair for StorePair<'_> {
             (self.driver.sentinels.groups(), &self.known_as, &mut self.secondary.connection);
         let told = sentinels::tell(&groups, successor, known_as).await;
         if let Err(error) = &told {
-            tracing::warn!(%error, new_master = %known_as, "the sentinels can't be told of the new master");
+            tracing::warn!(%error, new_master = %known_as, "the Sentinels can't be told of the new master");
         }
         if let Err(error) = role_notice::tell(successor, known_as).await {
             tracing::info!(%error, new_master = %known_as,
-                "the new master's sidecar can't be told through its store, and notices its new role by itself");
+                "the new master's sidecar can't be told through its server, and notices its new role by itself");
         }
         let adopted =
             sentinels::await_adoption(&groups, &self.own.options, (successor, known_as), told.is_ok());
@@ -306,16 +306,16 @@ impl StorePair<'_> {
         })?;
         let not_yet = |why: &str| Err(StepError::not_yet(format!("{address}: {why}")));
         if status.loading {
-            let why = format!("{address}: the secondary is loading its data");
+            let why = format!("{address}: the replica is loading its data");
             return Err(StepError::NotYet(Cause::Family(Code::GateLoading, why)));
         }
         if !status.link_up {
-            return not_yet("the secondary is not connected to its master");
+            return not_yet("the replica is not connected to its master");
         }
         let lag = own.offset().unwrap_or_default().saturating_sub(status.offset);
         if own.replication_id() == Some(&status.replication_id) && lag > LAG_BYTES_MAX {
             return not_yet(&format!(
-                "the secondary lags {lag} bytes behind; at most {LAG_BYTES_MAX} are allowed"
+                "the replica lags {lag} bytes behind; at most {LAG_BYTES_MAX} are allowed"
             ));
         }
         Ok(())

@@ -1,6 +1,6 @@
-//! Pauses the writes of a master until its secondary has received all of them.
+//! Pauses the writes of a master until its replica has received all of them.
 //!
-//! From Redis 6.2 on, a store can pause writes only, and resumes them on request. An older store is made to refuse them
+//! From Redis 6.2 on, a server can pause writes only, and resumes them on request. An older server is made to refuse them
 //! ([`write_block`](super::write_block)). Where that is impossible, it pauses all clients, the sidecar too, for a time that is
 //! fixed in advance. Afterwards it serves its connections in the order of their
 //! age, and a waiting write could be executed before the sidecar's next command. So the transaction that starts such a
@@ -29,11 +29,11 @@ use super::{
     write_block::WriteBlock,
 };
 
-/// Duration of the first attempt's pause on a store older than 6.2. Its clients always wait for all of it.
+/// Duration of the first attempt's pause on a server older than 6.2. Its clients always wait for all of it.
 const FULL_PAUSE_TIME: Duration = Duration::from_millis(100);
 /// Limit to which [`PauseBackoff`] extends that duration.
 const FULL_PAUSE_TIME_MAX: Duration = Duration::from_millis(400);
-/// Duration of such a pause if the replication IDs differ. Then only the secondary's acknowledgements tell how far it
+/// Duration of such a pause if the replication IDs differ. Then only the replica's acknowledgements tell how far it
 /// is, and it sends one each second.
 const FULL_PAUSE_TIME_TO_ACKNOWLEDGE: Duration = Duration::from_millis(1500);
 /// Time between two acknowledgements of a replica.
@@ -45,17 +45,17 @@ const LOOKUP_TIME_MAX: Duration = Duration::from_secs(1);
 /// Part of a pause that has to be left for the demotion to arrive before writes resume.
 const PAUSE_LEFT_MIN: Duration = Duration::from_millis(50);
 
-/// A pause of the writes of this node's store.
+/// A pause of the writes of this node's server.
 pub struct WritePause {
     started: Instant,
     until: Instant,
     /// True once the demotion was sent, after which writes no longer resume by themselves.
     is_demoted: bool,
-    /// False if the store answers no client during the pause.
+    /// False if the server answers no client during the pause.
     writes_only: bool,
-    /// Present on a store that refuses writes in place of pausing them.
+    /// Present on a server that refuses writes in place of pausing them.
     block: Option<WriteBlock>,
-    /// True if the secondary has the same replication ID, so that their offsets can be compared.
+    /// True if the replica has the same replication ID, so that their offsets can be compared.
     same_replication_id: bool,
 }
 
@@ -83,13 +83,13 @@ impl WritePause {
         self.until.saturating_duration_since(Instant::now())
     }
 
-    /// Returns true if enough of the pause is left to demote the store.
+    /// Returns true if enough of the pause is left to demote the server.
     pub fn is_long_enough(&self) -> bool {
         self.time_left() >= PAUSE_LEFT_MIN
     }
 }
 
-/// Extends the pause of a store older than 6.2 after each failed attempt.
+/// Extends the pause of a server older than 6.2 after each failed attempt.
 #[derive(Default)]
 pub struct PauseBackoff {
     failures: AtomicU32,
@@ -120,7 +120,7 @@ impl ReplicationPoint {
         Self::between(master, master)
     }
 
-    /// Combines the replicas from before a demotion with the final offset from after it, when the store lists no
+    /// Combines the replicas from before a demotion with the final offset from after it, when the server lists no
     /// replicas any more. A replica that had acknowledged the final offset before has everything.
     pub fn between(before: &Info, after: &Info) -> Self {
         let replication_id = after.replication_id().map(str::to_owned);
@@ -128,13 +128,13 @@ impl ReplicationPoint {
     }
 }
 
-/// Addresses under which a master may list the secondary among its replicas.
+/// Addresses under which a master may list the replica among its replicas.
 pub struct ReplicaAddresses {
     ips: Vec<String>,
     /// Hosts of the other nodes, by name and by address.
     others: Vec<String>,
     port: u16,
-    /// The address that the secondary announces, or else the one at which the sidecar reaches it.
+    /// The address that the replica announces, or else the one at which the sidecar reaches it.
     announced: StoreAddress,
 }
 
@@ -144,7 +144,7 @@ impl ReplicaAddresses {
             (&mut session.connection, &session.options.address, &session.driver.directory);
         let peers = directory.names().into_iter().filter_map(|name| directory.store_of(&name));
         let others: Vec<_> = peers.filter(|other| other != store).collect();
-        // If the ACL forbids this, the store most likely announces the port that it listens on.
+        // If the ACL forbids this, the server most likely announces the port that it listens on.
         let announced_port =
             secondary.announced("replica-announce-port").await.and_then(|port| port.parse().ok());
         let announced_ip = secondary.announced("replica-announce-ip").await;
@@ -159,7 +159,7 @@ impl ReplicaAddresses {
         Self { ips, others, port, announced }
     }
 
-    /// Returns the address by which those who ask the master know the secondary.
+    /// Returns the address by which those who ask the master know the replica.
     pub fn known_as(&self, replicas: &[ReplicaLine]) -> StoreAddress {
         let listed = match &*self.candidates(replicas) {
             // Without an announced address, the master lists a replica that comes through this host's sidecar by an address of
@@ -173,22 +173,22 @@ impl ReplicaAddresses {
             .unwrap_or_else(|| self.announced.clone())
     }
 
-    /// Returns the offset that the secondary has acknowledged.
+    /// Returns the offset that the replica has acknowledged.
     fn acknowledged(&self, replicas: &[ReplicaLine]) -> Option<u64> {
         self.candidates(replicas).iter().map(|replica| replica.offset).min()
     }
 
-    /// Returns true if the secondary is online and has acknowledged `offset`. If several replicas may be the secondary, all of
+    /// Returns true if the replica is online and has acknowledged `offset`. If several replicas may be the replica, all of
     /// them must have.
     pub fn has_acknowledged(&self, replicas: &[ReplicaLine], offset: u64) -> bool {
         let candidates = self.candidates(replicas);
         !candidates.is_empty() && candidates.iter().all(|replica| replica.online && replica.offset >= offset)
     }
 
-    /// Returns the replicas that may be the secondary.
+    /// Returns the replicas that may be the replica.
     ///
     /// A replica with the right port and IP address is it. Without one, the master may see another IP address, such as that
-    /// of a sidecar. The address of another node is never the secondary's: while the secondary is cut off, the master
+    /// of a sidecar. The address of another node is never the replica's: while the replica is cut off, the master
     /// lists only the others.
     fn candidates<'r>(&self, replicas: &'r [ReplicaLine]) -> Vec<&'r ReplicaLine> {
         let with_port = || replicas.iter().filter(|replica| replica.port == self.port);
@@ -200,7 +200,7 @@ impl ReplicaAddresses {
         }
     }
 
-    /// Returns true if the master lists the secondary by an address of its own.
+    /// Returns true if the master lists the replica by an address of its own.
     fn is_listed(&self, replicas: &[ReplicaLine]) -> bool {
         replicas.iter().any(|replica| replica.port == self.port && self.ips.contains(&replica.ip))
     }
@@ -210,7 +210,7 @@ fn is_own_address(ip: &str) -> bool {
     ip.parse().is_ok_and(is_own_ip)
 }
 
-/// Returns the hosts of these stores, by name and by address.
+/// Returns the hosts of these servers, by name and by address.
 async fn hosts_and_ips<'a>(stores: impl IntoIterator<Item = &'a StoreAddress>) -> Vec<String> {
     let mut all = Vec::new();
     for store in stores {
@@ -278,7 +278,7 @@ impl StorePair<'_> {
         })
     }
 
-    /// Waits until the secondary has everything up to `point`, at which writes were paused. Fails shortly before the pause ends.
+    /// Waits until the replica has everything up to `point`, at which writes were paused. Fails shortly before the pause ends.
     pub(super) async fn wait_until_synced(&mut self, point: &ReplicationPoint) -> Result<(), DriverError> {
         while let Some(pause) = self.pause.as_ref().filter(|pause| pause.is_long_enough()) {
             let has_everything = if pause.same_replication_id {
@@ -288,7 +288,7 @@ impl StorePair<'_> {
                 self.has_everything(&ReplicationPoint::of(&own)).await?
             } else {
                 // Only this node's server knows the acknowledgements, and it does not answer during the pause. So this waits for
-                // most of the pause, and the `INFO` with the demotion shows whether the secondary has everything.
+                // most of the pause, and the `INFO` with the demotion shows whether the replica has everything.
                 tokio::time::sleep(pause.time_left().saturating_sub(PAUSE_LEFT_MIN * 2)).await;
                 true
             };
@@ -303,7 +303,7 @@ impl StorePair<'_> {
         ))
     }
 
-    /// Waits until the secondary's stream flows. If only acknowledgements tell how far it is, returns some time before the next is
+    /// Waits until the replica's stream flows. If only acknowledgements tell how far it is, returns some time before the next is
     /// due: they come once a second, and writes are paused until then.
     pub(super) async fn await_acknowledgement(&mut self) -> Result<(), DriverError> {
         // Without writes, nothing new is acknowledged.
@@ -328,14 +328,14 @@ impl StorePair<'_> {
         Ok(())
     }
 
-    /// Returns true if the secondary has everything up to the offset of `master`.
+    /// Returns true if the replica has everything up to the offset of `master`.
     pub(super) async fn has_everything(&mut self, master: &ReplicationPoint) -> Result<bool, DriverError> {
         let (secondary, addresses) = (self.secondary.info().await?, &self.addresses);
         let Some(offset) = master.offset else { return Ok(false) };
         if secondary.replication_id() == master.replication_id.as_deref() {
             return Ok(secondary.offset() >= Some(offset));
         }
-        // With another replication ID, the secondary counts a translated stream. The sidecar here may know both counts.
+        // With another replication ID, the replica counts a translated stream. The sidecar here may know both counts.
         if let Some(position) = self.control.secondary_position()
             && position.master == offset
             && secondary.offset() >= Some(position.replica)
@@ -345,8 +345,8 @@ impl StorePair<'_> {
         if self.synced_until == Some(offset) {
             return Ok(true);
         }
-        // Else only what the secondary has acknowledged to the master is in the master's count. Replicas that pass this node's
-        // sidecar have its address; without a link of the secondary, they are all others.
+        // Else only what the replica has acknowledged to the master is in the master's count. Replicas that pass this node's
+        // sidecar have its address; without a link of the replica, they are all others.
         let is_cut_off =
             !addresses.is_listed(&master.replicas) && self.control.carries_secondary() == Some(false);
         Ok(!is_cut_off && addresses.has_acknowledged(&master.replicas, offset))
@@ -403,7 +403,7 @@ mod tests {
         let with_secondary =
             |own, other| [replica("10.0.0.2", 6379, true, own), replica("10.0.0.8", 6379, true, other)];
         assert!(has_acknowledged(&with_secondary(50, 49)) && !has_acknowledged(&with_secondary(49, 50)));
-        // The master has given up a secondary that was cut off, and lists only another node.
+        // The master has given up a replica that was cut off, and lists only another node.
         let other_node = [replica("10.0.0.3", 6379, true, 50)];
         assert!(!has_acknowledged(&other_node));
         assert_eq!(addresses.known_as(&other_node).to_string(), "10.0.0.2:6379");

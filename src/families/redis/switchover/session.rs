@@ -195,7 +195,7 @@ fn fenced_ids(clients: &str) -> impl Iterator<Item = u64> {
         .filter_map(|line| client_field(line, "id")?.parse().ok())
 }
 
-/// Returns the number of write commands that the store has executed, given its `INFO commandstats`.
+/// Returns the number of write commands that the server has executed, given its `INFO commandstats`.
 async fn count_writes(store: &mut Connection, command_stats: &Info) -> Result<u64, StoreError> {
     let calls = command_stats.calls();
     let mut ask = redis::cmd("COMMAND");

@@ -1,8 +1,8 @@
-//! Blocks the writes of a store older than 6.2, which can only pause all its clients.
+//! Blocks the writes of a server older than 6.2, which can only pause all its clients.
 //!
-//! Such a store refuses writes while it has fewer replicas than `min-replicas-to-write`, and still answers the sidecar.
+//! Such a server refuses writes while it has fewer replicas than `min-replicas-to-write`, and still answers the sidecar.
 //! Nothing ends that by itself, so another process watches over it: if the sidecar ends or takes too long, it sends the
-//! commands that restore the settings, also in the store's config file, through a connection that was logged in before.
+//! commands that restore the settings, also in the server's config file, through a connection that was logged in before.
 
 use std::{
     io,
@@ -28,20 +28,20 @@ const OK: &[u8] = b"+OK\r\n";
 /// Largest part of another answer that an error repeats.
 const ANSWER_BYTES_MAX: usize = 512;
 
-/// What a block needs besides the store.
+/// What a block needs besides the server.
 pub struct Tools {
     pub settings: TemporarySettings,
     /// The `segue` program, which runs the guard. Without it, no write is blocked.
     pub program: Option<PathBuf>,
 }
 
-/// A store that refuses writes. If this value is dropped, the guard ends that.
+/// A server that refuses writes. If this value is dropped, the guard ends that.
 pub struct WriteBlock {
     guard: Child,
 }
 
 impl WriteBlock {
-    /// Makes a store refuse writes, for at most `time_max`. Returns `None` if that is impossible here.
+    /// Makes a server refuse writes, for at most `time_max`. Returns `None` if that is impossible here.
     pub async fn begin(
         tools: &Tools,
         store: &mut Connection,
@@ -51,7 +51,7 @@ impl WriteBlock {
         let Some(program) = &tools.program else { return Ok(None) };
         let old = tools.settings.save(store, &[REPLICAS, LAG]).await?;
         let restored = old.iter().map(|(name, value)| format!("CONFIG SET {name} {value}\r\n"));
-        // The store, or a sentinel, may write its config file meanwhile.
+        // The server, or a Sentinel, may write its config file meanwhile.
         let restore: String = restored.chain(["CONFIG REWRITE\r\n".to_owned()]).collect();
         let begun = async {
             let guard = start_guard(program, options, time_max, &restore).await?;
@@ -74,7 +74,7 @@ impl WriteBlock {
     }
 }
 
-/// Starts the guard. Its standard output is a connection to the store; it sends `restore` there once its standard input
+/// Starts the guard. Its standard output is a connection to the server; it sends `restore` there once its standard input
 /// ends. With TLS, the guard has to begin that itself, and passes the login on.
 pub(super) async fn start_guard(
     program: &Path,
@@ -134,9 +134,9 @@ async fn log_in(
     if is_accepted {
         return Ok(());
     }
-    // A store that doesn't know the command repeats the password.
+    // A server that doesn't know the command repeats the password.
     let why = match answer {
-        [b'-', ..] | [] => "the store refuses the login of another connection".into(),
+        [b'-', ..] | [] => "the server refuses the login of another connection".into(),
         _ => String::from_utf8_lossy(answer),
     };
     Err(io::Error::other(why.trim()).into())

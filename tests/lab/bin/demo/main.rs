@@ -1,7 +1,7 @@
-//! `cargo demo`: upgrades a cluster from Redis 6.0 to 8.0, rolls it back and upgrades it again, while three sentinels watch
+//! `cargo demo`: upgrades a cluster from Redis 6.0 to 8.0, rolls it back and upgrades it again, while three Sentinels watch
 //! it and clients write to it.
 //!
-//! Everything is real: the stores, the sidecars built from this tree, the connections on loopback, and clients that
+//! Everything is real: the servers, the sidecars built from this tree, the connections on loopback, and clients that
 //! write all the time and remember every acknowledged write. The last line of the standard output is `demo: N writes
 //! acknowledged, L lost, E client errors, longest pause P ms, D differences`. The exit status is 0 only if L, E and D are 0 and nothing
 //! else went wrong.
@@ -44,7 +44,7 @@ struct Arguments {
     /// Seconds that all nodes run the new release before the upgrade may be finalized
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u64).range(0..=600))]
     soak_seconds: u64,
-    /// Upgrade a Redis Cluster of three shards, from 7.0 to 8.0, instead of a master with its secondaries
+    /// Upgrade a Redis Cluster of three shards, from 7.0 to 8.0, instead of a master with its replicas
     #[arg(long)]
     cluster: bool,
     /// The segue program to use, instead of the one built from this tree
@@ -72,7 +72,7 @@ struct Outcome {
     /// Errors that clients saw. `None` for a Redis Cluster, whose clients follow redirections.
     errors: Option<u64>,
     longest_pause: Duration,
-    /// Differences between the stores' data. `None` for a Redis Cluster, whose replicas are not compared.
+    /// Differences between the servers' data. `None` for a Redis Cluster, whose replicas are not compared.
     differences: Option<u64>,
 }
 
@@ -113,7 +113,7 @@ fn run(arguments: &Arguments) -> Result<Outcome> {
     show(&format!("  the replica fails: {}", refused::log_line(&old, &newer)?));
     drop(newer);
 
-    show(&format!("with Segue: three nodes with {}, each with a sidecar and a sentinel", old.name()));
+    show(&format!("with Segue: three nodes with {}, each with a sidecar and a Sentinel", old.name()));
     let mut cluster = Cluster::start(Plan::new(FROM, TO))?;
     let commands = data::fill_core(&mut cluster.sites[0].connect()?, DATA_SCALE)?;
     show(&format!("  n1 is the master, filled by {commands} commands"));
@@ -147,7 +147,7 @@ fn fetch([from, to]: [&str; 2]) -> Result<[Store; 2]> {
     let progress = Progress::new("stores");
     let stores = stores::fetch(&names, &progress);
     progress.finish();
-    stores?.try_into().map_err(|_| anyhow::anyhow!("expected two stores"))
+    stores?.try_into().map_err(|_| anyhow::anyhow!("expected two servers"))
 }
 
 fn upgrade_and_roll_back(
@@ -174,7 +174,7 @@ fn upgrade_and_roll_back(
     cluster.check("8.0.")
 }
 
-/// Looks up every acknowledged write in the master, and compares all data of the secondaries with the master's.
+/// Looks up every acknowledged write in the master, and compares all data of the replicas with the master's.
 fn compare(cluster: &Cluster, history: &History) -> Result<Outcome> {
     let master = await_in_sync(&cluster.sites).context("the replicas have not received all writes")?;
     let lost = history.lost(master.port)?;
@@ -184,7 +184,7 @@ fn compare(cluster: &Cluster, history: &History) -> Result<Outcome> {
     let mut differences: u64 = 0;
     for node in cluster.sites.iter().filter(|node| node.port != master.port) {
         let comparison = compare::compare(master.port, node.port)?;
-        show(&format!("  the store on port {} compared with the master: {comparison}", node.port));
+        show(&format!("  the server on port {} compared with the master: {comparison}", node.port));
         differences = differences.saturating_add(comparison.differences_total);
     }
     Ok(Outcome {

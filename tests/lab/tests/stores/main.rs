@@ -1,4 +1,4 @@
-//! Stores are fetched completely or not at all, and the next fetch repairs an interrupted one.
+//! Servers are fetched completely or not at all, and the next fetch repairs an interrupted one.
 
 #![allow(clippy::unwrap_used, reason = "a test may panic")]
 
@@ -30,7 +30,7 @@ fn start_program(folder: &Path) -> Child {
 #[test]
 fn the_next_fetch_repairs_an_interrupted_one() {
     let folder = tempfile::tempdir().unwrap();
-    // An interrupted fetch leaves half a store without VERSION, and a build folder.
+    // An interrupted fetch leaves half a server without VERSION, and a build directory.
     fs::create_dir_all(folder.path().join(STORE).join("bin")).unwrap();
     fs::write(folder.path().join(STORE).join("bin/redis-server"), "half a file").unwrap();
     fs::create_dir_all(folder.path().join(".build/old/pypi/root")).unwrap();
@@ -43,7 +43,7 @@ fn the_next_fetch_repairs_an_interrupted_one() {
     assert_eq!(
         fs::read_dir(folder.path().join(".build")).unwrap().count(),
         0,
-        "the build folder is not empty"
+        "the build directory is not empty"
     );
 }
 
@@ -76,7 +76,7 @@ fn a_fetch_of_present_stores_changes_nothing() {
     let lock = folder.path().join(".lock");
     fs::remove_file(&lock).unwrap();
     let second = fetch(folder.path()).unwrap();
-    assert!(!lock.exists(), "the second fetch did not see that the store is present");
+    assert!(!lock.exists(), "the second fetch did not see that the server is present");
     assert_eq!((second, changed()), (first, before));
 }
 

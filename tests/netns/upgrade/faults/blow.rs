@@ -19,12 +19,12 @@ use super::{
 };
 
 const DOWN_TIME: Duration = Duration::from_secs(1);
-/// Time after which sentinels or a cluster must have replaced a master that is down, also on a slow machine.
+/// Time after which Sentinels or a cluster must have replaced a master that is down, also on a slow machine.
 const REPLACED_TIME_MAX: Duration = Duration::from_secs(60);
 /// Time for which a node is cut off: longer than its last status report is valid.
 const CUT_OFF_TIME: Duration = Duration::from_secs(7);
 const LEAD_TIME_MAX: Duration = Duration::from_secs(60);
-/// Steps at which the sidecar itself starts a store that is down.
+/// Steps at which the sidecar itself starts a server that is down.
 const STARTING_STEPS: [&str; 6] = ["stop", "set-aside", "install", "start", "catch-up", "notify"];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -33,16 +33,16 @@ pub enum Fault {
     Coordinator,
     /// Kills and restarts the sidecar of the node with the pending step.
     OwnSidecar,
-    /// Kills and restarts the store of that node. A master stays down until sentinels or the cluster have replaced it.
+    /// Kills and restarts the server of that node. A master stays down until Sentinels or the cluster have replaced it.
     Store,
-    /// Kills the store of another node, a master, which in a cluster belongs to another shard. It stays down until sentinels or the
+    /// Kills the server of another node, a master, which in a cluster belongs to another shard. It stays down until Sentinels or the
     /// cluster have replaced it.
     Master,
-    /// Kills and restarts the sentinel on the host of that node.
+    /// Kills and restarts the Sentinel on the host of that node.
     Sentinel,
     /// Cuts that node off from all other nodes and the clients.
     CutOff,
-    /// Cuts the leading sidecar off from the others, while its store stays connected.
+    /// Cuts the leading sidecar off from the others, while its server stays connected.
     CutMesh,
 }
 
@@ -50,7 +50,7 @@ impl Fault {
     /// Faults of a cluster that nobody else manages.
     pub const ALL: [Self; 5] =
         [Self::Coordinator, Self::OwnSidecar, Self::Store, Self::CutOff, Self::CutMesh];
-    /// Faults where sentinels may replace a master. A cluster with shards has all but the last two.
+    /// Faults where Sentinels may replace a master. A cluster with shards has all but the last two.
     pub const KILLS: [Self; 5] =
         [Self::Coordinator, Self::OwnSidecar, Self::Store, Self::Master, Self::Sentinel];
 }
@@ -106,7 +106,7 @@ impl<'a> Injection<'a> {
         Ok(u64::try_from(SystemTime::now().duration_since(UNIX_EPOCH)?.as_millis())?)
     }
 
-    /// Repairs the fault, except for a store that the sidecar itself has to start in this state.
+    /// Repairs the fault, except for a server that the sidecar itself has to start in this state.
     pub fn repair(&self, state: &str) -> Result<()> {
         match self.fault {
             Fault::Coordinator | Fault::OwnSidecar => {
@@ -116,7 +116,7 @@ impl<'a> Injection<'a> {
             Fault::Store | Fault::Master => {
                 sleep(DOWN_TIME);
                 self.await_replacement()?;
-                // At `notify` the sidecar may have checked the store already.
+                // At `notify` the sidecar may have checked the server already.
                 let is_started =
                     self.fault == Fault::Store && STARTING_STEPS.contains(&state) && state != "notify";
                 if is_started { Ok(()) } else { self.start_store() }
@@ -136,7 +136,7 @@ impl<'a> Injection<'a> {
         }
     }
 
-    /// Starts the store again after a fault that came too late, if its sidecar does not have to do that any more.
+    /// Starts the server again after a fault that came too late, if its sidecar does not have to do that any more.
     pub fn restore_after_miss(&self) -> Result<()> {
         if !matches!(self.fault, Fault::Store | Fault::Master) {
             return Ok(());
@@ -153,14 +153,14 @@ impl<'a> Injection<'a> {
             }
             self.start_store().map(Some)
         })?;
-        answers.with_context(|| format!("the store of {} stays down\n{}", self.node.id, self.lab.logs()))
+        answers.with_context(|| format!("the server of {} stays down\n{}", self.node.id, self.lab.logs()))
     }
 
     fn sentinels(&self) -> Result<&Sentinels<'a>> {
-        self.sentinels.context("the lab has no sentinels")
+        self.sentinels.context("the lab has no Sentinels")
     }
 
-    /// Waits until another store has the role of a killed master, if anybody gives it away.
+    /// Waits until another server has the role of a killed master, if anybody gives it away.
     fn await_replacement(&self) -> Result<()> {
         let killed = self.node.site()?.address();
         let is_managed = self.lab.plan.cluster || self.sentinels.is_some();
@@ -174,7 +174,7 @@ impl<'a> Injection<'a> {
         replaced.with_context(|| format!("nobody replaces the master {killed}\n{}", self.lab.logs()))
     }
 
-    /// Starts the store as a replica of the current master, as a service manager would. In a cluster, it knows its role itself.
+    /// Starts the server as a replica of the current master, as a service manager would. In a cluster, it knows its role itself.
     fn start_store(&self) -> Result<()> {
         if self.lab.plan.cluster {
             return self.node.site()?.run("start", "", None);

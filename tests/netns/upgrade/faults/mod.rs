@@ -1,4 +1,4 @@
-//! Faults at each state of an upgrade: a sidecar or a store is killed, or a node is cut off.
+//! Faults at each state of an upgrade: a sidecar or a server is killed, or a node is cut off.
 //!
 //! One cluster is upgraded and rolled back, while faults are injected at pending steps. By the journal, a fault
 //! counts only if the step had not ended by then; otherwise it is tried again.
@@ -6,7 +6,7 @@
 //! By default the faults are [`CHOSEN`]. `SEGUE_TIER=all` tries every fault at every state, which takes minutes, in
 //! an order that `SEGUE_SEED=N` selects. A seed alone tries as many of them as fit into [`TIME_MAX`].
 //!
-//! Where sentinels or a cluster replace a master by themselves, clients may wait as long as for that, and a little longer: [`manager`].
+//! Where Sentinels or a cluster replace a master by themselves, clients may wait as long as for that, and a little longer: [`manager`].
 
 mod blow;
 mod manager;
@@ -47,7 +47,7 @@ const STATES: [&str; 11] = [
     "move-master",
     "soaking",
 ];
-/// The default faults, each at another node: during the upgrade at two secondaries and then the master, then likewise
+/// The default faults, each at another node: during the upgrade at two replicas and then the master, then likewise
 /// during the rollback, and the last one at finalize.
 const CHOSEN: [Case; 7] = [
     Case::new(Fault::CutMesh, "set-aside"),
@@ -58,7 +58,7 @@ const CHOSEN: [Case; 7] = [
     Case::new(Fault::Coordinator, "move-master"),
     Case::new(Fault::OwnSidecar, FINALIZE),
 ];
-/// The same under sentinels, which may replace a master.
+/// The same under Sentinels, which may replace a master.
 const CHOSEN_WITH_SENTINELS: [Case; 5] = [
     Case::new(Fault::Master, "start"),
     Case::new(Fault::OwnSidecar, "move-master"),
@@ -175,7 +175,7 @@ fn kills(chosen: &[Case]) -> Result<Choice> {
     Ok(choice)
 }
 
-/// Kills processes under sentinels, which may replace a master that is killed, and are killed themselves. Writes that a secondary
+/// Kills processes under Sentinels, which may replace a master that is killed, and are killed themselves. Writes that a replica
 /// has confirmed survive that.
 fn assert_kept_under_sentinels(from: &'static str, to: &'static str) -> Result<()> {
     let choice = kills(&CHOSEN_WITH_SENTINELS)?;
@@ -198,7 +198,7 @@ fn assert_kept_under_sentinels(from: &'static str, to: &'static str) -> Result<(
     let written = client.stop()?;
     lab.await_in_sync()?;
     sentinels.assert_agree()?;
-    println!("faults under sentinels ({happened}): longest pause {:?}", written.longest_pause);
+    println!("faults under Sentinels ({happened}): longest pause {:?}", written.longest_pause);
     // The others may be down at that moment.
     agreement.assert_kept(time_max, 1).with_context(|| sentinels.logs())?;
     written.assert_kept(&lab)
@@ -314,10 +314,10 @@ impl<'a> FaultRun<'a> {
         up.context("an upgrade without faults fails")?;
         self.finalize(last)?;
         self.await_phase("done")?;
-        // A store may have been restarted a moment ago.
+        // A server may have been restarted a moment ago.
         let version = self.lab.plan.to.rsplit('-').next().unwrap_or_default();
         let run = wait_for(TRANSACTION_TIME_MAX, || Ok(self.lab.assert_all_run(version).ok()))?;
-        run.with_context(|| self.stuck("on the new release with all stores"))?;
+        run.with_context(|| self.stuck("on the new release with all servers"))?;
         self.assert_served()
     }
 
@@ -485,7 +485,7 @@ fn had_ended_before(pending: &PendingStep, at_ms: u64, status: &Value) -> bool {
     })
 }
 
-/// Returns true if the journal reports a hook that exceeded its time limit. That would happen if a store missed a
+/// Returns true if the journal reports a hook that exceeded its time limit. That would happen if a server missed a
 /// signal that came too early.
 fn has_hung(status: &Value) -> bool {
     let mut journal = status["journal"].as_array().into_iter().flatten();

@@ -217,7 +217,7 @@ impl<'a> Soak<'a> {
                 disk.fill(0)?;
                 sleep(DISK_FULL_TIME);
                 disk.make_room()?;
-                // With an append-only file that is written before each answer, a store ends when its disk is full.
+                // With an append-only file that is written before each answer, a server ends when its disk is full.
                 Injection::new(Fault::Store, self.lab, &node.id, None)?.restore_after_miss()?;
             }
             Trouble::FullState => {

@@ -201,7 +201,7 @@ impl<'a> Compiler<'a, '_> {
                 })
             }
         };
-        // A message of the receiver's own making, and one that is left out, say nothing that could be read wrongly.
+        // A message of the receiver's own making, and one that is omitted, say nothing that could be read wrongly.
         if let (Some(source), Some(_)) = (source, target)
             && needs_question
             && !is_same(&ops)

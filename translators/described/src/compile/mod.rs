@@ -132,7 +132,7 @@ struct Compiler<'a, 'd> {
     open: Vec<usize>,
     /// The two forms of the present field can be there without each other, so they share no slots.
     is_separate: bool,
-    /// The present field is left out, or is part of one that is.
+    /// The present field is omitted, or is part of one that is.
     is_dropping: bool,
     /// The present field is made up for the receiver, or is part of one that is.
     is_inserting: bool,

@@ -324,7 +324,7 @@ impl<'a> Compiler<'a, '_> {
         let (Some(at), None) = (source, target) else { return self.repeated(source, target) };
         let field = self.field(View::Source, at);
         let loss = if self.is_implied(field) { LossRule::Silent } else { field.rules.loss };
-        // A field of a part that is left out as a whole follows the rule of the part, unless it has its own.
+        // A field of a part that is omitted as a whole follows the rule of the part, unless it has its own.
         if self.is_dropping && loss == LossRule::Refuse {
             return self.repeated(source, None);
         }

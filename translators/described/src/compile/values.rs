@@ -84,7 +84,7 @@ impl Compiler<'_, '_> {
             self.error(
                 there.place,
                 format!(
-                    "`{}` allows to leave out a number that is too large for {}, and nothing takes its place",
+                    "`{}` allows to omit a number that is too large for {}, and nothing takes its place",
                     there.id,
                     self.release_name(View::Target)
                 ),

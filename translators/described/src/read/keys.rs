@@ -11,7 +11,7 @@ pub struct Keys {
     pub unsupported: &'static [(&'static str, &'static str)],
 }
 
-const ENUM: (&str, &str) = ("enum", "leave it out, and compare the number with `enum::value.to_i`");
+const ENUM: (&str, &str) = ("enum", "omit it, and compare the number with `enum::value.to_i`");
 
 pub const TOP: Keys = Keys {
     of: "the top level",
@@ -88,7 +88,7 @@ pub const FIELD: Keys = Keys {
         "-segue-secret",
     ],
     unsupported: &[
-        ("process", "leave it out: a part that is compressed or encrypted passes as bytes"),
+        ("process", "omit it: a part that is compressed or encrypted passes as bytes"),
         ("terminator", "use `type: strz`, or a `size`"),
         ("consume", "use `type: strz`, or a `size`"),
         ("include", "use `type: strz`, or a `size`"),

@@ -72,12 +72,12 @@ pub struct Run<'a> {
     begin: (usize, usize),
     /// The end of the present part.
     end: usize,
-    /// Everything before this place is in the output, or left out.
+    /// Everything before this place is in the output, or omitted.
     copied: usize,
     /// Number of changes to the message.
     pub edits: usize,
     is_dropping: bool,
-    /// The present element is left out as a whole, which is noted already.
+    /// The present element is omitted as a whole, which is noted already.
     is_skipping: bool,
     /// The omitted content differs from the defaults, so it is a loss.
     differs: bool,
@@ -347,7 +347,7 @@ impl<'a> Run<'a> {
         if differs { self.lose(dropped.loss, &dropped.name) } else { Ok(()) }
     }
 
-    /// Notes that something is left out, if that is allowed.
+    /// Notes that something is omitted, if that is allowed.
     fn lose(&mut self, rule: LossRule, what: &str) -> Result<(), Stop> {
         if self.is_skipping {
             return Ok(());

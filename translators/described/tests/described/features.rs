@@ -236,7 +236,7 @@ fn the_mend_of_a_refusal_helps() {
         ),
         (
             [0, 0, 0, 1, 0, 6],
-            "`priority` of `write`: if it may be left out, add `-segue-loss` or `-segue-omit` there",
+            "`priority` of `write`: if it may be omitted, add `-segue-loss` or `-segue-omit` there",
         ),
     ];
     for (body, expected) in cases {
@@ -343,13 +343,13 @@ fn each_message_of_a_pair_is_shown() {
         message.changes.iter().map(ToString::to_string).collect::<Vec<_>>()
     };
     assert_eq!(text("flush"), ["sends `kinds::flush_v1` in place of `kinds::flush`"]);
-    assert_eq!(text("snapshot"), ["leaves out `kinds::snapshot` (loss `snapshot`, if allowed)"]);
+    assert_eq!(text("snapshot"), ["omits `kinds::snapshot` (loss `snapshot`, if allowed)"]);
     assert_eq!(
         text("write"),
         [
             "writes `offset` of `write` as u4be in place of u8be",
-            "leaves out `priority` of `write` (loss `priority`, if allowed)",
-            "leaves out `origin` of `block`",
+            "omits `priority` of `write` (loss `priority`, if allowed)",
+            "omits `origin` of `block`",
         ]
     );
     assert_eq!(text("hello").len(), 1);
@@ -515,7 +515,7 @@ fn a_wrong_checksum_is_reported_before_an_unknown_release() {
         for listener in [None, Some("store-3.0"), Some("store-4.0")] {
             let mut link = Link::new(&protocol, [None, listener], LossPolicy::Refuse, Limits::default());
             let fault = link.send(Side::Dialer, &hello).err().map(|fault| fault.to_string());
-            // Between stores of the same release, nobody looks at the message.
+            // Between servers of the same release, nobody looks at the message.
             let is_same = listener.is_some_and(|release| release == format!("store-{version}.0"));
             assert_eq!(fault.is_none(), is_same, "{fault:?}");
             assert!(fault.is_none_or(|fault| fault.contains("the checksum ")), "{version}, {listener:?}");

@@ -1,4 +1,4 @@
-//! A link between two stores, without a relay.
+//! A link between two servers, without a relay.
 
 use bytes::BytesMut;
 use segue_core::{

@@ -85,7 +85,7 @@ const MISTAKES: [(&str, &str, &str, &str, &str); 36] = [
         "        type: u4\n      - id: flags",
         "        type:\n          switch-on: _root.release >= 2\n          cases: {true: u4, false: u2}\n        -segue-loss: offset\n      - id: flags",
         "22:13",
-        "`offset` allows to leave out a number that is too large for example-1.0",
+        "`offset` allows to omit a number that is too large for example-1.0",
         "add `-segue-default: VALUE`",
     ),
     ("-segue-default: 0", "-segue-default: 300", "24:13", "the default 300 does not fit", "a wider type"),

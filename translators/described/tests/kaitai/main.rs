@@ -1,6 +1,6 @@
 //! Segue and the official tools of Kaitai read the same from the captures of all descriptions, and from generated messages.
 //!
-//! `cargo verify` fetches the tools and runs this test. A plain `cargo test` leaves it out.
+//! `cargo verify` fetches the tools and runs this test. A plain `cargo test` omits it.
 
 #![allow(clippy::unwrap_used, reason = "a test that can't go on fails")]
 
@@ -27,7 +27,7 @@ use segue_core::Side;
 use segue_described::Decoded;
 use tempfile::TempDir;
 
-/// Names a folder with the official tools, in place of the one that `cargo verify` fills.
+/// Names a directory with the official tools, in place of the one that `cargo verify` fills.
 const TOOLS: &str = "SEGUE_KAITAI";
 
 fn tools() -> PathBuf {

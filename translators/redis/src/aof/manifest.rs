@@ -1,6 +1,6 @@
 use segue_core::FaultKind;
 
-/// The files of an AOF folder, in the order in which they are loaded.
+/// The files of an AOF directory, in the order in which they are loaded.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Manifest {
     files: Vec<File>,
@@ -8,7 +8,7 @@ pub struct Manifest {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct File {
-    /// A plain name in the manifest's own folder, as bytes because it can have any encoding.
+    /// A plain name in the manifest's own directory, as bytes because it can have any encoding.
     pub name: Vec<u8>,
     pub sequence: i64,
     pub kind: FileKind,
@@ -23,7 +23,7 @@ pub enum FileKind {
 }
 
 impl Manifest {
-    /// Only a folder whose rewrites have failed for a long time holds more.
+    /// Only a directory whose rewrites have failed for a long time holds more.
     pub const FILES_MAX: usize = 256;
     pub const BYTES_MAX: usize = 256 << 10;
 
@@ -66,7 +66,7 @@ impl Manifest {
     /// Adds a file by the rules of the servers: one base, and increments in ascending order.
     fn add(&mut self, file: File) -> Result<(), &'static str> {
         if self.files.len() == Self::FILES_MAX {
-            return Err("more than 256 files: run BGREWRITEAOF on the store first");
+            return Err("more than 256 files: run BGREWRITEAOF on the server first");
         }
         if file.kind != FileKind::History && self.loaded().any(|other| other.name == file.name) {
             return Err("a second entry for the same file");
@@ -125,7 +125,7 @@ fn leading_integer(text: &[u8]) -> Option<i64> {
     std::str::from_utf8(text.get(..signs + digits)?).ok()?.parse().ok()
 }
 
-/// Returns whether this is a name in the same folder.
+/// Returns whether this is a name in the same directory.
 fn is_plain(name: &[u8]) -> bool {
     !name.iter().any(|byte| matches!(byte, b'/' | b'\\' | b'\0')) && !matches!(name, b"" | b"." | b"..")
 }

@@ -1,13 +1,13 @@
 //! Rewrites append-only files to the form that another release loads.
 //!
 //! Up to 6.2, an AOF is one file: commands, with or without a snapshot before them. From 7.0 on, it is a
-//! folder with a base, increments and a manifest that gives their order. Annotations such as `#TS:1628217470`
+//! directory with a base, increments and a manifest that gives their order. Annotations such as `#TS:1628217470`
 //! may stand between the commands.
 //!
 //! | module | holds |
 //! |---|---|
 //! | this one | [`Layout`]: the form in which a release keeps its AOF |
-//! | `manifest` | the manifest of a folder |
+//! | `manifest` | the manifest of a directory |
 //! | `rewriter` | the files, rewritten as a stream |
 //!
 //! Sources: `aof.c` of the releases 5.0 to 8.0, and the files that their servers were observed to write and
@@ -26,7 +26,7 @@ pub use rewriter::{Ending, Kept, Rewriter, begins_commands};
 
 use crate::releases::{Since, StoreVersion, payload_target, since};
 
-/// Releases that keep an AOF in a folder, and allow annotations between the commands.
+/// Releases that keep an AOF in a directory, and allow annotations between the commands.
 const FOLDERS: Since = since::common(7, 0);
 
 /// The form in which a release keeps its AOF.
@@ -34,7 +34,7 @@ const FOLDERS: Since = since::common(7, 0);
 pub enum Layout {
     /// A single file.
     File,
-    /// A folder with a manifest.
+    /// A directory with a manifest.
     Folder,
 }
 

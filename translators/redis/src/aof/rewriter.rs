@@ -13,7 +13,7 @@ use crate::{
 /// Rewrites the files of an AOF to the form that another release loads, while they are read.
 ///
 /// If the release loads the other one's files directly, only the content of modules is rewritten: a release's
-/// name doesn't tell which modules its store has.
+/// name doesn't tell which modules its server has.
 ///
 /// Feed the files in the order in which a server loads them, with [`Rewriter::end_file`] after each. For a
 /// release with [`Layout::File`], the whole output belongs into one file.
@@ -28,7 +28,7 @@ pub struct Rewriter {
     layout: Layout,
     /// The target loads everything that the other release writes without modules.
     loads_all: bool,
-    /// The input may be an RDB file, behind whose end a store ignores everything.
+    /// The input may be an RDB file, behind whose end a server ignores everything.
     may_be_rdb: bool,
     /// Bytes that were ignored there.
     ignored_bytes: u64,
@@ -106,7 +106,7 @@ impl Rewriter {
         })
     }
 
-    /// Takes the configuration of the store that will load the files.
+    /// Takes the configuration of the server that will load the files.
     #[must_use]
     pub fn for_store(self, store: &TargetStore) -> Self {
         let mut pair = self.rules.pair().clone();
@@ -123,14 +123,14 @@ impl Rewriter {
         Self { may_be_rdb: true, ..self }
     }
 
-    /// Returns the number of bytes left out behind the end of an RDB file.
+    /// Returns the number of bytes omitted behind the end of an RDB file.
     #[must_use]
     pub const fn ignored_bytes(&self) -> u64 {
         self.ignored_bytes
     }
 
     /// Consumes what it can from the front of `input`, appends the rewritten bytes to `out`, and adds what
-    /// was left out to `losses`. An incomplete unit stays in `input`.
+    /// was omitted to `losses`. An incomplete unit stays in `input`.
     ///
     /// # Errors
     ///
@@ -358,7 +358,7 @@ impl Rewriter {
                 self.db = db.and_then(|db| u64::try_from(db).ok()).unwrap_or(self.db);
                 self.highest_db = self.highest_db.max(self.db);
                 self.rules.select(Some(self.db));
-                // The commands behind it are left out, and counted one by one.
+                // The commands behind it are omitted, and counted one by one.
                 if self.leaves_out() {
                     return Ok(());
                 }

@@ -1,6 +1,6 @@
 //! Translates one connection of the cluster bus. Its messages mean the same in every release, except for the
 //! extensions of pings (see [`message`]). Releases before 7.0 drop a ping that has any, and Redis and Valkey
-//! misread some of each other. Each store gets only those that it understands.
+//! misread some of each other. Each server gets only those that it understands.
 //!
 //! A node learns a peer's address from the connection, unless the ping announces one. Where the sidecar
 //! connects in the dialer's place and hides its address, the address is added to the pings.
@@ -45,7 +45,7 @@ pub struct BusSession {
     taken: [u64; 2],
 }
 
-/// The offset at which the other store has everything from a paused master, if that is certain.
+/// The offset at which the other server has everything from a paused master, if that is certain.
 #[derive(Clone, Copy)]
 struct Answered(Option<u64>);
 
@@ -127,7 +127,7 @@ impl BusSession {
         else {
             return;
         };
-        // Encrypted messages of one family pass as they are: the stores may understand them.
+        // Encrypted messages of one family pass as they are: the servers may understand them.
         let passes = foreign && is_one_family(dialer.as_ref(), listener.as_ref());
         let directions = [(listener.as_ref(), dialer.as_ref()), (dialer.as_ref(), listener.as_ref())];
         let understood =
@@ -146,7 +146,7 @@ impl BusSession {
         }
     }
 
-    /// Returns whether a replication link between the two stores would be rewritten, so that its offsets may
+    /// Returns whether a replication link between the two servers would be rewritten, so that its offsets may
     /// shift.
     fn may_shift(&self, dialer: Option<&Release>, listener: Option<&Release>) -> bool {
         let is_rewritten =
@@ -169,7 +169,7 @@ impl BusSession {
         }
         if is_foreign(input) {
             return Err(message::malformed(
-                "no magic number; if the stores use tls-cluster, Segue needs a [tls] table in its config"
+                "no magic number; if the servers use tls-cluster, Segue needs a [tls] table in its config"
                     .to_owned(),
             ));
         }
@@ -287,7 +287,7 @@ impl Session for BusSession {
     }
 }
 
-/// Returns which extensions of one store the other one understands.
+/// Returns which extensions of one server the other one understands.
 fn understood(from: Option<&Release>, to: Option<&Release>) -> Extensions {
     let is_before_extensions = |release: &Release| release.store() == "redis" && release.major() < 7;
     if from.is_some_and(is_before_extensions) {
@@ -307,7 +307,7 @@ fn knows_shards(release: &Release) -> bool {
     (release.major(), release.minor()) >= (7, 2)
 }
 
-/// Compares the families of the stores: only Valkey has extensions of its own that others would misread.
+/// Compares the families of the servers: only Valkey has extensions of its own that others would misread.
 /// Redict, a fork of Redis 7.2, neither sends nor reads any.
 fn is_one_family(a: Option<&Release>, b: Option<&Release>) -> bool {
     let is_valkey = |release: &Release| release.store() == "valkey";

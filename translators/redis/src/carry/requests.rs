@@ -116,7 +116,7 @@ impl RedisCarrier {
             }
             return 0;
         }
-        // From 7.2 on, a server leaves out its refusal of a login while it has other replies to send.
+        // From 7.2 on, a server omits its refusal of a login while it has other replies to send.
         if matches!(kind, Kind::Auth | Kind::Hello) && !self.due.is_empty() && !self.is_urgent {
             return 0;
         }

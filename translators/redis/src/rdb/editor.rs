@@ -60,7 +60,7 @@ impl<'a> Editor<'a> {
         self.input.get(self.at..).unwrap_or_default()
     }
 
-    /// Takes `count` bytes of [`Self::rest`], which pass or are left out.
+    /// Takes `count` bytes of [`Self::rest`], which pass or are omitted.
     pub fn take(&mut self, count: usize, pass: bool) -> Result<(), FaultKind> {
         if pass {
             self.pass(count)

@@ -12,7 +12,7 @@ pub struct ItemState {
     /// The start of the item's key or of its library code. Not captured for every item.
     pub text: Vec<u8>,
     pub lost: bool,
-    /// The module whose additional data is being left out, as long as it had only zeros. Some modules write such data without
+    /// The module whose additional data is being omitted, as long as it had only zeros. Some modules write such data without
     /// any content, and lose nothing by that.
     pub zeros_of: Option<String>,
     pub stream: Stream,

@@ -168,7 +168,7 @@ pub const ITEMS: &[Item] = &[
         &[number(FieldKind::Template), repeat(&[text(FieldKind::TemplateField)])],
     )
     .of(REDIS),
-    // Module metadata of the next key. A store without the module may refuse to start, so only a store that is
+    // Module metadata of the next key. A server without the module may refuse to start, so only a server that is
     // known to have it gets the metadata.
     Item {
         role: Role::Attribute,

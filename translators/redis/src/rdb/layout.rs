@@ -21,7 +21,7 @@ const OF_DATABASE: [u8; 2] = [251, 244];
 #[derive(Debug)]
 pub struct Item {
     pub code: u8,
-    /// The stores in whose snapshots the code has this meaning.
+    /// The servers in whose snapshots the code has this meaning.
     pub codes: &'static [Codes],
     /// The name in `rdb.h`, without `RDB_TYPE_` or `RDB_OPCODE_`.
     pub name: &'static str,

@@ -16,17 +16,17 @@
 //! | 24 HASH_METADATA, 25 HASH_LISTPACK_EX | Redis 7.4 | 22 HASH_2; 4 HASH (loss `hash-field-ttl`, if a field has one) |
 //! | 26 STREAM_LISTPACKS_4 | Redis 8.6 | 21, 19 or 15 (loss `stream-idempotence`, if it is used) |
 //! | 27 STREAM_LISTPACKS_5 | Redis 8.8 | 26, 21, 19 or 15 (loss `stream-nacked`, if an entry waits for any consumer; such entries go to a consumer `segue:nacked`) |
-//! | 28 ARRAY | Redis 8.8 | left out (loss `array`) |
+//! | 28 ARRAY | Redis 8.8 | omitted (loss `array`) |
 //! | 29 to 32, hashes made by HIMPORT | Redis 8.10 | 4 HASH |
-//! | 7 MODULE_2 | | unchanged if the target has the module, else left out (loss `vector-set`, `module-type`) |
-//! | 247 MODULE_AUX | | unchanged if the target has the module, else left out (loss `module-aux`) |
-//! | 245 FUNCTION2 | 7.0 | left out (loss `function-library`) |
-//! | 244 SLOT_INFO | Redis 7.4, Redict 7.3, Valkey 9.0 | left out, because it is only a hint |
-//! | 243 KEY_META of Redis 8.6 | | unchanged if the target has all modules, else left out (loss `key-metadata`) |
-//! | 243 SLOT_IMPORT of Valkey | Valkey 9.0 | left out (loss `slot-import`) |
+//! | 7 MODULE_2 | | unchanged if the target has the module, else omitted (loss `vector-set`, `module-type`) |
+//! | 247 MODULE_AUX | | unchanged if the target has the module, else omitted (loss `module-aux`) |
+//! | 245 FUNCTION2 | 7.0 | omitted (loss `function-library`) |
+//! | 244 SLOT_INFO | Redis 7.4, Redict 7.3, Valkey 9.0 | omitted, because it is only a hint |
+//! | 243 KEY_META of Redis 8.6 | | unchanged if the target has all modules, else omitted (loss `key-metadata`) |
+//! | 243 SLOT_IMPORT of Valkey | Valkey 9.0 | omitted (loss `slot-import`) |
 //! | 242 HASH_TEMPLATE | Redis 8.10 | merged into the hashes that use it |
 //!
-//! Databases that the target lacks are left out (loss `database`).
+//! Databases that the target lacks are omitted (loss `database`).
 //!
 //! All others pass unchanged. LZF strings stay packed; nothing is packed again. The losses `stream-counters`,
 //! `stream-consumer-active-time` and `stream-idempotence` are [`segue_core::Grade::Bookkeeping`], all others
@@ -36,11 +36,11 @@
 //! |---|---|
 //! | `items`, `streams` | the layout of every item, as a table |
 //! | `layout` | the parts of a layout |
-//! | `versions`, `modules` | headers; modules that ship with a store |
+//! | `versions`, `modules` | headers; modules that ship with a server |
 //! | `walk`, `strings`, `item_state` | the walk over a layout: numbers and bytes; strings; collected facts |
 //! | [`summary`] | the treatment of each item, described for a person |
 //! | `templates` | the field names of hashes made by HIMPORT |
-//! | `editor` | moves input to the output, defers it or leaves it out |
+//! | `editor` | moves input to the output, defers it or omits it |
 //! | `rewriter`, `payload` | a whole snapshot; a single value |
 //! | `convert`, `listpack`, `ziplist` | packed values and their conversion |
 //! | `encoding`, `lzf` | numbers and strings |

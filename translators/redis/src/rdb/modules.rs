@@ -1,4 +1,4 @@
-//! Lists the modules that ship with a store and have values in its snapshots.
+//! Lists the modules that ship with a server and have values in its snapshots.
 
 use crate::{
     functions::LUA,
@@ -15,7 +15,7 @@ pub const MODULES: &[Module] = &[Module {
     changed: &[Changed { written: redis_patch(8, 0, 3), loaded: redis_patch(8, 0, 6) }],
 }];
 
-/// Returns whether the values and commands of this module depend on the release alone. Lua has neither: what a store lacks
+/// Returns whether the values and commands of this module depend on the release alone. Lua has neither: what a server lacks
 /// without it is in `functions.rs`.
 pub fn is_bundled(name: &str) -> bool {
     name == LUA || MODULES.iter().any(|module| module.name == name)
@@ -26,7 +26,7 @@ pub fn is_built_in(name: &str, level: StoreVersion) -> bool {
     name == LUA || MODULES.iter().any(|module| module.name == name && module.since.has(level))
 }
 
-/// A module that ships with a store and has values in its snapshots.
+/// A module that ships with a server and has values in its snapshots.
 #[derive(Debug)]
 pub struct Module {
     pub name: &'static str,

@@ -50,7 +50,7 @@ pub fn rewrite_payload(payload: &[u8], target: &Target, limits: &Limits) -> Resu
     Ok(rewriting.close(body, version))
 }
 
-/// Rewrites the payload of a FUNCTION DUMP for `target`. Libraries that it can't load are left out.
+/// Rewrites the payload of a FUNCTION DUMP for `target`. Libraries that it can't load are omitted.
 ///
 /// # Errors
 ///

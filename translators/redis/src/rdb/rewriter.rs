@@ -29,16 +29,16 @@ pub struct Rewriter {
     silence: Silence,
 }
 
-/// The content that was left out, during which the replica would receive nothing.
+/// The content that was omitted, during which the replica would receive nothing.
 #[derive(Debug, Default)]
 struct Silence {
-    /// Bytes of the items that were left out, without the current one.
+    /// Bytes of the items that were omitted, without the current one.
     bytes: u64,
     /// Number of fields that were sent in their place.
     fields: u64,
 }
 
-/// The number of bytes that are left out before a field is sent in their place. A replica that receives
+/// The number of bytes that are omitted before a field is sent in their place. A replica that receives
 /// nothing for `repl-timeout` begins its sync again. Even a slow master writes this much every few seconds.
 const SILENT_BYTES_MAX: u64 = 16 << 10;
 
@@ -83,7 +83,7 @@ impl Rewriter {
     }
 
     /// Consumes what it can from the front of `input`, appends the rewritten bytes to `out`, and adds what
-    /// was left out to `losses`.
+    /// was omitted to `losses`.
     ///
     /// After [`Progress::More`], an incomplete unit of at most [`super::TOKEN_BYTES_MAX`] bytes stays in
     /// `input`. Append the next bytes to it.
@@ -214,7 +214,7 @@ fn scan(
             Stage::InItem => {
                 let reached = walk.run(editor, losses);
                 let left_out = silence.bytes + walk.left_out_bytes(base + editor.at() as u64);
-                // Nothing of an item that is left out has been written, so a field can stand here.
+                // Nothing of an item that is omitted has been written, so a field can stand here.
                 while silence.fields < left_out / SILENT_BYTES_MAX {
                     editor.put_first(AUX_FIELD);
                     silence.fields += 1;

@@ -24,7 +24,7 @@ pub struct PartialString {
 /// The use of a string's content.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Usage {
-    /// The string passes or is left out without being read.
+    /// The string passes or is omitted without being read.
     Opaque,
     /// The same, but its start is captured.
     Noted,
@@ -32,7 +32,7 @@ enum Usage {
     Held(Packed),
     /// A list element becomes the only entry of a ziplist.
     OnlyEntry,
-    /// The string passes or is left out, but later steps need its whole content.
+    /// The string passes or is omitted, but later steps need its whole content.
     Whole(FieldKind),
 }
 
@@ -287,7 +287,7 @@ impl Walk {
     }
 
     /// Captures the start of a text. Returns false once no more of it is needed. Errors in its encoding are
-    /// left to the store that loads it.
+    /// left to the server that loads it.
     fn note(&mut self, bytes: &[u8], lzf: Option<&mut lzf::Decoder>) -> bool {
         let text = &mut self.state.text;
         match lzf {

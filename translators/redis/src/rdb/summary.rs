@@ -7,9 +7,9 @@ use crate::releases::{Pair, StoreVersion};
 /// Items with the same treatment.
 #[derive(Debug)]
 pub struct Row {
-    /// The names of items, or of modules that ship with a store.
+    /// The names of items, or of modules that ship with a server.
     items: &'static [&'static str],
-    /// Items of another store with the same content. Used if the receiver loads one of them.
+    /// Items of another server with the same content. Used if the receiver loads one of them.
     alike: &'static [&'static str],
     pub form: &'static str,
     pub instead: &'static str,
@@ -37,21 +37,21 @@ pub const ROWS: &[Row] = &[
         "hash made by HIMPORT", "plain hash", &[]),
     row(&["vectorset"], "vector set", LEFT_OUT, &["vector-set"]),
     row(&["FUNCTION2"], "function library", LEFT_OUT, &["function-library"]),
-    row(&["SLOT_INFO"], "sizes of a cluster's slots", "left out, because it is only a hint", &[]),
+    row(&["SLOT_INFO"], "sizes of a cluster's slots", "omitted, because it is only a hint", &[]),
     row(&["SLOT_IMPORT"], "state of a slot import", LEFT_OUT, &["slot-import"]),
 ];
 
 /// Content that a snapshot of any release can have.
 pub const ANY: Row = row(
     &[],
-    "values and data of modules that do not ship with the store",
+    "values and data of modules that do not ship with the server",
     LEFT_OUT,
     &["module-type", "module-aux", "key-metadata"],
 );
 
 const FIELD_TTLS: &str = "hash with field TTLs";
-const LEFT_OUT: &str = "left out";
-const OTHER_FORM: &str = "the same in the other store's form";
+const LEFT_OUT: &str = "omitted";
+const OTHER_FORM: &str = "the same in the other server's form";
 
 const fn row(
     items: &'static [&'static str],

@@ -25,9 +25,9 @@ pub struct Target {
     /// Names of the module types that the release loads, such as `vectorset`.
     pub modules: Vec<&'static str>,
     pub configuration: Configuration,
-    /// What function libraries can use of their store and the release lacks.
+    /// What function libraries can use of their server and the release lacks.
     pub missing_api: functions::Missing,
-    /// The store runs no Lua, whatever its release is.
+    /// The server runs no Lua, whatever its release is.
     pub lacks_lua: bool,
     /// True if an upgrade pins the link to this release although the receiver's own is newer.
     pub is_pinned: bool,
@@ -68,7 +68,7 @@ impl Target {
     }
 
     /// Returns whether a command passes unchanged on a link that an upgrade pins, because these are its only losses. The
-    /// receiver understands it, and a way back to the older release loses nothing.
+    /// receiver understands it, and a rollback to the older release loses nothing.
     pub fn passes_in_spite_of(&self, losses: &[Loss]) -> bool {
         let is_of_command = |loss: &Loss| OF_COMMANDS.contains(&loss.kind);
         self.is_pinned
@@ -77,12 +77,12 @@ impl Target {
             && losses.iter().all(|loss| is_of_command(loss) || loss.grade != Grade::Data)
     }
 
-    /// Returns whether nothing is ever left out for this receiver: what the pinned release can't hold ends the pin.
+    /// Returns whether nothing is ever omitted for this receiver: what the pinned release can't hold ends the pin.
     pub fn gets_everything(&self) -> bool {
         self.is_pinned && !self.configuration.lacks_anything() && !self.lacks_lua
     }
 
-    /// Checks whether content may be left out. A pin gives way to content that the receiver's own release can hold,
+    /// Checks whether content may be omitted. A pin gives way to content that the receiver's own release can hold,
     /// whatever the policy is.
     pub fn check_loss(&self, loss: &Loss, policy: LossPolicy) -> Result<(), FaultKind> {
         if loss.grade != Grade::Data {
@@ -117,7 +117,7 @@ impl Target {
         if self.accepts(sent) { sent } else { self.headers.written() }
     }
 
-    /// Returns whether a value with this type byte loads unchanged, in a snapshot of the release's own store.
+    /// Returns whether a value with this type byte loads unchanged, in a snapshot of the release's own server.
     /// A module's value also needs the module.
     #[must_use]
     pub fn loads_type(&self, ty: u8) -> bool {
@@ -132,7 +132,7 @@ impl Target {
             .is_some_and(|item| item.role != Role::Value && item.since.has(self.level))
     }
 
-    /// Returns whether the release loads the values of a module that ships with some stores.
+    /// Returns whether the release loads the values of a module that ships with some servers.
     #[must_use]
     pub fn loads_module(&self, name: &str) -> bool {
         self.modules.contains(&name)
@@ -145,7 +145,7 @@ impl Target {
         self.loads_module(name) || !is_bundled(name) && is_understood()
     }
 
-    /// Returns whether the store has the engine of a function library. It exits if it loads a library without.
+    /// Returns whether the server has the engine of a function library. It exits if it loads a library without.
     #[must_use]
     pub fn runs(&self, code: &[u8]) -> bool {
         if functions::is_lua(code) {

@@ -14,12 +14,12 @@
 //! | 80 | `VALKEY080` | Valkey 9.0, 9.1 |
 //! | 81 | `VALKEY081` | Valkey 9.2 |
 //!
-//! The version describes only the header. The release determines which items a store loads. A DUMP payload
+//! The version describes only the header. The release determines which items a server loads. A DUMP payload
 //! has only the number.
 
 use std::ops::RangeInclusive;
 
-/// The store that defines the codes of a snapshot. From Valkey 9.0 on, some codes differ from those of Redis.
+/// The server that defines the codes of a snapshot. From Valkey 9.0 on, some codes differ from those of Redis.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Codes {
     Redis,
@@ -54,7 +54,7 @@ pub fn has_checksum(version: u16) -> bool {
     version >= FIRST
 }
 
-/// Returns the store that defines a version's codes, if the version can be read.
+/// Returns the server that defines a version's codes, if the version can be read.
 pub fn codes(version: u16) -> Option<Codes> {
     HEADERS.iter().find(|header| header.versions.contains(&version)).map(|header| header.codes)
 }
@@ -107,7 +107,7 @@ impl Headers {
         self.valkey_newest.unwrap_or(self.redis_newest)
     }
 
-    /// Returns the store that defines the codes that the release loads.
+    /// Returns the server that defines the codes that the release loads.
     pub fn codes(self) -> Codes {
         if self.valkey_newest.is_some() { Codes::Valkey } else { Codes::Redis }
     }

@@ -180,7 +180,7 @@ impl Walk {
         Ok(())
     }
 
-    /// Returns how many bytes of the current item were left out, up to `position` in the snapshot.
+    /// Returns how many bytes of the current item were omitted, up to `position` in the snapshot.
     pub fn left_out_bytes(&self, position: u64) -> u64 {
         if self.fate == Fate::LeftOut { position.saturating_sub(self.start) } else { 0 }
     }
@@ -472,7 +472,7 @@ impl Walk {
         if self.state.lost { Ok(()) } else { self.lose(self.state.field_ttl_loss(self.item), losses) }
     }
 
-    /// Reports the data of a module that is being left out, once it is more than zeros.
+    /// Reports the data of a module that is being omitted, once it is more than zeros.
     fn lose_module_data(&mut self, losses: &mut Vec<Loss>) -> Result<(), FaultKind> {
         let Some(module) = self.state.zeros_of.take() else { return Ok(()) };
         self.lose(self.state.module_loss(self.item, &module), losses)

@@ -10,14 +10,14 @@ use crate::rdb::Headers;
 /// A minor release.
 pub struct ReleaseEntry {
     level: StoreVersion,
-    /// `None` if the release could not be measured. It then counts as the next newer one of its store where
+    /// `None` if the release could not be measured. It then counts as the next newer one of its server where
     /// it sends, and as the next older one where it receives.
     headers: Option<Headers>,
     /// Patch releases differ on the wire.
     pub patches_differ: bool,
 }
 
-/// Every release, from the oldest to the newest of each store.
+/// Every release, from the oldest to the newest of each server.
 const KNOWN: &[ReleaseEntry] = &[
     known(StoreKind::Redis, 5, 0, Some(Headers::redis(9))),
     known(StoreKind::Redis, 6, 0, Some(Headers::redis(9))),
@@ -60,12 +60,12 @@ pub static RELEASES: LazyLock<Vec<Release>> = LazyLock::new(|| {
 pub struct Measured {
     pub level: StoreVersion,
     pub headers: Headers,
-    /// The release is newer than all measured ones of its store, so it may send what no table lists.
+    /// The release is newer than all measured ones of its server, so it may send what no table lists.
     pub is_beyond: bool,
 }
 
 /// Returns the properties of a sender: those of the highest version that its name can mean. A release that was not
-/// measured counts as the next newer one of its store. Beyond the newest, it keeps its own number.
+/// measured counts as the next newer one of its server. Beyond the newest, it keeps its own number.
 pub fn sender(release: &Release) -> Option<Measured> {
     let own = StoreVersion { patch: 0, ..level(release)? };
     if let Some(newer) = measured(own.line).find(|known| known.level.descends_from(own)) {
@@ -76,7 +76,7 @@ pub fn sender(release: &Release) -> Option<Measured> {
 }
 
 /// Returns the properties of a receiver: those of the lowest version that its name can mean. A release that was not
-/// measured counts as the next older one of its store, and a fork older than all others as the Redis that it forked.
+/// measured counts as the next older one of its server, and a fork older than all others as the Redis that it forked.
 pub fn receiver(release: &Release) -> Option<Measured> {
     older(release)?.read_as(release, 0)
 }
@@ -88,7 +88,7 @@ pub fn stand_in(release: &Release) -> Option<Release> {
 }
 
 /// Returns the release as which the bytes of a sender are read: the next newer known one where the tables lack its own,
-/// and its own beyond the newest; `None` if the store is unknown.
+/// and its own beyond the newest; `None` if the server is unknown.
 pub fn read_as(release: &Release) -> Option<Release> {
     let StoreVersion { line, major, minor, .. } = sender(release)?.level;
     Some(Release::new(line.store(), major, minor, None))
@@ -101,12 +101,12 @@ fn older(release: &Release) -> Option<&'static ReleaseEntry> {
     own_line.or_else(|| fork().filter(|_| own.line != StoreKind::Redis))
 }
 
-/// Returns the measured releases of a store, oldest first.
+/// Returns the measured releases of a server, oldest first.
 fn measured(line: StoreKind) -> impl DoubleEndedIterator<Item = &'static ReleaseEntry> {
     KNOWN.iter().filter(move |known| known.level.line == line && known.headers.is_some())
 }
 
-/// Returns the lowest version that a name can mean; `None` if the store is unknown.
+/// Returns the lowest version that a name can mean; `None` if the server is unknown.
 pub fn level(release: &Release) -> Option<StoreVersion> {
     let line = StoreKind::ALL.into_iter().find(|line| line.store() == release.store())?;
     let unknown = StoreVersion { line, major: release.major(), minor: release.minor(), patch: 0 };
@@ -168,7 +168,7 @@ mod tests {
         let redis = |major, minor| Some((StoreKind::Redis, major, minor, false));
         assert_eq!(between("redis-8.4"), (redis(8, 6), redis(8, 2)));
         assert_eq!(between("valkey-7.2"), (Some((StoreKind::Valkey, 8, 0, false)), redis(7, 2)));
-        // Numbers that no release of the store has, as clouds report them.
+        // Numbers that no release of the server has, as clouds report them.
         assert_eq!(between("redis-7.1"), (redis(7, 2), redis(7, 0)));
         assert_eq!(between("redis-6.2.99"), (redis(6, 2), redis(6, 2)));
         assert_eq!(between("redis-4.0"), (redis(5, 0), None));

@@ -1,4 +1,4 @@
-/// A store with its own version numbers. Redict and Valkey are forks of Redis [`FORKED`].
+/// A server with its own version numbers. Redict and Valkey are forks of Redis [`FORKED`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum StoreKind {
     Redis,
@@ -9,7 +9,7 @@ pub enum StoreKind {
 impl StoreKind {
     pub const ALL: [Self; 3] = [Self::Redis, Self::Redict, Self::Valkey];
 
-    /// Returns the store's name, as in the name of a release.
+    /// Returns the server's name, as in the name of a release.
     #[must_use]
     pub const fn store(self) -> &'static str {
         match self {
@@ -26,7 +26,7 @@ pub type Number = (u16, u16, u16);
 /// The version at which Redict and Valkey forked: Redis 7.2.4, whose protocol is that of every 7.2.
 pub const FORKED: Number = (7, 2, 0);
 
-/// A version of one of the stores. Redis, Redict and Valkey have no common order after the forks.
+/// A version of one of the servers. Redis, Redict and Valkey have no common order after the forks.
 ///
 /// [`super::Since`] tells which features a version has. The patch counts only where a patch release changed
 /// the wire.

@@ -5,8 +5,8 @@
 //! | module | holds |
 //! |---|---|
 //! | this one | release names, as servers report them and operators write them |
-//! | `line` | the stores and their versions |
-//! | [`since`] | the first release of each store with a feature |
+//! | `line` | the servers and their versions |
+//! | [`since`] | the first release of each server with a feature |
 //! | `known` | the releases by name |
 //! | [`settings`] | the options that only some releases know |
 //! | `pair` | pairs of releases, and their verdict |

@@ -35,7 +35,7 @@ impl Pair {
         known::sender(&release).is_some_and(|sender| sender.is_beyond).then_some(release)
     }
 
-    /// Adds what the two stores tell about their configuration. `is_same` tells whether their releases
+    /// Adds what the two servers tell about their configuration. `is_same` tells whether their releases
     /// make no difference.
     pub fn with_capabilities(mut self, master: &Capabilities, replica: &Capabilities, is_same: bool) -> Self {
         self.rdb.configuration = Configuration::compare((self.from, master), (self.to, replica), is_same);
@@ -77,7 +77,7 @@ pub fn rdb_target(to: &Release) -> Option<rdb::Target> {
     known::find(to).and_then(|_| payload_target(to))
 }
 
-/// Returns the target for a value that a store of this release is to restore, whatever release wrote it.
+/// Returns the target for a value that a server of this release is to restore, whatever release wrote it.
 pub fn payload_target(to: &Release) -> Option<rdb::Target> {
     Some(target(to, known::receiver(to)?, None))
 }
@@ -85,8 +85,8 @@ pub fn payload_target(to: &Release) -> Option<rdb::Target> {
 /// Releases that answer with an error if they get a value of a module that they lack. Older ones exit.
 const REFUSES_MODULE_VALUES: Since = common(6, 2);
 
-/// Returns the modules whose values a store understands that is to restore them. The capabilities are those of the
-/// `source` and those of the store. `is_same` tells whether their releases make no difference.
+/// Returns the modules whose values a server understands that is to restore them. The capabilities are those of the
+/// `source` and those of the server. `is_same` tells whether their releases make no difference.
 pub fn payload_modules(
     source: Option<&Release>,
     target: &rdb::Target,
@@ -107,7 +107,7 @@ fn target(release: &Release, receiver: Measured, from: Option<StoreVersion>) -> 
 }
 
 /// Returns whether a receiver understands everything that a sender can send, listed in the tables or not: it has the
-/// same release, or a newer one of a store whose sender the tables lack.
+/// same release, or a newer one of a server whose sender the tables lack.
 fn understands_unlisted(from: &Release, to: &Release) -> bool {
     let sender = known::sender(from).filter(|sender| sender.is_beyond);
     let is_newer = |sender: Measured| known::level(to).is_some_and(|to| to.descends_from(sender.level));

@@ -1,6 +1,6 @@
 //! Lists the options that only some releases know in their configuration file.
 //!
-//! A store that finds an unknown option doesn't start, and `CONFIG REWRITE` writes those of its own release. The table is
+//! A server that finds an unknown option doesn't start, and `CONFIG REWRITE` writes those of its own release. The table is
 //! what `CONFIG GET *` gives on real servers; `upgrade::files` in `tests/matrix` compares them again. Where a release between two
 //! measured ones may have brought an option, the earlier one counts, so that no file is called unreadable that isn't. Options
 //! that all releases know, and those of modules, are not listed.

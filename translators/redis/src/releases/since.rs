@@ -1,4 +1,4 @@
-//! Records the first release of each store with a feature: a command, one of its forms, a type of the
+//! Records the first release of each server with a feature: a command, one of its forms, a type of the
 //! snapshot.
 //!
 //! ```
@@ -11,7 +11,7 @@ use std::fmt;
 
 use super::line::{FORKED, Number, StoreKind, StoreVersion};
 
-/// The first release of each store with a feature. All later releases of that store have it too.
+/// The first release of each server with a feature. All later releases of that server have it too.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Since {
     redis: Option<Number>,

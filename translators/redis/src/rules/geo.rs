@@ -85,7 +85,7 @@ pub const COMMANDS: &[Spec] = &[
                 .replaced_by("the same with the unit in lower case", lower_unit),
             rule("geosearchstore-polygon", "GEOSEARCHSTORE destination source BYPOLYGON …", valkey(9, 0))
                 .arguments(6).when(has_polygon)
-                .replaced_by("nothing, because no other store has a search by polygon", lose_polygon)
+                .replaced_by("nothing, because no other server has a search by polygon", lose_polygon)
                 .losing(&["geo-polygon"]),
             rule("geosearchstore", "GEOSEARCHSTORE destination source … BYRADIUS|BYBOX …", common(6, 2)).arguments(8)
                 .replaced_by("as GEORADIUS … STORE; nothing for BYBOX and ANY", geosearchstore)
@@ -266,7 +266,7 @@ fn has_polygon(search: &Command, _: &Pair) -> bool {
 }
 
 fn lose_polygon(search: &Command, to: &mut Rewriting<'_>) {
-    to.lose("geo-polygon", "a search by polygon, which no other store has", search.get(1));
+    to.lose("geo-polygon", "a search by polygon, which no other server has", search.get(1));
 }
 
 /// Rewrites `GEOSEARCHSTORE destination source (FROMMEMBER m | FROMLONLAT lon lat) (BYRADIUS r unit | BYBOX w

@@ -80,7 +80,7 @@ pub const COMMANDS: &[Spec] = &[
                 .replaced_by("a script: DUMP, RESTORE with the expiry of the source", copy),
             rule("copy-lost", "COPY source destination [DB n] REPLACE", never())
                 .measured().degraded_only().arguments(4).when(replaces_by_lost)
-                .replaced_by("with `loss = \"degrade\"`, a script: COPY, or DEL destination if the source had been left out", copy_lost),
+                .replaced_by("with `loss = \"degrade\"`, a script: COPY, or DEL destination if the source had been omitted", copy_lost),
         ]),
     spec("FLUSHDB", FIRST)
         .keys(&[])
@@ -102,14 +102,14 @@ pub const COMMANDS: &[Spec] = &[
         .rules(&[
             rule("rename-lost", "RENAME key newkey", never())
                 .measured().degraded_only().arguments(3).when(may_be_lost)
-                .replaced_by("with `loss = \"degrade\"`, a script: RENAME, or DEL newkey if the key had been left out", rename),
+                .replaced_by("with `loss = \"degrade\"`, a script: RENAME, or DEL newkey if the key had been omitted", rename),
         ]),
     spec("RENAMENX", FIRST)
         .keys(&[(Take, Keys::At(1)), (Replace, Keys::At(2))])
         .rules(&[
             rule("rename-lost", "RENAMENX key newkey", never())
                 .measured().degraded_only().arguments(3).when(may_be_lost)
-                .replaced_by("with `loss = \"degrade\"`, a script: RENAMENX, unless the key had been left out", rename),
+                .replaced_by("with `loss = \"degrade\"`, a script: RENAMENX, unless the key had been omitted", rename),
         ]),
     spec("RESTORE", FIRST)
         .keys(&[(Replace, Keys::At(1))])
@@ -166,7 +166,7 @@ const RESTORE_OPTIONS: Options = between(Start::At(4), End::Last, &[
     option("REPLACE", FIRST), option("ABSTTL", FIRST), option("IDLETIME", FIRST).takes(1), option("FREQ", FIRST).takes(1),
 ]);
 
-/// Returns whether a command of this name restores a value that another store has dumped.
+/// Returns whether a command of this name restores a value that another server has dumped.
 pub fn is_restore(name: &[u8]) -> bool {
     ["RESTORE", "RESTORE-ASKING"].iter().any(|restore| name.eq_ignore_ascii_case(restore.as_bytes()))
 }

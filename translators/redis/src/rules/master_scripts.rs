@@ -148,7 +148,7 @@ impl Rules {
         if is_word(command, 0, "EVALSHA") {
             return match self.judged_scripts.accepts(text) {
                 Some(true) => None,
-                Some(false) => Some("runs a script that was left out".to_owned()),
+                Some(false) => Some("runs a script that was omitted".to_owned()),
                 None => (!self.runs_any_script()).then(|| UNDETERMINED.to_owned()),
             };
         }

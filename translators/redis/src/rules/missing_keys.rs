@@ -1,7 +1,7 @@
-//! Keeps old values out of the replica where a command is left out.
+//! Keeps old values out of the replica where a command is omitted.
 //!
 //! If the replica can't be given the new value of a key, it must not keep the old one: the key is deleted there. From
-//! then on the replica lacks it, and so everything that needs its value is left out, too, until the master replaces or
+//! then on the replica lacks it, and so everything that needs its value is omitted, too, until the master replaces or
 //! deletes the key.
 //!
 //! Keys whose type the replica lacks are not remembered. Nothing but a command for this type can change them, and a
@@ -97,7 +97,7 @@ impl MissingKeys {
         let needed = uses.iter().filter(needs).find(|used| self.has(self.db, &used.key))?.key.clone();
         let mut rewritten = Rewritten { rules: vec![MISSING_KEY], ..Rewritten::default() };
         let name = command.first().map(|name| name.escape_ascii().to_string()).unwrap_or_default();
-        let what = format!("the command {name} needs a key that was left out");
+        let what = format!("the command {name} needs a key that was omitted");
         let written = |used: &&KeyUse| matches!(used.usage, Use::Change | Use::Replace);
         let is_new = |used: &&KeyUse| !self.has(self.database(used), &used.key);
         let lost: Vec<_> = uses.iter().filter(written).filter(is_new).collect();
@@ -117,7 +117,7 @@ impl MissingKeys {
         Some(rewritten)
     }
 
-    /// Updates the missing keys after a command was rewritten. If it was left out, the keys that it would have written
+    /// Updates the missing keys after a command was rewritten. If it was omitted, the keys that it would have written
     /// are deleted on the replica.
     pub fn follow(&mut self, command: &Command, rewritten: &mut Rewritten) {
         let is_lost = rewritten.is_unexecuted
@@ -152,7 +152,7 @@ impl MissingKeys {
     }
 
     /// Records that a command gave another value to a key of a database that the replica has, while the selected one
-    /// was left out.
+    /// was omitted.
     pub fn lost_elsewhere(&mut self, command: &Command, is_held: impl Fn(Option<u64>) -> bool) {
         for used in key_uses::of(command).iter().filter(|used| used.db.is_some()) {
             if is_held(self.database(used)) {

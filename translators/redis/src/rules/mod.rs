@@ -87,7 +87,7 @@ pub struct Rewritten {
 }
 
 impl Rewritten {
-    /// Leaves out a whole command, under a rule with the name of the loss.
+    /// Omits a whole command, under a rule with the name of the loss.
     fn lose(&mut self, kind: &'static str, command: &Command, why: &str) {
         let name = command.first().map(|name| name.escape_ascii().to_string()).unwrap_or_default();
         let what = format!("the command {name} {why}");
@@ -234,7 +234,7 @@ impl Rules {
         }
     }
 
-    /// Returns whether a command depends on whether earlier content was left out.
+    /// Returns whether a command depends on whether earlier content was omitted.
     pub fn follows_losses(&self, name: &[u8]) -> bool {
         self.entry(name).is_some_and(|entry| entry.rules.iter().any(|rule| rule.degraded_only))
     }
@@ -256,7 +256,7 @@ impl Rules {
         rewritten
     }
 
-    /// Records that a command was left out after it had been rewritten, and deletes the keys that it would have written.
+    /// Records that a command was omitted after it had been rewritten, and deletes the keys that it would have written.
     pub fn leave_out(&mut self, command: &Command, rewritten: &mut Rewritten) {
         if self.policy == LossPolicy::Degrade {
             self.missing_keys.follow(command, rewritten);

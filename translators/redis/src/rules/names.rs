@@ -4,7 +4,7 @@
 //! such as the `DEL` of an expired key, has its original name. A replica that renames `DEL` like its master needs the
 //! new name in both cases.
 //!
-//! The stores are asked before the first command, and again when a name appears that the tables lack. A store that
+//! The servers are asked before the first command, and again when a name appears that the tables lack. A server that
 //! gives no answer is asked again later. Until then, every name counts as an original one.
 //!
 //! With the names, the replica tells whether it refuses scripts. Before 7.0, it does so while it can't save its data, although it
@@ -22,7 +22,7 @@ use super::{
 };
 use crate::resp::Command;
 
-/// The names that the two stores of a link have for their commands. All keys are in upper case.
+/// The names that the two servers of a link have for their commands. All keys are in upper case.
 #[derive(Default)]
 pub struct Names {
     /// Names that the tables lack.
@@ -52,11 +52,11 @@ struct InQuestion {
 enum Meaning {
     /// The command with this original name. `is_kept`: the replica has the same name for it.
     Command { original: Bytes, is_kept: bool },
-    /// The meaning is unknown, for this reason. `is_final`: the stores have answered.
+    /// The meaning is unknown, for this reason. `is_final`: the servers have answered.
     Unknown { why: String, is_final: bool },
 }
 
-/// The wait until a store that gave no answer is asked again, in acknowledgements of the replica. It sends one every
+/// The wait until a server that gave no answer is asked again, in acknowledgements of the replica. It sends one every
 /// second.
 struct Retry {
     left: u32,
@@ -77,7 +77,7 @@ const DISPENSABLE: &[&str] = &["PING", "REPLCONF"];
 /// Commands that can stand for each other.
 const EQUIVALENT: [(&[u8], &[u8]); 2] = [(b"DEL", b"UNLINK"), (b"UNLINK", b"DEL")];
 
-/// A key that no store has. To store an intersection with it deletes a key of any type.
+/// A key that no server has. To store an intersection with it deletes a key of any type.
 const NO_KEY: Bytes = Bytes::from_static(b"segue:no-such-key");
 
 impl Names {
@@ -86,7 +86,7 @@ impl Names {
         Self { is_due: true, ..Self::default() }
     }
 
-    /// Creates the names of two stores that have renamed the same commands, given as pairs of the original name and the
+    /// Creates the names of two servers that have renamed the same commands, given as pairs of the original name and the
     /// new one.
     pub fn of_both(renamed: &[(String, String)]) -> Self {
         let name = |name: &str| Bytes::from(name.to_ascii_uppercase());
@@ -97,7 +97,7 @@ impl Names {
         Self { asked: asked.collect(), missing: Some(missing.collect()), ..Self::default() }
     }
 
-    /// Returns the names to ask the stores for before a command with this name is read.
+    /// Returns the names to ask the servers for before a command with this name is read.
     pub fn question(&mut self, name: &[u8], rules: &Rules) -> Option<Vec<Bytes>> {
         let is_new = !rules.has_meaning(name) && self.meaning(name).is_none();
         if !std::mem::take(&mut self.is_due) && !is_new {
@@ -111,7 +111,7 @@ impl Names {
         Some(self.in_question.new.iter().chain(&self.in_question.needed).cloned().collect())
     }
 
-    /// Returns whether the stores have to be asked before the next command, whatever its name is.
+    /// Returns whether the servers have to be asked before the next command, whatever its name is.
     pub const fn is_due(&self) -> bool {
         self.is_due
     }
@@ -185,7 +185,7 @@ impl Names {
         let first =
             |names: &[Option<String>]| names.first().cloned().flatten().map(|name| name.to_ascii_uppercase());
         let Some(original) = first(master) else {
-            let why = "is unknown to Segue and to the master; if another store has renamed it, give the master the \
+            let why = "is unknown to Segue and to the master; if another server has renamed it, give the master the \
                        same rename-command";
             return Meaning::Unknown { why: why.to_owned(), is_final: true };
         };

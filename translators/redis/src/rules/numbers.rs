@@ -14,7 +14,7 @@ use crate::{
     resp::Command,
 };
 
-/// Stores that refuse hexadecimal numbers, and those that refuse them only as the ends of a range.
+/// Servers that refuse hexadecimal numbers, and those that refuse them only as the ends of a range.
 pub const HEX_REFUSED: Since = valkey(9, 1);
 pub const HEX_RANGES_REFUSED: Since = redis(8, 0).valkey(9, 1);
 

@@ -82,7 +82,7 @@ pub const COMMANDS: &[Spec] = &[
     spec("VREM", VECTOR_SETS)
         .rules(&[
             rule("vrem", "VREM key element", VECTOR_SETS).arguments(2)
-                .replaced_by("nothing, because the key was left out", nothing),
+                .replaced_by("nothing, because the key was omitted", nothing),
         ]),
     spec("ARSET", ARRAYS)
         .rules(&[
@@ -107,17 +107,17 @@ pub const COMMANDS: &[Spec] = &[
     spec("ARDEL", ARRAYS)
         .rules(&[
             rule("array-remove", "ARDEL key index …", ARRAYS).arguments(2)
-                .replaced_by("nothing, because the key was left out", nothing),
+                .replaced_by("nothing, because the key was omitted", nothing),
         ]),
     spec("ARDELRANGE", ARRAYS)
         .rules(&[
             rule("array-remove", "ARDELRANGE key start end …", ARRAYS).arguments(2)
-                .replaced_by("nothing, because the key was left out", nothing),
+                .replaced_by("nothing, because the key was omitted", nothing),
         ]),
     spec("ARSEEK", ARRAYS)
         .rules(&[
             rule("array-remove", "ARSEEK key index", ARRAYS).arguments(2)
-                .replaced_by("nothing, because the key was left out", nothing),
+                .replaced_by("nothing, because the key was omitted", nothing),
         ]),
     spec("PHSET", valkey(9, 2))
         .options(&[between(Start::At(3), End::At("FIELDS"), &[
@@ -135,13 +135,13 @@ pub const COMMANDS: &[Spec] = &[
     spec("PHDEL", valkey(9, 2))
         .rules(&[
             rule("path-hash-remove", "PHDEL key path …", valkey(9, 2)).arguments(2)
-                .replaced_by("nothing, because the key was left out", nothing),
+                .replaced_by("nothing, because the key was omitted", nothing),
         ]),
     spec("PHPATHDEL", valkey(9, 2))
         .options(&[between(Start::At(3), End::Last, &[option("WITHSUBPATHS", valkey(9, 2))])])
         .rules(&[
             rule("path-hash-remove", "PHPATHDEL key path …", valkey(9, 2)).arguments(2)
-                .replaced_by("nothing, because the key was left out", nothing),
+                .replaced_by("nothing, because the key was omitted", nothing),
         ]),
 ];
 

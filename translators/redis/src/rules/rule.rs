@@ -23,7 +23,7 @@ pub struct Rule {
     pub refused_from: Option<Since>,
     /// The lowest number of arguments with which a command can have this form, including its name.
     pub arguments_min: u64,
-    /// Applies only if earlier keys may have been left out.
+    /// Applies only if earlier keys may have been omitted.
     pub degraded_only: bool,
     /// Describes the replacement for a person.
     pub instead: &'static str,

@@ -129,7 +129,7 @@ pub const SET_KEEPTTL: &str = concat!(
     "redis.call('SET',KEYS[1],ARGV[1]) if e~=-1 then redis.call('PEXPIREAT',KEYS[1],e) end"
 );
 
-/// KEYS: source, destination. ARGV: database of the destination, or empty. A missing source was left out earlier.
+/// KEYS: source, destination. ARGV: database of the destination, or empty. A missing source was omitted earlier.
 pub const COPY: &str = concat!(
     expiry!(),
     "local v=redis.call('DUMP',KEYS[1]) \
@@ -148,7 +148,7 @@ pub const FLUSH_DATABASE: &str = "redis.call('SELECT',ARGV[1]) redis.call('FLUSH
 /// KEYS: key. ARGV: its database.
 pub const DELETE_IN_DATABASE: &str = "redis.call('SELECT',ARGV[1]) redis.call('DEL',KEYS[1])";
 
-/// KEYS: key, new key. ARGV: RENAME or RENAMENX. A missing source was left out earlier. On the master it replaced
+/// KEYS: key, new key. ARGV: RENAME or RENAMENX. A missing source was omitted earlier. On the master it replaced
 /// the value under the new key, so RENAME deletes that value.
 pub const RENAME: &str = "if redis.call('EXISTS',KEYS[1])==1 then redis.call(ARGV[1],KEYS[1],KEYS[2]) \
      elseif ARGV[1]:upper()=='RENAME' then redis.call('DEL',KEYS[2]) end";

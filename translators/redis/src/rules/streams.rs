@@ -168,7 +168,7 @@ fn is_idempotent(xadd: &Command, _: &Pair) -> bool {
     find(xadd, &["IDMP", "IDMPAUTO"]).is_some()
 }
 
-/// Drops the idempotence options. A duplicate that the master refused has the ID `*`, and is left out.
+/// Drops the idempotence options. A duplicate that the master refused has the ID `*`, and is omitted.
 fn xadd_idempotent(xadd: &Command, to: &mut Rewriting<'_>) {
     let Some(place) = find(xadd, &["IDMP", "IDMPAUTO"]) else { return };
     if options(xadd).end(xadd).is_some_and(|id| is_word(xadd, id, "*")) {

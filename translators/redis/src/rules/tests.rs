@@ -10,7 +10,7 @@ use crate::{
     resp,
 };
 
-/// Returns the rules for two stores without modules.
+/// Returns the rules for two servers without modules.
 fn rules(from: &str, to: &str) -> Rules {
     let none = told(None, Some(&[]));
     rules_with(from, to, [&none, &none])

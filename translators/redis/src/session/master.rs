@@ -310,7 +310,7 @@ impl RedisSession {
     }
 
     fn rules(&self, pair: Pair) -> Rules {
-        // Keys that were left out matter only where any can be.
+        // Keys that were omitted matter only where any can be.
         let policy = if pair.rdb.gets_everything() { LossPolicy::Refuse } else { self.hints.on_loss };
         Rules::new(pair, policy).without(&self.without_rules)
     }

@@ -1,4 +1,4 @@
-//! Translates the connection of a store that acts as a client of another: `MIGRATE`, by hand or for a slot
+//! Translates the connection of a server that acts as a client of another: `MIGRATE`, by hand or for a slot
 //! that moves.
 //!
 //! ```text
@@ -16,7 +16,7 @@
 //! on. A payload is rewritten for the listener's release. If the listener can't load it or would crash, Segue
 //! answers with an error, and the key stays where it is.
 //!
-//! The dialer's release may be outdated, because a store can't be asked while it migrates. So it never
+//! The dialer's release may be outdated, because a server can't be asked while it migrates. So it never
 //! determines how a payload is read. It only lets a payload pass that Segue can't read.
 //!
 //! A value of a module passes if the listener has the module in a version that reads it. Releases up to 6.0 exit
@@ -59,7 +59,7 @@ pub(super) struct MigrateClient {
 /// The form of payloads that the listener needs.
 enum PayloadTarget {
     NotYet,
-    /// All payloads pass, because the dialer is not a store, or has the same unknown release as the listener.
+    /// All payloads pass, because the dialer is not a server, or has the same unknown release as the listener.
     Anything,
     /// `loads_all`: as far as is known, the listener understands everything that the dialer sends.
     Target {
@@ -108,7 +108,7 @@ pub(super) fn count_replies(replies: &[u8], due: &mut u64, in_line: &mut bool) {
 }
 
 impl RedisSession {
-    /// Begins a client connection. Returns false if the dialer can't be a store, so that its bytes need no
+    /// Begins a client connection. Returns false if the dialer can't be a server, so that its bytes need no
     /// inspection.
     pub(super) fn begin_client(&mut self, name: &[u8]) -> bool {
         let Phase::Handshake { replies_due, in_line } = self.phase else { return false };
@@ -238,7 +238,7 @@ impl RedisSession {
         }
     }
 
-    /// Takes the releases and the capabilities of the stores at the two ends; `None` if the dialer is not a store.
+    /// Takes the releases and the capabilities of the servers at the two ends; `None` if the dialer is not a server.
     pub(super) fn client_is(
         &mut self,
         stores: Option<(Option<Release>, Option<Release>, [Capabilities; 2])>,
@@ -256,7 +256,7 @@ impl RedisSession {
         }
     }
 
-    /// Returns the release whose form a store gets. An upgrade pins only the links on which the target replicates:
+    /// Returns the release whose form a server gets. An upgrade pins only the links on which the target replicates:
     /// there, the pin can give way to newer content.
     fn form_for<'a>(&'a self, target: &'a Release) -> &'a Release {
         match &self.hints.mode {
@@ -288,7 +288,7 @@ impl RedisSession {
         let target = self.form_for(target);
         let loads_all = source.is_some_and(|source| releases::verdict(source, target) == Verdict::Same);
         match releases::payload_target(target) {
-            // The tables lack what such stores exchange.
+            // The tables lack what such servers exchange.
             _ if loads_all && !releases::is_known(target) => PayloadTarget::Anything,
             Some(mut target) => {
                 target.configuration.modules =
@@ -389,7 +389,7 @@ impl MigrateClient {
                 resp::write(&mut written, &rewritten);
                 self.pass(written.freeze(), out);
             }
-            // The key is refused under any policy, because otherwise no store would have it.
+            // The key is refused under any policy, because otherwise no server would have it.
             Ok(Payload::None(loss)) => {
                 let is_unasked = loss.kind == "module-type" && !target.configuration.modules.are_listed();
                 let remedy = if is_unasked {

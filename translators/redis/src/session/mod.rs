@@ -15,11 +15,11 @@
 //! offsets would begin to differ, the link ends. When the replica reconnects, it gets a replication ID of its
 //! own.
 //!
-//! A dialer that sends anything else is a client of the store. Its bytes pass unchanged, unless it is another
+//! A dialer that sends anything else is a client of the server. Its bytes pass unchanged, unless it is another
 //! store that migrates keys, or requests a snapshot while the links are pinned to a release.
 //!
 //! If a link has two sidecars, the one at the master's end translates. The one at the replica's end asks
-//! first, with `REPLCONF segue 1`. A sidecar that will translate answers `+SEGUE 1`, and any store answers
+//! first, with `REPLCONF segue 1`. A sidecar that will translate answers `+SEGUE 1`, and any server answers
 //! with an error.
 //!
 //! A snapshot can come on a connection of its own. Two sessions then carry one sync (`dual_channel`).
@@ -32,8 +32,8 @@
 //! | `retry` | replicas that were refused before |
 //! | `master` | the bytes of the master |
 //! | `dual_channel` | a snapshot on a connection of its own |
-//! | `sync` | readers that are no stores, such as backups |
-//! | `migrate` | the keys that another store migrates |
+//! | `sync` | readers that are no servers, such as backups |
+//! | `migrate` | the keys that another server migrates |
 //! | `shadow` | a translation that nobody receives |
 //! | `watched_client` | clients that can still request a snapshot |
 
@@ -155,7 +155,7 @@ enum Phase {
     Diverging(Box<CommandStream>),
     /// The bytes pass unchanged, and are also translated for nobody.
     Shadowed(Box<Shadow>),
-    /// The dialer is a client, and possibly a store.
+    /// The dialer is a client, and possibly a server.
     Client(Box<MigrateClient>),
     /// The dialer is a client, and can still request a snapshot.
     Watched(Box<WatchedClient>),

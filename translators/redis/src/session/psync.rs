@@ -168,12 +168,12 @@ impl RedisSession {
         let asks_full_sync = self.needs_full_sync && !psync.failover;
         let resume = psync.resume.filter(|_| !asks_full_sync);
         let resume = resume.and_then(|(stream, offset)| self.resume(stream, offset, replica));
-        // What follows must still be left out, which needs the same policy and a replica that still lacks the
+        // What follows must still be omitted, which needs the same policy and a replica that still lacks the
         // database.
         let leaves_out =
             pair.rdb.configuration.databases.is_some() && self.hints.on_loss == LossPolicy::Degrade;
         let resume = resume.filter(|resume| leaves_out || !resume.map.leaves_out());
-        // An upgraded replica can have what was left out for its old release.
+        // An upgraded replica can have what was omitted for its old release.
         let is_completed = pair.rdb.gets_everything() && self.dual_channel.is_none();
         let resume = resume.filter(|resume| !(is_completed && resume.incomplete));
         out.send(

@@ -1,4 +1,4 @@
-//! Handles readers of a master's data that are no stores, and `SYNC`, the request for a snapshot without a
+//! Handles readers of a master's data that are no servers, and `SYNC`, the request for a snapshot without a
 //! replication ID and an offset.
 //!
 //! ```text
@@ -17,8 +17,8 @@
 //! a pin, its bytes pass unchanged, as on a direct link. It has no modules, so it counts as having those of its
 //! master. Nothing is saved for it.
 //!
-//! A tool can announce a port at which no store answers. A replica that can't be reached looks the same there, but
-//! it announces its capabilities as every store does, and is never taken for a tool.
+//! A tool can announce a port at which no server answers. A replica that can't be reached looks the same there, but
+//! it announces its capabilities as every server does, and is never taken for a tool.
 //!
 //! A replica sends `SYNC` after the master has refused its `PSYNC`, for example for lack of a right. On a link
 //! that is rewritten, it is refused before it deletes its data. The stream would have to wait until the replica
@@ -48,7 +48,7 @@ impl RedisSession {
         self.announced.snapshot_only || self.announced.listening_port.is_some() && self.may_be_store()
     }
 
-    /// Returns whether anything but its port speaks for a store at the dialer's end.
+    /// Returns whether anything but its port speaks for a server at the dialer's end.
     fn may_be_store(&self) -> bool {
         let Announced { is_store, version, .. } = &self.announced;
         *is_store

@@ -7,7 +7,7 @@
 //! ```
 //!
 //! Everything passes unchanged until then. A request waits for all replies that are due, so that none is taken
-//! for the answer to it. A client that has sent [`COMMANDS_MAX`] commands uses the store's data, and is no
+//! for the answer to it. A client that has sent [`COMMANDS_MAX`] commands uses the server's data, and is no
 //! longer watched.
 
 use bytes::BytesMut;

@@ -52,7 +52,7 @@ fn a_snapshot_before_the_commands_is_rewritten_too() {
     assert_eq!(outcome.endings, [Ending::Whole]);
 }
 
-/// Each file of a folder is loaded into database 0 at first. In a joined file, the database of the previous
+/// Each file of a directory is loaded into database 0 at first. In a joined file, the database of the previous
 /// file would stay selected.
 #[test]
 fn joined_files_begin_in_their_own_database() {

@@ -88,7 +88,7 @@ fn templates_of_hashes_are_held_up_to_the_limit() {
 
 #[test]
 fn consumers_are_held_until_the_entries_without_a_consumer() {
-    // A group with one consumer that has 100 pending entries. The stream's nodes are left out.
+    // A group with one consumer that has 100 pending entries. The stream's nodes are omitted.
     let stream = |nacked: &[u8]| {
         let group =
             [b"\x01\x01g\x09\x00\x04\x00\x01\x01c", &[7; 16][..], b"\x40\x64", &[1; 1600], nacked].concat();

@@ -134,9 +134,7 @@ fn function_libraries_are_left_out_one_by_one() {
     assert_eq!(rewrite(12), Ok(Payload::Same));
     let body = &bytes(FUNCTIONS)[..bytes(FUNCTIONS).len() - 10];
     assert_eq!(rewrite(10), Ok(Payload::Rewritten(payload(10, body), vec![])));
-    let Ok(Payload::Rewritten(left, losses)) = rewrite(9) else {
-        panic!("libraries are left out one by one")
-    };
+    let Ok(Payload::Rewritten(left, losses)) = rewrite(9) else { panic!("libraries are omitted one by one") };
     assert_eq!((left, losses[0].what.as_str()), (payload(9, b""), "library mylib"));
 }
 

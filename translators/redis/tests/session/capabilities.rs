@@ -1,4 +1,4 @@
-//! Tests links between stores that differ by their configuration.
+//! Tests links between servers that differ by their configuration.
 
 use segue_core::{Capabilities, Effect, FaultKind, LossPolicy, Mode, Note, Refusal, Verdict};
 
@@ -216,7 +216,7 @@ fn with_library(code: &str) -> Vec<u8> {
     [b"\xf5\x40", &[len][..], code.as_bytes(), b"\xfe\0\0\x01k\x01v"].concat()
 }
 
-/// A store exits if a snapshot has a library for an engine that it lacks.
+/// A server exits if a snapshot has a library for an engine that it lacks.
 #[test]
 fn a_function_library_goes_only_to_a_replica_with_its_engine() {
     let engine = || modules(&[("lua", 1), ("js-engine", 1)]);
@@ -263,7 +263,7 @@ fn a_valkey_without_the_module_lua_gets_neither_libraries_nor_scripts() {
     }
 }
 
-/// Returns the start of a link between stores of 8.0 that an upgrade from 7.0 pins.
+/// Returns the start of a link between servers of 8.0 that an upgrade from 7.0 pins.
 fn upgraded(capabilities: [Capabilities; 2], on_loss: LossPolicy) -> Link {
     let upgrade = Mode::Upgrade("redis-7.0".parse().unwrap());
     let mut link = Link::open(Some("redis-8.0.6"), Some("redis-8.0.6"), upgrade, on_loss);

@@ -31,7 +31,7 @@ pub struct Link {
     /// The operator has set both releases.
     pub is_fixed: bool,
     pub saved: [Option<Bytes>; 2],
-    /// The names of the renamed commands of each store, or the reason why it can't be asked.
+    /// The names of the renamed commands of each server, or the reason why it can't be asked.
     pub names: [Result<RenamedCommands, &'static str>; 2],
     /// The reason why the replica refuses scripts.
     pub script_refusal: Option<String>,
@@ -59,12 +59,12 @@ const HINTS: Hints = Hints {
     nonce: [7; 20],
 };
 
-/// Returns what a store with this many databases tells.
+/// Returns what a server with this many databases tells.
 pub fn databases(count: u64) -> Capabilities {
     Capabilities::default().with(DATABASES, Fact::Number(count))
 }
 
-/// Returns what a store with these modules tells.
+/// Returns what a server with these modules tells.
 pub fn modules(loaded: &[(&str, u64)]) -> Capabilities {
     let module = |&(name, version): &(&str, u64)| Module { name: name.to_owned(), version };
     Capabilities::default().with(MODULES, Fact::Modules(loaded.iter().map(module).collect()))
@@ -272,7 +272,7 @@ impl Link {
     }
 }
 
-/// Answers like a store whose other commands have their original names, which are in capitals in these tests.
+/// Answers like a server whose other commands have their original names, which are in capitals in these tests.
 fn original(renamed: RenamedCommands, name: &[u8]) -> Option<String> {
     let name = std::str::from_utf8(name).unwrap();
     match renamed.iter().find(|(_, new)| new.eq_ignore_ascii_case(name)) {

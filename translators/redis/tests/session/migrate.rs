@@ -1,4 +1,4 @@
-//! Tests the connection of a store that migrates keys as a client.
+//! Tests the connection of a server that migrates keys as a client.
 
 use bytes::{Bytes, BytesMut};
 use segue_core::{Effect, LossPolicy, Mode, Note, Question, Refusal, Side, Verdict};
@@ -24,7 +24,7 @@ fn restore(key: &str, payload: &[u8]) -> Bytes {
     bulk("RESTORE-ASKING", &[key.as_bytes(), b"0", payload, b"REPLACE"])
 }
 
-/// Opens a link whose dialer is the newer store.
+/// Opens a link whose dialer is the newer server.
 fn migration(on_loss: LossPolicy) -> Link {
     Link::open(Some("redis-8.0.6"), Some("redis-6.0"), Mode::Auto, on_loss)
 }
@@ -71,7 +71,7 @@ fn an_upgrade_refuses_no_payload_that_the_target_can_load() {
     assert_eq!(link.sent[1], restore("v", &vector_set()));
 }
 
-/// Opens a link between stores that have these modules. `None` stands for a store that doesn't tell.
+/// Opens a link between servers that have these modules. `None` stands for a server that doesn't tell.
 fn with_modules(releases: [&'static str; 2], modules: [Option<&[(&str, u64)]>; 2]) -> Link {
     let mut link = Link::open(Some(releases[0]), Some(releases[1]), Mode::Auto, LossPolicy::Refuse);
     link.capabilities = modules.map(|loaded| loaded.map(crate::link::modules).unwrap_or_default());

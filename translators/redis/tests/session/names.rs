@@ -1,4 +1,4 @@
-//! Tests commands that the stores have renamed or disabled.
+//! Tests commands that the servers have renamed or disabled.
 
 use segue_core::{Effect, LossPolicy, Mode, Note, Question};
 

@@ -145,7 +145,7 @@ fn state_is_saved_before_the_bytes_that_rely_on_it() {
         panic!("{first:?}")
     };
     assert_eq!((master_state, own_state), (&master_key(ID), &own_key()));
-    // The stores are asked for their names before the first command.
+    // The servers are asked for their names before the first command.
     link.master(command("PING"));
     for text in ["SET a b", "SET k v PXAT 1999999999999"] {
         let fed = feed(&mut link, &command(text));

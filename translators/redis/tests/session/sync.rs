@@ -146,7 +146,7 @@ const TOOLS: [&[&str]; 3] = [
     &["PING", "REPLCONF listening-port 40112", "REPLCONF capa eof", "REPLCONF capa psync2"],
 ];
 
-/// Plays the handshake of a tool at whose port no store answers, and returns what the master got.
+/// Plays the handshake of a tool at whose port no server answers, and returns what the master got.
 fn read_by_psync(link: &mut Link, steps: &[&str]) -> String {
     for step in steps {
         link.replica(command(step));

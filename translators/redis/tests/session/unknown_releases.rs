@@ -1,4 +1,4 @@
-//! Tests links with stores whose release no table has.
+//! Tests links with servers whose release no table has.
 
 use segue_core::{Effect, LossPolicy, Mode, Note, Refusal, Verdict};
 

@@ -60,7 +60,7 @@ pub fn sets(pair: &mut Pair, key: &[u8]) -> Result<Option<String>> {
             members.iter().map(|member| cmd("SISMEMBER").arg(key).arg(member).take()).collect();
         for (answer, member) in pair.second.ask(&questions)?.into_iter().zip(&members) {
             if !parse::<bool>(answer)? {
-                return Ok(Some(format!("set member {} only in the first store", show(member))));
+                return Ok(Some(format!("set member {} only in the first server", show(member))));
             }
         }
         if next == "0" {
@@ -90,7 +90,7 @@ pub fn hashes(pair: &mut Pair, key: &[u8], field_ttls: bool) -> Result<Option<St
                         let (field, first, second) = (show(field), show(first), show(&second));
                         return Ok(Some(format!("hash field {field}: {first} against {second}")));
                     }
-                    None => return Ok(Some(format!("hash field {} only in the first store", show(field)))),
+                    None => return Ok(Some(format!("hash field {} only in the first server", show(field)))),
                 }
             }
             if field_ttls && let Some(difference) = field_expiries(pair, key, &fields)? {

@@ -9,7 +9,7 @@ const SHOWN_BYTES_MAX: usize = 60;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Comparison {
-    /// Number of keys in the first store that have not expired. All of them were compared.
+    /// Number of keys in the first server that have not expired. All of them were compared.
     pub keys: u64,
     /// Number of all differences, including those that are not kept.
     pub differences_total: u64,
@@ -36,7 +36,7 @@ pub enum What {
     Expiry {
         first: String,
         second: String,
-        /// Milliseconds by which the key expires later in the second store. Absent if one of the two never expires.
+        /// Milliseconds by which the key expires later in the second server. Absent if one of the two never expires.
         later_ms: Option<i64>,
     },
     /// Description of the first difference inside the value.
@@ -84,8 +84,8 @@ impl fmt::Display for Difference {
 impl fmt::Display for What {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::OnlyInFirst => f.write_str("only in the first store"),
-            Self::OnlyInSecond => f.write_str("only in the second store"),
+            Self::OnlyInFirst => f.write_str("only in the first server"),
+            Self::OnlyInSecond => f.write_str("only in the second server"),
             Self::Type { first, second } => write!(f, "type {first} against {second}"),
             Self::Expiry { first, second, .. } => write!(f, "expiry {first} against {second}"),
             Self::Value(what) => f.write_str(what),

@@ -12,19 +12,19 @@ use redis::{Value, cmd};
 
 use super::pair::{Side, parse};
 
-/// Tolerance on both sides of the bounds, because a store may use a cached clock for a command.
+/// Tolerance on both sides of the bounds, because a server may use a cached clock for a command.
 const TOLERANCE_MS: i64 = 1;
 /// Width of the bounds above which they are measured again, up to [`TRIES_MAX`] times. The narrowest ones are used.
 const BOUNDS_WIDTH_MAX_MS: i64 = 1;
 const TRIES_MAX: u32 = 10;
-/// Number of keys between two readings of the store's clock.
+/// Number of keys between two readings of the server's clock.
 const KEYS_PER_CLOCK: usize = 16;
 
 /// Expiry time of a key, in milliseconds since the epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Expiry {
     Never,
-    /// Exact time, as the store reports it.
+    /// Exact time, as the server reports it.
     Exact(i64),
     Within {
         earliest: i64,
@@ -60,7 +60,7 @@ impl Expiry {
         })
     }
 
-    /// Tells whether the time has passed, by the clock of this machine, on which the stores run too.
+    /// Tells whether the time has passed, by the clock of this machine, on which the servers run too.
     pub fn is_past(self) -> bool {
         self.is_past_in(0)
     }
@@ -154,7 +154,7 @@ impl Side {
             let left: Vec<i64> = answers.by_ref().take(keys.len()).map(parse).collect::<Result<_>>()?;
             let after = clock_ms(answers.next().unwrap_or_default())?;
             expiries.extend(left.into_iter().map(|left| match left {
-                // The store answers -1 for a key without expiry and -2 for an absent key.
+                // The server answers -1 for a key without expiry and -2 for an absent key.
                 i64::MIN..0 => Expiry::Never,
                 left => Expiry::Within {
                     earliest: before.saturating_add(left),

@@ -1,9 +1,9 @@
-//! Compares all data of two stores, using only client commands.
+//! Compares all data of two servers, using only client commands.
 //!
 //! The comparison shares no code with the translators, and uses no command whose answer differs between releases by
-//! design (`DUMP`, `DEBUG DIGEST`). Nobody may write to the stores while a page is compared. Each key of the first store is
-//! looked up in the second one, and then the keys of the second store in the first one. In memory are at most one page
-//! of keys with their small values, and one chunk of a large value from each store.
+//! design (`DUMP`, `DEBUG DIGEST`). Nobody may write to the servers while a page is compared. Each key of the first server is
+//! looked up in the second one, and then the keys of the second server in the first one. In memory are at most one page
+//! of keys with their small values, and one chunk of a large value from each server.
 //!
 //! Compared are database, key, type, absolute expiry and the whole value; for streams also the last ID, the groups,
 //! their consumers, and the pending entries with their delivery counts. Not compared are stream counters
@@ -32,14 +32,14 @@ const KEYS_PER_PAGE: usize = 1000;
 
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Options {
-    /// Compares the expiries of hash fields too. A store without them counts as one whose fields never expire.
+    /// Compares the expiries of hash fields too. A server without them counts as one whose fields never expire.
     pub field_ttls: bool,
 }
 
-/// Compares two stores over existing connections. The stores may run on any host.
+/// Compares two servers over existing connections. The servers may run on any host.
 ///
 /// # Errors
-/// A store does not answer, or its answer is not understood. A difference is not an error.
+/// A server does not answer, or its answer is not understood. A difference is not an error.
 pub fn compare_connected(first: Connection, second: Connection, options: Options) -> Result<Comparison> {
     let mut comparer = Comparer::open(first, second, options)?;
     let mut comparison = Comparison::default();
@@ -54,14 +54,14 @@ pub fn compare_connected(first: Connection, second: Connection, options: Options
     Ok(comparison)
 }
 
-/// One of the two stores.
+/// One of the two servers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Which {
     First,
     Second,
 }
 
-/// Compares two stores page by page, for callers that do something between the pages.
+/// Compares two servers page by page, for callers that do something between the pages.
 pub struct Comparer {
     pair: Pair,
     options: Options,
@@ -69,13 +69,13 @@ pub struct Comparer {
 
 impl Comparer {
     /// # Errors
-    /// A store does not answer.
+    /// A server does not answer.
     pub fn open(first: Connection, second: Connection, options: Options) -> Result<Self> {
         let pair = Pair { first: Side::open(first)?, second: Side::open(second)?, later_ms_max: 0 };
         Ok(Self { pair, options })
     }
 
-    /// Accepts that keys expire later in the second store, by up to `delay`, if it follows a first store before Redis 7.0. Such a
+    /// Accepts that keys expire later in the second server, by up to `delay`, if it follows a first server before Redis 7.0. Such a
     /// store sends the time that is left, and a replica counts it from the moment when it receives the command.
     pub fn accept_later_expiry(&mut self, delay: Duration) {
         // The same release brought absolute times to both, to the stream and to clients.
@@ -84,10 +84,10 @@ impl Comparer {
         }
     }
 
-    /// Returns the databases in which one of the stores has keys.
+    /// Returns the databases in which one of the servers has keys.
     ///
     /// # Errors
-    /// A store does not answer.
+    /// A server does not answer.
     pub fn databases(&mut self) -> Result<BTreeSet<u64>> {
         Ok(self.pair.first.databases()?.into_iter().chain(self.pair.second.databases()?).collect())
     }
@@ -96,7 +96,7 @@ impl Comparer {
     /// exists all the time is returned.
     ///
     /// # Errors
-    /// The store does not answer, or lacks the database.
+    /// The server does not answer, or lacks the database.
     pub fn list(&mut self, cursor: &mut Cursor) -> Result<Option<Vec<Vec<u8>>>> {
         let side = match cursor.store {
             Which::First => &mut self.pair.first,
@@ -105,11 +105,11 @@ impl Comparer {
         cursor.next(side)
     }
 
-    /// Compares keys that [`Self::list`] has returned. Of those of the second store, it only looks for keys that the first one
+    /// Compares keys that [`Self::list`] has returned. Of those of the second server, it only looks for keys that the first one
     /// lacks, because all others are compared as keys of the first one.
     ///
     /// # Errors
-    /// A store does not answer, or its answer is not understood.
+    /// A server does not answer, or its answer is not understood.
     pub fn compare_page(
         &mut self,
         cursor: &Cursor,
@@ -292,7 +292,7 @@ fn key_infos(side: &mut Side, keys: &[Vec<u8>]) -> Result<Vec<KeyInfo>> {
         .collect()
 }
 
-/// Position in the keys of one store's database. `SCAN` may return a key twice while the store resizes its table. Such a
+/// Position in the keys of one server's database. `SCAN` may return a key twice while the server resizes its table. Such a
 /// key is compared and counted twice.
 #[derive(Clone, Debug)]
 pub struct Cursor {

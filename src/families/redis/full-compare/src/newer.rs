@@ -27,7 +27,7 @@ pub fn vector_sets(pair: &mut Pair, key: &[u8]) -> Result<Option<String>> {
     let (names, others): (BTreeSet<Vec<u8>>, BTreeSet<Vec<u8>>) =
         pair.both_one(cmd("VRANDMEMBER").arg(key).arg(first))?;
     if let Some(name) = names.symmetric_difference(&others).next() {
-        return Ok(Some(format!("vector {} only in one store", show(name))));
+        return Ok(Some(format!("vector {} only in one server", show(name))));
     }
     let names: Vec<_> = names.into_iter().collect();
     for chunk in names.chunks(ELEMENTS_PER_CHUNK) {

@@ -1,4 +1,4 @@
-//! The two stores of a comparison.
+//! The two servers of a comparison.
 
 use anyhow::{Context, Result, bail};
 use redis::{Cmd, Connection, ConnectionLike, FromRedisValue, Value};
@@ -6,11 +6,11 @@ use redis::{Cmd, Connection, ConnectionLike, FromRedisValue, Value};
 pub struct Pair {
     pub first: Side,
     pub second: Side,
-    /// Number of milliseconds by which a key may expire later in the second store.
+    /// Number of milliseconds by which a key may expire later in the second server.
     pub later_ms_max: i64,
 }
 
-/// A connection to one store, and which optional commands its release has.
+/// A connection to one server, and which optional commands its release has.
 pub struct Side {
     connection: Connection,
     /// True for Redis from 7.0 on, and for all its forks.
@@ -20,7 +20,7 @@ pub struct Side {
 }
 
 impl Pair {
-    /// Sends the same commands to both stores, and returns the answers of the first and of the second.
+    /// Sends the same commands to both servers, and returns the answers of the first and of the second.
     pub fn both(&mut self, commands: &[Cmd]) -> Result<(Vec<Value>, Vec<Value>)> {
         Ok((self.first.ask(commands)?, self.second.ask(commands)?))
     }
@@ -52,13 +52,13 @@ impl Side {
     /// Sends commands, and returns their answers in the same order.
     ///
     /// # Errors
-    /// The store does not answer, or answers one of the commands with an error.
+    /// The server does not answer, or answers one of the commands with an error.
     pub fn ask(&mut self, commands: &[Cmd]) -> Result<Vec<Value>> {
         let answers = self.ask_each(commands)?;
         for (answer, command) in answers.iter().zip(commands) {
             if let Value::ServerError(error) = answer {
                 let shown = command.get_packed_command();
-                bail!("the store answered {error} to {}", super::difference::show(&shown));
+                bail!("the server answered {error} to {}", super::difference::show(&shown));
             }
         }
         Ok(answers)
@@ -67,7 +67,7 @@ impl Side {
     /// Sends commands, and returns their answers in the same order, which may be errors.
     ///
     /// # Errors
-    /// The store does not answer.
+    /// The server does not answer.
     pub fn ask_each(&mut self, commands: &[Cmd]) -> Result<Vec<Value>> {
         if commands.is_empty() {
             return Ok(Vec::new());

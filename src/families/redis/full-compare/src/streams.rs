@@ -103,13 +103,13 @@ fn consumers(side: &mut Side, key: &[u8], group: &[u8]) -> Result<Named> {
 fn first_unequal(what: &str, first: &Named, second: &Named) -> Option<String> {
     for (name, a) in first {
         match second.get(name) {
-            None => return Some(format!("{what} {} only in the first store", show(name))),
+            None => return Some(format!("{what} {} only in the first server", show(name))),
             Some(b) if a != b => return Some(format!("{what} {}: {a} against {b}", show(name))),
             Some(_) => {}
         }
     }
     let extra = second.keys().find(|name| !first.contains_key(*name))?;
-    Some(format!("{what} {} only in the second store", show(extra)))
+    Some(format!("{what} {} only in the second server", show(extra)))
 }
 
 fn pending(pair: &mut Pair, key: &[u8], group: &[u8]) -> Result<Option<String>> {
