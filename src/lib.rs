@@ -8,6 +8,8 @@ pub mod cli;
 mod failure;
 mod legacy;
 mod program;
+#[cfg(test)]
+mod reference;
 pub mod registry;
 pub mod sidecar;
 

@@ -191,7 +191,7 @@ fn run(args: RunArgs, known: &[KnownProtocol<'_>]) -> Result<(), Failure> {
 
 fn own_program() -> Result<PathBuf, Failure> {
     env::current_exe()
-        .map_err(|error| Failure::failed(format_args!("cannot determine the path of this program: {error}")))
+        .map_err(|error| Failure::failed(format_args!("cannot determine the path of this binary: {error}")))
 }
 
 /// Runs a subcommand that needs no worker threads.

@@ -15,5 +15,5 @@ tests:
           - exp_labels: { severity: info }
             exp_annotations:
               summary: "all nodes are upgraded, and their links still use the old release"
-              description: "`segue upgrade finalize` switches them. After that there is no rollback."
+              description: "Run `segue upgrade finalize` once you no longer need to roll back."
               runbook: "docs/troubleshooting.md#segueupgradenotfinalized"

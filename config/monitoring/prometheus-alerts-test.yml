@@ -21,7 +21,7 @@ tests:
           - exp_labels: { severity: critical, instance: n1, reason: loss }
             exp_annotations:
               summary: "n1: links are refused (loss)"
-              description: "A replica has lost its master. `segue status` names it and the remedy."
+              description: "A replica has lost its master. `segue status` shows the link and the remedy."
               runbook: "docs/troubleshooting.md#seguelinkrefused"
       - { eval_time: 25m, alertname: SegueLinkRefused }
       - eval_time: 12m
@@ -30,7 +30,7 @@ tests:
           - exp_labels: { severity: warning, instance: n1, kind: array }
             exp_annotations:
               summary: "n1: content was omitted for an older replica (array)"
-              description: "loss = \"degrade\" permits this. `segue losses` names the keys."
+              description: "loss = \"degrade\" permits this. `segue losses` lists the keys and the remedy."
               runbook: "docs/troubleshooting.md#seguecontentlost"
       - { eval_time: 25m, alertname: SegueContentLost }
 
@@ -59,7 +59,7 @@ tests:
           - exp_labels: { severity: warning, cluster: orders }
             exp_annotations:
               summary: "orders: the upgrade is paused and waits for a decision"
-              description: "`segue upgrade explain` on any node names the reason and the remedy. The cluster keeps serving clients."
+              description: "`segue upgrade explain` on any node shows the cause and the remedy."
               runbook: "docs/troubleshooting.md#segueupgradepaused"
       - { eval_time: 5m, alertname: SegueMeshWithoutLeader }
       - eval_time: 8m
@@ -68,7 +68,7 @@ tests:
           - exp_labels: { severity: warning, cluster: orders }
             exp_annotations:
               summary: "orders: no sidecar leads the mesh, so no upgrade can proceed"
-              description: "Links are not affected. More than half of the voters must answer. segue_mesh_members{reachable=\"false\"} shows how many sidecars each one misses."
+              description: "Links are not affected. A majority of the voters must reach each other: start those that are down."
               runbook: "docs/troubleshooting.md#seguemeshwithoutleader"
       - { eval_time: 80m, alertname: SegueVersionsDiffer }
 
@@ -94,7 +94,7 @@ tests:
           - exp_labels: { severity: warning }
             exp_annotations:
               summary: "the upgrade is being rolled back"
-              description: "By command, or automatically after a failure (on_failure). `segue upgrade status` names the reason."
+              description: "An operator or on_failure started a rollback. When it is done, fix the cause that `segue upgrade status` shows, and start again."
               runbook: "docs/troubleshooting.md#segueupgradegoesback"
       - { eval_time: 5m, alertname: SegueLinkSilent }
       - eval_time: 12m
@@ -103,7 +103,7 @@ tests:
           - exp_labels: { severity: critical, instance: n1 }
             exp_annotations:
               summary: "n1: no data passes any of its links"
-              description: "A server hangs, or the network drops packets without a reset. See `segue status --watch`."
+              description: "A server hangs, or the network drops packets. Check `segue status --watch`, and PING the server."
               runbook: "docs/troubleshooting.md#seguelinksilent"
       - eval_time: 8m
         alertname: SegueLimitNear
@@ -111,7 +111,7 @@ tests:
           - exp_labels: { severity: warning, job: segue, instance: n1, limit: links_max }
             exp_annotations:
               summary: "n1: links_max is used to more than 80 %"
-              description: "At the limit, connections are refused or wait. `segue status` shows all limits."
+              description: "At the limit, connections are refused or wait. Check `segue status --details` for the cause before you raise it."
               runbook: "docs/troubleshooting.md#seguelimitnear"
       - eval_time: 8m
         alertname: SegueDown
@@ -119,7 +119,7 @@ tests:
           - exp_labels: { severity: critical, job: segue, instance: n1 }
             exp_annotations:
               summary: "n1: the sidecar does not answer"
-              description: "Its links are closed as well. Start it again: replicas reconnect by themselves, by partial resync."
+              description: "Its links are closed too. Check `systemctl status segue`, and that Prometheus reaches metrics.listen. Replicas resume once the sidecar runs."
               runbook: "docs/troubleshooting.md#seguedown"
 
   # A master goes down at 5m, and nobody takes over until 10m. The other cluster has a master whose disk is full.
@@ -148,7 +148,7 @@ tests:
           - exp_labels: { severity: critical, cluster: users, shard: "2" }
             exp_annotations:
               summary: "users: shard 2: clients can't write: no master accepts writes"
-              description: "`segue upgrade explain` on any node shows every server. A master that refuses writes has its reason in the sidecar's log."
+              description: "`segue upgrade explain` shows the role of every server. If the master is down, start it or promote the replica with the newest data. If it refuses writes, its sidecar's log has the reason: MISCONF, NOREPLICAS or OOM."
               runbook: "docs/troubleshooting.md#seguenowritablemaster"
       - eval_time: 7m
         alertname: SegueNoWritableMaster
@@ -156,12 +156,12 @@ tests:
           - exp_labels: { severity: critical, cluster: users, shard: "2" }
             exp_annotations:
               summary: "users: shard 2: clients can't write: no master accepts writes"
-              description: "`segue upgrade explain` on any node shows every server. A master that refuses writes has its reason in the sidecar's log."
+              description: "`segue upgrade explain` shows the role of every server. If the master is down, start it or promote the replica with the newest data. If it refuses writes, its sidecar's log has the reason: MISCONF, NOREPLICAS or OOM."
               runbook: "docs/troubleshooting.md#seguenowritablemaster"
           - exp_labels: { severity: critical, cluster: orders }
             exp_annotations:
               summary: "orders: clients can't write: no master accepts writes"
-              description: "`segue upgrade explain` on any node shows every server. A master that refuses writes has its reason in the sidecar's log."
+              description: "`segue upgrade explain` shows the role of every server. If the master is down, start it or promote the replica with the newest data. If it refuses writes, its sidecar's log has the reason: MISCONF, NOREPLICAS or OOM."
               runbook: "docs/troubleshooting.md#seguenowritablemaster"
       - eval_time: 12m
         alertname: SegueNoWritableMaster
@@ -169,7 +169,7 @@ tests:
           - exp_labels: { severity: critical, cluster: users, shard: "2" }
             exp_annotations:
               summary: "users: shard 2: clients can't write: no master accepts writes"
-              description: "`segue upgrade explain` on any node shows every server. A master that refuses writes has its reason in the sidecar's log."
+              description: "`segue upgrade explain` shows the role of every server. If the master is down, start it or promote the replica with the newest data. If it refuses writes, its sidecar's log has the reason: MISCONF, NOREPLICAS or OOM."
               runbook: "docs/troubleshooting.md#seguenowritablemaster"
 
   # The host of the master is gone with its sidecar. As long as a replica has a link, another process serves there.
@@ -187,7 +187,7 @@ tests:
           - exp_labels: { severity: critical }
             exp_annotations:
               summary: "clients can't write: no master accepts writes"
-              description: "`segue upgrade explain` on any node shows every server. A master that refuses writes has its reason in the sidecar's log."
+              description: "`segue upgrade explain` shows the role of every server. If the master is down, start it or promote the replica with the newest data. If it refuses writes, its sidecar's log has the reason: MISCONF, NOREPLICAS or OOM."
               runbook: "docs/troubleshooting.md#seguenowritablemaster"
 
   # Everything else that can happen to the servers and the links of a node, from 10m on.
@@ -235,7 +235,7 @@ tests:
           - exp_labels: { severity: critical, manager: cache }
             exp_annotations:
               summary: "the Sentinels of \"cache\" and the servers disagree on who is master"
-              description: "Clients that ask the Sentinels may write to the wrong store, or can't write. Compare SENTINEL GET-MASTER-ADDR-BY-NAME with the roles of the servers."
+              description: "Clients may reach the wrong server. Compare SENTINEL GET-MASTER-ADDR-BY-NAME with ROLE. With one master, correct each Sentinel with SENTINEL REMOVE and MONITOR. With two, demote the one that the Sentinels don't report; its latest writes are lost."
               runbook: "docs/troubleshooting.md#seguemanagerdisagrees"
       - { eval_time: 9m, alertname: SegueSecondaryUnlinked }
       - eval_time: 20m
@@ -244,7 +244,7 @@ tests:
           - exp_labels: { severity: warning, job: segue, instance: n1, state: unlinked }
             exp_annotations:
               summary: "n1: the server has no link to its master"
-              description: "It falls behind, and can't take over. `segue status` names a refused link; otherwise read the server's own log."
+              description: "The replica is falling behind and can't take over. Check `segue status` for a refused link, and otherwise the server's log."
               runbook: "docs/troubleshooting.md#seguesecondaryunlinked"
       - { eval_time: 9m, alertname: SegueRestartsOften }
       - eval_time: 15m
@@ -253,7 +253,7 @@ tests:
           - exp_labels: { severity: warning, job: segue, instance: n1 }
             exp_annotations:
               summary: "n1: the sidecar has restarted 3 times in 15 minutes"
-              description: "Each restart closes its links. The end of the log before each start has the reason."
+              description: "Each restart closes the links. Read `journalctl -u segue`. If the kernel killed the sidecar, it has too little memory for held_bytes_total_max."
               runbook: "docs/troubleshooting.md#seguerestartsoften"
       - { eval_time: 9m, alertname: SegueLinkFault }
       - eval_time: 12m
@@ -262,7 +262,7 @@ tests:
           - exp_labels: { severity: critical, instance: n1, kind: checksum }
             exp_annotations:
               summary: "n1: a link was closed because of unexpected bytes (checksum)"
-              description: "Damaged data, a dialer that is not a server, or a defect of Segue. The log names the position."
+              description: "The data is damaged, the peer is not a server, or Segue has a bug. The log has the position in the stream."
               runbook: "docs/troubleshooting.md#seguelinkfault"
       - { eval_time: 9m, alertname: SegueStoreUnreachable }
       - eval_time: 20m
@@ -271,6 +271,7 @@ tests:
           - exp_labels: { severity: warning, instance: n1, peer: n2 }
             exp_annotations:
               summary: "n1: the server of n2 can't be reached"
+              description: "Check that the peer's server is running, and that this host can reach its address."
               runbook: "docs/troubleshooting.md#seguestoreunreachable"
       - { eval_time: 9m, alertname: SegueConnectionsNotAccepted }
       - eval_time: 15m
@@ -279,7 +280,7 @@ tests:
           - exp_labels: { severity: critical, instance: n1, listen: "127.0.0.1:7000" }
             exp_annotations:
               summary: "n1: connections at 127.0.0.1:7000 can't be accepted"
-              description: "The system has no file or no memory left for them. The log has its error."
+              description: "The system is out of file descriptors or memory; the log has the error. Raise LimitNOFILE, or free some memory."
               runbook: "docs/troubleshooting.md#segueconnectionsnotaccepted"
       - { eval_time: 9m, alertname: SegueInterceptionRemoved }
       - eval_time: 12m
@@ -288,7 +289,7 @@ tests:
           - exp_labels: { severity: warning, instance: n1 }
             exp_annotations:
               summary: "n1: somebody else removed the interception rules"
-              description: "They are in place again. Let the firewall keep the tables of others."
+              description: "The rules have been restored. Configure the firewall to keep other tables when it reloads."
               runbook: "docs/troubleshooting.md#segueinterceptionremoved"
       - { eval_time: 9m, alertname: SegueConfigNotReloaded }
       - eval_time: 12m
@@ -297,7 +298,7 @@ tests:
           - exp_labels: { severity: warning, instance: n1 }
             exp_annotations:
               summary: "n1: a changed configuration was not applied"
-              description: "The previous one stays in use. `segue status` names the reason."
+              description: "The previous config stays in use. Run `segue check` to see the error, correct it, and reload."
               runbook: "docs/troubleshooting.md#segueconfignotreloaded"
       - { eval_time: 9m, alertname: SegueCertificatesNotRenewed }
       - eval_time: 12m
@@ -306,7 +307,7 @@ tests:
           - exp_labels: { severity: warning, instance: n1 }
             exp_annotations:
               summary: "n1: changed certificate files are not usable"
-              description: "The previous ones stay in use until they expire. The log names the file."
+              description: "The previous certificates stay in use. The log identifies the file; check that certificate and key match."
               runbook: "docs/troubleshooting.md#seguecertificatesnotrenewed"
       - { eval_time: 9m, alertname: SegueCertificateExpires }
       - eval_time: 12m
@@ -315,7 +316,7 @@ tests:
           - exp_labels: { severity: warning, job: segue, instance: n1, file: ca_file }
             exp_annotations:
               summary: "n1: ca_file of [tls] expires in 1d 0h 0m 0s"
-              description: "Replace the file; no restart is needed. Once it has expired, no new link over TLS is possible."
+              description: "Replace the file; no restart is needed. After it expires, new TLS links fail."
               runbook: "docs/troubleshooting.md#seguecertificateexpires"
       - { eval_time: 9m, alertname: SegueMeshCertificateExpires }
       - eval_time: 12m
@@ -324,7 +325,7 @@ tests:
           - exp_labels: { severity: warning, job: segue, instance: n1, file: certificate_file }
             exp_annotations:
               summary: "n1: certificate_file of [mesh] expires in 1d 0h 0m 0s"
-              description: "Make new ones by `segue init --renew`, and copy them to each node. Once it has expired, this sidecar takes no part in upgrades."
+              description: "Run `segue deploy` again, or run `segue init --renew` and copy mesh.crt and mesh.key to each node. After it expires, this sidecar drops out of the mesh."
               runbook: "docs/troubleshooting.md#seguemeshcertificateexpires"
       - { eval_time: 9m, alertname: SegueStateNotSaved }
       - eval_time: 12m
@@ -333,7 +334,7 @@ tests:
           - exp_labels: { severity: warning, instance: n1, step: save }
             exp_annotations:
               summary: "n1: the state of a link could not be saved (save)"
-              description: "Check the disk of [state] dir. Until the state is saved, a restart costs a full resync."
+              description: "Check the free space and permissions of state.dir. Until then, a restart can cost a full sync."
               runbook: "docs/troubleshooting.md#seguestatenotsaved"
       - { eval_time: 9m, alertname: SegueHeldBytesHigh }
       - eval_time: 20m
@@ -342,7 +343,7 @@ tests:
           - exp_labels: { severity: warning, instance: n1 }
             exp_annotations:
               summary: "n1: 512MiB are buffered"
-              description: "A replica reads more slowly than its master writes. The master's own buffer fills next."
+              description: "A replica reads more slowly than its master writes. `segue status --details` shows its link under HELD."
               runbook: "docs/troubleshooting.md#segueheldbyteshigh"
       - { eval_time: 9m, alertname: SegueSecondMaster }
       - eval_time: 12m
@@ -351,7 +352,7 @@ tests:
           - exp_labels: { severity: critical, job: segue, instance: n1 }
             exp_annotations:
               summary: "n1: the server was a second master during an upgrade"
-              description: "Something started or promoted it. It is a replica again, but what clients wrote to it is lost: see segue_upgrade_second_master_writes_total and the log. docs/upgrade.md tells how to prevent it: \"Never let a server start as a master\"."
+              description: "The server has been demoted, and what clients wrote to it is lost: see segue_upgrade_second_master_writes_total and the log. Make whatever starts it use a config with replicaof."
               runbook: "docs/troubleshooting.md#seguesecondmaster"
       - { eval_time: 9m, alertname: SegueRollbackWouldLoseContent }
       - eval_time: 15m
@@ -360,7 +361,7 @@ tests:
           - exp_labels: { severity: info, instance: n1, release: redis-6.0 }
             exp_annotations:
               summary: "n1: links are no longer pinned to redis-6.0, which the upgrade comes from"
-              description: "Clients use content that this release can't hold, so a rollback would lose it, or an operator has set another mode. `segue status` and `segue losses` name the reason."
+              description: "Clients use content that the old release can't hold, or an operator has changed the mode. To keep a lossless rollback, stop those clients and delete what `segue losses` lists."
               runbook: "docs/troubleshooting.md#seguerollbackwouldlosecontent"
       - { eval_time: 9m, alertname: SegueMeshMemberOut }
       - eval_time: 15m
@@ -369,7 +370,7 @@ tests:
           - exp_labels: { severity: warning, job: segue, instance: n1 }
             exp_annotations:
               summary: "n1 takes no part in the mesh"
-              description: "Links are not affected. `segue upgrade explain` there names the reason, such as a full disk. It returns by itself."
+              description: "Links are not affected. `segue upgrade explain` on that node shows the cause, such as a full disk. The sidecar rejoins automatically."
               runbook: "docs/troubleshooting.md#seguemeshmemberout"
       - { eval_time: 9m, alertname: SegueMeshRefused }
       - eval_time: 20m
@@ -378,7 +379,7 @@ tests:
           - exp_labels: { severity: warning, instance: n1, reason: tls }
             exp_annotations:
               summary: "n1: refuses another member of the mesh, or a stranger (tls)"
-              description: "A sidecar that is refused takes no part in upgrades. The log names its address."
+              description: "A refused sidecar can't take part in upgrades. The log has its address."
               runbook: "docs/troubleshooting.md#seguemeshrefused"
 
   # A sidecar that lost its [mesh] during an upgrade, and another one that was not updated.
@@ -401,7 +402,7 @@ tests:
           - exp_labels: { severity: warning, instance: n1, release: redis-6.0 }
             exp_annotations:
               summary: "n1: links stay on redis-6.0 because the sidecar can't learn that an upgrade has ended"
-              description: "Its [mesh] was removed during an upgrade. Restore it and restart, or release the links: `segue translate auto`."
+              description: "The [mesh] was removed during an upgrade. Restore it and restart, or unpin the links with `segue translate auto`."
               runbook: "docs/troubleshooting.md#segueheldwithoutmesh"
       - eval_time: 2h
         alertname: SegueVersionsDiffer
@@ -409,4 +410,5 @@ tests:
           - exp_labels: { severity: info }
             exp_annotations:
               summary: "the sidecars of this cluster run different versions"
+              description: "Update the sidecars that run the older version."
               runbook: "docs/troubleshooting.md#segueversionsdiffer"

@@ -13,7 +13,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.instance }}: the sidecar does not answer"
-          description: "Its links are closed as well. Start it again: replicas reconnect by themselves, by partial resync."
+          description: "Its links are closed too. Check `systemctl status segue`, and that Prometheus reaches metrics.listen. Replicas resume once the sidecar runs."
           runbook: "docs/troubleshooting.md#seguedown"
 
       - alert: SegueNoWritableMaster
@@ -28,7 +28,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "{{ with $labels.cluster }}{{ . }}: {{ end }}{{ with $labels.shard }}shard {{ . }}: {{ end }}clients can't write: no master accepts writes"
-          description: "`segue upgrade explain` on any node shows every server. A master that refuses writes has its reason in the sidecar's log."
+          description: "`segue upgrade explain` shows the role of every server. If the master is down, start it or promote the replica with the newest data. If it refuses writes, its sidecar's log has the reason: MISCONF, NOREPLICAS or OOM."
           runbook: "docs/troubleshooting.md#seguenowritablemaster"
 
       - alert: SegueManagerDisagrees
@@ -37,7 +37,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "{{ with $labels.cluster }}{{ . }}: {{ end }}the Sentinels of \"{{ $labels.manager }}\" and the servers disagree on who is master"
-          description: "Clients that ask the Sentinels may write to the wrong store, or can't write. Compare SENTINEL GET-MASTER-ADDR-BY-NAME with the roles of the servers."
+          description: "Clients may reach the wrong server. Compare SENTINEL GET-MASTER-ADDR-BY-NAME with ROLE. With one master, correct each Sentinel with SENTINEL REMOVE and MONITOR. With two, demote the one that the Sentinels don't report; its latest writes are lost."
           runbook: "docs/troubleshooting.md#seguemanagerdisagrees"
 
       - alert: SegueSecondaryUnlinked
@@ -46,7 +46,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }}: the server has no link to its master"
-          description: "It falls behind, and can't take over. `segue status` names a refused link; otherwise read the server's own log."
+          description: "The replica is falling behind and can't take over. Check `segue status` for a refused link, and otherwise the server's log."
           runbook: "docs/troubleshooting.md#seguesecondaryunlinked"
 
       - alert: SegueRestartsOften
@@ -54,7 +54,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }}: the sidecar has restarted {{ $value }} times in 15 minutes"
-          description: "Each restart closes its links. The end of the log before each start has the reason."
+          description: "Each restart closes the links. Read `journalctl -u segue`. If the kernel killed the sidecar, it has too little memory for held_bytes_total_max."
           runbook: "docs/troubleshooting.md#seguerestartsoften"
 
       - alert: SegueLinkRefused
@@ -64,7 +64,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.instance }}: links are refused ({{ $labels.reason }})"
-          description: "A replica has lost its master. `segue status` names it and the remedy."
+          description: "A replica has lost its master. `segue status` shows the link and the remedy."
           runbook: "docs/troubleshooting.md#seguelinkrefused"
 
       - alert: SegueLinkFault
@@ -74,7 +74,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.instance }}: a link was closed because of unexpected bytes ({{ $labels.kind }})"
-          description: "Damaged data, a dialer that is not a server, or a defect of Segue. The log names the position."
+          description: "The data is damaged, the peer is not a server, or Segue has a bug. The log has the position in the stream."
           runbook: "docs/troubleshooting.md#seguelinkfault"
 
       - alert: SegueStoreUnreachable
@@ -83,6 +83,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }}: the server of {{ $labels.peer }} can't be reached"
+          description: "Check that the peer's server is running, and that this host can reach its address."
           runbook: "docs/troubleshooting.md#seguestoreunreachable"
 
       - alert: SegueConnectionsNotAccepted
@@ -91,7 +92,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.instance }}: connections at {{ $labels.listen }} can't be accepted"
-          description: "The system has no file or no memory left for them. The log has its error."
+          description: "The system is out of file descriptors or memory; the log has the error. Raise LimitNOFILE, or free some memory."
           runbook: "docs/troubleshooting.md#segueconnectionsnotaccepted"
 
       - alert: SegueLimitNear
@@ -100,7 +101,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }}: {{ $labels.limit }} is used to more than 80 %"
-          description: "At the limit, connections are refused or wait. `segue status` shows all limits."
+          description: "At the limit, connections are refused or wait. Check `segue status --details` for the cause before you raise it."
           runbook: "docs/troubleshooting.md#seguelimitnear"
 
       - alert: SegueInterceptionRemoved
@@ -108,7 +109,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }}: somebody else removed the interception rules"
-          description: "They are in place again. Let the firewall keep the tables of others."
+          description: "The rules have been restored. Configure the firewall to keep other tables when it reloads."
           runbook: "docs/troubleshooting.md#segueinterceptionremoved"
 
       - alert: SegueConfigNotReloaded
@@ -116,7 +117,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }}: a changed configuration was not applied"
-          description: "The previous one stays in use. `segue status` names the reason."
+          description: "The previous config stays in use. Run `segue check` to see the error, correct it, and reload."
           runbook: "docs/troubleshooting.md#segueconfignotreloaded"
 
       - alert: SegueCertificatesNotRenewed
@@ -126,7 +127,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }}: changed certificate files are not usable"
-          description: "The previous ones stay in use until they expire. The log names the file."
+          description: "The previous certificates stay in use. The log identifies the file; check that certificate and key match."
           runbook: "docs/troubleshooting.md#seguecertificatesnotrenewed"
 
       - alert: SegueCertificateExpires
@@ -134,7 +135,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }}: {{ $labels.file }} of [tls] expires in {{ $value | humanizeDuration }}"
-          description: "Replace the file; no restart is needed. Once it has expired, no new link over TLS is possible."
+          description: "Replace the file; no restart is needed. After it expires, new TLS links fail."
           runbook: "docs/troubleshooting.md#seguecertificateexpires"
 
       - alert: SegueMeshCertificateExpires
@@ -142,7 +143,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }}: {{ $labels.file }} of [mesh] expires in {{ $value | humanizeDuration }}"
-          description: "Make new ones by `segue init --renew`, and copy them to each node. Once it has expired, this sidecar takes no part in upgrades."
+          description: "Run `segue deploy` again, or run `segue init --renew` and copy mesh.crt and mesh.key to each node. After it expires, this sidecar drops out of the mesh."
           runbook: "docs/troubleshooting.md#seguemeshcertificateexpires"
 
       - alert: SegueContentLost
@@ -152,7 +153,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }}: content was omitted for an older replica ({{ $labels.kind }})"
-          description: "loss = \"degrade\" permits this. `segue losses` names the keys."
+          description: "loss = \"degrade\" permits this. `segue losses` lists the keys and the remedy."
           runbook: "docs/troubleshooting.md#seguecontentlost"
 
       - alert: SegueStateNotSaved
@@ -160,7 +161,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }}: the state of a link could not be saved ({{ $labels.step }})"
-          description: "Check the disk of [state] dir. Until the state is saved, a restart costs a full resync."
+          description: "Check the free space and permissions of state.dir. Until then, a restart can cost a full sync."
           runbook: "docs/troubleshooting.md#seguestatenotsaved"
 
       - alert: SegueLinkSilent
@@ -172,7 +173,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.instance }}: no data passes any of its links"
-          description: "A server hangs, or the network drops packets without a reset. See `segue status --watch`."
+          description: "A server hangs, or the network drops packets. Check `segue status --watch`, and PING the server."
           runbook: "docs/troubleshooting.md#seguelinksilent"
 
       - alert: SegueHeldBytesHigh
@@ -182,7 +183,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }}: {{ $value | humanize1024 }}B are buffered"
-          description: "A replica reads more slowly than its master writes. The master's own buffer fills next."
+          description: "A replica reads more slowly than its master writes. `segue status --details` shows its link under HELD."
           runbook: "docs/troubleshooting.md#segueheldbyteshigh"
 
       - alert: SegueUpgradePaused
@@ -191,7 +192,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ with $labels.cluster }}{{ . }}: {{ end }}the upgrade is paused and waits for a decision"
-          description: "`segue upgrade explain` on any node names the reason and the remedy. The cluster keeps serving clients."
+          description: "`segue upgrade explain` on any node shows the cause and the remedy."
           runbook: "docs/troubleshooting.md#segueupgradepaused"
 
       - alert: SegueSecondMaster
@@ -199,7 +200,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.instance }}: the server was a second master during an upgrade"
-          description: "Something started or promoted it. It is a replica again, but what clients wrote to it is lost: see segue_upgrade_second_master_writes_total and the log. docs/upgrade.md tells how to prevent it: \"Never let a server start as a master\"."
+          description: "The server has been demoted, and what clients wrote to it is lost: see segue_upgrade_second_master_writes_total and the log. Make whatever starts it use a config with replicaof."
           runbook: "docs/troubleshooting.md#seguesecondmaster"
 
       - alert: SegueUpgradeGoesBack
@@ -207,7 +208,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ with $labels.cluster }}{{ . }}: {{ end }}the upgrade is being rolled back"
-          description: "By command, or automatically after a failure (on_failure). `segue upgrade status` names the reason."
+          description: "An operator or on_failure started a rollback. When it is done, fix the cause that `segue upgrade status` shows, and start again."
           runbook: "docs/troubleshooting.md#segueupgradegoesback"
 
       - alert: SegueUpgradeNotFinalized
@@ -216,7 +217,7 @@ groups:
         labels: { severity: info }
         annotations:
           summary: "{{ with $labels.cluster }}{{ . }}: {{ end }}all nodes are upgraded, and their links still use the old release"
-          description: "`segue upgrade finalize` switches them. After that there is no rollback."
+          description: "Run `segue upgrade finalize` once you no longer need to roll back."
           runbook: "docs/troubleshooting.md#segueupgradenotfinalized"
 
       - alert: SegueRollbackWouldLoseContent
@@ -225,7 +226,7 @@ groups:
         labels: { severity: info }
         annotations:
           summary: "{{ $labels.instance }}: links are no longer pinned to {{ $labels.release }}, which the upgrade comes from"
-          description: "Clients use content that this release can't hold, so a rollback would lose it, or an operator has set another mode. `segue status` and `segue losses` name the reason."
+          description: "Clients use content that the old release can't hold, or an operator has changed the mode. To keep a lossless rollback, stop those clients and delete what `segue losses` lists."
           runbook: "docs/troubleshooting.md#seguerollbackwouldlosecontent"
 
       - alert: SegueHeldWithoutMesh
@@ -234,7 +235,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }}: links stay on {{ $labels.release }} because the sidecar can't learn that an upgrade has ended"
-          description: "Its [mesh] was removed during an upgrade. Restore it and restart, or release the links: `segue translate auto`."
+          description: "The [mesh] was removed during an upgrade. Restore it and restart, or unpin the links with `segue translate auto`."
           runbook: "docs/troubleshooting.md#segueheldwithoutmesh"
 
       - alert: SegueVersionsDiffer
@@ -243,6 +244,7 @@ groups:
         labels: { severity: info }
         annotations:
           summary: "{{ with $labels.cluster }}{{ . }}: {{ end }}the sidecars of this cluster run different versions"
+          description: "Update the sidecars that run the older version."
           runbook: "docs/troubleshooting.md#segueversionsdiffer"
 
       - alert: SegueMeshMemberOut
@@ -251,7 +253,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} takes no part in the mesh"
-          description: "Links are not affected. `segue upgrade explain` there names the reason, such as a full disk. It returns by itself."
+          description: "Links are not affected. `segue upgrade explain` on that node shows the cause, such as a full disk. The sidecar rejoins automatically."
           runbook: "docs/troubleshooting.md#seguemeshmemberout"
 
       - alert: SegueMeshWithoutLeader
@@ -260,7 +262,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ with $labels.cluster }}{{ . }}: {{ end }}no sidecar leads the mesh, so no upgrade can proceed"
-          description: "Links are not affected. More than half of the voters must answer. segue_mesh_members{reachable=\"false\"} shows how many sidecars each one misses."
+          description: "Links are not affected. A majority of the voters must reach each other: start those that are down."
           runbook: "docs/troubleshooting.md#seguemeshwithoutleader"
 
       - alert: SegueMeshRefused
@@ -269,5 +271,5 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }}: refuses another member of the mesh, or a stranger ({{ $labels.reason }})"
-          description: "A sidecar that is refused takes no part in upgrades. The log names its address."
+          description: "A refused sidecar can't take part in upgrades. The log has its address."
           runbook: "docs/troubleshooting.md#seguemeshrefused"

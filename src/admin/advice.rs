@@ -1,4 +1,4 @@
-//! Remedies for an operator, by the labels that a sidecar reports.
+//! Remedies for an operator, by the labels that a sidecar reports. `docs/troubleshooting.md` is generated from them.
 
 /// Returns the remedy for a refused link, by its reason and the detail that the sidecar reports.
 pub(crate) fn for_refused_link(reason: &str, detail: &str) -> Option<&'static str> {
@@ -40,153 +40,177 @@ pub(crate) fn for_refused_loss(kind: &str) -> Option<&'static str> {
     })
 }
 
-/// Returns the remedy for a refused link, by its reason (`segue_refusals_total{reason}`).
+/// Returns the remedy for a refused link, by its reason.
 pub(crate) fn for_refusal(reason: &str) -> Option<&'static str> {
-    Some(match reason {
-        "unknown-release" => {
-            "let the sidecar log in to that server (username, password_file), or set `release` in its [[peer]]"
-        }
-        "unsupported-pair" => {
-            "upgrade the replica to Redis 5.0 or newer; if Segue does not know a server, set the `release` that it resembles"
-        }
-        "newer-snapshot" => {
-            "install a newer Segue, which knows the master's release, or give the replica the master's release"
-        }
-        "loss" => {
-            "delete that content on the master, or accept that it is omitted: segue translate MODE --loss degrade"
-        }
-        "undescribed" => {
-            "complete the description of the protocol as the reason says, give it to all nodes, and restart their sidecars"
-        }
-        "missing-capability" => {
-            "check that a server of the stated release connects there, not another client"
-        }
-        "shifted-offsets" => {
-            "let the replica make a full sync (REPLICAOF) instead of a planned failover; in a Redis Cluster, stop the \
-             writes, wait until the replica has everything (WAIT), then use CLUSTER FAILOVER FORCE"
-        }
-        "slot-migration" => {
-            "move the keys by MIGRATE (redis-cli --cluster reshard) until both nodes run the same release"
-        }
-        "missing-connection" => {
-            "lead both connections of the full sync through the same sidecar, or set second_connection = \"strip\" under \
-             [translation]"
-        }
-        "missing-psync" => "give the replica's user the right on the master: ACL SETUSER USER +psync",
-        "links-max" => "find out who opens so many connections, or raise links_max under [limits]",
-        "open-files" => {
-            "find out who opens so many connections, or raise LimitNOFILE of the sidecar's service"
-        }
-        "undecided-links-max" => {
-            "find out who connects and sends nothing, or raise undecided_links_max under [limits]"
-        }
-        "held-bytes-total-max" => {
-            "find the link with the highest HELD and why its receiver is slow, or raise held_bytes_total_max under \
-             [limits]"
-        }
-        "handshake-timeout" => {
-            "find out who connects there and stops in the middle of a command, or raise handshake_timeout_ms under \
-             [limits]"
-        }
-        "self-loop" => {
-            "connect to the server's port, and take the sidecar's own addresses out of the intercepted ports"
-        }
-        "no-original-destination" => {
-            "connect to the server's port instead of the sidecar's, and check the rules: segue intercept verify"
-        }
-        "peer-gone" => {
-            "restore the [[peer]] that a reload removed, or let the server connect to another address"
-        }
-        "no-master" => "make one of the servers a master, and let this sidecar reach it: see [[peer]] store",
-        "stranger" => {
-            "name the [[peer]] that connects there, set a password in the servers, or let the [[link]] listen on loopback"
-        }
-        "accept" => "nothing, if it is rare: the connection broke before the sidecar could examine it",
-        "plain-on-tls" => {
-            "set `tls-replication yes` in the server, or tls = false in that [[link]], [[peer]] or [node]; for an \
-             intercepted port, add it to plain_ports under [intercept]"
-        }
-        "tls-on-plain" => {
-            "add a [tls] to the config, or remove tls = false from that [[link]], [[peer]] or [node]"
-        }
-        "tls-no-certificate" => {
-            "set tls-cert-file and tls-key-file in that server, or auth_clients = \"optional\" under [tls]"
-        }
-        "tls-certificate-expired" => {
-            "renew the certificate of that end, and compare the clocks of both hosts"
-        }
-        "tls-unknown-ca" => "add the CA that signed that certificate to ca_file under [tls]",
-        "tls-wrong-name" => {
-            "use the name in the certificate as the host in `store`, or remove verify_name from [tls]"
-        }
-        "tls-certificate" => {
-            "issue another certificate for that end: X.509 v3, for serverAuth and clientAuth"
-        }
-        "tls-alert" => {
-            "read the log of that end; in most cases it needs the CA of certificate_file under [tls] in its \
-             tls-ca-cert-file"
-        }
-        "tls-timeout" => "check that TLS is used at that address, or set tls = false there",
-        "tls-failed" => "allow TLS 1.2 or 1.3 at that end, and compare the ciphers",
-        "tls-no-keys" => "nothing: the link was opened while a reload removed [tls]",
-        _ => return None,
-    })
+    remedy(REFUSALS, reason)
 }
 
-/// Returns the remedy for content that was omitted, by its kind (`segue_losses_total{kind}`).
+/// Returns the remedy for omitted content, by its kind.
 pub(crate) fn for_loss(kind: &str) -> Option<&'static str> {
-    Some(match kind {
-        "array" | "bitmap" | "path-hash" | "vector-set" | "module-type" => {
-            "read these keys from the master; an upgraded replica gets them with its next full sync"
-        }
-        "database" => {
-            "read these keys from the master, or configure the replica with as many databases (databases, cluster-databases)"
-        }
-        "module-command" => "load the module on the replica, in the master's version or a newer one",
-        "hash-field-ttl" => {
-            "nothing while the master stays, because it deletes expired fields on the replica, too; set the TTLs again if \
-             the replica becomes master"
-        }
-        "set-member-ttl" => {
-            "nothing while the master stays, because it deletes expired members on the replica, too; set the TTLs again if \
-             the replica becomes master"
-        }
-        "eviction-protection" => {
-            "nothing while the master stays; upgrade the replica before it becomes master, because it would evict these \
-             keys like others"
-        }
-        "function-library" => {
-            "call the functions on the master, or upgrade the replica; if it lacks their engine, load that module there"
-        }
-        "geo-any" | "geo-box" | "geo-polygon" | "geo-wide" => {
-            "read the destination key from the master; the replica gets it with its next link"
-        }
-        "missing-key" => "read these keys from the master; the replica gets them with its next link",
-        "module-aux" | "key-metadata" => {
-            "nothing, unless a module on the replica needs these data; in that case, upgrade the replica"
-        }
-        "restore-payload" => {
-            "read the key from the master; if the loss names a limit, raise it under [limits]"
-        }
-        "shard-message" => "nothing, because clients of the older release can't subscribe to shard channels",
-        "slot-import" | "slot-migration" | "slot-trim" => {
-            "complete the slot migration, and let the replica make a full sync before you fail over to it"
-        }
-        "stream-nacked" => "claim these entries from the consumer segue:nacked (XCLAIM); none is missing",
-        "stream-counters" | "stream-consumer-active-time" | "stream-idempotence" => {
-            "nothing, because no command of the older release shows these values"
-        }
-        "script" => "set `lua-replicate-commands yes` on the master, or upgrade the replica",
-        "disabled-command" => {
-            "remove the rename-command of that command from the replica, which did not execute it and lacks the key"
-        }
-        "unknown-command" | "unknown-form" => {
-            "avoid this command until the replica is upgraded: the replica did not execute it and lacks the key"
-        }
-        "other" => "read the log, because there were too many kinds and peers to count each of them",
-        _ => return None,
-    })
+    remedy(LOSSES, kind)
 }
+
+fn remedy(table: &[Advice], label: &str) -> Option<&'static str> {
+    table.iter().find(|advice| advice.labels.contains(&label)).map(|advice| advice.remedy)
+}
+
+pub(crate) struct Advice {
+    pub labels: &'static [&'static str],
+    #[cfg_attr(
+        not(test),
+        expect(dead_code, reason = "for the manual; the status has a more specific message")
+    )]
+    pub meaning: &'static str,
+    pub remedy: &'static str,
+}
+
+const fn advice(labels: &'static [&'static str], meaning: &'static str, remedy: &'static str) -> Advice {
+    Advice { labels, meaning, remedy }
+}
+
+/// By the `reason` of `segue_refusals_total`.
+#[rustfmt::skip]
+pub(crate) const REFUSALS: &[Advice] = &[
+    advice(&["unknown-release"], "One end announced no release and didn't answer the sidecar's query.",
+        "let the sidecar log in to that server (username, password_file), or set `release` in its [[peer]]"),
+    advice(&["unsupported-pair"], "The replica is older than Redis 5.0, or one server is unknown.",
+        "upgrade the replica to Redis 5.0 or newer; if Segue does not know a server, set the `release` that it resembles"),
+    advice(&["newer-snapshot"], "The master is newer than this Segue, which can't read its snapshot. The replica keeps its data.",
+        "install a newer Segue, which knows the master's release, or give the replica the master's release"),
+    advice(&["loss"], "The master has content that the replica can't hold, and `loss` is `\"refuse\"`.",
+        "delete that content on the master, or accept that it is omitted: segue translate MODE --loss degrade"),
+    advice(&["undescribed"], "A protocol description has no replacement for a value or field.",
+        "complete the description of the protocol where the message indicates, copy it to all nodes, and restart their sidecars"),
+    advice(&["missing-capability"], "The replica lacks a capability that a rewritten snapshot needs. Backups need `redis-cli` 6.0 or later.",
+        "check that a server of the stated release connects there, not another client"),
+    advice(&["shifted-offsets"], "A planned failover targets a replica whose offsets differ from its master's. Nothing has changed.",
+        "force a full sync of the replica (REPLICAOF) instead of a planned failover; in a Redis Cluster, stop the writes, wait until the replica has everything (WAIT), then use CLUSTER FAILOVER FORCE"),
+    advice(&["slot-migration"], "An atomic slot migration targets an older release. The slots stay; on Redis, run `CLUSTER MIGRATION CANCEL ALL`.",
+        "move the keys with MIGRATE (redis-cli --cluster reshard) until both nodes run the same release"),
+    advice(&["missing-connection"], "One connection of a dual-channel sync didn't reach this sidecar in time.",
+        "route both connections of the full sync through the same sidecar, or set second_connection = \"strip\" under [translation]"),
+    advice(&["missing-psync"], "The master refused the replica's `PSYNC`. The replica keeps its data.",
+        "give the replica's user the right on the master: ACL SETUSER USER +psync"),
+    advice(&["links-max"], "Too many links are open.",
+        "find out who opens so many connections, or raise links_max under [limits]"),
+    advice(&["open-files"], "The sidecar is out of file descriptors.",
+        "find out who opens so many connections, or raise LimitNOFILE of the sidecar's service"),
+    advice(&["undecided-links-max"], "Too many connections have sent nothing yet.",
+        "find out who connects and sends nothing, or raise undecided_links_max under [limits]"),
+    advice(&["held-bytes-total-max"], "The links buffer too much.",
+        "find the link with the highest HELD and why its receiver is slow, or raise held_bytes_total_max under [limits]"),
+    advice(&["handshake-timeout"], "A connection stalled in the middle of a command.",
+        "find out who connects there and stops in the middle of a command, or raise handshake_timeout_ms under [limits]"),
+    advice(&["self-loop"], "The connection leads to the sidecar itself.",
+        "connect to the server's port, and remove the sidecar's own addresses from the intercepted ports"),
+    advice(&["no-original-destination"], "The kernel has no original destination for an intercepted connection.",
+        "connect to the server's port instead of the sidecar's, and check the rules: segue intercept verify"),
+    advice(&["peer-gone"], "A reload removed the link's peer.",
+        "restore the [[peer]] that a reload removed, or point the server at another address"),
+    advice(&["no-master"], "A client of a link to the master waited 5 s for one.",
+        "promote one of the servers, and check that this sidecar reaches it: see [[peer]] store"),
+    advice(&["stranger"], "An unlisted host connected to a server whose `protected-mode` may refuse other hosts.",
+        "add a [[peer]] for that host, set a password in the servers, or bind the [[link]] to loopback"),
+    advice(&["accept"], "The connection broke immediately.",
+        "nothing, if it is rare: the connection broke before the sidecar could examine it"),
+    advice(&["plain-on-tls"], "One end sends plain data where TLS is configured.",
+        "set `tls-replication yes` in the server, or tls = false in that [[link]], [[peer]] or [node]; for an intercepted port, add it to plain_ports under [intercept]"),
+    advice(&["tls-on-plain"], "One end starts TLS where plain data is configured.",
+        "add a [tls] to the config, or remove tls = false from that [[link]], [[peer]] or [node]"),
+    advice(&["tls-no-certificate"], "One end presents no certificate.",
+        "set tls-cert-file and tls-key-file in that server, or auth_clients = \"optional\" under [tls]"),
+    advice(&["tls-certificate-expired"], "Its certificate has expired or is not valid yet.",
+        "renew the certificate of that end, and compare the clocks of both hosts"),
+    advice(&["tls-unknown-ca"], "Its certificate is from an unknown CA.",
+        "add the CA that signed that certificate to ca_file under [tls]"),
+    advice(&["tls-wrong-name"], "Its certificate is for another host.",
+        "use the name in the certificate as the host in `store`, or remove verify_name from [tls]"),
+    advice(&["tls-certificate"], "Its certificate is unusable for another reason.",
+        "issue another certificate for that end: X.509 v3, for serverAuth and clientAuth"),
+    advice(&["tls-alert"], "One end rejects the handshake.",
+        "read the log of that end; in most cases it needs the CA of certificate_file under [tls] in its tls-ca-cert-file"),
+    advice(&["tls-timeout"], "The handshake timed out.",
+        "check that TLS is used at that address, or set tls = false there"),
+    advice(&["tls-failed"], "The ends have no version or cipher in common, or one violates the protocol.",
+        "allow TLS 1.2 or 1.3 at that end, and compare the ciphers"),
+    advice(&["tls-no-keys"], "The sidecar has no certificate.",
+        "nothing: the link was opened while a reload removed [tls]"),
+];
+
+/// By the `kind` of `segue_losses_total`.
+#[rustfmt::skip]
+pub(crate) const LOSSES: &[Advice] = &[
+    advice(&["array", "bitmap", "path-hash", "vector-set", "module-type"], "The key is missing on the replica.",
+        "read these keys from the master; an upgraded replica gets them with its next full sync"),
+    advice(&["database"], "The replica has fewer databases, and lacks the keys of the others.",
+        "read these keys from the master, or configure the replica with as many databases (databases, cluster-databases)"),
+    advice(&["module-command"], "The replica lacks the command's module.",
+        "load the module on the replica, in the master's version or a newer one"),
+    advice(&["hash-field-ttl"], "The hash has no field TTLs on the replica.",
+        "nothing while the master stays, because it deletes expired fields on the replica, too; set the TTLs again if the replica becomes master"),
+    advice(&["set-member-ttl"], "The set has no member TTLs on the replica.",
+        "nothing while the master stays, because it deletes expired members on the replica, too; set the TTLs again if the replica becomes master"),
+    advice(&["eviction-protection"], "The key is not protected from eviction on the replica.",
+        "nothing while the master stays; upgrade the replica before it becomes master, because it would evict these keys like others"),
+    advice(&["function-library"], "The replica lacks the functions.",
+        "call the functions on the master, or upgrade the replica; if it lacks their engine, load that module there"),
+    advice(&["geo-any", "geo-box", "geo-polygon", "geo-wide"], "The replica can't repeat a geo search exactly, and lacks its destination key.",
+        "read the destination key from the master; the replica gets it with its next link"),
+    advice(&["missing-key"], "A command needed an omitted key, so the keys that it writes are missing too.",
+        "read these keys from the master; the replica gets them with its next link"),
+    advice(&["module-aux", "key-metadata"], "Auxiliary data of a module is missing.",
+        "nothing, unless a module on the replica needs these data; in that case, upgrade the replica"),
+    advice(&["restore-payload"], "The key of a `RESTORE` is missing.",
+        "read the key from the master; if the loss mentions a limit, raise it under [limits]"),
+    advice(&["shard-message"], "A message to a shard channel is missing. This is bookkeeping, which is omitted under either policy.",
+        "nothing, because clients of the older release can't subscribe to shard channels"),
+    advice(&["slot-import", "slot-migration", "slot-trim"], "The replica doesn't know that slots are moving, and keeps keys that have moved.",
+        "complete the slot migration, and force a full sync of the replica before you fail over to it"),
+    advice(&["stream-nacked"], "Entries released by `XNACK` are pending for a placeholder consumer.",
+        "claim these entries from the consumer segue:nacked (XCLAIM); none is missing"),
+    advice(&["stream-counters", "stream-consumer-active-time", "stream-idempotence"], "Internal values of a stream are missing. This is bookkeeping, which is omitted under either policy.",
+        "nothing, because no command of the older release shows these values"),
+    advice(&["script"], "The master replicated a script that may call newer commands. It was not run.",
+        "set `lua-replicate-commands yes` on the master, or upgrade the replica"),
+    advice(&["disabled-command"], "The replica has disabled or renamed the command, or can't run the script that replaces it.",
+        "remove the rename-command of that command from the replica, which did not execute it and lacks the key"),
+    advice(&["unknown-command", "unknown-form"], "No rule covers the command or one of its options.",
+        "avoid this command until the replica is upgraded: the replica did not execute it and lacks the key"),
+    advice(&["other"], "Losses beyond the number of kinds and peers that are counted separately.",
+        "read the log, because there were too many kinds and peers to count each of them"),
+];
+
+/// By the `kind` of `segue_faults_total`.
+#[cfg(test)]
+#[rustfmt::skip]
+pub(crate) const FAULTS: &[Advice] = &[
+    advice(&["malformed"], "The bytes are damaged or of another protocol.",
+        "check what connects there; if both ends are servers, report it with the log"),
+    advice(&["too-large"], "A command or value exceeds a limit.",
+        "raise the limit that the log mentions"),
+    advice(&["truncated"], "The stream stopped in the middle of an item.",
+        "check the sender for a crash, and the network"),
+    advice(&["checksum"], "A snapshot doesn't match its checksum.",
+        "check the sender's memory and disk"),
+];
+
+/// By the `reason` of `segue_mesh_refusals_total`.
+#[cfg(test)]
+#[rustfmt::skip]
+pub(crate) const MESH_REFUSALS: &[Advice] = &[
+    advice(&["tls"], "The handshake failed.",
+        "compare `ca_file` and the certificates of `[mesh]` on both nodes"),
+    advice(&["unknown-node"], "The caller is not a member.",
+        "list the same members in all configs"),
+    advice(&["wrong-name"], "The caller's certificate lacks its ID.",
+        "issue one with the ID as DNS name"),
+    advice(&["other-mesh"], "The caller belongs to another mesh.",
+        "check the `mesh` addresses; if one cluster has formed two meshes, stop the members of one, delete `mesh` in their `state.dir`, and start them"),
+    advice(&["storage"], "`state.dir` can't be written.",
+        "free some space, or replace the disk"),
+    advice(&["too-large", "bad-request"], "The request is oversized, incomplete or not from a sidecar.",
+        "check what connects there"),
+];
 
 #[cfg(test)]
 mod tests {
@@ -194,19 +218,9 @@ mod tests {
 
     use segue_core::{Grade, Loss, Refusal};
     use segue_relay::{LOSSES_UNLISTED, refusal_reasons};
-    use segue_upgrade::transaction::PauseCause;
 
     use super::*;
     use crate::registry;
-
-    const TROUBLESHOOTING: &str = include_str!("../../docs/troubleshooting.md");
-
-    /// Returns the labels in the first column of every table of the page.
-    fn explained() -> BTreeSet<&'static str> {
-        let first_cells =
-            TROUBLESHOOTING.lines().filter_map(|line| line.strip_prefix("| ")?.split(" | ").next());
-        first_cells.flat_map(|cell| cell.split('`').skip(1).step_by(2)).collect()
-    }
 
     fn loss_kinds() -> BTreeSet<&'static str> {
         let mut kinds = BTreeSet::from([LOSSES_UNLISTED]);
@@ -222,10 +236,12 @@ mod tests {
     }
 
     #[test]
-    fn every_refusal_has_advice_and_an_explanation() {
+    fn every_refusal_has_advice() {
         for reason in refusal_reasons() {
             assert!(for_refusal(reason).is_some(), "no advice for {reason}");
-            assert!(explained().contains(reason), "docs/troubleshooting.md does not explain {reason}");
+        }
+        for reason in segue_consensus::metrics::REFUSALS {
+            assert!(remedy(MESH_REFUSALS, reason).is_some(), "no advice for {reason}");
         }
         assert_eq!(for_refusal("something-new"), None);
     }
@@ -245,22 +261,12 @@ mod tests {
     }
 
     #[test]
-    fn every_loss_has_advice_and_an_explanation() {
+    fn every_loss_has_advice() {
         let kinds = loss_kinds();
         assert!(kinds.contains("hash-field-ttl"), "{kinds:?}");
         for kind in kinds {
             assert!(for_loss(kind).is_some(), "no advice for {kind}");
-            assert!(explained().contains(kind), "docs/troubleshooting.md does not explain {kind}");
         }
         assert_eq!(for_loss("something-new"), None);
-    }
-
-    #[test]
-    fn every_pause_has_advice_and_an_explanation() {
-        for cause in PauseCause::ALL {
-            let label = cause.label();
-            assert!(!cause.advice().is_empty(), "no advice for {label}");
-            assert!(explained().contains(label), "docs/troubleshooting.md does not explain {label}");
-        }
     }
 }

@@ -125,7 +125,7 @@ impl UpgradeControl for Agent {
         let state = Agent::state(self);
         let status = self.consensus.status().borrow().clone();
         if let Some(why) = &status.failed {
-            return Err(format!("this sidecar takes no part in the mesh: {why}"));
+            return Err(format!("this sidecar is out of the mesh: {why}"));
         }
         if status.leader.is_none() {
             return Err("the mesh has no leader: see segue upgrade explain".to_owned());

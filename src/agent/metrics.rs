@@ -87,7 +87,7 @@ impl Metrics {
             )?,
             second_masters: IntCounter::new(
                 "segue_upgrade_second_masters_total",
-                "How often the node's server was a master beside the upgrade's, and was made to follow it",
+                "Times that this node's server was demoted as a second master",
             )?,
             second_master_writes: IntCounter::new(
                 "segue_upgrade_second_master_writes_total",

@@ -351,7 +351,7 @@ impl Agent {
             Err(error) => {
                 run.failed_polls += 1;
                 if run.failed_polls.is_multiple_of(POLLS_BEFORE_RESTART) && self.claim(run.action).await {
-                    run.output.push("the store does not answer: it is started again".to_owned());
+                    run.output.push("the server does not answer, so it is started again".to_owned());
                     self.run_hook(&context.upgrade.hooks.start, context, run).await?;
                 }
                 let tail = if run.failed_polls > 1 { self.log_tail(context) } else { String::new() };

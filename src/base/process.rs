@@ -122,27 +122,27 @@ pub fn write_note(note: &Path, program: &str, group: &ProcessGroup) {
     if let Some(noted) = noted
         && let Err(error) = fs::write(note, noted)
     {
-        tracing::warn!(%error, program, "cannot note the program that runs: it may run twice if the sidecar is killed now");
+        tracing::warn!(%error, program, "cannot record the running process: it may run twice if the sidecar is killed now");
     }
 }
 
 /// Deletes the note of a program that has ended.
 pub fn remove_note(note: &Path) {
     if let Err(error) = atomic_file::remove(note) {
-        tracing::warn!(%error, file = %note.display(), "cannot delete the note of a program that has ended");
+        tracing::warn!(%error, file = %note.display(), "cannot delete the record of a process that has exited");
     }
 }
 
 /// Ends the program of a note, if it still runs.
 pub async fn end_noted(note: &Path) {
-    let advice = "a program that an earlier sidecar has started may still run: end it if it does";
+    let advice = "a process from an earlier sidecar may still be running: stop it if so";
     let Some(noted) = atomic_file::read_json_or_log::<Noted>(note, advice) else { return };
     let mut group = ProcessGroup { id: Pid::from_raw(noted.group) };
     for signal in [Signal::TERM, Signal::KILL] {
         if !noted.runs() {
             break;
         }
-        tracing::warn!(group = noted.group, "ending a program that an earlier sidecar has started");
+        tracing::warn!(group = noted.group, "stopping a process from an earlier sidecar");
         group.signal(signal);
         let ended = async {
             while noted.runs() {

@@ -54,14 +54,14 @@ fn write_summary(config: &Config, has_no_releases: bool, text: &mut String) -> s
     match &node.store {
         Some(store) => {
             let release = release(&node.release, "");
-            writeln!(text, "node {}: {} store at {store}, {release}", node.id, node.protocol)?;
+            writeln!(text, "node {}: {} server at {store}, {release}", node.id, node.protocol)?;
         }
         None => writeln!(text, "node {}: witness without a server", node.id)?,
     }
     for peer in &config.peers {
         writeln!(
             text,
-            "peer {}: store at {}, {}",
+            "peer {}: server at {}, {}",
             peer.id,
             peer.store,
             release(&peer.release, ", unless it reports another one that Segue knows")
@@ -166,8 +166,8 @@ mod tests {
         let config = Config::parse(Path::new("/etc/segue/segue.toml"), text, &redis).unwrap();
         assert_eq!(
             summary(&config, &redis),
-            "node n1: redis store at 127.0.0.1:6401, release detected automatically\n\
-             peer n2: store at 127.0.0.1:6402, redis-6.0, unless it reports another one that Segue knows\n\
+            "node n1: redis server at 127.0.0.1:6401, release detected automatically\n\
+             peer n2: server at 127.0.0.1:6402, redis-6.0, unless it reports another one that Segue knows\n\
              link 127.0.0.1:7401: from n2 to this node's server\n\
              link 127.0.0.1:7402: from any peer to this node's server\n\
              link 127.0.0.1:7412: from this node's server to n2\n\

@@ -30,7 +30,7 @@ pub enum InterceptCommand {
     Verify(VerifyArgs),
     /// Remove all rules and routes, also those that a crash left behind.
     Remove(RemoveArgs),
-    /// Put the rules back if somebody else removes them. Once no sidecar runs, remove them if on_failure is "open".
+    /// Restore the rules if something else removes them. Once no sidecar runs, remove them if on_failure is "open".
     Guard(ConfigArgs),
 }
 

@@ -73,7 +73,7 @@ fn farewell(config: &Config, file: &Path, report: &Report) -> String {
     if set_up.exists() {
         text += &format!("  sh {} remove\n", set_up.display());
     } else {
-        text += "  systemctl disable --now segue     # or end `segue run` another way\n";
+        text += "  systemctl disable --now segue     # or stop `segue run` another way\n";
         if config.intercept.is_some() {
             text += "  # and whatever calls `segue intercept install` when the host starts\n";
             text += &format!(

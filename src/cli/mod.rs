@@ -103,7 +103,7 @@ Examples:
   segue deploy --store db1 --ssh admin           set up a running cluster from this machine
   segue init --store 10.0.0.1:6379               or write the files for configuration management
   segue check --config /etc/segue/segue.toml     check the config file
-  segue check --live --to redis-8.0              try all that an upgrade needs, and change nothing
+  segue check --live --to redis-8.0              check that the cluster is ready for an upgrade
   segue run --config /etc/segue/segue.toml       run the sidecar
   segue run --takeover --config FILE             replace the running sidecar, to update Segue
   segue status --watch                           watch the nodes and their links
@@ -111,7 +111,7 @@ Examples:
   segue rehearse                                 show what a rollback would keep of the data
   segue upgrade start --to redis-8.0 --watch     upgrade the whole cluster, node by node
   segue convert --to redis-6.0 dump.rdb old.rdb  make a snapshot readable for redis-6.0
-  segue prepare /data -- valkey-server           convert the data files if needed, then start the server
+  segue prepare /data -- valkey-server           convert the files if needed, then start the server
   segue inject --image IMAGE                     make rollbacks safe in Kubernetes
   segue verdicts redis --to redis-6.0            list what redis-6.0 can receive from each release
 
@@ -125,11 +125,11 @@ pub enum Command {
     Remove(deploy::RemoveArgs),
     /// Open the status page of a deployed cluster through an SSH tunnel.
     Ui(deploy::UiArgs),
-    /// Write the config and keys of each sidecar for a running cluster.
+    /// Generate each sidecar's config and keys for a running cluster.
     Init(init::InitArgs),
     /// Run the sidecar until SIGTERM or ctrl-c.
     Run(RunArgs),
-    /// Check a config file, and print a summary of it. With --live, also try all that an upgrade needs.
+    /// Validate a config file. With --live, also check that the cluster is ready for an upgrade.
     Check(CheckArgs),
     /// Show the nodes, their releases and their replication links.
     Status(StatusArgs),
@@ -141,7 +141,7 @@ pub enum Command {
     Audit(AuditArgs),
     /// Change the translation mode of a running sidecar.
     Translate(TranslateArgs),
-    /// Show what an older release would hold of this node's data, with a server that is ended afterwards.
+    /// Test a rollback: replicate this node's data to a temporary server of an older release.
     Rehearse(rehearse::RehearseArgs),
     /// Upgrade the whole cluster node by node, or roll it back.
     Upgrade(upgrade::UpgradeArgs),
@@ -149,9 +149,9 @@ pub enum Command {
     Intercept(intercept::InterceptArgs),
     /// Rewrite an RDB file or an AOF so that an older release can load it.
     Convert(ConvertArgs),
-    /// Make a data directory fit the server that is about to start, then start it.
+    /// Convert a data directory for the server that is about to start, then start it.
     Prepare(container::PrepareArgs),
-    /// Print what adds Segue to the Redis and Valkey pods of a Kubernetes cluster.
+    /// Print the manifests that add Segue to the Redis and Valkey pods of a Kubernetes cluster.
     Inject(container::inject::InjectArgs),
     /// Fail while the server is a replica that is not in sync although its master answers.
     Ready(container::ReadyArgs),
@@ -159,13 +159,13 @@ pub enum Command {
     HandOver(container::HandOverArgs),
     /// Compare releases: what passes unchanged, what is rewritten, and what can be lost.
     Verdicts(VerdictsArgs),
-    /// Check a description of a protocol, and show what it does.
+    /// Check and inspect a protocol description.
     Protocol(protocol::ProtocolArgs),
-    /// Link this node's server directly again, so that Segue can be removed.
+    /// Reconnect this node's server directly to its master, so that Segue can be removed.
     Leave(leave::LeaveArgs),
     /// Print an example file: configs, hooks, systemd units, alerts.
     Sample(sample::SampleArgs),
-    /// Print the script by which a shell completes the commands.
+    /// Print a shell completion script.
     Completions(manual::CompletionsArgs),
     /// Write the man pages, for a package.
     #[command(hide = true)]
@@ -225,7 +225,7 @@ pub struct SendLaterArgs {
 Signals:
   SIGTERM, SIGINT   save the state of all links, close them, and exit
   SIGHUP            reload the config file
-  SIGUSR2           start the program again with --takeover, and exit once the new process is ready")]
+  SIGUSR2           start the binary again with --takeover, and exit once the new process is ready")]
 pub struct RunArgs {
     #[command(flatten)]
     pub config: ConfigArgs,
@@ -268,7 +268,7 @@ Run it as the user of the sidecar. Exit code 1: a check has failed.")]
 pub struct CheckArgs {
     #[command(flatten)]
     pub config: ConfigArgs,
-    /// Try all that an upgrade will need from this node, and print a line for each.
+    /// Also check everything that an upgrade needs.
     #[arg(long)]
     pub live: bool,
     /// Also download this release, and start it with the server's settings but without its data.
@@ -285,10 +285,10 @@ pub struct AdminArgs {
     /// Address of the sidecar's admin API, or the path of its Unix socket [default: 127.0.0.1:9901].
     #[arg(long, value_name = "HOST:PORT", conflicts_with = "config")]
     pub admin: Option<AdminAddress>,
-    /// Config file of the sidecar, which tells how to reach its admin API.
+    /// Config file to read the admin API's address and credentials from.
     #[arg(long, value_name = "FILE")]
     pub config: Option<PathBuf>,
-    /// File with the token that this sidecar wants for changes over TCP.
+    /// File with the token that authorizes changes over TCP.
     #[arg(long, value_name = "FILE", conflicts_with = "config")]
     pub token_file: Option<PathBuf>,
 }
@@ -321,7 +321,7 @@ pub struct LossesArgs {
 pub struct AuditArgs {
     #[command(flatten)]
     pub admin: AdminArgs,
-    /// Omit what is older than this time, such as 1h.
+    /// Omit entries older than this, such as 1h.
     #[arg(long, value_name = "TIME", value_parser = time)]
     pub since: Option<Duration>,
     /// Print the response of `GET /v1/audit` instead of a table.
@@ -353,7 +353,7 @@ pub struct TranslateArgs {
     /// Reason to record with the change.
     #[arg(long, value_name = "TEXT")]
     pub reason: Option<String>,
-    /// End the change after this time, such as 30m, also if the sidecar restarts meanwhile.
+    /// Revert the change after this time, such as 30m, even if the sidecar restarts meanwhile.
     #[arg(long = "for", value_name = "TIME", value_parser = term)]
     pub time: Option<Duration>,
     /// Make the change even if an older peer would lose its link.
@@ -366,7 +366,7 @@ pub struct TranslateArgs {
     /// switched on again; none switches on all [default: unchanged].
     #[arg(long, value_name = "RULE", conflicts_with = "all")]
     pub without_rule: Vec<String>,
-    /// Apply the change only to the replication with this peer, as segue status names it.
+    /// Apply the change only to the replication with this peer, as shown by segue status.
     #[arg(long, value_name = "NAME")]
     pub peer: Option<String>,
     /// Print the response as JSON.
@@ -392,7 +392,7 @@ pub struct ConvertArgs {
     /// Release that will load OUT.
     #[arg(long, value_name = "RELEASE")]
     pub to: Release,
-    /// Release that wrote IN; required for an AOF, which does not name it.
+    /// Release that wrote IN; required for an AOF, which doesn't record it.
     #[arg(long, value_name = "RELEASE")]
     pub from: Option<Release>,
     /// Handling of content that the release of --to can't represent.
@@ -428,10 +428,10 @@ pub struct VerdictsArgs {
     /// Protocol, as in node.protocol of the config file, such as redis.
     #[arg(value_name = "PROTOCOL")]
     pub protocol: String,
-    /// Release of the sending store.
+    /// Release of the sender.
     #[arg(long, value_name = "RELEASE")]
     pub from: Option<Release>,
-    /// Release of the receiving store.
+    /// Release of the receiver.
     #[arg(long, value_name = "RELEASE")]
     pub to: Option<Release>,
     /// Print JSON.
@@ -453,7 +453,7 @@ fn renamed_command(text: &str) -> Result<(String, String), String> {
 pub enum LossChoice {
     /// Close the link, or stop the conversion.
     Refuse,
-    /// Leave the content out, and count it.
+    /// Omit the content and count it.
     Degrade,
 }
 

@@ -42,27 +42,26 @@ Examples:
   segue rehearse                 the release from before the latest upgrade, obtained as for a rollback
   segue rehearse --to redis-6.0 --scratch '/opt/redis-6.0/bin/redis-server --port {port}'
 
-It starts the scratch server on this host, and lets it follow the server of the config file
+It starts a scratch server on this host, which replicates from the server of the config file
 through a sidecar of its own. It compares all keys, then those that clients write meanwhile,
-and ends what it has started. Run it on the node of a replica, which then bears the load of
+and cleans up. Run it on a replica's node, which then takes the load of
 the snapshot.
 
 Memory: two scratch servers hold the data, the one of the older release and a reference server
-of the live release. The second one needs the live server's program on this host, or --reference.
+of the live release. The second one needs the live server's binary on this host, or --reference.
 Without it, a sample of keys is compared while clients write, which is less exact.
 
-Exit code 0: nothing differs and nothing is lost. 1: something does or is, or it failed.")]
+The exit code is 0 if nothing differs and no data is lost, and 1 otherwise.")]
 pub struct RehearseArgs {
     #[command(flatten)]
     pub config: ConfigArgs,
     /// Older release, such as redis-6.0 [default: the one from before the latest upgrade].
     #[arg(long, value_name = "RELEASE")]
     pub to: Release,
-    /// Command that runs a server of that release, with {port} where it has to listen. It runs in an empty directory, unless {dir} tells
-    /// it where to keep its data [default: the release as [upgrade.host] provides it].
+    /// Command that runs a server of that release, with {port} where it has to listen. It runs in an empty directory, unless it uses {dir} for its data [default: the release as [upgrade.host] provides it].
     #[arg(long, value_name = "COMMAND", value_parser = parse_command)]
     pub scratch: ScratchCommand,
-    /// The same for a server of the live release [default: the program of the live store].
+    /// The same for a server of the live release [default: the live server's binary].
     #[arg(long, value_name = "COMMAND", value_parser = parse_command)]
     pub reference: Option<ScratchCommand>,
     /// Number of newly written keys to compare after the snapshot; without a reference server, of all keys.

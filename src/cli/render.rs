@@ -183,7 +183,7 @@ fn pin(translation: &TranslationStatus) -> String {
 fn own_store(node: &NodeStatus) -> String {
     let Some(store) = &node.store else { return "witness without a server".to_owned() };
     format!(
-        "{} store at {}, {}",
+        "{} server at {}, {}",
         escape_control(&node.protocol),
         escape_control(store),
         release(node.release.as_ref())
@@ -295,7 +295,7 @@ fn unknowns(links: &[LinkStatus]) -> String {
         {
             let name = escape_control(end.peer.as_deref().unwrap_or(&end.address));
             text.push_str(&format!(
-                "link {}: {name} did not tell its {}, so the releases alone decide what passes: let the sidecar's user ask (+info \
+                "link {}: {name} did not report its {}, so the releases alone decide what passes: grant the sidecar's user the rights (+info \
                  +module +config)\n",
                 link.id,
                 escape_control(&end.capabilities_unknown.join(" and "))
@@ -305,7 +305,7 @@ fn unknowns(links: &[LinkStatus]) -> String {
             let Some(why) = &end.names_unknown else { continue };
             let name = escape_control(end.peer.as_deref().unwrap_or(&end.address));
             text.push_str(&format!(
-                "link {}: {name} did not tell whether it has renamed commands, and will be asked again: {}\n",
+                "link {}: {name} did not report whether it has renamed commands, and will be queried again: {}\n",
                 link.id,
                 escape_control(why)
             ));

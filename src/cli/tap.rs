@@ -26,13 +26,13 @@ pub struct TapArgs {
     /// Only this link, by its ID in segue status.
     #[arg(long, value_name = "ID", conflicts_with = "peer")]
     pub link: Option<u64>,
-    /// Only links with this peer, as segue status names it.
+    /// Only links with this peer, as shown by segue status.
     #[arg(long, value_name = "NAME")]
     pub peer: Option<String>,
     /// Only messages to which this rule applies, such as set-pxat.
     #[arg(long, value_name = "RULE")]
     pub rule: Option<String>,
-    /// End after this many messages.
+    /// Exit after this many messages.
     #[arg(long, value_name = "NUMBER", default_value_t = 100, value_parser = clap::value_parser!(u64).range(1..))]
     pub limit: u64,
     /// Show values too, up to 256 bytes of each. Needs the same right as a change.
@@ -62,7 +62,7 @@ async fn show(args: &TapArgs) -> Result<(), Failure> {
     while left > 0 {
         let Some(line) = lines.next().await? else {
             return Err(Failure::failed(
-                "the sidecar has ended the output: the link has ended, the sidecar stops, or an hour is over",
+                "the sidecar closed the output: the link closed, the sidecar is stopping, or an hour has passed",
             ));
         };
         let parsed: TapLine = serde_json::from_slice(&line).map_err(|e| {

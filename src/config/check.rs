@@ -154,7 +154,9 @@ fn buses(raw: &RawConfig, protocol: Option<KnownProtocol<'_>>, problems: &mut Pr
                 Some(offset) => format!(
                     "the bus port would be above 65535, because it is the server's port + {offset}; set bus_port"
                 ),
-                None => format!("stores of protocol \"{}\" have no bus; expected bus = false", protocol.name),
+                None => {
+                    format!("servers of protocol \"{}\" have no bus; expected bus = false", protocol.name)
+                }
             };
             at.problem(problems, message);
         }

@@ -70,6 +70,11 @@ impl<'i> Section<'i> {
         self.entries.contains_key(key)
     }
 
+    /// Adds absent keys to the suggestions for a mistyped one.
+    pub(super) fn allow(&mut self, keys: &[&'static str]) {
+        self.known.extend(keys);
+    }
+
     /// Takes the table `[key]`.
     pub(super) fn table(&mut self, key: &'static str, problems: &mut Problems) -> Option<Self> {
         let (span, value) = self.take(key)?;

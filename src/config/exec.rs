@@ -12,7 +12,7 @@ use super::{
 pub use crate::legacy::exec::*;
 
 const EXPECTED: &str =
-    "a program and its arguments, such as [\"/usr/local/bin/driver\", \"see\", \"{store}\"]";
+    "a binary and its arguments, such as [\"/usr/local/bin/driver\", \"see\", \"{store}\"]";
 
 pub(super) fn read(mut section: Section<'_>, problems: &mut Problems) -> Option<ExecCommands> {
     let line = section.line();
@@ -56,7 +56,7 @@ pub struct ExecCommands {
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CommandsError {
-    #[error("there is no program; expected one and its arguments")]
+    #[error("the list is empty; expected a binary and its arguments")]
     Empty(&'static str),
     #[error("unknown placeholder {{{1}}}; expected one of {2}")]
     Unknown(&'static str, String, String),

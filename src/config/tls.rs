@@ -29,15 +29,18 @@ pub(super) fn read(mut section: Section<'_>, problems: &mut Problems) -> RawTls 
     raw
 }
 
-/// Reads certificate, key and CA of a table that may have none of them. If it has one, all three are read, so that a mistyped
-/// key is reported with suggestions.
+/// Reads certificate, key and CA of a table that may have none of them. If it has one, it needs all three.
 pub(super) fn read_optional_files(
     section: &mut Section<'_>,
     auth_clients: AuthClients,
     problems: &mut Problems,
 ) -> Option<RawTls> {
-    let has_tls = ["certificate_file", "key_file", "ca_file"].iter().any(|key| section.has(key));
-    has_tls.then(|| read_files(section, auth_clients, problems))
+    let keys = ["certificate_file", "key_file", "ca_file"];
+    if keys.iter().any(|key| section.has(key)) {
+        return Some(read_files(section, auth_clients, problems));
+    }
+    section.allow(&keys);
+    None
 }
 
 fn read_files(section: &mut Section<'_>, auth_clients: AuthClients, problems: &mut Problems) -> RawTls {

@@ -256,7 +256,7 @@ fn read_hooks(
     has_host: bool,
     problems: &mut Problems,
 ) -> Option<Hooks> {
-    const EXPECTED: &str = "a program and its arguments, such as [\"systemctl\", \"stop\", \"UNIT\"]";
+    const EXPECTED: &str = "a binary and its arguments, such as [\"systemctl\", \"stop\", \"UNIT\"]";
     let line = section.line();
     let mut hook = |key| {
         if !section.has(key) && has_host && ![MASTER_MOVED, EVENT].contains(&key) {
@@ -298,7 +298,7 @@ fn read_hooks(
             problems.add(
                 line,
                 format!("[upgrade.hooks] {key}"),
-                format!("there is no program; expected {EXPECTED}"),
+                format!("the list is empty; expected {EXPECTED}"),
             );
         }
         hook

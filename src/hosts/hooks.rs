@@ -52,7 +52,7 @@ pub fn check_program(name: &str, search_path: Option<&OsStr>) -> Result<(), Stri
     if folders.any(|folder| is_program(&folder.join(name)).is_ok()) {
         Ok(())
     } else {
-        Err(format!("no program {name} is found; give its whole path"))
+        Err(format!("{name} was not found; specify its full path"))
     }
 }
 

@@ -131,7 +131,7 @@ fn refusal(admin: &Sidecar, path: &str, status: StatusCode, json: Option<Value>)
 async fn in_time<T>(admin: &Sidecar, part: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {
     timeout(RESPONSE_TIME_MAX, part).await.unwrap_or_else(|_| {
         Err(Error::failed(format_args!(
-            "the sidecar at {admin} did not answer within {RESPONSE_TIME_MAX:?}; its log may tell why"
+            "the sidecar at {admin} did not answer within {RESPONSE_TIME_MAX:?}; check its log"
         )))
     })
 }

@@ -116,9 +116,7 @@ async fn still_needed(config: &Config, servers: &Servers, progress: &Progress) -
         if let Some(followed) = followed
             .filter(|followed| config.peer_at(followed).is_some_and(|master| master.store != *followed))
         {
-            return Err(Error::failed(format_args!(
-                "the server follows its master through {followed}, a sidecar"
-            )));
+            return Err(Error::failed(format_args!("the server replicates through {followed}, a sidecar")));
         }
     }
     check_dependents(config, progress).await
@@ -153,7 +151,7 @@ async fn check_releases(config: &Config, servers: &Servers, driver: &dyn Store) 
     for peer in &config.peers {
         let status = driver.status_of(&peer.store).await.map_err(|error| {
             Error::failed(format_args!(
-                "the server of {} can't be asked for its release: {error}; start it, or remove its [[peer]] if it is gone",
+                "the server of {} can't be queried for its release: {error}; start it, or remove its [[peer]] if it is gone",
                 peer.id
             ))
         })?;
@@ -190,13 +188,13 @@ async fn leave_sidecars(
     let Some(followed) = own.follows.as_ref().filter(|_| !own.is_master) else { return Ok(None) };
     if !own.link_up {
         return Err(Error::failed(format_args!(
-            "the server of {node} is not linked with its master at {followed}; wait until it is, then leave"
+            "the server of {node} is not connected to its master at {followed}; wait until it is, then leave"
         )));
     }
     let master = config.peer_at(followed).ok_or_else(|| {
         Error::failed(format_args!(
-            "the server of {node} follows {followed}, which is neither a server nor a dial address in the config; let it \
-             follow its master's server yourself"
+            "the server of {node} replicates from {followed}, which is neither a server nor a dial address in the config; \
+             point it at its master yourself"
         ))
     })?;
     let master_status = driver.status_of(&master.store).await.map_err(Error::failed)?;
@@ -214,10 +212,10 @@ async fn leave_sidecars(
     driver.follow(&master.store).await.map_err(Error::failed)?;
     if let Err(why) = wait_until_linked(driver, &master.store).await {
         let returned = driver.follow(followed).await;
-        let outcome =
-            returned.map_or_else(|error| error.to_string(), |_| format!("it follows {followed} again"));
+        let outcome = returned
+            .map_or_else(|error| error.to_string(), |_| format!("it replicates from {followed} again"));
         return Err(Error::failed(format_args!(
-            "the server of {node} could not follow {} directly: {why}; {outcome}",
+            "the server of {node} could not replicate from {} directly: {why}; {outcome}",
             master.store
         )));
     }

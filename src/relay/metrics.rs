@@ -77,7 +77,7 @@ impl Metrics {
             )?,
             shadow_ends: counters(
                 "segue_shadow_ends_total",
-                "Links that go on without a shadow, by the reason for which a translation would have ended them",
+                "Shadow translations that stopped, by the reason that would have closed a real one",
                 &["reason"],
             )?,
             refusals: counters("segue_refusals_total", "Links refused, by reason", &["reason"])?,
@@ -94,7 +94,7 @@ impl Metrics {
             )?,
             accept_failures: counters(
                 "segue_accept_failures_total",
-                "Connections that the system could not hand over, by the address at which they came in",
+                "Failures to accept a connection, by listening address",
                 &["listen"],
             )?,
             faults: counters(
@@ -104,7 +104,7 @@ impl Metrics {
             )?,
             dial_failures: counters(
                 "segue_dial_failures_total",
-                "Links that ended because the server could not be reached, by peer",
+                "Links closed because the server could not be reached, by peer",
                 &["peer"],
             )?,
             master_link_moves: counters(
@@ -123,7 +123,7 @@ impl Metrics {
             )?,
             own_offsets: gauges(
                 "segue_replica_own_offsets",
-                "1 if a replica follows by a replication ID of its own, because its offset may differ, by peer",
+                "1 if a replica has its own replication ID, because its offset may differ, by peer",
                 &["peer"],
             )?,
             state_failures: counters(

@@ -63,7 +63,7 @@ pub enum RouteError {
     SelfLoop(SocketAddr),
     #[error("the link leads to a peer that the config no longer names")]
     PeerGone,
-    #[error("no node is master, or none that this sidecar can ask")]
+    #[error("no node is master, or none that this sidecar can reach")]
     NoMaster,
     /// The address of the dialer, and what the server does with other hosts.
     #[error(

@@ -218,7 +218,7 @@ impl Translation {
     pub fn end_temporary(&self, is_over: impl Fn(&Term) -> bool, dependants: &[PeerName], at_unix_s: u64) {
         let mut inner = self.inner.lock();
         for Ended { peer, who, dependants } in Arc::make_mut(&mut inner.settings).end(is_over, dependants) {
-            let mut reason = format!("the time of the change by {who} is over");
+            let mut reason = format!("the change by {who} has expired");
             if !dependants.is_empty() {
                 reason += &format!(
                     ", but the mode stays: {} of an older release would lose its link; upgrade it first, or force the \

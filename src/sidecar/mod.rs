@@ -16,9 +16,7 @@
 mod control;
 mod handle;
 mod mesh;
-mod metrics;
-#[cfg(test)]
-mod metrics_page;
+pub(crate) mod metrics;
 mod signals;
 mod successor;
 mod systemd;

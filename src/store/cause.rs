@@ -192,7 +192,7 @@ impl Cause {
                 format!("the server is {found} and not {expected}")
             }
             Self::RoleChanged { is_master } => {
-                let (is, was) = if *is_master { ("master", "secondary") } else { ("secondary", "master") };
+                let (is, was) = if *is_master { ("master", "replica") } else { ("replica", "master") };
                 format!("the server is {is}, but it was {was} when the upgrade began")
             }
             Self::StillMaster(node) => {

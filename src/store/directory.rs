@@ -407,7 +407,7 @@ impl NodeDirectory {
             }
             Err(error) => {
                 if self.is_first_failure(address) {
-                    tracing::warn!(%address, %error, "the server can't be asked for its release");
+                    tracing::warn!(%address, %error, "the server can't be queried for its release");
                 }
                 Asked::default()
             }
@@ -455,7 +455,7 @@ impl NodeDirectory {
         let (Some(store), Some(probe)) = (self.named_store(name), &self.probe) else { return Held::Unknown };
         let asked = probe.content(&self.connect_options(&store).await, content).await;
         asked.unwrap_or_else(|error| {
-            tracing::warn!(%error, "cannot ask a server whether it still has the refused content");
+            tracing::warn!(%error, "cannot check whether a server still has the refused content");
             Held::Unknown
         })
     }
@@ -478,7 +478,7 @@ impl NodeDirectory {
         let (store, probe) = (self.named_store(name)?, self.probe.as_ref()?);
         let asked = probe.script_refusal(&self.connect_options(&store).await).await;
         asked.unwrap_or_else(|error| {
-            tracing::warn!(%error, "cannot ask a replica whether it executes scripts");
+            tracing::warn!(%error, "cannot check whether a replica executes scripts");
             None
         })
     }

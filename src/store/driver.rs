@@ -99,7 +99,7 @@ pub trait Probe: Send + Sync + 'static {
     /// # Errors
     /// The server can't be reached. [`DriverError::Failed`] means that it rejects the login, or that its family can't do this.
     async fn describe(&self, options: &ConnectOptions) -> Result<StoreDescription, DriverError> {
-        Err(DriverError::Failed(format!("{} can't be asked for its cluster", options.address)))
+        Err(DriverError::Failed(format!("{} can't be queried for its cluster", options.address)))
     }
 
     /// Returns the masters that a manager at this address monitors. A server monitors none.
@@ -112,7 +112,7 @@ pub trait Probe: Send + Sync + 'static {
     /// # Errors
     /// The server can't be reached, or belongs to a family that has no such question.
     async fn is_master(&self, options: &ConnectOptions) -> Result<bool, DriverError> {
-        Err(DriverError::Failed(format!("{} can't be asked for its role", options.address)))
+        Err(DriverError::Failed(format!("{} can't be queried for its role", options.address)))
     }
 
     /// Waits for the next switchover of a master, and takes these clients through it. Clients that are still held afterwards have

@@ -1,4 +1,9 @@
 //! A kind of server, as the root crate registers it.
+//!
+//! A new family is a crate in `families/` that implements [`Family`], [`Probe`] and [`Store`]; `exec.rs` is the smallest example.
+//! Every call may be interrupted and repeated, and within one history a higher position must mean newer data. Implementing
+//! `Fencing` and `Pair` provides the fenced switchover. List the family in the root crate's `registry.rs`, and its driver's name in
+//! `config/upgrade.rs`.
 
 use std::sync::Arc;
 

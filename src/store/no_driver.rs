@@ -15,7 +15,7 @@ use crate::{
 pub struct NoDriver;
 
 fn missing<T>() -> Result<T, DriverError> {
-    let why = "stores of a described protocol are controlled by your own commands; set driver = \"exec\" in [upgrade]";
+    let why = "servers of a described protocol are controlled by your own commands; set driver = \"exec\" in [upgrade]";
     Err(DriverError::Failed(why.to_owned()))
 }
 

@@ -57,7 +57,7 @@ pub const MANAGERS: u32 = 6;
 /// Level from which on a change of the translation can end by itself.
 pub const TERMS: u32 = 6;
 /// Answer to such a change below this level.
-pub const TOO_OLD_FOR_TERMS: &str = "a sidecar of the mesh is too old for changes that end by themselves: install this release of Segue there first, \
+pub const TOO_OLD_FOR_TERMS: &str = "a sidecar of the mesh is too old for temporary changes: install this release of Segue there first, \
      or omit --for";
 
 /// Level from which on a master can keep its role while it is upgraded.

@@ -93,7 +93,9 @@ pub enum Rejected {
     NotUpgraded(&'static str),
     #[error("finalize has begun; a rollback is no longer possible")]
     Finalizing,
-    #[error("{0} losses were let through since the start: going back keeps them lost; add --accept-losses")]
+    #[error(
+        "{0} losses were allowed since the start, and a rollback doesn't restore them; add --accept-losses"
+    )]
     Losses(u64),
     #[error(
         "{losses} losses were counted since the start, {rollback_only} of them only because going back would lose what \
@@ -230,7 +232,7 @@ impl Transaction {
             }
             Command::Rollback { accept_losses } => {
                 self.check_rollback(accept_losses)?;
-                self.roll_back("the operator asked for it".to_owned());
+                self.roll_back("the operator requested it".to_owned());
             }
             Command::Finalize => match self.phase {
                 Phase::Upgraded { .. } => self.phase = Phase::Finalizing,
@@ -397,7 +399,7 @@ impl Transaction {
                 let why = match (self.strategy.on_failure, obstacle) {
                     (OnFailure::Rollback, None) => return self.roll_back(why),
                     (OnFailure::Rollback, Some(obstacle)) => {
-                        format!("{why}; no rollback by itself: {obstacle}")
+                        format!("{why}; no automatic rollback: {obstacle}")
                     }
                     (OnFailure::Pause, _) => why,
                 };

@@ -222,7 +222,7 @@ fn a_change_of_the_translation_that_ends_by_itself_ends_once_and_hides_no_lastin
         let change = TranslationChange { mode, loss, for_s, ..TranslationChange::default() };
         state.apply(Entry::Translate { at: AT, who: "operator".to_owned(), change })
     };
-    assert_rejected(translate(&mut state, "off", Some(60)), "too old for changes that end by themselves");
+    assert_rejected(translate(&mut state, "off", Some(60)), "too old for temporary changes");
     state.format = format::TERMS;
     assert_eq!(translate(&mut state, "auto", None), EntryResponse::Done);
     assert_eq!(translate(&mut state, "off", Some(60)), EntryResponse::Done);

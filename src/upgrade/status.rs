@@ -399,7 +399,9 @@ fn describe(event: &ForecastEvent, transaction: &Transaction) -> String {
         ForecastEvent::Decide(None) => {
             "wait for the operator: segue upgrade finalize, or rollback".to_owned()
         }
-        ForecastEvent::Decide(Some(time)) => format!("wait for {}, then finalize by itself", rounded(*time)),
+        ForecastEvent::Decide(Some(time)) => {
+            format!("wait for {}, then finalize automatically", rounded(*time))
+        }
         ForecastEvent::End(phase) => format!("the upgrade is {}", phase.label()),
     }
 }

@@ -1,4 +1,13 @@
 //! The steps of an upgrade, and the actions that ask a node to do them.
+//!
+//! # Adding a step
+//!
+//! Add it to [`Step`], to its sequence and to `StoredStep`, and implement it in the agent's `steps.rs` so that it can be repeated
+//! after an interruption at any point. `schedule.rs` skips the steps that a node doesn't need, and tracks whether one disturbs the
+//! server, as does `is_untouched`. Model its effect in `tests/sim/host.rs`, and pin its form in `tests/compat/literals.rs`.
+//!
+//! A new step needs a [format level](crate::format), because the state stores progress as a position in the sequence. An upgrade
+//! must keep the sequence of the level at which it began.
 
 use std::{fmt, time::Duration};
 
@@ -168,14 +177,14 @@ impl Action {
             Step::GateAfter => "wait for the same again, and compare data by sample".to_owned(),
             Step::MoveMaster => {
                 let new_master = self.new_master.as_deref().unwrap_or("another node");
-                format!("pause writes, let {new_master} catch up and become master")
+                format!("pause writes, wait for {new_master} to catch up, and promote it")
             }
             Step::Stop => "stop the server".to_owned(),
             Step::SetAside => format!("move data files that {release} can't read to another directory"),
             Step::Install => format!("install {release}"),
             Step::Start => "start the server as a replica".to_owned(),
             Step::CatchUp => "wait until it has everything that the master has".to_owned(),
-            Step::Notify => format!("tell all sidecars that it runs {release}"),
+            Step::Notify => format!("notify all sidecars that it runs {release}"),
             Step::Finalize => format!("use {to} on its links"),
         }
     }

@@ -2,8 +2,8 @@
 
 use std::{collections::BTreeSet, fs, path::Path};
 
-/// An alert on a metric that does not exist would never fire, and nobody would notice. `sidecar::metrics_page` compares
-/// docs/metrics.md with the code.
+/// An alert on a metric that does not exist would never fire, and nobody would notice. docs/metrics.md is generated
+/// from the code.
 #[test]
 fn alerts_and_pages_use_only_metrics_that_exist() {
     let registered = metrics_in("docs/metrics.md");
@@ -28,7 +28,6 @@ fn alerts_and_pages_use_only_metrics_that_exist() {
 #[test]
 fn every_alert_has_a_runbook_entry_and_a_test() {
     let alerts = read("config/monitoring/prometheus-alerts.yml");
-    let runbook = read("docs/troubleshooting.md");
     let tests = read("config/monitoring/prometheus-alerts-test.yml")
         + &read("config/monitoring/prometheus-alerts-days-test.yml");
     let names: Vec<_> = alerts.lines().filter_map(|line| line.trim().strip_prefix("- alert: ")).collect();
@@ -37,20 +36,10 @@ fn every_alert_has_a_runbook_entry_and_a_test() {
         let link = format!("runbook: \"docs/troubleshooting.md#{}\"\n", name.to_lowercase());
         assert!(alerts.contains(&link), "{name} lacks the annotation {link}");
         assert!(
-            runbook.contains(&format!("\n### {name}\n")),
-            "docs/troubleshooting.md has no entry \"### {name}\""
-        );
-        assert!(
             tests.contains(&format!("alertname: {name}\n        exp_alerts:\n")),
             "no test in config/monitoring/prometheus-alerts-test.yml fires {name}"
         );
     }
-    let entries = runbook.lines().filter_map(|line| line.strip_prefix("### Segue"));
-    assert_eq!(
-        entries.count(),
-        names.len(),
-        "docs/troubleshooting.md has entries for alerts that don't exist"
-    );
 }
 
 /// A sidecar does not start if its config does not match the socket unit.
@@ -70,15 +59,19 @@ fn the_socket_unit_has_the_addresses_of_the_config() {
     );
 }
 
-const README_BYTES_MAX: usize = 6 << 10;
+const README_BYTES_MAX: usize = 6_000;
+const HAND_WRITTEN_BYTES_MAX: usize = 125_000;
 
 #[test]
-fn the_readme_stays_short() {
-    let bytes = read("README.md").len();
-    assert!(
-        bytes <= README_BYTES_MAX,
-        "README.md has {bytes} bytes: move something to the page that it belongs to"
-    );
+fn the_manual_stays_short() {
+    let readme = read("README.md").len();
+    assert!(readme <= README_BYTES_MAX, "README.md has {readme} bytes");
+    let pages = segue_lab::pages(&Path::new(env!("CARGO_MANIFEST_DIR")).join("docs")).unwrap();
+    let pages = pages.iter().map(|page| fs::read_to_string(page).unwrap());
+    let written: usize =
+        pages.filter(|page| !page.starts_with("<!-- Generated")).map(|page| page.len()).sum();
+    let total = readme + read(".github/CONTRIBUTING.md").len() + written;
+    assert!(total <= HAND_WRITTEN_BYTES_MAX, "the hand-written pages have {total} bytes");
 }
 
 #[test]
@@ -101,6 +94,8 @@ fn every_link_between_pages_leads_to_a_file_and_a_heading() {
             let (file, heading) = link.split_once('#').unwrap_or((link, ""));
             let target = if file.is_empty() { page.clone() } else { page.with_file_name(file) };
             assert!(target.exists(), "{} links to {link}, which does not exist", page.display());
+            let leaves_book = page.starts_with(root.join("docs")) && file.starts_with("..");
+            assert!(!leaves_book, "{} links to {link}, which the book doesn't contain", page.display());
             let is_heading = |line: &str| line.starts_with('#') && anchor(line) == heading;
             assert!(
                 heading.is_empty() || fs::read_to_string(&target).unwrap().lines().any(is_heading),

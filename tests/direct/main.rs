@@ -10,7 +10,6 @@ mod copy;
 mod corpora;
 mod damaged_state;
 mod described;
-mod generated_tables;
 mod limits;
 mod log_lines;
 mod mesh;

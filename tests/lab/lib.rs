@@ -94,13 +94,15 @@ fn files_with(suffix: &str, folder: &Path) -> io::Result<Vec<PathBuf>> {
     Ok(found)
 }
 
-/// Returns the rules of the user `segue` of `docs/upgrade.md`, section "Permissions", for `ACL SETUSER` or an ACL file.
+/// Returns the rules of the user `segue` of `docs/rights.md` that a release of Redis accepts, such as `"6.2"`.
 ///
 /// # Errors
 /// The page can't be read, or has no such user.
-pub fn documented_user() -> Result<String> {
-    let page = fs::read_to_string(workspace().join("docs/upgrade.md"))?;
-    let lines: Vec<&str> = page.lines().filter_map(|line| line.strip_prefix("ACL SETUSER segue ")).collect();
-    ensure!(lines.len() > 1, "the page has no user: {lines:?}");
+pub fn documented_user(release: &str) -> Result<String> {
+    let page = fs::read_to_string(workspace().join("docs/rights.md"))?;
+    let groups = page.split("\n# ").filter_map(|group| group.split_once(" and later\nACL SETUSER segue "));
+    let accepted = groups.filter(|(since, _)| *since <= release);
+    let lines: Vec<&str> = accepted.filter_map(|(_, rest)| rest.lines().next()).collect();
+    ensure!(!lines.is_empty(), "the page has no user");
     Ok(lines.join(" ").replace("PASSWORD", DOCUMENTED_PASSWORD))
 }

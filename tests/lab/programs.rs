@@ -118,6 +118,15 @@ impl Programs {
         Self::fetch(&crate::workspace().join("target/peers/redigo"), REDIGO)
     }
 
+    /// Returns `mdbook`.
+    pub fn mdbook() -> Result<Self> {
+        let sha256 = "2657d098213214b835a905e8fadb4e07420e74743462e3fa8951c5b7cc6e1947";
+        Self::unpack_once(&crate::workspace().join("target/peers/mdbook"), |downloads, root| {
+            fs::create_dir_all(downloads)?;
+            crate::stores::conda::unpack("mdbook-0.5.2-hb17b654_0", sha256, downloads, root)
+        })
+    }
+
     pub(crate) fn fetch(folder: &Path, names: &[&str]) -> Result<Self> {
         Self::from_debian(SUITE, folder, names)
     }

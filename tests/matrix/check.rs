@@ -42,22 +42,10 @@ fn an_open_listener_before_a_protected_store_is_a_warning() -> Result<()> {
     Ok(())
 }
 
-/// Returns the commands of `docs/upgrade.md` that create the sidecar's user on a server.
-fn documented_user(knows_failover: bool) -> Vec<Cmd> {
-    let page = include_str!("../../docs/upgrade.md");
-    let lines = page.lines().filter(|line| line.starts_with("ACL SETUSER segue "));
-    let lines = lines.filter(|line| knows_failover || !line.contains("+failover"));
-    let command = |line: &str| {
-        let mut words = line.split(' ');
-        redis::cmd(words.next().unwrap_or_default()).arg(words.collect::<Vec<_>>()).take()
-    };
-    lines.map(command).collect()
-}
-
-/// Returns the rights that `segue check --live` misses on a server, for the user of `docs/upgrade.md`.
+/// Returns the rights that `segue check --live` misses on a server, for the user of `docs/rights.md`.
 fn missing_rights(server: &Server) -> Result<Option<String>> {
     let folder = tempfile::tempdir()?;
-    std::fs::write(folder.path().join("password"), "PASSWORD\n")?;
+    std::fs::write(folder.path().join("password"), segue_lab::DOCUMENTED_PASSWORD)?;
     let file = folder.path().join("segue.toml");
     let store = server.address();
     std::fs::write(
@@ -79,14 +67,14 @@ fn missing_rights(server: &Server) -> Result<Option<String>> {
 
 #[test]
 fn the_documented_user_may_do_all_that_an_upgrade_needs_and_missing_rights_are_named() -> Result<()> {
-    for (store, knows_failover) in
-        [("redis-6.0", false), ("redis-6.2", true), ("redis-8.0", true), ("valkey-9.1", true)]
+    for (store, release) in
+        [("redis-6.0", "6.0"), ("redis-6.2", "6.2"), ("redis-8.0", "8.0"), ("valkey-9.1", "7.2")]
     {
         let server = Server::start(&Store::want(store)?, Options::new())?;
         let mut admin = server.client()?;
-        for command in documented_user(knows_failover) {
-            command.exec(&mut admin).with_context(|| store.to_owned())?;
-        }
+        let rules = segue_lab::documented_user(release)?;
+        let rules: Vec<_> = rules.split(' ').collect();
+        redis::cmd("ACL").arg(&["SETUSER", "segue"]).arg(rules).exec(&mut admin).context(store)?;
         ensure!(missing_rights(&server)?.is_none(), "{store}: {:?}", missing_rights(&server)?);
         redis::cmd("ACL").arg(&["SETUSER", "segue", "-replicaof", "-get"]).exec(&mut admin)?;
         let missing = missing_rights(&server)?.with_context(|| format!("{store}: no right is missing"))?;

@@ -117,8 +117,7 @@ fn labels(section: &str) -> BTreeSet<&'static str> {
     let sections = TROUBLESHOOTING.split("\n## ").filter(|text| text.starts_with(section));
     let rows = sections.flat_map(str::lines).filter(|line| line.starts_with("| `"));
     let cells = rows.filter_map(|line| line.strip_prefix("| ")?.split(" | ").next());
-    let labels = cells.flat_map(|cell| cell.split('`').skip(1).step_by(2));
-    labels.filter(|label| !["reason", "kind"].contains(label)).collect()
+    cells.flat_map(|cell| cell.split('`').skip(1).step_by(2)).collect()
 }
 
 /// Checks that the list has each of these labels once.
@@ -130,7 +129,7 @@ fn assert_lists_all(listed: &[&str], labels: &BTreeSet<&str>) {
 #[test]
 fn every_reason_is_provoked_or_has_a_cause_why_not() {
     let reasons: Vec<_> = PROVOKED.iter().chain(&NOT_PROVOKED).map(|(reason, _)| *reason).collect();
-    assert_lists_all(&reasons, &labels("Refused links").union(&labels("TLS")).copied().collect());
+    assert_lists_all(&reasons, &labels("Refused links"));
     let not_provoked = NOT_PROVOKED_LOSSES.iter().map(|(kind, _)| *kind);
     let losses: Vec<_> = PROVOKED_LOSSES.into_iter().chain(not_provoked).collect();
     assert_lists_all(&losses, &labels("Losses"));

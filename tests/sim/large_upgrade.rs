@@ -1,5 +1,5 @@
 //! Upgrades and rollbacks of up to 1,000 nodes, without faults and under steady writes. The planner, the agreed state and the
-//! leader's rounds are the real ones. Only counts are asserted; processor times are printed. `bench/scale.md` has the figures.
+//! leader's rounds are the real ones. Only counts are asserted; processor times are printed. `docs/performance.md` has the figures.
 
 use std::{
     collections::BTreeMap,

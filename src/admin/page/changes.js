@@ -30,14 +30,14 @@ const VERBS = {
     label: "Pause…",
     confirm: "Pause the upgrade",
     fits: ({ paused }) => !paused,
-    says: () => "Steps under way end as usual, and no other begins until you resume the upgrade.",
+    says: () => "Running steps finish, and no other starts until you resume the upgrade.",
   },
   abort: {
     label: "Abort…",
     confirm: "Abort the upgrade",
     fits: ({ phase }) => phase === "preflight",
     says: ({ transaction }) =>
-      `The upgrade ends before any node is changed, and all stay on ${transaction.from}.`,
+      `The upgrade is cancelled before any node changes, and all stay on ${transaction.from}.`,
   },
   rollback: {
     label: "Roll back…",

@@ -10,7 +10,7 @@ const REFUSED_MS = 60_000;
 /** Reasons of problems that are no refused links. */
 const NO_REFUSAL = {
   "missing-dial": "has no dial for",
-  "foreign-orders": "gets foreign orders whom to follow",
+  "foreign-orders": "receives REPLICAOF from elsewhere",
   "no-master": "sees no master",
 };
 /** Verdict and text for each state of a link that the sidecars report. */
@@ -66,14 +66,15 @@ export function cluster(known) {
   ];
 }
 
-/** Returns the trees of nodes that follow each other, each below the store that follows none. */
+/** Returns the replication trees, each below a node without a source. */
 function forest(members, context) {
   const masters = members.filter((node) => node.role === "master");
   const only = masters.length === 1 ? masters[0].id : undefined;
   const isHere = new Set(members.map((node) => node.id));
   const parent = (node) => {
-    const followed = node.replication?.source ?? node.follows ?? (node.role === "master" ? undefined : only);
-    return isHere.has(followed) && followed !== node.id ? followed : undefined;
+    // Just after a switchover, the new master's last report still has its former source.
+    const source = node.role === "master" ? undefined : (node.replication?.source ?? node.follows ?? only);
+    return isHere.has(source) && source !== node.id ? source : undefined;
   };
   const children = (id) => members.filter((node) => parent(node) === id && !context.shown.has(node.id));
   const tree = (node) => {
@@ -114,7 +115,7 @@ function line(replica, master, context) {
   );
 }
 
-/** Returns the verdict of the link by which a replica follows a master. */
+/** Returns the verdict of the link between a replica and its master. */
 function link(replica, master, { links }) {
   const refused = [
     [master, replica],
@@ -186,10 +187,10 @@ function box(node, { known, releases }) {
 
 function describe({ reason, peer, detail }) {
   if (reason === "missing-dial") {
-    return `Its config has no dial for ${peer}: while ${peer} is master, this server would follow it past all sidecars. Add dial to [[peer]] ${peer}.`;
+    return `Its config has no dial for ${peer}: while ${peer} is master, this server would bypass the sidecars. Add dial to [[peer]] ${peer}.`;
   }
   if (reason === "foreign-orders") {
-    return `Somebody keeps telling this server whom to follow (${detail}). Pause that for the upgrade.`;
+    return `Something keeps changing this server's master (${detail}). Pause that for the upgrade.`;
   }
   if (reason === "no-master") {
     return "Sees no master that accepts writes.";

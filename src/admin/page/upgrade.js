@@ -49,9 +49,9 @@ export function upgrade(known) {
         h(
           "p",
           null,
-          h("b", null, "This sidecar takes no part in the mesh any more: "),
+          h("b", null, "This sidecar has dropped out of the mesh: "),
           mesh.mesh.failed,
-          ". What follows about the cluster may be old; ask another node.",
+          ". The cluster's state below may be stale; check another node.",
         ),
       ),
     transaction ? state(transaction, mesh) : h("p", { class: "headline" }, "No upgrade was started yet."),

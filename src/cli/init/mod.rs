@@ -29,12 +29,12 @@ const PROTOCOL: &str = "redis";
 #[command(after_help = "\
 Examples:
   segue init --store 10.0.0.1:6379                                 write a directory for each node to segue-nodes
-  segue init --store 10.0.0.1:6379 --password-file redis.password  the same where stores ask for a password
+  segue init --store 10.0.0.1:6379 --password-file redis.password  the same, for servers with a password
   segue init --store 10.0.0.1:6379 --witness 10.0.0.9              for two nodes: a third sidecar, which only votes
   segue init --store 127.0.0.1:6401 --program /opt/redis-VERSION/bin/redis-server
   segue init --renew                                               new certificates for the directories in segue-nodes
 
-It reads the cluster, and changes nothing there. What it can't find out it asks for, or names the option.")]
+It changes nothing in the cluster. For anything that it can't detect, it prompts or suggests an option.")]
 pub struct InitArgs {
     /// A server or a Sentinel of the cluster, from which the others are found [default port: 6379].
     #[arg(long, value_name = "HOST[:PORT]", value_parser = with_default_port, required_unless_present = "renew")]
@@ -53,7 +53,7 @@ pub struct InitArgs {
     /// New directory for what is written.
     #[arg(long, value_name = "DIR", default_value = "segue-nodes")]
     pub out: PathBuf,
-    /// Program of every release, with VERSION for its number.
+    /// Server binary of every release, with VERSION for its number.
     #[arg(long, value_name = "PATH")]
     pub program: Option<String>,
     /// The servers of --program run under systemd, and so will the sidecars.
@@ -65,7 +65,7 @@ pub struct InitArgs {
     /// User that the servers run as. The kernel then redirects their connections; see segue intercept.
     #[arg(long, value_name = "NAME")]
     pub store_user: Option<String>,
-    /// Let stores name the sidecars' addresses, also where the kernel could redirect their connections.
+    /// Use explicit links even where the kernel could redirect connections.
     #[arg(long, conflicts_with = "store_user")]
     pub links: bool,
     /// Host for a sidecar without a server, which only votes.
@@ -75,7 +75,7 @@ pub struct InitArgs {
     /// [default: 7401, 9901, 9902 and 9464, also 17401].
     #[arg(long, value_name = "PORT", value_parser = clap::value_parser!(u16).range(1..))]
     pub ports: Option<u16>,
-    /// Make new certificates for the directories that were written before.
+    /// Renew the certificates in the output directory.
     #[arg(long, conflicts_with_all = ["store", "witness", "program"])]
     pub renew: bool,
     /// Print what was written as JSON.
@@ -104,7 +104,7 @@ fn with_default_port(text: &str) -> Result<StoreAddress, ParseStoreAddressError>
 pub(super) fn probe() -> Result<Arc<dyn Probe>, Failure> {
     registry::family(PROTOCOL)
         .and_then(|family| family.probe)
-        .ok_or_else(|| Failure::failed("no server can be asked for its cluster"))
+        .ok_or_else(|| Failure::failed("cannot query any server for its cluster"))
 }
 
 pub(super) fn context<'a>(

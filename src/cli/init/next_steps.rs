@@ -36,10 +36,11 @@ pub fn json(plan: &Plan, out: &Path) -> Value {
 pub fn text(plan: &Plan, out: &Path) -> String {
     let row = |planned: &PlannedNode| {
         let Node { id, address, .. } = &planned.node;
-        [id.clone(), address.to_string(), release(planned), role(planned).to_owned()]
+        let role = if planned.node.description.is_master { "master" } else { "replica" };
+        [id.clone(), address.to_string(), release(planned), role.to_owned()]
     };
     let rows: Vec<_> = plan.nodes.iter().map(row).collect();
-    let headers = ["NODE", "STORE", "RELEASE", "ROLE"].map(|header| (header, Align::Left));
+    let headers = ["NODE", "SERVER", "RELEASE", "ROLE"].map(|header| (header, Align::Left));
     let mut text = table(headers, &rows) + "\n";
     text.extend(notes(plan).iter().map(|note| format!("note: {note}\n")));
     text += &format!("{} has a directory for each sidecar, with its config and keys.\n", out.display());
@@ -47,7 +48,7 @@ pub fn text(plan: &Plan, out: &Path) -> String {
     let on_node = |command: &str| vec![format!("segue {command} --config {}", config.display())];
     let steps = [
         ("Start the sidecars", plan.members.iter().map(|member| start(plan, out, member)).collect()),
-        ("Let every replica follow the master's sidecar", redis::follow_commands(plan)),
+        ("Point every replica at the master's sidecar", redis::follow_commands(plan)),
         (
             "Let every server announce its sidecar, also after a restart. Clients are then led there too",
             redis::announce_commands(plan),
@@ -59,7 +60,7 @@ pub fn text(plan: &Plan, out: &Path) -> String {
         text += &format!("\n{number}. {step}:\n\n   {}\n", commands.join("\n   "));
     }
     format!(
-        "{text}\nKeep {}: by it, segue init --renew makes new certificates before these end in {CERTIFICATE_DAYS} days.\n",
+        "{text}\nKeep {}: segue init --renew needs it to replace the certificates, which expire in {CERTIFICATE_DAYS} days.\n",
         out.join(CA_FOLDER).display()
     )
 }
@@ -112,7 +113,7 @@ fn notes(plan: &Plan) -> Vec<String> {
             "they would take the replicas off the sidecars, unless they monitor the sidecars' links (docs/master.md, \
              With Sentinel)"
         } else {
-            "the sidecars will tell them of each new master"
+            "the sidecars will inform them of each new master"
         };
         notes.push(format!("Sentinels that watch the cluster: {sentinels}; {effect}"));
     }
@@ -136,7 +137,7 @@ fn release(planned: &PlannedNode) -> String {
 /// Tells how the renewed certificates reach the sidecars.
 pub fn after_renewal(out: &Path, nodes: &[String]) -> String {
     format!(
-        "new certificates, which end in {CERTIFICATE_DAYS} days, for: {}\n\n\
+        "new certificates, which expire in {CERTIFICATE_DAYS} days, for: {}\n\n\
          Copy mesh.crt and mesh.key from each directory in {} to the directory of that sidecar's config. It uses them at once.\n",
         nodes.join(", "),
         out.display()

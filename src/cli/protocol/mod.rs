@@ -273,14 +273,10 @@ mod tests {
     }
 
     #[test]
-    fn the_page_of_moosefs_shows_what_becomes_of_each_message() {
-        let page = include_str!("../../../docs/moosefs.md");
-        let block = page.split("```text\n").nth(1).and_then(|block| block.split("```").next());
+    fn moosefs_3_sends_nothing_that_4_lacks() {
         let described = read("moosefs").map_err(|failure| failure.message).unwrap();
         let messages =
             |from: &str, to: &str| show(&described, &from.parse().unwrap(), &to.parse().unwrap()).unwrap();
-        let text = render("moosefs-4.0", "moosefs-3.0", &messages("moosefs-4.0", "moosefs-3.0"));
-        assert_eq!(block, text.split_once("\npass unchanged: ").map(|(changed, _)| changed), "{text}");
         let up = messages("moosefs-3.0", "moosefs-4.0");
         let changed = up.iter().filter(|message| !message.changes.is_empty());
         assert_eq!(changed.map(|message| &*message.name).collect::<Vec<_>>(), ["register"]);

@@ -41,7 +41,7 @@ fn a_node_without_links() {
     status.second_connection = "translate".to_owned();
     assert_eq!(
         super::status(&status, NOW_UNIX_S),
-        "node n1: redis store at 127.0.0.1:6401, release unknown\n\
+        "node n1: redis server at 127.0.0.1:6401, release unknown\n\
          segue 0.1.0, up 3h 12m; translation auto, loss refuse, second connection translate\n\
          \n\
          no links\n"
@@ -221,7 +221,7 @@ fn links_and_refusals() {
         ..idle()
     };
     let expected = "\
-node n1: redis store at 127.0.0.1:6401, redis-8.0 (probe)
+node n1: redis server at 127.0.0.1:6401, redis-8.0 (probe)
 segue 0.1.0, up 3h 12m; translation auto, loss refuse
 
 LINK  DIALER → LISTENER              RELEASES             VERDICT
@@ -234,9 +234,9 @@ LINK    SENT →    ← SENT  REWRITTEN  LOSSES  SHIFT  HELD    AGE
    3  1.21 KiB  3.00 MiB         17       2   +120   0 B  1m 1s
   12       0 B       0 B          0       0      0   0 B     0s
 link 3: n2 lacks databases 1 to 15, module bf 20802
-link 3: n1 did not tell its modules, so the releases alone decide what passes: let the sidecar's user ask (+info +module +config)
-link 3: n2 did not tell whether it has renamed commands, and will be asked again: n2 did not answer COMMAND INFO within 2s
-link 12: n1 did not tell its modules, so the releases alone decide what passes: let the sidecar's user ask (+info +module +config)
+link 3: n1 did not report its modules, so the releases alone decide what passes: grant the sidecar's user the rights (+info +module +config)
+link 3: n2 did not report whether it has renamed commands, and will be queried again: n2 did not answer COMMAND INFO within 2s
+link 12: n1 did not report its modules, so the releases alone decide what passes: grant the sidecar's user the rights (+info +module +config)
 
 refused links, newest first:
   12s ago, 127.0.0.1:7401 with n3: unsupported-pair

@@ -90,7 +90,7 @@ pub struct RequestArgs {
     /// Time after which the upgrade is finalized automatically, such as 24h, or manual.
     #[arg(long, value_name = "manual|TIME", value_parser = finalize)]
     pub finalize: Option<FinalizeOverride>,
-    /// Reaction after a node had to return to the old release.
+    /// What to do after a node has been rolled back.
     #[arg(long)]
     pub on_failure: Option<OnFailureChoice>,
     /// Number of attempts for each step.
@@ -138,11 +138,11 @@ Exit codes with --wait:
   2  the command line is wrong
   3  the upgrade is paused, and waits for you: see segue upgrade explain
   4  the upgrade failed, or ended another way, such as by a rollback
-  5  the time of --timeout is over; the upgrade continues";
+  5  --timeout expired; the upgrade continues";
 
 #[derive(Clone, Copy, Debug, Default, Args)]
 pub struct WaitArgs {
-    /// Print the progress until the goal is reached, or the upgrade pauses or fails. The exit code tells which.
+    /// Print the progress until the goal is reached, or the upgrade pauses or fails. The exit code distinguishes these.
     #[arg(long)]
     pub wait: bool,
     /// Longest time to wait, such as 30m [default: no limit].

@@ -84,24 +84,7 @@ fn of_released(reason: &str) -> Option<Code> {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeSet;
-
     use super::*;
-
-    /// Returns the codes in the first column of the tables that have such a column.
-    fn documented() -> BTreeSet<&'static str> {
-        let page = include_str!("../../../docs/troubleshooting.md");
-        let tables = page.split("\n| code | ").skip(1);
-        let rows = tables.flat_map(|table| table.lines().skip(2).take_while(|line| line.starts_with('|')));
-        let cells = rows.filter_map(|row| row.strip_prefix("| ")?.split(" | ").next());
-        cells.flat_map(|cell| cell.split('`').skip(1).step_by(2)).collect()
-    }
-
-    #[test]
-    fn the_page_explains_exactly_the_codes_that_exist() {
-        let codes: BTreeSet<_> = Code::ALL.iter().map(|code| code.label()).collect();
-        assert_eq!(documented(), codes);
-    }
 
     /// Below format level 9, today's sidecars send only the text.
     #[test]

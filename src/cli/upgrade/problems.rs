@@ -92,7 +92,7 @@ fn explain(node: &str, NodeProblem { reason, peer, detail }: &NodeProblem) -> (S
     if reason == NodeProblem::FOREIGN_ORDERS {
         return (
             format!(
-                "Somebody keeps telling the server of {node} whom to follow ({}), and undoes the upgrade's steps",
+                "Something keeps changing the master of {node} ({}), which undoes the upgrade's steps",
                 escape_control(detail)
             ),
             "find out who does it, and pause that for the upgrade: an operator of Kubernetes for example by scaling its \
@@ -134,13 +134,13 @@ pub(super) fn loop_of_stores(nodes: &[UpgradeNode]) -> Option<(String, String)> 
     let ids: Vec<_> =
         way(&first.id).take_while(|id| in_circle.remove(id)).map(|id| escape_control(id)).collect();
     let problem = match &*ids {
-        [one] => format!("The server of {one} follows itself, so it is not a master"),
+        [one] => format!("The server of {one} replicates from itself, so it is not a master"),
         ids => format!(
-            "The servers of {} follow each other in a circle, so that none of them is a master",
+            "The servers of {} replicate from each other in a ring, so none of them is a master",
             ids.join(", ")
         ),
     };
-    let remedy = "let the server with the newest data be master again (REPLICAOF NO ONE), then let the others follow it; \
+    let remedy = "promote the server with the newest data (REPLICAOF NO ONE), then point the others at it; \
                   find out who has set this, such as Sentinels that see the sidecars' addresses";
     Some((problem, remedy.to_owned()))
 }
@@ -172,10 +172,7 @@ mod tests {
         assert!(found[0].remedy.contains("segue translate MODE --loss degrade"), "{found:?}");
         assert!(found[1].problem.starts_with("The config of n1 has no dial for n2: "), "{found:?}");
         assert_eq!(found[0].code, "loss");
-        assert!(
-            found[2].problem.contains("the server of n1 whom to follow (REPLICAOF, 5 times"),
-            "{found:?}"
-        );
+        assert!(found[2].problem.contains("the master of n1 (REPLICAOF, 5 times"), "{found:?}");
         assert!(
             found[3].problem.ends_with("n1, the new master: the hook master_moved failed: no route"),
             "{found:?}"

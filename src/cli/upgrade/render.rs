@@ -109,7 +109,7 @@ pub(super) fn mesh(status: &UpgradeStatus) -> String {
 pub(super) fn mesh_with(status: &UpgradeStatus, list: fn(&[String]) -> String) -> String {
     if let Some(error) = &status.mesh.failed {
         return format!(
-            "{} takes no part in the mesh any more: {}",
+            "{} has dropped out of the mesh: {}",
             escape_control(&status.node),
             escape_control(error)
         );
@@ -175,7 +175,7 @@ fn role_in_shard(node: &UpgradeNode) -> String {
 pub(super) const fn role(role: NodeRole) -> &'static str {
     match role {
         NodeRole::Master => "master",
-        NodeRole::Secondary => "secondary",
+        NodeRole::Secondary => "replica",
         NodeRole::Witness => "witness",
         NodeRole::Unknown => "unknown",
     }
@@ -391,7 +391,7 @@ pub(in crate::cli) fn obstacles(status: &UpgradeStatus) -> Vec<Cause> {
         add(
             Code::MeshOut.label(),
             format!("{}; the rest of this status may be outdated", mesh(status)),
-            "ask another node, and repair this one, for example by making room in state.dir; it then takes part again \
+            "use another node, and repair this one, for example by freeing space in state.dir; it then rejoins \
              automatically, and its links work meanwhile",
         );
         return found;
@@ -539,7 +539,7 @@ pub(super) fn plan_notes(plan: &PlanStatus, apart: &str) -> String {
     }
     if !plan.modules.is_empty() {
         text += &format!(
-            "{to} does not bring these modules of the servers by itself: {}; load them there too, in these versions or newer ones\n\n",
+            "{to} does not include these modules of the servers: {}; load them there too, in these versions or newer ones\n\n",
             escape_control(&plan.modules.join(", "))
         );
     }

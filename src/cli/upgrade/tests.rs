@@ -274,7 +274,7 @@ fn a_plan_names_the_modules_that_the_new_release_has_to_load() {
     assert!(!render::plan(&plan).contains("modules"));
     plan.modules = vec!["bf 20802".to_owned(), "search 21005".to_owned()];
     let text = render::plan(&plan);
-    let line = "\nredis-8.0 does not bring these modules of the servers by itself: bf 20802, search 21005; load them there too";
+    let line = "\nredis-8.0 does not include these modules of the servers: bf 20802, search 21005; load them there too";
     assert!(text.contains(line), "{text}");
 }
 
@@ -333,7 +333,7 @@ fn every_obstacle_is_explained_with_a_remedy() {
     let text = render::explain(&status_of(&control));
     assert!(text.contains("The upgrade is paused: gate-before of n2 took too long"), "{text}");
     assert!(
-        text.contains("what to do: see what it waits for, then segue upgrade resume or rollback"),
+        text.contains("what to do: see what it waits for, then run segue upgrade resume or rollback"),
         "{text}"
     );
     assert_eq!(text.matches("gate-before of n2 took too long").count(), 1, "{text}");
@@ -351,9 +351,9 @@ fn every_obstacle_is_explained_with_a_remedy() {
     let text = render::explain(&isolated);
     let (problem, remedy) = text.split_once("what to do: ").unwrap();
     assert!(
-        problem.contains("n1 takes no part in the mesh any more: mesh.redb: No space left on device;"),
+        problem.contains("n1 has dropped out of the mesh: mesh.redb: No space left on device;"),
         "{problem}"
     );
     assert!(remedy.contains("making room in state.dir"), "{remedy}");
-    assert!(render::status(&isolated).contains("\nn1 takes no part in the mesh any more: "));
+    assert!(render::status(&isolated).contains("\nn1 has dropped out of the mesh: "));
 }

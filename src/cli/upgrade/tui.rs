@@ -259,7 +259,7 @@ mod tests {
         for part in [
             "upgrade 1, redis-6.0 to redis-8.0: rolling",
             "3 of 3 sidecars answer; their leader is n1",
-            "secondary",
+            "replica",
             "old → new",
             "▶········ 0/9 gate-before",
             "next: n2: stop the server",

@@ -247,7 +247,7 @@ fn kinds_of_steps(steps: &[PlannedStep]) -> String {
     for (position, PlannedStep { step, does, .. }) in steps.iter().enumerate() {
         // Each move names another node.
         let does = if has_several_moves && is_move(step) {
-            "pause writes, let a replica catch up and become master"
+            "pause writes, wait for a replica to catch up, and promote it"
         } else {
             does.as_str()
         };

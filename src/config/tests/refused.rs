@@ -315,7 +315,7 @@ fn a_protocol_without_releases_accepts_none() {
     let text = changed("\"redis\"", "\"passthrough\"").replace("to = \"n2\"", "to = \"n2\"\nbus = true");
     let error = Config::parse(Path::new("segue.toml"), &text, &[passthrough]).unwrap_err().to_string();
     assert!(
-        error.contains("stores of protocol \"passthrough\" have no bus; expected bus = false"),
+        error.contains("servers of protocol \"passthrough\" have no bus; expected bus = false"),
         "{error}"
     );
 }

@@ -91,14 +91,14 @@ fn hooks_are_complete_and_use_known_placeholders() {
              [upgrade.host] instead",
         ],
     );
-    let expected = "expected a program and its arguments, such as [\"systemctl\", \"stop\", \"UNIT\"]";
+    let expected = "expected a binary and its arguments, such as [\"systemctl\", \"stop\", \"UNIT\"]";
     assert_refused(
         &replaced("stop = [\"stop\"]\n", ""),
         &[&format!("segue.toml:32: [upgrade.hooks]: the key \"stop\" is missing; {expected}")],
     );
     assert_refused(
         &replaced("[\"stop\"]", "[]"),
-        &[&format!("segue.toml:32: [upgrade.hooks] stop: there is no program; {expected}")],
+        &[&format!("segue.toml:32: [upgrade.hooks] stop: the list is empty; {expected}")],
     );
     assert_refused(
         &replaced("{release}", "{relase}"),
@@ -205,7 +205,7 @@ fn exec_commands_and_their_driver_require_each_other() {
     assert_refused(
         &exec(&EXEC.replace("follow = [\"follow\"]\n", "")),
         &[
-            "segue.toml:37: [upgrade.exec]: the key \"follow\" is missing; expected a program and its arguments, such as \
+            "segue.toml:37: [upgrade.exec]: the key \"follow\" is missing; expected a binary and its arguments, such as \
            [\"/usr/local/bin/driver\", \"see\", \"{store}\"]",
         ],
     );

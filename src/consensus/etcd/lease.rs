@@ -204,7 +204,7 @@ impl LeaseKeeper {
         let why = namesake.refusal(&String::from_utf8_lossy(&found.key.0));
         self.namesake = Some(namesake);
         if let Some(unsaid) = self.log_throttle.allow(&why.to_string(), std::time::Instant::now()) {
-            tracing::warn!(unsaid, "this sidecar takes no part in the mesh now: {why}");
+            tracing::warn!(unsaid, "this sidecar has dropped out of the mesh: {why}");
         }
         let had_key = self.cache.is_admitted();
         self.cache.exclude(why);

@@ -78,10 +78,7 @@ impl Member {
     pub async fn propose_here(&self, entry: &str, deadline: Instant) -> Proposed {
         let raft = self.raft_metrics();
         if let Err(error) = &raft.running_state {
-            return Proposed::Failed(format!(
-                "{} takes no part in the mesh any more: {error}",
-                self.roster.node
-            ));
+            return Proposed::Failed(format!("{} has dropped out of the mesh: {error}", self.roster.node));
         }
         if !raft.state.is_leader() || self.is_transferring.load(Relaxed) {
             let leader = raft.current_leader.filter(|leader| *leader != self.roster.node);

@@ -90,7 +90,7 @@ fn read_state<M: StateMachine>(
 
 fn received_damaged(error: &serde_json::Error) -> LogStorageError {
     LogStorageError::Unreadable(format!(
-        "the snapshot of the mesh's leader is damaged: {error}; restart the leader's sidecar, which then tells the remedy"
+        "the snapshot of the mesh's leader is damaged: {error}; restart the leader's sidecar, which then reports the remedy"
     ))
 }
 

@@ -121,7 +121,7 @@ impl RedisDriver {
                 && let Some(unsaid) = log_throttle.allow("watch", Instant::now())
             {
                 let sought = match watch {
-                    Watch::Sentinels => "sentinels",
+                    Watch::Sentinels => "Sentinels",
                     Watch::Promotions(_) => "promotions by other sidecars",
                     Watch::ForeignOrders => "`REPLICAOF` of others",
                 };

@@ -25,6 +25,7 @@ mod pool;
 mod probe;
 pub mod rehearsal;
 pub mod rehearse;
+pub mod rights;
 mod role_notice;
 mod sentinels;
 mod served;

@@ -23,12 +23,7 @@ pub fn check(config: &Config, search_path: Option<&OsStr>, findings: &mut Findin
     }
     let Some(upgrade) = &config.upgrade else {
         let remedy = "add [upgrade] with its host or hooks to the config of every node";
-        findings.failed(
-            "config",
-            node,
-            "there is no [upgrade], which tells how to upgrade the server",
-            remedy,
-        );
+        findings.failed("config", node, "the config has no [upgrade] table", remedy);
         return;
     };
     if let ReleaseSetting::Fixed(release) = &config.node.release {
@@ -60,12 +55,12 @@ fn check_programs(config: &Config, upgrade: &Upgrade, search_path: Option<&OsStr
     for (key, hook) in upgrade.hooks.all() {
         let problem = preflight::check_hook(hook, config, search_path).err();
         let problem = problem.map(|why| format!("the {key} hook can't run: {why}"));
-        let remedy = "correct it under [upgrade.hooks], or install the program";
+        let remedy = "correct it under [upgrade.hooks], or install the binary";
         findings.result("hook", node, problem, &format!("{key} can run"), remedy);
     }
     if upgrade.hooks.save_snapshot.is_none() {
         let text = "there is no hook save_snapshot, so nothing keeps a snapshot from before the upgrade";
-        findings.note("hook", node, text, "see docs/upgrade.md, A snapshot from before the upgrade");
+        findings.note("hook", node, text, "see save_snapshot in docs/hooks.md");
     }
     let DriverKind::Exec(commands) = &upgrade.driver else { return };
     let commands = [
@@ -79,7 +74,7 @@ fn check_programs(config: &Config, upgrade: &Upgrade, search_path: Option<&OsStr
         let Some(program) = command.first().filter(|program| !program.contains('{')) else { continue };
         let problem = preflight::check_program(program, search_path).err();
         let problem = problem.map(|why| format!("the command {key} can't run: {why}"));
-        let remedy = "correct it under [upgrade.exec], or install the program";
+        let remedy = "correct it under [upgrade.exec], or install the binary";
         findings.result("driver", node, problem, &format!("{key} can run"), remedy);
     }
 }

@@ -88,7 +88,7 @@ pub async fn check(config: &Config, servers: &Servers, findings: &mut Findings) 
         Err(_) => {}
         Ok(notes) => {
             for note in notes {
-                findings.note("driver", &config.node.id, note, "see docs/upgrade.md, Permissions");
+                findings.note("driver", &config.node.id, note, "see docs/rights.md");
             }
         }
     }
@@ -303,12 +303,12 @@ fn check_masters(
         [] => {
             let command =
                 driver.setup().promotion_command().map(|command| format!(" ({command})")).unwrap_or_default();
-            let remedy = format!("make one the master{command}, then let the others follow it");
+            let remedy = format!("promote one{command}, then point the others at it");
             findings.failed("master", node, "no server is a master", remedy);
         }
         several => {
             let text = format!("several servers are masters: {}", several.join(", "));
-            findings.failed("master", node, text, "let all others follow the one with the newest data");
+            findings.failed("master", node, text, "point all others at the one with the newest data");
         }
     }
 }

@@ -384,7 +384,7 @@ fn starter(options: &Options, nodes: &[Node], shares_host: bool, context: &Conte
     }
     let example = context.wording.example_program;
     let program =
-        context.questions.ask(&format!("Path of the server's program in every release, such as {example}:"));
+        context.questions.ask(&format!("Path of the server's binary in every release, such as {example}:"));
     program.map_or(Starter::Unknown, Starter::Program)
 }
 

@@ -33,7 +33,7 @@ fn run(mut names: Vec<StoreName>) -> Result<()> {
     let stores = stores::fetch(&names, &progress);
     progress.finish();
     for (name, store) in names.iter().zip(stores?) {
-        println!("{}", store.listing(*name));
+        println!("{name} {} {}", store.version, store.server.display());
     }
     Ok(())
 }

@@ -14,7 +14,7 @@ use crate::{
 
 /// Shell command of every hook. It runs the script, and before it a file in the sidecar's directory that has the hook's name.
 const HOOK_COMMAND: &str = r#"[ ! -e "./$0" ] || . "./$0"; exec "$@""#;
-/// The arguments of a `client-reconfig-script`, as docs/master.md lists them.
+/// The arguments of a `client-reconfig-script`, as `docs/master.md` lists them.
 const RECONFIG_ARGUMENTS: &str =
     "mymaster leader start {old_master_host} {old_master_port} {new_master_host} {new_master_port}";
 

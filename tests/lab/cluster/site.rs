@@ -79,8 +79,10 @@ impl Site {
             site.add_options(&format!("--cluster-{place}"))?;
         }
         if plan.documented_user {
-            let users =
-                format!("user default on nopass ~* &* +@all\nuser segue {}\n", crate::documented_user()?);
+            let users = format!(
+                "user default on nopass ~* &* +@all\nuser segue {}\n",
+                crate::documented_user("7.0")?
+            );
             fs::write(path.join("users.acl"), users)?;
             fs::write(path.join("password"), crate::DOCUMENTED_PASSWORD)?;
             site.add_options("--aclfile users.acl")?;

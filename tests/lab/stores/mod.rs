@@ -62,12 +62,6 @@ impl Store {
         progress.finish();
         result?.pop().ok_or_else(|| anyhow!("no server was returned for {name}"))
     }
-
-    /// Returns the line that `--bin stores` prints for a server of this name: name, version, path of the server.
-    #[must_use]
-    pub fn listing(&self, name: StoreName) -> String {
-        format!("{name} {} {}", self.version, self.server.display())
-    }
 }
 
 /// Returns the directory of the fetched stores: `SEGUE_STORES`, or else `target/stores` in the workspace.

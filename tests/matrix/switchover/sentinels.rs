@@ -233,11 +233,11 @@ fn the_role_moves_back_only_after_a_sentinel_has_finished_its_failover() -> Resu
     Ok(())
 }
 
-/// The user of `docs/upgrade.md`, section "Permissions".
+/// The user of `docs/rights.md`.
 #[test]
 fn the_documented_user_has_all_rights() -> Result<()> {
     let mut site = Site::start(["redis-8.0", "valkey-8.1"], true)?;
-    site.log_in(&segue_lab::documented_user()?, segue_lab::DOCUMENTED_PASSWORD)?;
+    site.log_in(&segue_lab::documented_user("7.0")?, segue_lab::DOCUMENTED_PASSWORD)?;
     assert_sentinels_follow_on(&site, start_sentinels(&site, "redis-8.0", &vec![String::new(); 3])?)?;
     let logs = site.stores.iter().map(Server::log_text).collect::<String>();
     let denied: Vec<redis::Value> = command!("ACL", "LOG").query(&mut site.stores[0].client()?)?;

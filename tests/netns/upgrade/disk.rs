@@ -110,7 +110,7 @@ fn assert_survives_full_state_disk(lab: &Cluster, node: &Node, write_entries: im
     );
     let explained = node.command(&["explain"])?;
     ensure!(
-        explained.contains("takes no part in the mesh any more"),
+        explained.contains("has dropped out of the mesh"),
         "segue upgrade explain does not report the lost membership: {explained}"
     );
     ensure!(

@@ -70,7 +70,7 @@ impl Grade {
 pub enum LossPolicy {
     /// Close the link before the peer has received anything incomplete.
     Refuse,
-    /// Leave the content out, and count it.
+    /// Omit the content and count it.
     Degrade,
 }
 

@@ -74,7 +74,7 @@ impl Description {
             let place = model.types.iter().find(|kind| kind.name == name).map(|kind| kind.place);
             diagnostics.add(
                 place.unwrap_or(model.types[MESSAGE].place),
-                "a message does not tell where it ends",
+                "a message has no explicit end",
                 "put what goes to the end into a field with a `size` that the message has",
             );
         }

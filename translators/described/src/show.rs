@@ -250,7 +250,7 @@ impl Walk<'_> {
             }
         }
         if let Some(Announcement { write: Some(write), .. }) = number.announced {
-            self.add(format!("tells the receiver its own release in {name} ({write})"), LossRule::Silent);
+            self.add(format!("gives the receiver its own release in {name} ({write})"), LossRule::Silent);
         }
         if number.read != number.write {
             let (read, write) = (number.read, number.write);

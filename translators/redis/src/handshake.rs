@@ -8,6 +8,9 @@
 //! which answers an option that it does not know with an error, and ignores unknown capabilities. On a rewritten
 //! link, Segue lets only what is in [`OPTIONS`] and [`CAPABILITIES`] reach the master, and each end behaves as
 //! with such a partner.
+//!
+//! Add a new option to those lists only if it leaves the rest of the stream in a form that Segue reads. What a server can do
+//! because of its configuration is not announced here, and belongs in [`crate::capabilities`].
 
 use bytes::{Bytes, BytesMut};
 use segue_core::{End, Hints, Mode, Refusal, Release, SecondConnection, Side, Verdict};

@@ -70,7 +70,7 @@ impl Pair<'_> {
         let followed = view.myself().and_then(|replica| replica.follows.as_deref());
         // Asked to take over, the replica of another shard would move the role there.
         if followed.is_none() || followed != own_view.myself().map(|own| &*own.id) {
-            return Err(self.wait("it does not follow this node's server"));
+            return Err(self.wait("it does not replicate from this node's server"));
         }
         let own = self.own.info().await.map_err(not_yet(self.own_options))?;
         let replica = self.replica.info().await.map_err(not_yet(self.replica_options))?;
@@ -212,7 +212,7 @@ impl Pair<'_> {
     async fn resume_writes(&mut self) {
         if let Err(error) = self.own.ask::<()>(redis::cmd("CLIENT").arg("UNPAUSE")).await {
             tracing::warn!(store = %self.own_options.address, %error,
-                "CLIENT UNPAUSE failed; the server resumes writes when their pause ends by itself");
+                "CLIENT UNPAUSE failed; the server resumes writes when the pause expires");
         }
     }
 

@@ -123,10 +123,10 @@ impl ClusterDriver for RedisCluster {
         if myself.follows.as_ref() == Some(&id) && view.empty_masters().any(|node| node.id == id) {
             return Ok(());
         }
-        tracing::info!(%master, "this node's server is told to replicate the master of its shard");
+        tracing::info!(%master, "pointing this node's server at the master of its shard");
         let mut own = connect(&options).await?;
         own.ask::<()>(redis::cmd("CLUSTER").arg("REPLICATE").arg(id)).await.map_err(not_yet(&options))?;
-        wait("it was told to replicate its shard's master")
+        wait("it is connecting to its shard's master")
     }
 
     async fn fail_over(

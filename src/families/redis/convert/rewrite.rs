@@ -205,7 +205,7 @@ impl Work {
             FaultKind::Refused(Refusal::Loss { to, loss }) => {
                 let remedy = match loss.kind {
                     "module-aux" | "module-type" | "module-command" | "key-metadata" => {
-                        "if that store has the module too, name it with --modules; otherwise leave the content out with \
+                        "if that server has the module too, list it with --modules; otherwise omit the content with \
                          --loss degrade"
                     }
                     "unknown-command" => {

@@ -113,7 +113,7 @@ async fn rehearse(
     let scratch = scratch::start(&wanted, config, store, stage).await?;
     let copied = reference.as_ref().map(|reference| &reference.store);
     let sidecar = sidecar::start(options, config, copied, &scratch, [link, admin], stage).await?;
-    stage.step(format!("{} follows the live server at {}", scratch.version, live.options.address));
+    stage.step(format!("{} replicates from the live server at {}", scratch.version, live.options.address));
     let compared = match &reference {
         Some(reference) => exact::run(options, &load, &scratch, reference, &sidecar, stage).await?,
         None => comparison::run(options, live, &load, &scratch, &sidecar, stage).await?,

@@ -42,7 +42,7 @@ impl Choice {
             return Ok(Self { command: command.clone(), is_demanded: true });
         }
         let program = rehearsal::program(&live.options).await.map_err(|error| error.to_string())?;
-        let path = program.path.ok_or("the live server doesn't name its program")?;
+        let path = program.path.ok_or("the live server doesn't report its binary")?;
         if !prints_version(&path, &live.version).await {
             return Err(format!("this host has no {path} of version {}", live.version));
         }
@@ -52,7 +52,7 @@ impl Choice {
         Ok(Self { command: ScratchCommand::of_program(&path, program.databases), is_demanded: false })
     }
 
-    /// Starts the server, and lets it follow the live one. Returns `None` if the live server's program doesn't do, and says why.
+    /// Starts the server, and lets it follow the live one. Returns `None` if the live server's binary doesn't do, and says why.
     ///
     /// # Errors
     /// The operator's command fails, or its server can't stand for the live one.

@@ -143,7 +143,7 @@ async fn await_release(
             Ok(identified) => break identified,
             Err(error) if error.to_string().contains("NOAUTH") => {
                 return Err(stage.failure(&format!(
-                    "{name} asks for a password; omit its requirepass, because the rehearsal sets one"
+                    "{name} requires a password; omit its requirepass, because the rehearsal sets one"
                 )));
             }
             Err(error) if Instant::now() >= until => {
@@ -159,7 +159,7 @@ async fn await_release(
         let Wanted { release, option, .. } = wanted;
         let rehearse = found.filter(|_| *option == OPTION).map(|found| format!(", or rehearse --to {found}"));
         return Err(Error::failed(format_args!(
-            "{name} runs {version} and not {release}: name a program of {release} in {option}{}",
+            "{name} runs {version} and not {release}: specify a binary of {release} in {option}{}",
             rehearse.unwrap_or_default()
         )));
     }

@@ -189,7 +189,7 @@ impl SentinelWatch {
         let manager = |group: &SentinelGroup| {
             let ReceivedHello { hello: newest, names_own_store, .. } = group.newest()?;
             let count = group.heard.len();
-            let sentinels = if count == 1 { "sentinel" } else { "sentinels" };
+            let sentinels = if count == 1 { "Sentinel" } else { "Sentinels" };
             Some(Manager {
                 group: group.name.clone(),
                 description: format!("{count} {sentinels} of \"{}\"", group.name),
@@ -324,7 +324,7 @@ mod tests {
         let told = managers.iter().map(|m| (&*m.description, m.master.host(), m.names_own_store));
         assert_eq!(
             told.collect::<Vec<_>>(),
-            [("2 Sentinels of \"cache\"", "10.0.0.2", true), ("1 sentinel of \"queue\"", "10.0.0.1", false)]
+            [("2 Sentinels of \"cache\"", "10.0.0.2", true), ("1 Sentinel of \"queue\"", "10.0.0.1", false)]
         );
     }
 

@@ -48,7 +48,7 @@ pub async fn resume(server: &mut Connection) {
         }
     };
     if let Err(error) = resumed.await {
-        tracing::warn!(%error, "links to the master can't be told the outcome of the switchover, and close their connections");
+        tracing::warn!(%error, "links to the master can't be notified of the switchover's outcome, and close their connections");
     }
 }
 

@@ -140,11 +140,11 @@ impl Pair for StorePair<'_> {
                 // Somebody else may have made this node's server follow the successor.
                 let is_linked = secondary.status().is_some_and(|secondary| secondary.link_up);
                 if !is_successor {
-                    Err(self.failed(&format!("{address} is not a master, but follows {followed}")))
+                    Err(self.failed(&format!("{address} is not a master, but replicates from {followed}")))
                 } else if is_master {
                     Ok(Stage::Moved)
                 } else if is_linked && !self.addresses.has_acknowledged(&own.replicas(), 0) {
-                    Err(self.failed(&format!("{} follows another master", self.switchover.to)))
+                    Err(self.failed(&format!("{} replicates from another master", self.switchover.to)))
                 } else if secondary.offset() < own.offset() {
                     // Even if the two count differently: the successor may have restarted without its data.
                     Ok(Stage::Parked)
@@ -246,11 +246,11 @@ impl Pair for StorePair<'_> {
             (self.driver.sentinels.groups(), &self.known_as, &mut self.secondary.connection);
         let told = sentinels::tell(&groups, successor, known_as).await;
         if let Err(error) = &told {
-            tracing::warn!(%error, new_master = %known_as, "the Sentinels can't be told of the new master");
+            tracing::warn!(%error, new_master = %known_as, "the Sentinels can't be informed of the new master");
         }
         if let Err(error) = role_notice::tell(successor, known_as).await {
             tracing::info!(%error, new_master = %known_as,
-                "the new master's sidecar can't be told through its server, and notices its new role by itself");
+                "the new master's sidecar can't be notified through its server, and will notice its new role by polling");
         }
         let adopted =
             sentinels::await_adoption(&groups, &self.own.options, (successor, known_as), told.is_ok());

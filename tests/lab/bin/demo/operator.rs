@@ -173,7 +173,7 @@ fn nodes(status: &Value) -> String {
     let nodes = status.get("nodes").and_then(Value::as_array).into_iter().flatten();
     let node = |node: &Value| {
         let (id, role, release) = (text(node, "/id"), text(node, "/role"), text(node, "/release"));
-        format!("{id} {role} {release}")
+        format!("{id} {} {release}", role.replace("secondary", "replica"))
     };
     nodes.map(node).collect::<Vec<_>>().join(", ")
 }

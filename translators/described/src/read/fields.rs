@@ -172,7 +172,7 @@ impl Reader<'_, '_> {
             if matches!(size, Size::Own) {
                 self.error(
                     node.place,
-                    "the field has neither a `type` nor a `size`, so nobody knows where it ends",
+                    "the field has neither a `type` nor a `size`, so its end is unknown",
                     "add `type: …`, `size: …`, or `size-eos: true`",
                 );
             }
@@ -195,7 +195,7 @@ impl Reader<'_, '_> {
             }
             Content::Text if !sized => self.error(
                 kind.place,
-                "nobody knows where this text ends",
+                "the end of this text is unknown",
                 "add `size: …`, or use `type: strz` if a zero byte ends it",
             ),
             Content::TerminatedText if sized => self.error(
@@ -417,7 +417,7 @@ impl Reader<'_, '_> {
                 }
                 _ => self.error(
                     entry.value.place,
-                    "this does not say which values tell the release",
+                    "this doesn't list the values that announce a release",
                     "write a number, or `{min: FIRST, max: LAST, write: VALUE}` with a value from the first to the last",
                 ),
             }
@@ -427,7 +427,7 @@ impl Reader<'_, '_> {
         if let Some((_, release)) = missing {
             self.error(
                 node.place,
-                format!("no value tells the release {}", release.release),
+                format!("no value announces the release {}", release.release),
                 "name a value for each release of the enum `releases`",
             );
         }
@@ -437,7 +437,7 @@ impl Reader<'_, '_> {
             self.error(
                 node.place,
                 format!("the values of {one} and {other} overlap"),
-                "let each value tell one release",
+                "give each value to only one release",
             );
         }
         found

@@ -140,7 +140,7 @@ pub const UNFRAMED: Keys =
     Keys { of: "`-segue-unframed`", known: &["after", "first", "each", "until"], unsupported: &[] };
 pub const CHECKSUM: Keys = Keys { of: "`-segue-checksum`", known: &["algorithm", "over"], unsupported: &[] };
 pub const ANNOUNCED: Keys =
-    Keys { of: "a value that tells a release", known: &["min", "max", "write"], unsupported: &[] };
+    Keys { of: "a value that announces a release", known: &["min", "max", "write"], unsupported: &[] };
 
 /// Reports the keys of a map that are not supported.
 pub fn check(diagnostics: &mut Diagnostics, keys: &Keys, node: &Node) {

@@ -1,6 +1,6 @@
 //! Defines the releases that this translator knows, and the verdict on each pair.
 //!
-//! The tables were measured on real servers; the README lists what is translated.
+//! The tables were measured on real servers; `docs/rules.md` lists what is translated.
 //!
 //! | module | holds |
 //! |---|---|
@@ -10,6 +10,29 @@
 //! | `known` | the releases by name |
 //! | [`settings`] | the options that only some releases know |
 //! | `pair` | pairs of releases, and their verdict |
+//!
+//! # Adding a release
+//!
+//! A release inherits every feature of the older releases of its product, so only its additions need entries. Without a server to
+//! test, work from `rdb.c`, `replication.c` and `commands/*.json` in its source.
+//!
+//! 1. Add the server to `CATALOGUE` in `tests/lab/stores/catalogue.rs`.
+//! 2. Add it to `KNOWN` in `known.rs` with its RDB headers, or `None` if they are unknown. A new RDB version also goes into
+//!    `rdb/versions.rs`. Set `patches_differ` if a patch changed the wire format.
+//! 3. Compare `rdbSaveObject`, `rdbSaveRio` and `rdbSaveModulesAux` with `rdb/items.rs`, and describe new items in `rdb/summary.rs`.
+//! 4. Add [rules](crate::rules) for the gaps that the test `every_documented_form_is_known_to_the_rules` lists. Commands marked
+//!    `CMD_INTERNAL` are not in `COMMAND DOCS`, so search the source for them.
+//! 5. Compare `replconfCommand` and `syncWithMaster` with `handshake.rs`, the Lua API with `functions.rs`, and `cluster_legacy.h` with
+//!    `bus/message.rs`. The test `the_table_of_options_agrees_with_the_stores` lists what `settings.rs` lacks.
+//! 6. Add each new form to `tests/lab/forms`, and a small snapshot to this crate's `tests/golden`.
+//! 7. Run `cargo verify translate --all` with `SEGUE_ONLY` set to the release, and regenerate the reference.
+//!
+//! # Adding a fork
+//!
+//! Add it to `StoreKind` in `line.rs`, to `Since`, to `functions.rs`, and to each later feature that it adopted. A fork of another
+//! Redis than `FORKED` needs its own fork point. Outside this crate, it goes into `info.rs` and `node/builds.rs` of the Redis
+//! family, and into `Family` in the lab. Then review each place that tests for Valkey or Redis by name: the handshake, the bus,
+//! modules, `slots_stay`, `can_pause_writes_only` and `binds_before_protecting`.
 
 mod known;
 mod line;

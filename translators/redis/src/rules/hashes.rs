@@ -151,7 +151,8 @@ fn hgetdel(hgetdel: &Command, to: &mut Rewriting<'_>) {
 
 fn hpexpireat(hpexpireat: &Command, to: &mut Rewriting<'_>) {
     let count = fields(hpexpireat).map_or(0, <[Bytes]>::len);
-    to.lose("hash-field-ttl", format!("the expiry of {count} fields of a hash"), hpexpireat.get(1));
+    let fields = if count == 1 { "field" } else { "fields" };
+    to.lose("hash-field-ttl", format!("the TTL of {count} hash {fields}"), hpexpireat.get(1));
 }
 
 fn hset(key: &Bytes, pairs: &[Bytes]) -> Command {

@@ -3,6 +3,16 @@
 //! Each command has one entry, a [`Spec`], in the file of its family, such as `lists.rs`. The replacements stand below
 //! the table there. [`commands`] joins the tables. Rules can be combined: their output is looked up again, so that each
 //! rule handles only one form. tests/matrix/forms sends the forms to real replicas and compares the data.
+//!
+//! # Adding a rule
+//!
+//! 1. Extend the command's entry: its keys, every option with its first release, and a rule for each form. The first rule that
+//!    matches applies, and a command with an unlisted option is never sent.
+//! 2. Write the replacement below the table. A Lua script also goes into `ALL` in `scripts.rs`, because sidecars recognize each
+//!    other's scripts by their text. A command that affects another database needs code in `databases.rs` or `key_uses.rs`.
+//! 3. Test it in `tests.rs`, and on real servers with a line in `tests/lab/forms`.
+//! 4. A new kind of loss needs advice in `src/admin/advice.rs` and a test in `tests/matrix/refusals.rs`. List it in `OF_COMMANDS`
+//!    (`rdb/target.rs`) if it stores nothing that a rollback would lose, or in `BOOKKEEPING` (`changes.rs`) if no client can see it.
 
 mod arguments;
 mod bits;

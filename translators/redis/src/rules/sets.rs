@@ -78,7 +78,8 @@ fn saddex(saddex: &Command, to: &mut Rewriting<'_>) {
 
 fn spexpireat(spexpireat: &Command, to: &mut Rewriting<'_>) {
     let count = members(spexpireat).map_or(0, <[Bytes]>::len);
-    to.lose("set-member-ttl", format!("the expiry of {count} members of a set"), spexpireat.get(1));
+    let members = if count == 1 { "member" } else { "members" };
+    to.lose("set-member-ttl", format!("the TTL of {count} set {members}"), spexpireat.get(1));
 }
 
 /// Returns the arguments behind `MEMBERS n`.

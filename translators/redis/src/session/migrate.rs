@@ -393,7 +393,7 @@ impl MigrateClient {
             Ok(Payload::None(loss)) => {
                 let is_unasked = loss.kind == "module-type" && !target.configuration.modules.are_listed();
                 let remedy = if is_unasked {
-                    ", unless it has the module: it does not tell, because the sidecar's user needs +module there"
+                    ", unless it has the module: it doesn't report that, because the sidecar's user needs +module there"
                 } else {
                     ""
                 };

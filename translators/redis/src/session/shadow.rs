@@ -108,7 +108,7 @@ impl Shadow {
                 match fed {
                     Fed::Continues => Ok(false),
                     Fed::NeedsNames(_) => {
-                        let unknown = || Err("a shadow asks no server".to_owned());
+                        let unknown = || Err("a shadow queries no server".to_owned());
                         stream.learn_names(unknown(), unknown(), None);
                         Ok(true)
                     }

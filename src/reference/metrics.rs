@@ -1,10 +1,6 @@
-//! Checks docs/metrics.md against the metrics that the code registers.
+//! `docs/metrics.md`, from the metrics that the code registers.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    env, fs,
-    path::Path,
-};
+use std::{collections::BTreeSet, fs};
 
 use prometheus::{core::Collector, proto::MetricType};
 use segue_agent as agent;
@@ -14,44 +10,41 @@ use segue_core::{FaultKind, Grade, Side};
 use segue_relay as relay;
 use segue_upgrade::steps::{Generation, Step};
 
-use super::metrics::ProcessMetrics;
-use crate::registry;
+use super::{COMMAND, is_writing, path, table};
+use crate::{registry, sidecar::metrics::ProcessMetrics};
 
-const PAGE: &str = "docs/metrics.md";
 /// Names on which dashboards, alerts and scripts rely, a line each: metrics with their types and labels, and the values of
 /// `reason` and `kind`. Lines are only added.
 const NAMES: &str = "tests/compat/metrics.txt";
-const COMMAND: &str = "SEGUE_WRITE_METRICS=1 cargo test --lib metrics_page";
+
+const INTRODUCTION: &str = "# Metrics
+
+A sidecar serves these at `/metrics` on `metrics.listen`. Names and labels never change, but a later release may add label values.
+All values reset when the sidecar starts. Servers, upgrades and the mesh have metrics only with a `[mesh]`.
+
+`segue sample` prints `prometheus.yml`, `prometheus-alerts.yml` and `grafana-dashboard.json`, which use them.
+
+";
 
 #[test]
-fn page_lists_every_metric() {
-    let file = Path::new(env!("CARGO_MANIFEST_DIR")).join(PAGE);
-    let page = fs::read_to_string(&file).unwrap();
-    let mut written = page.clone();
-    for (section, rows) in sections() {
-        let mark = format!("<!-- {section}: ");
-        let start =
-            written.find(&mark).unwrap_or_else(|| panic!("{PAGE} has no line that begins with {mark:?}"));
-        let start = start + written[start..].find("-->\n").unwrap() + "-->\n".len();
-        let end = written.find(&format!("<!-- /{section} -->")).unwrap();
-        let head = "| metric | type | labels | unit | meaning |\n|---|---|---|---|---|\n";
-        written = [&written[..start], "\n", head, &rows.concat(), "\n", &written[end..]].concat();
+fn the_page_is_current() {
+    let (mut page, collectors) = (INTRODUCTION.to_owned(), collectors());
+    for title in ["Server", "Upgrade", "Links", "Configuration and state", "Mesh", "Process"] {
+        let members = collectors.iter().filter(|collector| section(&collector.desc()[0].fq_name) == title);
+        let rows = members.map(|collector| row(&**collector));
+        page += &format!("## {title}\n\n{}", table(["metric", "type", "labels", "unit", "meaning"], rows));
     }
-    if env::var_os("SEGUE_WRITE_METRICS").is_some() {
-        fs::write(&file, written).unwrap();
-    } else {
-        assert!(page == written, "{PAGE} differs from the metrics in the code: run `{COMMAND}`");
-    }
+    super::check("metrics", &page);
 }
 
 #[test]
 fn names_of_metrics_and_labels_never_change() {
-    let file = Path::new(env!("CARGO_MANIFEST_DIR")).join(NAMES);
+    let file = path(NAMES);
     let known: BTreeSet<String> = fs::read_to_string(&file).unwrap().lines().map(str::to_owned).collect();
     let names = names();
     let missing: Vec<_> = known.difference(&names).collect();
     assert!(missing.is_empty(), "dashboards and alerts may use these names, which are gone: {missing:#?}");
-    if env::var_os("SEGUE_WRITE_METRICS").is_some() {
+    if is_writing() {
         fs::write(&file, names.iter().map(|name| format!("{name}\n")).collect::<String>()).unwrap();
     } else {
         let new: Vec<_> = names.difference(&known).collect();
@@ -98,25 +91,15 @@ fn collectors() -> Vec<Box<dyn Collector>> {
     collectors.into_iter().flatten().collect()
 }
 
-/// Returns the rows of each table.
-fn sections() -> BTreeMap<&'static str, Vec<String>> {
-    let mut sections: BTreeMap<_, Vec<_>> = BTreeMap::new();
-    for collector in &collectors() {
-        let name = &collector.desc()[0].fq_name;
-        sections.entry(section(name)).or_default().push(row(&**collector));
-    }
-    sections
-}
-
 fn section(name: &str) -> &'static str {
     let topic = name.strip_prefix("segue_").and_then(|name| name.split('_').next());
     match topic {
-        None | Some("build") => "process",
-        Some("store") => "store",
-        Some("upgrade") => "upgrade",
-        Some("mesh") => "mesh",
-        Some("config" | "intercept" | "state" | "tls" | "translation") => "configuration",
-        Some(_) => "links",
+        None | Some("build") => "Process",
+        Some("store") => "Server",
+        Some("upgrade") => "Upgrade",
+        Some("mesh") => "Mesh",
+        Some("config" | "intercept" | "state" | "tls" | "translation") => "Configuration and state",
+        Some(_) => "Links",
     }
 }
 
@@ -131,7 +114,7 @@ fn type_of(collector: &dyn Collector) -> &'static str {
     }
 }
 
-fn row(collector: &dyn Collector) -> String {
+fn row(collector: &dyn Collector) -> [String; 5] {
     let (description, families) = (collector.desc()[0], collector.collect());
     let (name, help) = (&description.fq_name, &description.help);
     let kind = type_of(collector);
@@ -148,7 +131,7 @@ fn row(collector: &dyn Collector) -> String {
         if values.is_empty() { format!("`{label}`") } else { format!("`{label}`: {}", values.join(", ")) }
     };
     let labels: Vec<String> = description.variable_labels.iter().map(label).collect();
-    format!("| `{name}` | {kind} | {} | {} | {help} |\n", labels.join("; "), unit(name, help))
+    [format!("`{name}`"), kind.into(), labels.join("; "), unit(name, help).into(), help.clone()]
 }
 
 /// Returns the values of a label that has no samples at first, or a link to the table that explains them.
@@ -167,7 +150,7 @@ fn fixed_values(metric: &str, label: &str) -> Vec<String> {
         ("segue_losses_total", "kind") => link("kinds of losses", "troubleshooting.md#losses"),
         ("segue_refusals_total", "reason") => link("reasons", "troubleshooting.md#refused-links"),
         ("segue_faults_total", "kind") => link("kinds of faults", "troubleshooting.md#faults"),
-        (_, "limit") => link("limits", "operations.md#limits"),
+        (_, "limit") => link("limits", "configuration.md#limits"),
         ("segue_mesh_members", "reachable") => code(&mut ["true", "false"].into_iter()),
         ("segue_tls_certificate_expiry_timestamp_seconds", "file") => {
             code(&mut ["certificate_file", "ca_file"].into_iter())
