@@ -141,7 +141,7 @@ fn the_own_store_must_have_the_agreed_role_and_be_in_sync() {
     assert_eq!(closed(&unlinked, false).unwrap(), "the server is not linked with its master");
     assert_eq!(closed(&unlinked, true).unwrap(), "the server is not linked with its master");
     let loading = StoreStatus { loading: true, ..master };
-    assert_eq!(closed(&loading, true).unwrap(), "the server is loading its data");
+    assert_eq!(closed(&loading, true).unwrap(), "the store is loading its data");
 }
 
 #[test]

@@ -139,7 +139,7 @@ mod tests {
         let expected = format!(
             "N  NODE  ACTION\n\
              1  n1    pause writes, let the node catch up and become master, and tell every\n   \
-                → n2    sentinel of it\n\
+                → n2    Sentinel of it\n\
              2  n3    {}\n           {}\n",
             "x".repeat(71),
             "x".repeat(9)

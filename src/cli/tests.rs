@@ -68,6 +68,8 @@ fn the_commands_in_the_pages_exist() {
             let line = line.trim_start_matches("sudo ").trim_start_matches("target/release/");
             let Some(arguments) = line.strip_prefix("segue ") else { continue };
             commands += 1;
+            // In the help, an example is followed by its description.
+            let arguments = arguments.split("  ").next().unwrap();
             let end = arguments.find(['#', '|', '>', ';', '&']).unwrap_or(arguments.len());
             let words = arguments[..end]
                 .trim_end_matches(" 2")

@@ -425,7 +425,7 @@ mod tests {
         assert_eq!(translation.status().mode, "redis-6.0");
         translation.end_temporary(|_| true, &[], 9);
         assert_eq!((&*translation.status().mode, translation.status().mode_ends), ("auto", None));
-        assert_eq!(reasons(&translation), ["the time of the change by operator is over"]);
+        assert_eq!(reasons(&translation), ["the change by operator has expired"]);
         assert_eq!(open().status().mode, "auto");
     }
 

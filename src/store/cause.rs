@@ -215,7 +215,7 @@ impl Cause {
             Self::StillRuns => "the stop hook has ended, and the store still answers".into(),
             Self::RunsAgain(node) => format!("the server of {node} runs again"),
             Self::StoreSilent(error) => format!("the store does not answer: {error}"),
-            Self::Loading => "the server is loading its data".into(),
+            Self::Loading => "the store is loading its data".into(),
             Self::Unlinked { is_starting } => {
                 format!("the server is not linked with its master{}", if *is_starting { " yet" } else { "" })
             }

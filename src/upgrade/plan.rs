@@ -9,6 +9,8 @@
 //!                   RollingBack ─► RolledBack
 //! ```
 //!
+//! The reasons that this module records are part of the agreed state, so their wording is the same in every release.
+//!
 //! The nodes of the current batch go through their steps one by one. A step that fails is tried again. After its last
 //! attempt the node returns to the old release, and the transaction pauses. A gate that times out pauses the transaction
 //! too. Time alone never lets the upgrade proceed, except at the end of a soak and with `finalize = "after …"`.
@@ -93,9 +95,7 @@ pub enum Rejected {
     NotUpgraded(&'static str),
     #[error("finalize has begun; a rollback is no longer possible")]
     Finalizing,
-    #[error(
-        "{0} losses were allowed since the start, and a rollback doesn't restore them; add --accept-losses"
-    )]
+    #[error("{0} losses were let through since the start: going back keeps them lost; add --accept-losses")]
     Losses(u64),
     #[error(
         "{losses} losses were counted since the start, {rollback_only} of them only because going back would lose what \
@@ -105,7 +105,7 @@ pub enum Rejected {
     #[error("the upgrade is not paused")]
     NotPaused,
     #[error(
-        "{master} has served with {to}, and {from} can't read what it has stored since: there is no rollback; see `segue \
+        "{master} has served with {to}, and {from} can't read what it has stored since: there is no way back; see `segue \
          upgrade explain`, and go on"
     )]
     NoReturn { master: PeerName, from: Release, to: Release },
@@ -232,7 +232,7 @@ impl Transaction {
             }
             Command::Rollback { accept_losses } => {
                 self.check_rollback(accept_losses)?;
-                self.roll_back("the operator requested it".to_owned());
+                self.roll_back("the operator asked for it".to_owned());
             }
             Command::Finalize => match self.phase {
                 Phase::Upgraded { .. } => self.phase = Phase::Finalizing,
@@ -399,7 +399,7 @@ impl Transaction {
                 let why = match (self.strategy.on_failure, obstacle) {
                     (OnFailure::Rollback, None) => return self.roll_back(why),
                     (OnFailure::Rollback, Some(obstacle)) => {
-                        format!("{why}; no automatic rollback: {obstacle}")
+                        format!("{why}; no rollback by itself: {obstacle}")
                     }
                     (OnFailure::Pause, _) => why,
                 };
@@ -452,7 +452,7 @@ impl Transaction {
         let late = self.batch_of(index).find(|(_, node)| node.blocked.is_none() && is_late(node));
         let Some(name) = late.map(|(name, _)| name.clone()) else { return };
         let why = self.down_in_shard_of(&name, index).map_or_else(
-            || format!("no replica that is in sync and free can take over from {name}"),
+            || format!("no secondary that is in sync and free can take over from {name}"),
             |down| format!("{name} can't be stopped while {down} of the same shard is down"),
         );
         if let Some(node) = self.nodes.get_mut(&name) {

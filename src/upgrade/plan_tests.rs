@@ -304,7 +304,7 @@ fn losses_prevent_an_automatic_rollback() {
     });
     let (node, why) = upgrade.pause();
     assert_eq!(node, Some("n2"));
-    assert!(why.starts_with("start of n2 failed: no memory; no automatic rollback: 2 losses"), "{why}");
+    assert!(why.starts_with("start of n2 failed: no memory; no rollback by itself: 2 losses"), "{why}");
     assert_eq!(upgrade.transaction.nodes["n2"].progress, None);
     upgrade.command(Command::Rollback { accept_losses: true }).unwrap();
     upgrade.all_done();

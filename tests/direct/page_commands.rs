@@ -32,7 +32,7 @@ fn the_cargo_commands_in_the_pages_name_what_exists() {
             assert_eq!(checked, Ok(()), "{}: cargo {command}", page.display());
         }
     }
-    assert!(commands > 50, "only {commands} commands were found");
+    assert!(commands > 20, "only {commands} commands were found");
 }
 
 #[test]

@@ -3,7 +3,6 @@
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
-use redis::Cmd;
 use segue_lab::{
     server::{Options, Server},
     stores::Store,

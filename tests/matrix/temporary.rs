@@ -72,7 +72,7 @@ fn a_temporary_mode_of_all_nodes_ends_on_each_of_them() -> Result<()> {
     await_all("their own mode again", &|state| state["mode"] == "auto" && state["loss"] == "refuse")?;
     lab.await_status("the agreed end of the change", |status| status["translations"][0]["over"] == true)?;
     let shown = lab.upgrade(1, &["status"])?.map_err(|why| anyhow::anyhow!("no status: {why}"))?;
-    ensure!(shown.contains("redis-6.0, loss degrade, for 15s, which are over"), "{shown}");
+    ensure!(shown.contains("redis-6.0, loss degrade, for 15s, now expired"), "{shown}");
     Ok(())
 }
 

@@ -35,6 +35,6 @@ listen = "127.0.0.1:{metrics}""#
     writeln!(old, r#"{{"key":"b","op":"put"}}"#)?;
     assert_eq!(line(&new)?.as_deref(), Some(r#"{"key":"b","op":"set"}"#));
     assert_eq!(sidecar.metric(r#"segue_losses_total{grade="data",kind="ttl"}"#)?, Some(1.0));
-    assert_eq!(sidecar.status()?["node"], "n1");
+    assert_eq!(sidecar.status()?["node"]["id"], "n1");
     Ok(())
 }

@@ -155,7 +155,7 @@ function ends(end) {
 
 /** Tells for how long a change was made. */
 function term({ for_s: time, over: isOver }) {
-  return time ? `, for ${duration(time * 1000)}${isOver ? ", which are over," : ""}` : "";
+  return time ? `, for ${duration(time * 1000)}${isOver ? ", now expired," : ""}` : "";
 }
 
 function pin({ release, who, in_force: inForce, orphaned, exceeded_by: content }, mode) {

@@ -39,7 +39,7 @@ pub(super) fn records(status: &UpgradeStatus) -> String {
             (escape_control(&change.mode), escape_control(&change.loss), escape_control(&change.who));
         let ago = seconds((now / 1000).saturating_sub(change.at_unix_s));
         let time = match change.for_s {
-            Some(time_s) if change.over => format!(", for {}, which are over", seconds(time_s)),
+            Some(time_s) if change.over => format!(", for {}, now expired", seconds(time_s)),
             Some(time_s) => format!(", for {}", seconds(time_s)),
             None => String::new(),
         };

@@ -248,9 +248,9 @@ fn a_node_that_cannot_return_is_named_with_the_reason() {
     let progress = n2.part.as_mut().unwrap();
     (progress.heading, progress.blocked) = (Some("old".to_owned()), Some("install of n2 failed".to_owned()));
     let text = render::status(&status);
-    let row = "n2    replica,  redis-6.0.16  back to old  -        -       0/9 gate-before";
+    let row = "n2    replica, away  redis-6.0.16  back to old  -        -       0/9 gate-before";
     for part in [
-        &*format!("{row}\n{:<64}blocked\n", "        away"),
+        &*format!("{row}\n{:<67}blocked\n", ""),
         "n2 can't return to redis-6.0, and its server is down: install of n2 failed\n",
     ] {
         assert!(text.contains(part), "{part} is not in\n{text}");
@@ -264,7 +264,7 @@ fn a_plan_lists_every_step() {
         text.starts_with("upgrade from redis-6.0 to redis-8.0 in this order: n2, n3, n1; the master is n1\n"),
         "{text}"
     );
-    assert!(text.contains("n1    move-master  pause writes, let n2 catch up and become master\n"), "{text}");
+    assert!(text.contains("n1    move-master  pause writes, wait for n2 to catch up, and promote it\n"), "{text}");
     assert!(text.contains("Nothing was changed."), "{text}");
 }
 
@@ -354,6 +354,6 @@ fn every_obstacle_is_explained_with_a_remedy() {
         problem.contains("n1 has dropped out of the mesh: mesh.redb: No space left on device;"),
         "{problem}"
     );
-    assert!(remedy.contains("making room in state.dir"), "{remedy}");
+    assert!(remedy.contains("freeing space in state.dir"), "{remedy}");
     assert!(render::status(&isolated).contains("\nn1 has dropped out of the mesh: "));
 }

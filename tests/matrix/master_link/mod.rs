@@ -54,7 +54,7 @@ fn clients_are_led_to_the_new_master() -> Result<()> {
     let no_one = port::free()?;
     redis::cmd("REPLICAOF").arg("127.0.0.1").arg(no_one).exec(&mut stores[1].client()?)?;
     let refused = TcpStream::connect(("127.0.0.1", link))?;
-    let advice = "make one of the servers a master";
+    let advice = "promote one of the servers";
     await_refusal(&sidecar, "no-master", "no node is master", advice)?;
     drop(refused);
     redis::cmd("REPLICAOF").arg("NO").arg("ONE").exec(&mut stores[1].client()?)?;

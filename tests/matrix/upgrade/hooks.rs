@@ -159,7 +159,7 @@ fn somebody_who_keeps_sending_replicaof_is_named_before_the_upgrade() -> Result<
     let explained = wait_for(ORDERS_TIME_MAX, || {
         redis::cmd("REPLICAOF").arg(&master).exec(&mut store)?;
         let explained = lab.command(0, &["explain"])?;
-        Ok(explained.contains("keeps telling the server of n2 whom to follow").then_some(()))
+        Ok(explained.contains("keeps changing the master of n2").then_some(()))
     })?;
     explained.context("nobody explains the orders")?;
     lab.start_upgrade(0, "redis-8.0")?;

@@ -172,5 +172,5 @@ fn every_sidecar_explains_what_the_masters_sidecar_refuses_and_stores_that_follo
     segue(&lab, 0, &["translate", "auto"])?;
     let link = lab.stores[1].link;
     command!("REPLICAOF", "127.0.0.1", link).exec(&mut client::connect(lab.ports()[0])?)?;
-    await_explained("The servers of n1, n2 follow each other in a circle")
+    await_explained("The servers of n1, n2 replicate from each other in a ring")
 }

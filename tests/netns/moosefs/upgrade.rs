@@ -244,7 +244,7 @@ fn the_only_master_is_upgraded_in_its_place_and_then_the_chunkservers() -> Resul
     ensure!(found.values().all(|release| release.starts_with(&to)), "{found:?}");
 
     let refused = first.segue(&["upgrade", "rollback"]).err().context("the master returns")?.to_string();
-    ensure!(refused.contains("there is no rollback"), "{refused}");
+    ensure!(refused.contains("there is no way back"), "{refused}");
     first.segue(&[&["upgrade", "finalize"], &wait[..]].concat())?;
     let (files, pause) = writers.stop()?;
     println!("{files} files were written; for {pause:?}, none was completed");

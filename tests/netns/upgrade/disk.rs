@@ -114,7 +114,7 @@ fn assert_survives_full_state_disk(lab: &Cluster, node: &Node, write_entries: im
         "segue upgrade explain does not report the lost membership: {explained}"
     );
     ensure!(
-        explained.contains("making room in state.dir"),
+        explained.contains("freeing space in state.dir"),
         "segue upgrade explain does not say what to do: {explained}"
     );
 
