@@ -364,6 +364,7 @@ fn each_mistake_in_the_first_command_has_its_own_remedy() -> Result<()> {
             user: None,
         },
     )?;
+    wait_for(server::SYNC_TIME_MAX, || Ok(sentinel.client().ok()))?.context("the Sentinel doesn't start")?;
     cmd("CONFIG").arg(&["SET", "requirepass", "secret"]).exec(&mut master.client()?)?;
     let (out, file) = (folder.path().join("out").display().to_string(), folder.path().join("password"));
     fs::write(&file, "secret \n")?;
