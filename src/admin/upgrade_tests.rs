@@ -199,7 +199,9 @@ async fn a_plan_changes_nothing_and_is_reproducible() {
         ("redis-6.0", "redis-8.0", "n1")
     );
     assert_eq!(plan.batches, [["n2"], ["n3"], ["n1"]]);
-    assert!(plan.steps.iter().any(|step| step.does == "pause writes, wait for n2 to catch up, and promote it"));
+    assert!(
+        plan.steps.iter().any(|step| step.does == "pause writes, wait for n2 to catch up, and promote it")
+    );
     assert_eq!(status(&server).await.transaction, None);
 }
 

@@ -189,7 +189,9 @@ mod tests {
             loop_of_stores(&nodes).map(|(problem, _)| problem)
         };
         assert_eq!(found([None, Some("n1"), Some("n2")]), None);
-        assert!(found([Some("n2"), Some("n1"), Some("n1")]).unwrap().contains("n1, n2 replicate from each other"));
+        assert!(
+            found([Some("n2"), Some("n1"), Some("n1")]).unwrap().contains("n1, n2 replicate from each other")
+        );
         assert_eq!(
             found([None, Some("n3"), Some("n2")]),
             None,

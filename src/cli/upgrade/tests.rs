@@ -264,7 +264,10 @@ fn a_plan_lists_every_step() {
         text.starts_with("upgrade from redis-6.0 to redis-8.0 in this order: n2, n3, n1; the master is n1\n"),
         "{text}"
     );
-    assert!(text.contains("n1    move-master  pause writes, wait for n2 to catch up, and promote it\n"), "{text}");
+    assert!(
+        text.contains("n1    move-master  pause writes, wait for n2 to catch up, and promote it\n"),
+        "{text}"
+    );
     assert!(text.contains("Nothing was changed."), "{text}");
 }
 

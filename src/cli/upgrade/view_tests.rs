@@ -67,7 +67,13 @@ fn causes_are_counted_and_no_kind_is_left_out() {
     let status = troubled();
     assert_brief(
         &BRIEF.explain(&status),
-        &["997 step-running", "[step-waiting] n900", "n999 is blocked", "server of n500", "explain --details"],
+        &[
+            "997 step-running",
+            "[step-waiting] n900",
+            "n999 is blocked",
+            "server of n500",
+            "explain --details",
+        ],
     );
     assert!(DETAILS.explain(&status).contains("store of n699"));
 }

@@ -130,13 +130,16 @@ pub async fn run(
 impl Connection<'_> {
     /// Moves bytes until something else has to be done.
     async fn next_event(&mut self) -> Event {
-        let Self { link, streams, exchange, orders, task, .. } = self;
+        let Self { context, link, streams, exchange, orders, task, .. } = self;
         let mut halves = streams.each_mut().map(Stream::split);
         let mut waking = orders.clone();
         let (mut ordered, mut ended) = (pin!(unconstrained(waking.changed())), pin!(link.end.cancelled()));
         // One poll arranges the wake-ups. More would take a lock that all connections share.
-        let _checked_below =
-            poll_fn(|cx| Poll::Ready((ordered.as_mut().poll(cx), ended.as_mut().poll(cx)))).await;
+        let _checked_below = poll_fn(|cx| {
+            let _after_earlier_wake_ups = context.carried.waking.lock();
+            Poll::Ready((ordered.as_mut().poll(cx), ended.as_mut().poll(cx)))
+        })
+        .await;
         poll_fn(|cx| {
             // An order comes first, because it decides whether the server's next bytes are expected.
             if orders.has_changed().unwrap_or(true) {

@@ -59,6 +59,9 @@ enum Order {
 pub struct Carried {
     /// A connection has a token of the last order that it has carried out.
     orders: watch::Sender<(Order, TaskTracker)>,
+    /// Held while an order wakes the connections. The channel shows an order before it wakes anybody, so a connection could obey it,
+    /// wait for the next one, and have its only wake-up used up by the first.
+    waking: Mutex<()>,
     /// True while connections are on their way to a new master.
     is_resuming: AtomicBool,
     scripts: Mutex<Scripts>,
@@ -68,6 +71,7 @@ impl Default for Carried {
     fn default() -> Self {
         Self {
             orders: watch::Sender::new((Order::Serve(None), TaskTracker::new())),
+            waking: Mutex::default(),
             is_resuming: AtomicBool::new(false),
             scripts: Mutex::default(),
         }
@@ -77,7 +81,10 @@ impl Default for Carried {
 impl Carried {
     /// Gives an order, and waits until the connections have carried it out.
     async fn order(&self, order: Order, time_max: Duration) {
-        let (_, previous) = self.orders.send_replace((order, TaskTracker::new()));
+        let (_, previous) = {
+            let _waking = self.waking.lock();
+            self.orders.send_replace((order, TaskTracker::new()))
+        };
         previous.close();
         let _late = timeout(time_max, previous.wait()).await;
     }
