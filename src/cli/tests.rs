@@ -61,15 +61,14 @@ fn every_command_is_parsed() {
 fn the_commands_in_the_pages_exist() {
     let root = std::path::Path::new(env!("CARGO_MANIFEST_DIR"));
     let mut commands = 0;
-    for page in segue_lab::pages(root).unwrap() {
-        let text = std::fs::read_to_string(&page).unwrap();
+    // That page is the help itself.
+    for page in segue_lab::pages(root).unwrap().iter().filter(|page| !page.ends_with("commands.md")) {
+        let text = std::fs::read_to_string(page).unwrap();
         for line in text.split("```").skip(1).step_by(2).flat_map(str::lines) {
             let line = line.trim().trim_end_matches(" \\");
             let line = line.trim_start_matches("sudo ").trim_start_matches("target/release/");
             let Some(arguments) = line.strip_prefix("segue ") else { continue };
             commands += 1;
-            // In the help, an example is followed by its description.
-            let arguments = arguments.split("  ").next().unwrap();
             let end = arguments.find(['#', '|', '>', ';', '&']).unwrap_or(arguments.len());
             let words = arguments[..end]
                 .trim_end_matches(" 2")

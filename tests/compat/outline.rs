@@ -27,15 +27,7 @@ pub fn commands(program: &Path) -> Result<Value> {
 fn help(text: &str) -> (BTreeMap<String, Value>, Vec<String>) {
     let (mut options, mut commands) = (BTreeMap::new(), Vec::new());
     let (mut heading, mut last) = ("", String::new());
-    // A list in brackets may be wrapped.
-    let mut lines: Vec<String> = Vec::new();
     for line in text.lines() {
-        match lines.last_mut().filter(|last| last.rfind('[') > last.rfind(']')) {
-            Some(last) => *last += &format!(" {}", line.trim()),
-            None => lines.push(line.to_owned()),
-        }
-    }
-    for line in &lines {
         let words: Vec<&str> = line.split_whitespace().collect();
         let Some(first) = words.first() else { continue };
         if !line.starts_with(' ') {

@@ -90,7 +90,7 @@ pub struct RequestArgs {
     /// Time after which the upgrade is finalized automatically, such as 24h, or manual.
     #[arg(long, value_name = "manual|TIME", value_parser = finalize)]
     pub finalize: Option<FinalizeOverride>,
-    /// What to do after a node has been rolled back.
+    /// What to do after a node has returned to the old release.
     #[arg(long)]
     pub on_failure: Option<OnFailureChoice>,
     /// Number of attempts for each step.

@@ -197,7 +197,7 @@ mod tests {
             None,
             "n1 is master, or was not heard since a move"
         );
-        assert!(found([Some("n1"), Some("n1"), Some("n1")]).unwrap().contains("n1 follows itself"));
+        assert!(found([Some("n1"), Some("n1"), Some("n1")]).unwrap().contains("n1 replicates from itself"));
         assert_eq!(found([None, Some("gone"), None]), None);
     }
 }

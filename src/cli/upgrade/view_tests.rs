@@ -75,7 +75,7 @@ fn causes_are_counted_and_no_kind_is_left_out() {
             "explain --details",
         ],
     );
-    assert!(DETAILS.explain(&status).contains("store of n699"));
+    assert!(DETAILS.explain(&status).contains("server of n699"));
 }
 
 #[test]
