@@ -145,7 +145,7 @@ fn an_address_that_the_master_could_not_follow_is_found_before_the_upgrade() -> 
     let status = lab.await_status("the upgrade fails", |status| status["transaction"]["over"] == true)?;
     let why = status["transaction"]["reason"].to_string();
     let expected = "the server of n1 could not follow n2 at 127.0.0.1:1 (";
-    ensure!(why.contains(expected) && why.contains("correct dial in [[peer]] n2 on n1"), "{why}");
+    ensure!(why.contains(expected) && why.contains("correct the address in [[peer]] n2 on n1"), "{why}");
     Ok(())
 }
 

@@ -131,7 +131,7 @@ pub fn read(text: &str, diagnostics: &mut Diagnostics) -> Option<Node> {
         diagnostics.add(
             Place { line: 1, column: 1 },
             "the file is empty",
-            "begin with `meta:`, as in the example of the language's page",
+            "begin with `meta:`, as in the example in docs/described.md",
         );
     }
     root

@@ -59,7 +59,7 @@ impl<'a> Reader<'a, '_> {
             self.error(
                 root.place,
                 "the file is no map",
-                "begin with `meta:`, as in the example of the language's page",
+                "begin with `meta:`, as in the example in docs/described.md",
             );
             return None;
         }

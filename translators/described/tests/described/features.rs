@@ -1,4 +1,4 @@
-//! The promises of the language's page, key by key.
+//! The promises of docs/described.md, key by key.
 
 use segue_core::{FaultKind, Limits, LossPolicy, Refusal, Side};
 use segue_described::{Decoder, Described, Difference, diff, show};
@@ -546,7 +546,7 @@ fn a_decoded_message_has_remarks_on_its_checksum_and_its_rest() {
     assert!(decoder.feed(Side::Dialer, b"").is_err());
 }
 
-/// The examples of the language's page are descriptions too.
+/// The examples of docs/described.md are descriptions too.
 #[test]
 fn the_example_of_the_page_is_correct() {
     let page = include_str!("../../../../docs/described.md");
