@@ -206,7 +206,7 @@ pub(crate) fn store(
     }
 }
 
-/// Returns who asks stores for their release: what belongs to the family, or for a described protocol the operator's command.
+/// Returns who queries servers for their release: what belongs to the family, or for a described protocol the operator's command.
 #[must_use]
 pub fn probe(config: &Config, of_family: Option<Arc<dyn Probe>>) -> Option<Arc<dyn Probe>> {
     match config.upgrade.as_ref().map(|upgrade| &upgrade.driver) {

@@ -16,7 +16,7 @@ use super::http::ApiError;
 /// content, so that it is no JSON. Commands that need no body accept one without fields, and only its `Origin` gives it away.
 const FORM_TYPES: [&str; 2] = ["text/plain", "multipart/form-data"];
 
-/// Checks the headers of a request. `is_own` tells whether a name is one of this sidecar's.
+/// Checks the headers of a request. `is_own` indicates whether a name is one of this sidecar's.
 pub(super) fn check(headers: &HeaderMap, is_own: impl Fn(&str) -> bool) -> Result<(), ApiError> {
     let text = |name: HeaderName| headers.get(name).map(|value| value.to_str().unwrap_or_default());
     let host = text(HOST);

@@ -192,7 +192,7 @@ pub(super) async fn change_translation(
     propose(&*control, entry).await
 }
 
-/// Refuses to switch off the translation while registered stores can't read what others send.
+/// Refuses to switch off the translation while registered servers can't read what others send.
 fn check_readable(state: &State, protocol: &str) -> Result<(), ApiError> {
     let Some(protocol) = registry::protocol(protocol) else { return Ok(()) };
     let releases: Vec<(&PeerName, Release)> = state

@@ -55,7 +55,7 @@ pub trait UpgradeControl: Send + Sync + 'static {
     /// Returns the nodes that have a server, as they are now. An upgrade that is started here begins with them.
     ///
     /// # Errors
-    /// The nodes are not known here. The text tells an operator the reason.
+    /// The nodes are not known here. The text explains why to an operator.
     fn topology(&self) -> Result<Topology, String>;
 
     /// Returns the options of an upgrade that is started here on these nodes, or `None` if it has none.
@@ -81,7 +81,7 @@ pub trait UpgradeControl: Send + Sync + 'static {
         Vec::new()
     }
 
-    /// Names who else decides which store is master, as this node sees it.
+    /// Names who else decides which server is master, as this node sees it.
     fn managers(&self) -> Vec<String> {
         Vec::new()
     }

@@ -103,7 +103,7 @@ impl Agent {
 /// Facts that the leader has collected for one round.
 pub struct Round<'a> {
     pub reports: &'a [ReceivedReport],
-    /// Shards as the leader's store names them.
+    /// Shards as the leader's server names them.
     pub shards: &'a [Shard],
     /// True if fresh reports are newer than the last move of a master. Older ones would undo it.
     pub is_settled: bool,
@@ -273,7 +273,7 @@ mod tests {
         ReceivedReport { node: node.into(), report, age: Duration::ZERO, is_fresh: true }
     }
 
-    /// Returns the reports of n1, which is master, and n2, which follows it.
+    /// Returns the reports of n1, which is master, and n2, which replicates from it.
     fn all() -> [ReceivedReport; 2] {
         [report("n1", true), report("n2", false)]
     }

@@ -184,7 +184,7 @@ impl Agent {
         self.delay_stop(why, time_max, context, run)
     }
 
-    /// Returns the same for the master that this node's server follows, by the reports of its sidecar.
+    /// Returns the same for the master that this node's server replicates from, by the reports of its sidecar.
     async fn master_hook_obstacle(&self, context: &StepContext) -> Option<Cause> {
         let StepContext { driver, upgrade, transaction } = context;
         let master = transaction.topology.master_of(&self.node).filter(|master| **master != self.node)?;

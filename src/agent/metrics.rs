@@ -22,7 +22,7 @@ enum StoreState {
     Master,
     /// A master that refuses writes.
     ReadOnly,
-    /// A replica that follows its master.
+    /// A replica that is connected to its master.
     Secondary,
     /// A replica without a link to its master.
     Unlinked,

@@ -28,7 +28,7 @@ pub use crate::legacy::check_announced;
 pub use segue_hosts::hooks::{check_hook, check_program};
 
 /// Number of times that this node's server, or a link to another one, may fail to answer before the step fails. One failure ends the
-/// whole upgrade, and a busy store may miss a time limit once.
+/// whole upgrade, and a busy server may miss a time limit once.
 const TRIES_MAX: u32 = 3;
 
 impl Agent {
@@ -133,7 +133,7 @@ impl Agent {
         }
     }
 
-    /// Checks that this node's server could follow every other node, because each may become master.
+    /// Checks that this node's server could replicate from every other node, because each may become master.
     async fn check_dials(&self, context: &StepContext) -> Result<(), StepError> {
         for node in context.transaction.topology.members.keys().filter(|node| **node != self.node) {
             let Some(dial) = self.dial(node) else { continue };
@@ -182,7 +182,7 @@ pub fn roles<'a>(
     }
 }
 
-/// Checks that those who decide which store is master will know this one by its own address, if its connections are intercepted.
+/// Checks that those who decide which server is master will know this one by its own address, if its connections are intercepted.
 ///
 /// # Errors
 /// The reason, for an operator.

@@ -1,5 +1,5 @@
 //! What the sidecars report to each other beside the agreed state, so that any of them can explain why an upgrade does not
-//! go on: refused links, missing settings, and which node each server follows.
+//! go on: refused links, missing settings, and which node each server replicates from.
 
 use std::{
     collections::BTreeMap,
@@ -59,7 +59,7 @@ impl RecentChanges {
         }
     }
 
-    /// Returns whether a report of this age may be from before the last move of the master's role. Its server may follow another
+    /// Returns whether a report of this age may be from before the last move of the master's role. Its server may replicate from another
     /// one now.
     fn is_outdated(&self, age: Duration, now: Instant) -> bool {
         let moved_at = self.0.lock().moved_at;
@@ -127,8 +127,8 @@ impl Agent {
         node_at(&self.config(), own.follows.as_ref().filter(|_| !own.is_master)?)
     }
 
-    /// Adds what each node has reported lately. A report from before the last move of the master's role does not tell whom its
-    /// store follows now: together with newer ones it would show stores that follow each other.
+    /// Adds what each node has reported lately. A report from before the last move of the master's role does not show which master its
+    /// server has now: together with newer ones it would show servers that replicate from each other.
     pub(super) fn add_findings(&self, nodes: &mut [UpgradeNode]) {
         self.note_changes();
         let lacks_offsets = self.state().running().is_some_and(|running| running.topology.is_large());

@@ -242,7 +242,7 @@ impl Agent {
         }
     }
 
-    /// Returns the node that this one's store is to follow: the transaction's master, or the registered one
+    /// Returns the node that this one's server is to replicate from: the transaction's master, or the registered one
     /// while no transaction runs.
     fn master_of(&self, state: &State) -> Option<PeerName> {
         let registered = || {

@@ -49,7 +49,7 @@ pub struct StepRun<'a> {
     stop_prepared: bool,
     /// The run of the server that is being stopped.
     stopped_run: Option<String>,
-    /// True once the restarted store has got its settings back.
+    /// True once the restarted server has got its settings back.
     has_settings: bool,
     /// Number of polls in a row that the server didn't answer.
     failed_polls: u32,

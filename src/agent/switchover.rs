@@ -57,7 +57,7 @@ impl Agent {
         }
     }
 
-    /// Checks that this node's server could follow another node at this address.
+    /// Checks that this node's server could replicate from another node at this address.
     pub(super) async fn check_dial(&self, peer: &PeerName, dial: &StoreAddress) -> Result<(), Cause> {
         let Err(error) = self.environment.try_dial(dial).await else { return Ok(()) };
         let (node, peer, dial) = (self.node.clone(), peer.clone(), dial.clone());

@@ -1,6 +1,6 @@
 //! Applies the translation that is agreed for all nodes.
 //!
-//! Every sidecar measures the time of a change that ends by itself. The first one that finds it over tells the others, so
+//! Every sidecar measures the time of a change that ends by itself. The first one that finds it over informs the others, so
 //! that a sidecar that was cut off does not begin with it late.
 
 use std::{sync::Arc, time::Duration};
@@ -25,7 +25,7 @@ pub struct AgreedTranslation {
 }
 
 impl AgreedTranslation {
-    /// Applies what is new in the agreed state, and tells the others if a change is over.
+    /// Applies what is new in the agreed state, and informs the others if a change is over.
     pub async fn follow(&mut self, agent: &Agent, relay: &Arc<RelayContext>, state: &State) {
         let newest = state.translations.front();
         if self.newest.as_ref() != newest {

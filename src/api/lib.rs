@@ -45,7 +45,7 @@ pub struct CertificateStatus {
     pub table: String,
     /// Key of that table: `certificate_file` or `ca_file`.
     pub key: String,
-    /// Time from which on other sidecars and stores refuse it, in seconds since the epoch.
+    /// Time from which on other sidecars and servers refuse it, in seconds since the epoch.
     pub ends_at_unix_s: i64,
 }
 
@@ -123,9 +123,9 @@ pub struct LinkStatus {
     pub bus: bool,
     /// `handshake`, `client`, `same` or `rewrite`. Refused links are listed in [`Status::refusals`].
     pub verdict: String,
-    /// Release whose format the receiving store gets.
+    /// Release whose format the receiving server gets.
     pub target: Option<String>,
-    /// Release that an upgrade pins links to, if this link can't be pinned to it because the receiving store and that
+    /// Release that an upgrade pins links to, if this link can't be pinned to it because the receiving server and that
     /// release have no common format.
     #[serde(default)]
     pub unspoken: Option<String>,
@@ -155,11 +155,11 @@ pub struct EndStatus {
     /// Databases and modules that only the other server has: `databases 1 to 15`, `module bf 20802`.
     #[serde(default)]
     pub lacks: Vec<String>,
-    /// Reason why this server did not tell the names of its commands when it was asked last. Until it does, they count as
+    /// Reason why this server did not report the names of its commands when it was asked last. Until it does, they count as
     /// the original ones.
     #[serde(default)]
     pub names_unknown: Option<String>,
-    /// Capabilities that this server did not tell: `databases`, `modules`. There, the releases alone decide what
+    /// Capabilities that this server did not report: `databases`, `modules`. There, the releases alone decide what
     /// passes.
     #[serde(default)]
     pub capabilities_unknown: Vec<String>,

@@ -18,7 +18,7 @@ pub struct UpgradeStatus {
     pub nodes: Vec<UpgradeNode>,
     /// The latest upgrade, even if it is over.
     pub transaction: Option<TransactionStatus>,
-    /// Managers that also decide which store is master, as this node sees them.
+    /// Managers that also decide which server is master, as this node sees them.
     #[serde(default)]
     pub managers: Vec<String>,
     /// Earlier upgrades, newest first.
@@ -138,7 +138,7 @@ pub struct NodeProblem {
 impl NodeProblem {
     /// The node's server would replicate from this peer past all sidecars.
     pub const MISSING_DIAL: &str = "missing-dial";
-    /// Somebody else keeps telling the node's server whom to follow.
+    /// Something else keeps changing the master of the node's server.
     pub const FOREIGN_ORDERS: &str = "foreign-orders";
     /// No server is master, and that of this peer has to answer before another one is promoted.
     pub const NO_MASTER: &str = "no-master";

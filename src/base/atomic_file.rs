@@ -52,7 +52,7 @@ pub fn read_json<T: DeserializeOwned>(file: &Path) -> io::Result<Option<T>> {
     })
 }
 
-/// Reads a value that the sidecar can do without. If the file can't be read, logs that with `advice`, which tells the operator
+/// Reads a value that the sidecar can do without. If the file can't be read, logs that with `advice`, which informs the operator
 /// what is unknown now and what to do about it, and returns `None`.
 pub fn read_json_or_log<T: DeserializeOwned>(file: &Path, advice: &str) -> Option<T> {
     read_json(file).unwrap_or_else(|error| {

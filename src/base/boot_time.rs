@@ -16,7 +16,7 @@ pub fn now() -> Duration {
 }
 
 /// Returns the ID that the kernel gives to each start of the host. Times of different starts can't be compared. Returns
-/// `None` if the system does not tell it.
+/// `None` if the system does not report it.
 #[must_use]
 pub fn id() -> Option<String> {
     let id = fs::read_to_string(BOOT_ID_FILE).ok()?;

@@ -154,7 +154,7 @@ pub async fn end_noted(note: &Path) {
     group.release();
 }
 
-/// The first process of a group. The time of its start tells it from a later one with the same number.
+/// The first process of a group. The time of its start distinguishes it from a later one with the same number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Noted {
     group: i32,

@@ -27,7 +27,7 @@ pub struct LeaveArgs {
     /// Accept a full sync, if this node's server can't continue from where it is.
     #[arg(long)]
     pub full_sync: bool,
-    /// Only tell whether this node still needs its sidecar. Exit code 1: it does.
+    /// Only check whether this node still needs its sidecar. Exit code 1: it does.
     #[arg(long, conflicts_with = "full_sync")]
     pub check: bool,
     /// Print what was done, and what can be removed, as JSON at the end.
@@ -38,7 +38,7 @@ pub struct LeaveArgs {
 /// Links this node's server directly, and prints what can be removed.
 ///
 /// # Errors
-/// Segue is still needed, or the server could not be linked directly. The server then follows its master as before.
+/// Segue is still needed, or the server could not be linked directly. The server then replicates from its master as before.
 pub async fn run(args: &LeaveArgs, protocols: &[KnownProtocol<'_>]) -> Result<(), Failure> {
     let file = &args.config.config;
     let config = Config::load(file, protocols)?;

@@ -278,7 +278,7 @@ fn traffic(links: &[LinkStatus]) -> String {
     table(headers, &rows)
 }
 
-/// Tells what one server lacks or did not tell, a line each.
+/// Lists what one server lacks or did not report, a line each.
 fn unknowns(links: &[LinkStatus]) -> String {
     let mut text = String::new();
     for link in links {

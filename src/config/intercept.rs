@@ -29,13 +29,13 @@ pub struct Intercept {
     pub outbound_listen_port: u16,
     /// Ports of this node's server, ascending; at least one.
     pub inbound_ports: Vec<u16>,
-    /// Ports of the peers' stores, ascending; empty if there is no peer to dial.
+    /// Ports of the peers' servers, ascending; empty if there is no peer to dial.
     pub outbound_ports: Vec<u16>,
-    /// Ports that use no TLS despite a `[tls]`, among those that belong to no configured store.
+    /// Ports that use no TLS despite a `[tls]`, among those that belong to no configured server.
     pub plain_ports: Vec<u16>,
     /// Bus ports of this node's server, if the bus is intercepted. Their connections arrive at the same local ports.
     pub inbound_bus_ports: Vec<u16>,
-    /// Bus ports of the peers' stores, if the bus is intercepted.
+    /// Bus ports of the peers' servers, if the bus is intercepted.
     pub outbound_bus_ports: Vec<u16>,
     /// Process whose connections count as outbound. Present whenever there are outbound ports.
     pub store: Option<StoreProcess>,
@@ -93,7 +93,7 @@ pub enum StoreProcess {
 /// State of the links after the sidecar has died.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FailMode {
-    /// The rules are removed, so that stores reach each other directly.
+    /// The rules are removed, so that servers reach each other directly.
     Open,
     /// The rules stay, so that connections are refused.
     Closed,
@@ -168,7 +168,7 @@ fn masked(ip: IpAddr, prefix_bits: u8) -> IpAddr {
     }
 }
 
-/// The table as written. Missing ports default to those of the configured stores, which are only known later.
+/// The table as written. Missing ports default to those of the configured servers, which are only known later.
 pub(super) struct RawIntercept {
     line: usize,
     place: String,
@@ -249,7 +249,7 @@ impl RawIntercept {
     }
 }
 
-/// Checks the table against the configured stores. `bus_port` returns the bus port of a server.
+/// Checks the table against the configured servers. `bus_port` returns the bus port of a server.
 pub(super) fn check(
     raw: &RawIntercept,
     node: Option<&RawStore>,

@@ -373,7 +373,7 @@ impl Config {
     }
 
     /// Returns the peers that lack a `dial` although their links are explicit: while one of them is master, this node's
-    /// store would replicate from its server, past all sidecars.
+    /// server would replicate from its server, past all sidecars.
     pub fn peers_without_dial(&self) -> impl Iterator<Item = &Peer> {
         // With links of the bus, the servers announce the addresses of their sidecars themselves.
         let is_explicit = self.intercept.is_none() && !self.links.iter().any(|link| link.bus);

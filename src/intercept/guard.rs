@@ -45,7 +45,7 @@ const SILENT_PERIODS_MAX: u32 = 6;
 #[derive(Debug)]
 pub struct RunLock {
     _locked: File,
-    /// The guard's standard input. Its end tells the guard that this sidecar has ended.
+    /// The guard's standard input. Its end informs the guard that this sidecar has ended.
     guard: Option<Arc<ChildStdin>>,
 }
 

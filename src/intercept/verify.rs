@@ -92,7 +92,7 @@ pub fn verify(plan: &Plan, config: &Config) -> Result<Vec<Proof>, InterceptError
 struct Network {
     /// True if the kernel of this host uses IPv6.
     has_ipv6: bool,
-    /// Addresses of the peers' stores.
+    /// Addresses of the peers' servers.
     peers: Vec<IpAddr>,
 }
 

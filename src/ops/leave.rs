@@ -2,8 +2,8 @@
 //!
 //! 1. It checks that no upgrade is under way, and that all servers run one release.
 //! 2. It checks that nobody knows a server by the address of a sidecar.
-//! 3. A replica follows its master's server instead of a sidecar. If its link does not come up, it returns. In a cluster, the
-//!    stores tell each other their new addresses themselves. The server's role is written to its files.
+//! 3. A replica replicates from its master's server instead of a sidecar. If its link does not come up, it returns. In a cluster, the
+//!    servers tell each other their new addresses themselves. The server's role is written to its files.
 //! 4. New connections are no longer intercepted. Those of before pass the sidecar until it ends, so that no client waits.
 //! 5. Replicas and clients that still connect to the sidecar are named: they have to leave first.
 
@@ -22,7 +22,7 @@ use crate::{
     escape_control,
 };
 
-/// Time for a replica to begin to follow its master directly. A full sync that has begun may take any time.
+/// Time for a replica to begin to replicate from its master directly. A full sync that has begun may take any time.
 const LINK_TIME_MAX: Duration = Duration::from_secs(30);
 const POLL_PERIOD: Duration = Duration::from_millis(250);
 /// Number of replicas or clients that are named one by one.
@@ -176,7 +176,7 @@ fn understand_each_other(protocol: &dyn Protocol, one: &StoreStatus, other: &Sto
         })
 }
 
-/// Makes this node's server follow its master's server, if it follows a sidecar. Returns the address that it has left.
+/// Makes this node's server replicate from its master's server, if it replicates from a sidecar. Returns the address that it has left.
 async fn leave_sidecars(
     config: &Config,
     driver: &dyn Store,

@@ -1,4 +1,4 @@
-//! Finds out how a replica follows its master, for a move of the master's role.
+//! Finds out how a replica is linked to its master, for a move of the master's role.
 
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -6,7 +6,7 @@ use segue_core::{PeerName, Side, StreamPosition, Verdict};
 
 use super::link::{Link, LinkTable};
 
-/// The link by which a replica follows its master.
+/// The link by which a replica is linked to its master.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Followed {
     /// A link that passes unchanged.
@@ -18,7 +18,7 @@ pub enum Followed {
 }
 
 impl LinkTable {
-    /// Returns true if the dialer's store, which is to take over from the listener's, can learn when it has everything:
+    /// Returns true if the dialer's server, which is to take over from the listener's, can learn when it has everything:
     /// it counts like its master, or the master's messages to it pass through this sidecar as well.
     pub fn can_hand_over(&self, link: &Link) -> bool {
         let [dialer, listener] = link.names();
@@ -34,7 +34,7 @@ impl LinkTable {
         self.lock().values().any(|other| other.info().bus && other.names() == *ends)
     }
 
-    /// Records whether a replica that follows its master past this sidecar counts like it.
+    /// Records whether a replica that replicates from its master past this sidecar counts like it.
     pub fn record_shared_offsets(&self, replica_and_master: [PeerName; 2], share: bool) {
         let mut shared = self.shared_offsets.lock();
         if share {
@@ -50,12 +50,12 @@ impl LinkTable {
         self.shared_offsets.lock().contains(&[replica, master])
     }
 
-    /// Returns how the server at the other side follows the one at the side `master`, on another link.
+    /// Returns how the server at the other side replicates from the one at the side `master`, on another link.
     pub fn followed(&self, link: &Link, master: Side) -> Followed {
         self.followed_between(replica_and_master(link, master))
     }
 
-    /// Returns how the first of these servers follows the second.
+    /// Returns how the first of these servers replicates from the second.
     pub fn followed_between(&self, ends: [Option<PeerName>; 2]) -> Followed {
         let links = self.lock();
         let mut followed = Followed::Unknown;

@@ -16,7 +16,7 @@
 //! | `context` | what links share |
 //! | `admission` | limits on links, buffers, pipes and files |
 //! | `listeners`, `workers` | listening sockets; the threads that links run on |
-//! | `handover` | how a replica follows its master, for the messages by which a cluster moves the role |
+//! | `handover` | how a replica is linked to its master, for the messages by which a cluster moves the role |
 //! | `role_order` | keeps the messages that tell a server's role in order across its links |
 //! | `master_link` | carries the clients of links with `to = "master"` to a new master |
 //! | `pairing` | joins the two links of a dual-channel sync |
@@ -280,7 +280,7 @@ impl RelayContext {
         self.links.has_bus(&[Some(self.directory.own_name().clone()), Some(replica.clone())])
     }
 
-    /// Returns whether a replica is among those that follow this node's server by this sidecar, or `None` if that is not known: there
+    /// Returns whether a replica is among those that replicate from this node's server by this sidecar, or `None` if that is not known: there
     /// are none, or one of them has no name in the config.
     pub fn carries(&self, replica: &PeerName) -> Option<bool> {
         let (own, links) = (self.directory.own_name(), self.links.all());
@@ -315,7 +315,7 @@ impl RelayContext {
         self.directory.own_release().await;
     }
 
-    /// Returns the modules of the nodes' stores that a release does not bring by itself, as far as they are known here, each with its
+    /// Returns the modules of the nodes' servers that a release does not bring by itself, as far as they are known here, each with its
     /// version as `MODULE LIST` has it.
     pub fn modules_to_load(&self, release: &Release) -> Vec<String> {
         let directory = &self.directory;

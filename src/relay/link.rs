@@ -46,7 +46,7 @@ pub enum EndReason {
 pub struct LinkTable {
     links: Mutex<BTreeMap<u64, Arc<Link>>>,
     last_id: AtomicU64,
-    /// Replicas that follow their master past this sidecar and count like it, each with that master.
+    /// Replicas that replicate from their master past this sidecar and count like it, each with that master.
     pub shared_offsets: Mutex<BTreeSet<[PeerName; 2]>>,
 }
 
@@ -137,7 +137,7 @@ pub struct Link {
     /// The budget that this link shares with all others.
     pub buffers: Arc<BufferBudget>,
     pub shift_bytes: AtomicI64,
-    /// True if the replica follows by a replication ID of its own.
+    /// True if the replica replicates under a replication ID of its own.
     pub own_offsets: AtomicBool,
     /// True if a shadow translation counts what a rollback would lose of this link's content.
     pub counts_way_back: AtomicBool,
@@ -160,7 +160,7 @@ pub struct LinkInfo {
     pub verdict: Option<Verdict>,
     pub target: Option<Release>,
     /// True if the dialer is a client of the server, so that this is not a replication link. The client may be another
-    /// store, which migrates keys.
+    /// server, which migrates keys.
     pub client: bool,
     /// True for a link of the cluster bus.
     pub bus: bool,
@@ -182,12 +182,12 @@ pub struct EndInfo {
     pub known: Option<ResolvedRelease>,
     /// The TLS version, if this end uses TLS.
     pub tls: Option<Version>,
-    /// The reason why the server did not tell the names of its commands.
+    /// The reason why the server did not report the names of its commands.
     pub names_unknown: Option<String>,
 }
 
 impl EndInfo {
-    /// Returns what the server did not tell about its configuration although it was asked.
+    /// Returns what the server did not report about its configuration although it was asked.
     fn capabilities_unknown(&self, all: &[&Capability]) -> Vec<String> {
         let Some(ResolvedRelease { capabilities, .. }) = &self.known else { return Vec::new() };
         capabilities.unknown(all).into_iter().map(str::to_owned).collect()
@@ -287,7 +287,7 @@ impl Link {
         [&info.dialer, &info.listener].into_iter().filter_map(|end| end.name.clone()).find(|name| name != own)
     }
 
-    /// Returns true if one server follows the other by this link.
+    /// Returns true if one server replicates from the other by this link.
     pub fn is_replication(&self) -> bool {
         let info = self.info();
         info.verdict.is_some() && !(info.bus || info.client)

@@ -2,7 +2,7 @@
 //!
 //! A server reconnects every second, and each attempt could cost its master a fork and a snapshot. Until the backoff of a
 //! refused peer has passed, the peer gets the same refusal at once. After that, its session asks the master whether the
-//! refused content is still there, and makes an attempt only if it is gone or the master doesn't tell. A key that was there for a
+//! refused content is still there, and makes an attempt only if it is gone or the master doesn't report it. A key that was there for a
 //! while and is gone ends the backoff early.
 
 use std::{

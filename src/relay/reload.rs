@@ -32,7 +32,7 @@ pub enum ReloadError {
 }
 
 /// Applies the differences between a new config and the one in force. Links whose settings have changed end, and the
-/// stores connect again; those of a removed listener end for good.
+/// servers connect again; those of a removed listener end for good.
 ///
 /// # Errors
 /// A difference needs a restart, an address can't be listened on, or a peer of an older release would lose its link.

@@ -1,4 +1,4 @@
-//! Keeps the messages in which one server tells its role to another in order, although they travel on two links.
+//! Keeps the messages in which one server reports its role to another in order, although they travel on two links.
 //!
 //! A message can be overtaken on its way to the sidecar, and again in the receiver, which reads its links in any order. So
 //! a promotion passes only when the receiver has read all that came before it, and a message that arrives after it with the
@@ -39,7 +39,7 @@ pub struct RoleOrder(Arc<AsyncMutex<Told>>);
 /// A message that is to be written before any other of its pair: the next one waits until this is dropped.
 pub struct Turn {
     pub message: Bytes,
-    /// True if the message was overtaken, and now tells the newer role.
+    /// True if the message was overtaken, and now reports the newer role.
     pub is_renewed: bool,
     _told: OwnedMutexGuard<Told>,
 }

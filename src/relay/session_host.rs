@@ -238,7 +238,7 @@ impl SessionHost {
         answer
     }
 
-    /// Returns the dialer's store and the listener's.
+    /// Returns the dialer's server and the listener's.
     async fn stores(
         &self,
         link: &Link,
@@ -306,7 +306,7 @@ impl SessionHost {
         }
     }
 
-    /// Waits until a message that tells a role may be written to this side.
+    /// Waits until a message that reports a role may be written to this side.
     pub async fn role_turn(&self, link: &Link, to: Side, message: RoleMessage) -> Turn {
         let index = usize::from(to == Side::Listener);
         let receiver = link.names()[index].take().unwrap_or_default();
@@ -321,7 +321,7 @@ impl SessionHost {
         turn
     }
 
-    /// Returns whether the dialer's store, a replica, can learn when it has everything from the listener's.
+    /// Returns whether the dialer's server, a replica, can learn when it has everything from the listener's.
     async fn can_hand_over(&self, link: &Link) -> bool {
         let links = &self.context.links;
         if !links.can_hand_over(link) {

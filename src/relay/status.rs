@@ -29,7 +29,7 @@ pub struct ReplicationStatus {
     pub outdated: usize,
 }
 
-/// A link by which one server follows another, decided and not refused.
+/// A link by which one server replicates from another, decided and not refused.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReplicationLink {
     pub replica: Option<PeerName>,

@@ -14,7 +14,7 @@ use super::{
 };
 
 /// Pins all links to a release, or unpins them. The links concerned end once no snapshot is under way on them, and the
-/// stores connect again. `who` is for the records.
+/// servers connect again. `who` is for the records.
 ///
 /// A call that changes nothing costs little; any other one waits for the disk.
 pub fn pin_release(context: &Arc<RelayContext>, release: Option<Release>, who: &str) {

@@ -41,7 +41,7 @@ const TRUST_AGE_MAX: Duration = Duration::from_secs(1);
 pub struct ResolvedRelease {
     pub release: Release,
     pub source: ReleaseSource,
-    /// The capabilities that the server told with its release. Empty if it was not asked.
+    /// The capabilities that the server reported with its release. Empty if it was not asked.
     pub capabilities: Capabilities,
     /// The known release as which the server counts, if the protocol does not know its own.
     pub taken_for: Option<Release>,
@@ -105,9 +105,9 @@ pub struct NodeDirectory {
     nodes: ArcSwap<Nodes>,
     /// The newest release learned of each configured node, for the status and for the check before a toggle.
     last_releases: RwLock<HashMap<PeerName, ResolvedRelease>>,
-    /// Configured stores whose last probe failed. Only the first failure in a row is logged.
+    /// Configured servers whose last probe failed. Only the first failure in a row is logged.
     unreachable: RwLock<HashSet<StoreAddress>>,
-    /// What is known of the configured stores, for each address family of the dialers.
+    /// What is known of the configured servers, for each address family of the dialers.
     trust: Mutex<HashMap<(PeerName, bool), Trust>>,
     /// The run of this node's server whose release is known.
     own_run: Mutex<Option<String>>,
@@ -134,7 +134,7 @@ struct Nodes {
     peers: Vec<Node>,
     /// The firewall mark of the sidecar's own connections.
     mark: Option<u32>,
-    /// Ports at which stores that the config does not name expect plain connections. At all other ports they expect
+    /// Ports at which servers that the config does not name expect plain connections. At all other ports they expect
     /// TLS. Absent without `[tls]`.
     plain_ports: Option<Vec<u16>>,
     probe_timeout: Duration,
@@ -473,7 +473,7 @@ impl NodeDirectory {
         asked.map_err(|error| error.to_string())
     }
 
-    /// Asks a node why it refuses the writes of its master's scripts. Returns `None` if it executes them or doesn't tell.
+    /// Asks a node why it refuses the writes of its master's scripts. Returns `None` if it executes them or doesn't report it.
     pub async fn script_refusal(&self, name: &PeerName) -> Option<String> {
         let (store, probe) = (self.named_store(name)?, self.probe.as_ref()?);
         let asked = probe.script_refusal(&self.connect_options(&store).await).await;
@@ -560,7 +560,7 @@ impl NodeDirectory {
         ConnectOptions { address, credentials, keys, mark, limit, bytes_max: None }
     }
 
-    /// Records a failed probe, and returns true if the one before it did not fail. Only configured stores are
+    /// Records a failed probe, and returns true if the one before it did not fail. Only configured servers are
     /// remembered; for others this is always true.
     fn is_first_failure(&self, address: &StoreAddress) -> bool {
         let is_configured = self.nodes.load().all().any(|node| node.store == *address);

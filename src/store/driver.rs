@@ -74,7 +74,7 @@ pub trait Probe: Send + Sync + 'static {
     /// Asks a server whether it serves clients without a password, but only those of its own host.
     ///
     /// # Errors
-    /// The server can't be reached, or does not tell.
+    /// The server can't be reached, or does not report it.
     async fn trusts_its_host(&self, _options: &ConnectOptions) -> Result<bool, DriverError> {
         Ok(false)
     }
@@ -129,12 +129,12 @@ pub trait Probe: Send + Sync + 'static {
         std::future::pending().await
     }
 
-    /// Asks a server for an ID that changes whenever it restarts. Returns `None` if it doesn't tell.
+    /// Queries a server for an ID that changes whenever it restarts. Returns `None` if it doesn't report it.
     async fn run_id(&self, _options: &ConnectOptions) -> Option<String> {
         None
     }
 
-    /// Asks a server for the ID that tells which stores' offsets can be compared with its own.
+    /// Queries a server for the ID that indicates which servers' offsets can be compared with its own.
     ///
     /// # Errors
     /// The server can't be reached, or belongs to a family that has no such ID.
@@ -152,7 +152,7 @@ pub trait Probe: Send + Sync + 'static {
     }
 }
 
-/// A server, the cluster that it belongs to, and how it was started, as it tells all of it.
+/// A server, the cluster that it belongs to, and how it was started, as it reports all of it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StoreDescription {
     pub version: ServerVersion,
@@ -167,7 +167,7 @@ pub struct StoreDescription {
     pub port: Option<u16>,
     /// Port of its cluster bus, if that is configured.
     pub bus_port: Option<u16>,
-    /// True if it connects to other servers by TLS. `None` if it doesn't tell.
+    /// True if it connects to other servers by TLS. `None` if it doesn't report it.
     pub uses_tls: Option<bool>,
     /// Number of managers that monitor it.
     pub sentinels: u64,
@@ -186,9 +186,9 @@ pub struct StoreStatus {
     pub store: String,
     pub version: String,
     pub is_master: bool,
-    /// True for a replica that follows its master and has loaded a full snapshot of it.
+    /// True for a replica that is connected to its master and has loaded a full snapshot of it.
     pub link_up: bool,
-    /// The master that a replica follows, by the address that the replica was given.
+    /// The master that a replica replicates from, by the address that the replica was given.
     pub follows: Option<StoreAddress>,
     /// Position in the replication stream; comparable only between servers with the same `replication_id`.
     pub offset: u64,
@@ -207,7 +207,7 @@ pub struct StoreStatus {
 
 #[cfg(any(test, feature = "fixtures"))]
 impl StoreStatus {
-    /// Returns the status of a replica that follows its master.
+    /// Returns the status of a replica that is connected to its master.
     pub fn linked(version: &str) -> Self {
         Self {
             store: "redis".to_owned(),
@@ -226,7 +226,7 @@ impl StoreStatus {
     }
 }
 
-/// What a server tells about an upgrade in advance.
+/// What a server reports about an upgrade in advance.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Survey {
     /// Rights that the sidecar's user lacks, as the server grants them.
@@ -235,11 +235,11 @@ pub struct Survey {
     pub grant: String,
     /// Number of managers that monitor the server, if it reports that.
     pub sentinels: Option<u64>,
-    /// Time by which the clock of the server's host is ahead of the one of this host, if the server tells.
+    /// Time by which the clock of the server's host is ahead of the one of this host, if the server reports it.
     pub clock_ahead_ms: Option<i64>,
 }
 
-/// A server that was a master until it was made to follow another one.
+/// A server that was a master until it was made to replicate from another one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Demoted {
     /// Number of writes that it carried out since its start, if it counts them.
@@ -251,7 +251,7 @@ pub struct Demoted {
 pub struct Switchover {
     /// Address by which the sidecar reaches the replica that becomes master.
     pub to: StoreAddress,
-    /// Address by which this node's server follows that replica afterwards.
+    /// Address by which this node's server replicates from that replica afterwards.
     pub dial: StoreAddress,
     /// Longest total time for which writes may be paused.
     pub pause_time_max: Duration,
@@ -281,7 +281,7 @@ pub struct Manager {
     pub names_own_store: bool,
 }
 
-/// A master that owns keys, and the replicas that follow it.
+/// A master that owns keys, and its replicas.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Shard {
     pub master: PeerName,
@@ -383,12 +383,12 @@ pub trait SwitchoverControl: Send + Sync {
     fn writes_paused(&self, _time: Duration) {}
 
     /// Returns how far the stream of this node's server to the replica has come, if a sidecar on this node rewrites it. The two
-    /// stores then count it differently.
+    /// servers then count it differently.
     fn secondary_position(&self) -> Option<StreamPosition> {
         None
     }
 
-    /// Returns whether the replica is among the replicas that follow this node's server by a sidecar on this node. `None` means
+    /// Returns whether the replica is among the replicas that replicate from this node's server by a sidecar on this node. `None` means
     /// that this is not known: there are no such replicas, or the config has no name for one.
     fn carries_secondary(&self) -> Option<bool> {
         None

@@ -1,4 +1,4 @@
-//! The driver that controls stores by the operator's own commands.
+//! The driver that controls servers by the operator's own commands.
 
 use std::{
     path::{Path, PathBuf},
@@ -124,7 +124,7 @@ async fn ask<T: DeserializeOwned>(
     parse_output(&command, &run(&command, time_max, &NoSwitchover, None).await?)
 }
 
-/// Asks stores for their release by the operator's command `see`.
+/// Queries servers for their release by the operator's command `see`.
 pub struct ExecProbe(pub ExecCommands);
 
 #[async_trait]

@@ -51,7 +51,7 @@ pub const SAVED: u32 = 4;
 /// Level from which on a transaction keeps the places of several snapshots.
 pub const SNAPSHOTS: u32 = 5;
 
-/// Level from which on a topology tells which nodes host a part of a manager.
+/// Level from which on a topology indicates which nodes host a part of a manager.
 pub const MANAGERS: u32 = 6;
 
 /// Level from which on a change of the translation can end by itself.

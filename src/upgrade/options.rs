@@ -39,7 +39,7 @@ pub struct Options {
 pub struct Returning {
     /// Nodes that have not had their turn.
     left: BTreeSet<PeerName>,
-    /// End of the wait for those nodes to be in sync, or for the replicas to follow the last move.
+    /// End of the wait for those nodes to be in sync, or for the replicas to switch to the new master.
     until: Option<Timestamp>,
 }
 

@@ -201,7 +201,7 @@ pub enum EntryResponse {
     Done,
     /// The action is no longer pending, and must not be carried out.
     Stale,
-    /// Nothing has changed. The text tells an operator the reason.
+    /// Nothing has changed. The text explains why to an operator.
     Rejected(String),
 }
 

@@ -35,7 +35,7 @@ pub enum Step {
     /// Makes another node master, with all others following it and no write lost.
     MoveMaster,
     Stop,
-    /// Prepares the data on disk of the stopped store for the release that starts next.
+    /// Prepares the data on disk of the stopped server for the release that starts next.
     SetAside,
     Install,
     Start,

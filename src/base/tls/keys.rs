@@ -32,7 +32,7 @@ pub struct Files {
     /// Certificate for dialers and for servers that ask for one, followed by its chain.
     pub certificate: PathBuf,
     pub key: PathBuf,
-    /// CAs that sign the certificates of dialers and stores.
+    /// CAs that sign the certificates of dialers and servers.
     pub ca: PathBuf,
 }
 

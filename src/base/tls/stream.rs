@@ -153,7 +153,7 @@ impl ReadHalf<'_> {
 }
 
 /// Reads from a TLS stream. Treats a connection that ends without a `close_notify` as ended regularly, because some
-/// stores never send one. The protocol of the server shows whether its data is complete.
+/// servers never send one. The protocol of the server shows whether its data is complete.
 pub fn poll_read_record(
     from: Pin<&mut (impl AsyncRead + ?Sized)>,
     cx: &mut Context<'_>,

@@ -81,7 +81,7 @@ pub struct DecodeArgs {
     /// Capture by tcpdump or Wireshark (pcap or pcapng, plain or gzipped), or the bytes that one end has sent.
     #[arg(value_name = "CAPTURE")]
     pub capture: PathBuf,
-    /// Release of both ends, where the messages don't tell it [default: the newest].
+    /// Release of both ends, where the messages don't report it [default: the newest].
     #[arg(long, value_name = "RELEASE")]
     pub release: Option<Release>,
     /// End that has sent the bytes, if the capture is not one of packets.

@@ -114,7 +114,7 @@ fn explain(node: &str, NodeProblem { reason, peer, detail }: &NodeProblem) -> (S
     (format!("The sidecar of {node} refuses links of {peer} ({reason}): {detail}"), remedy.to_owned())
 }
 
-/// Finds stores that follow each other, if no server is a master. A server that answers and follows none is one, or has not
+/// Finds servers that replicate from each other, if no server is a master. A server that answers and replicates from none is one, or has not
 /// reported since the master's role moved.
 pub(super) fn loop_of_stores(nodes: &[UpgradeNode]) -> Option<(String, String)> {
     if nodes.iter().any(|node| node.store.is_some() && node.reachable && node.follows.is_none()) {

@@ -68,7 +68,7 @@ impl Screen {
         Ok(Self { terminal: ratatui::try_init()?, paint: Paint { colors } })
     }
 
-    /// Draws a status. `error` tells why there is no newer one.
+    /// Draws a status. `error` indicates why there is no newer one.
     pub fn draw(&mut self, status: &UpgradeStatus, error: Option<&str>) -> io::Result<()> {
         let paint = self.paint;
         self.terminal.draw(|frame| draw(frame, status, error, paint)).map(drop)

@@ -13,7 +13,7 @@ pub(super) struct Keys {
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Key<'k> {
-    /// Contains the whole state, or tells that there is a log.
+    /// Contains the whole state, or indicates that there is a log.
     State,
     /// Contains the status report of a sidecar, and lasts as long as its lease. It is empty at first.
     Node(&'k str),

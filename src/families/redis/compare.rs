@@ -62,7 +62,7 @@ struct StoredValue {
     summary: Summary,
     /// Absent if the value is too large, or of a type that no command reads.
     content: Option<Vec<Vec<u8>>>,
-    /// Memory that the value takes, if the server tells.
+    /// Memory that the value takes, if the server reports it.
     bytes: Option<u64>,
 }
 

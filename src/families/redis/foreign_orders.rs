@@ -1,4 +1,4 @@
-//! Notices that somebody else keeps telling this node's server whom to follow, such as an operator of Kubernetes.
+//! Notices that something else keeps changing the master of this node's server, such as an operator of Kubernetes.
 //!
 //! Such orders change nothing as long as they name the present master, and would undo a switchover.
 

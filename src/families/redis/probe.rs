@@ -1,4 +1,4 @@
-//! Identifies Redis-like stores by `INFO server`, and asks for what their configuration adds: the
+//! Identifies Redis-like servers by `INFO server`, and asks for what their configuration adds: the
 //! capabilities of the protocol, and other names for commands.
 
 use std::{
@@ -32,7 +32,7 @@ use super::{
     write_refusal,
 };
 
-/// Asks stores for these capabilities besides their version.
+/// Queries servers for these capabilities besides their version.
 pub struct RedisProbe(pub Vec<&'static Capability>);
 
 /// Memory that a value may use on its server to be asked for: a larger one could delay the server's clients.
@@ -296,7 +296,7 @@ async fn is_accepted(options: &ConnectOptions, tcp: TcpStream) -> Result<bool, S
     Ok(!answer.starts_with(b"-DENIED"))
 }
 
-/// Asks a server without a password whether it refuses clients of other hosts, or returns `None` if it does not tell. Before Redis 7.0, `protected-mode` has no effect
+/// Asks a server without a password whether it refuses clients of other hosts, or returns `None` if it does not report it. Before Redis 7.0, `protected-mode` has no effect
 /// where `bind` names the addresses.
 async fn ask_protection(options: &ConnectOptions) -> Result<Option<bool>, StoreError> {
     let mut connection = Connection::open(options).await?;
@@ -335,8 +335,8 @@ async fn ask(connection: &mut Connection, question: &[&str]) -> Option<Reply> {
     reply(connection.ask(redis::cmd(name).arg(arguments)).await.ok()?)
 }
 
-/// Counts something that a server does not tell, such as its databases: the command fails behind the last one. Returns `None` if the
-/// store refuses that command too.
+/// Counts something that a server does not report, such as its databases: the command fails behind the last one. Returns `None` if the
+/// server refuses that command too.
 async fn count(connection: &mut Connection, command: &str) -> Option<u64> {
     if !accepts(connection, command, 0).await? {
         return None;

@@ -105,7 +105,7 @@ pub async fn protect(scratch: &ConnectOptions, password: &Secret) -> Result<(), 
     Ok(())
 }
 
-/// Makes a server follow the master at `address`, with this login.
+/// Makes a server replicate from the master at `address`, with this login.
 ///
 /// # Errors
 /// The server can't be reached, or its release knows no users.
@@ -162,7 +162,7 @@ pub async fn prepare_reference(reference: &ConnectOptions) -> Result<(), DriverE
 /// What another server needs to hold the same data.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Program {
-    /// Path of the program, as the server tells it. It may be on another host.
+    /// Path of the program, as the server reports it. It may be on another host.
     pub path: Option<String>,
     /// Number of its databases.
     pub databases: Option<u64>,
@@ -182,7 +182,7 @@ pub async fn program(store: &ConnectOptions) -> Result<Program, DriverError> {
 }
 
 /// Returns a command that the live server may send to its replicas, and that the reference server doesn't know by that name. Of two
-/// stores of the same release, one has a module, or has renamed the command.
+/// servers of the same release, one has a module, or has renamed the command.
 ///
 /// # Errors
 /// A server can't be reached.
@@ -223,7 +223,7 @@ async fn are_known(store: &ConnectOptions, commands: &[String]) -> Result<Vec<bo
     Ok(answer.iter().map(|entry| matches!(entry, Value::Array(parts) if !parts.is_empty())).collect())
 }
 
-/// How far a replica is, and the replica that follows it.
+/// The position of a replica, and of its own replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Position {
     /// Offset of the last command that the replica has applied.
@@ -250,7 +250,7 @@ pub struct Reader {
     options: ConnectOptions,
 }
 
-/// Value of a key, as far as it tells what another release loses.
+/// Value of a key, as far as it indicates what another release loses.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Dumped {
     /// Strings have the same form in every release.

@@ -20,7 +20,7 @@ pub fn write(key: &str) -> Cmd {
 /// Checks that a client can write a key and read it again.
 ///
 /// # Errors
-/// [`DriverError::NotYet`] tells what the server has answered instead.
+/// [`DriverError::NotYet`] indicates what the server has answered instead.
 pub async fn check(master: &ConnectOptions, key: &str) -> Result<(), DriverError> {
     let mut client = connection::connect(master).await?;
     let address = &master.address;

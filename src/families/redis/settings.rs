@@ -81,7 +81,7 @@ impl TemporarySettings {
     }
 
     /// Returns the saved values, if there are any. In place of a damaged file, which must neither stop a switchover nor leave a
-    /// store that refuses writes, the server tells what they probably were.
+    /// server that refuses writes, the server reports what they probably were.
     async fn read(&self, store: &mut Connection) -> Result<Option<OldValues>, SettingsError> {
         let damage = match atomic_file::read_json(&self.file()) {
             Err(error) if error.kind() == io::ErrorKind::InvalidData => error,
@@ -152,7 +152,7 @@ impl ConfigFile {
     }
 }
 
-/// Returns whether a config file has a temporary value, or the master that a server follows only during a switchover.
+/// Returns whether a config file has a temporary value, or the master that a server replicates from only during a switchover.
 fn is_temporary(text: &str, temporary: &[(&str, String)]) -> bool {
     let unreachable = parking_address();
     temporary.iter().any(|(name, value)| has_setting(text, name, &[value]))

@@ -65,7 +65,7 @@ pub async fn check(config: &Config, findings: &mut Findings) {
     }
 }
 
-/// Repeats what the running sidecar has noticed over time, such as somebody else who keeps telling its server whom to follow.
+/// Repeats what the running sidecar has noticed over time, such as something else that keeps changing its server's master.
 async fn check_problems(admin: &Sidecar, node: &str, findings: &mut Findings) {
     let Ok(answer) = client::get(admin, "/v1/upgrade").await else { return };
     let Ok(status) = serde_json::from_value::<UpgradeStatus>(answer) else { return };

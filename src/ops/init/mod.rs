@@ -257,7 +257,7 @@ impl Plan {
         self.nodes.iter().find(|planned| planned.node.id == member.id)
     }
 
-    /// Returns the replicas that have to follow another address, with the sidecar at which it is.
+    /// Returns the replicas that have to replicate from another address, with the sidecar at which it is.
     pub fn follow(&self) -> Vec<(&PlannedNode, &Member)> {
         let master = self.nodes.iter().find(|planned| planned.node.description.is_master);
         let master = master.and_then(|master| self.members.iter().find(|member| member.id == master.node.id));
@@ -371,7 +371,7 @@ fn check_starter(starter: Starter, nodes: &[Node], wording: &Wording) -> Result<
     }
 }
 
-/// Finds out how the servers are started. Where they don't tell, the operator is asked.
+/// Finds out how the servers are started. Where they don't report it, the operator is asked.
 fn starter(options: &Options, nodes: &[Node], shares_host: bool, context: &Context<'_>) -> Starter {
     let Some(first) = nodes.first() else { return Starter::Unknown };
     let starter = match context.recipes.starter(first, options.program.as_deref()) {
@@ -388,7 +388,7 @@ fn starter(options: &Options, nodes: &[Node], shares_host: bool, context: &Conte
     program.map_or(Starter::Unknown, Starter::Program)
 }
 
-/// Chooses how stores reach each other through the sidecars.
+/// Chooses how servers reach each other through the sidecars.
 fn way(
     options: &Options,
     nodes: &[Node],

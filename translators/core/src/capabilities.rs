@@ -41,7 +41,7 @@ pub enum Fact {
     Modules(Vec<Module>),
 }
 
-/// The facts that a server told, by the names of the capabilities. Where one is missing, the server did not tell, or the answer is no.
+/// The facts that a server reported, by the names of the capabilities. Where one is missing, the server did not report it, or the answer is no.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Capabilities(BTreeMap<&'static str, Fact>);
 
@@ -91,7 +91,7 @@ impl Capabilities {
         })
     }
 
-    /// Names what the server did not tell, of all that the status shows.
+    /// Lists what the server did not report, of all that the status shows.
     #[must_use]
     pub fn unknown(&self, all: &[&Capability]) -> Vec<&'static str> {
         let shown = all.iter().filter(|capability| capability.lacking.is_some());

@@ -34,7 +34,7 @@ pub enum Effect {
     Close,
 }
 
-/// A message of the bus in which a server tells its role.
+/// A message of the bus in which a server reports its role.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RoleMessage {
     pub bytes: Bytes,
@@ -53,7 +53,7 @@ pub struct RoleMessage {
 pub enum Note {
     /// The wire revealed a side's release.
     Learned(Side, Release),
-    /// The verdict on this link, and the release whose form the receiving store gets.
+    /// The verdict on this link, and the release whose form the receiving server gets.
     Decided { verdict: Verdict, target: Option<Release> },
     /// A message was rewritten by this rule.
     Translated(&'static str),
@@ -67,11 +67,11 @@ pub enum Note {
     Lost(Loss),
     /// The receiving server's stream position is ahead of the sender's by this many bytes.
     Shift(i64),
-    /// The receiving store follows by a replication ID of its own, because its position may differ.
+    /// The receiving server replicates under a replication ID of its own, because its position may differ.
     OwnOffsets,
     /// A request was withheld from the other side. The link stays up.
     Refused(Refusal),
-    /// The receiving store has the snapshot that came on another connection.
+    /// The receiving server has the snapshot that came on another connection.
     Synced,
     /// A translation that nobody receives would have had this effect; see [`Mode::Shadow`](crate::Mode::Shadow).
     Shadowed(Shadowed),
@@ -91,20 +91,20 @@ pub enum Shadowed {
 /// A question to the relay, about what a session cannot know by itself.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Question {
-    /// Asks which stores are at the two ends. The port and address that the dialer announced can help to find
+    /// Asks which servers are at the two ends. The port and address that the dialer announced can help to find
     /// out. `is_accepted` is false until the listener has accepted the dialer: until then, nobody may be asked at
     /// an address that only the dialer names. `joins` is the key of the offer that this connection belongs to.
     Ends { listening_port: Option<u16>, address: Option<String>, is_accepted: bool, joins: Option<String> },
     /// Asks what the connection that joined this one sent. The answer may take a while.
     AwaitPaired,
-    /// Asks which stores this link of the bus connects. The port and address are the dialer's, as for
+    /// Asks which servers this link of the bus connects. The port and address are the dialer's, as for
     /// [`Self::Ends`].
     Bus { listening_port: Option<u16>, address: Option<String> },
-    /// Asks which stores are at the two ends of a client connection, and whether the dialer is one at all.
+    /// Asks which servers are at the two ends of a client connection, and whether the dialer is one at all.
     Client,
     /// Asks for the saved state of this stream, for the server at each end.
     Stream(String),
-    /// Asks whether the dialer's store, which is to take over from the listener's, can learn when it has
+    /// Asks whether the dialer's server, which is to take over from the listener's, can learn when it has
     /// everything from it.
     CanHandOver,
     /// Asks which offset the other server reports once it has everything from its master, the server at this
@@ -112,9 +112,9 @@ pub enum Question {
     /// milliseconds.
     ReplicaOffset { master: Side, offset: u64 },
     /// Asks both servers which commands have these names, because a server can rename its commands. The names may be none: the
-    /// answer also tells whether the dialer's store refuses scripts.
+    /// answer also indicates whether the dialer's server refuses scripts.
     CommandNames(Vec<Bytes>),
-    /// Asks the listener's store whether it still has this content, for which the dialer was refused.
+    /// Checks with the listener's server whether it still has this content, for which the dialer was refused.
     Content(Content),
 }
 
@@ -172,7 +172,7 @@ pub enum Answer {
     CommandNames {
         dialer: CommandNames,
         listener: CommandNames,
-        /// The reason why the dialer's store refuses the writes of scripts at the moment, even those of its master.
+        /// The reason why the dialer's server refuses the writes of scripts at the moment, even those of its master.
         script_refusal: Option<String>,
     },
     Content(Held),
@@ -186,12 +186,12 @@ pub enum Held {
     Yes(Bytes),
     /// The server's name for the type of a key whose value is too large to be asked for.
     Large(String),
-    /// The server did not tell.
+    /// The server did not report it.
     Unknown,
 }
 
 /// A server's answer to [`Question::CommandNames`]: for each name the original name of its command, or `None` if the
-/// store has no such command. An error says which store can't be asked, why, and the remedy.
+/// server has no such command. An error says which server can't be asked, why, and the remedy.
 pub type CommandNames = Result<Vec<Option<String>>, String>;
 
 /// The server at one end of a link.
@@ -207,7 +207,7 @@ pub struct End {
 /// The configured name of a node, or else its address.
 pub type PeerName = Arc<str>;
 
-/// The key of a saved stream state: the stream, and the server that follows it.
+/// The key of a saved stream state: the stream, and the server that receives it.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct StreamKey {
     pub stream: String,

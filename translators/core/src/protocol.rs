@@ -12,8 +12,8 @@ pub trait Protocol: Send + Sync {
     /// asked for theirs.
     fn releases(&self) -> &[Release];
 
-    /// Returns the release of a running store from its own version text (`8.0.6`). A release that is
-    /// well-formed but unknown is returned too; [`Self::stand_in`] tells how it is treated.
+    /// Returns the release of a running server from its own version text (`8.0.6`). A release that is
+    /// well-formed but unknown is returned too; [`Self::stand_in`] indicates how it is treated.
     fn recognize(&self, store: &str, version: &str) -> Option<Release>;
 
     /// Returns the known release whose form a server of an unknown one gets; `None` if the release is known, or
@@ -32,7 +32,7 @@ pub trait Protocol: Send + Sync {
         Vec::new()
     }
 
-    /// Returns the release whose form stores of `before` and of `to` can both read; `None` if there is none.
+    /// Returns the release whose form servers of `before` and of `to` can both read; `None` if there is none.
     fn common_release(&self, before: &Release, to: &Release) -> Option<Release> {
         #[expect(deprecated, reason = "a protocol may still implement the former name")]
         self.held_to(before, to)
@@ -50,12 +50,12 @@ pub trait Protocol: Send + Sync {
         None
     }
 
-    /// Returns what the sidecar asks a server for in addition to its release.
+    /// Returns what the sidecar queries a server for in addition to its release.
     fn capabilities(&self) -> Vec<&'static Capability> {
         Vec::new()
     }
 
-    /// Returns whether stores of a release have this module without being told to load it.
+    /// Returns whether servers of a release have this module without being told to load it.
     fn brings_module(&self, _module: &str, _release: &Release) -> bool {
         false
     }
@@ -85,7 +85,7 @@ pub trait Protocol: Send + Sync {
     }
 
     /// Returns the distance from a server's port to the port of its bus, unless the server is configured
-    /// otherwise. `None` where stores of this protocol have no bus.
+    /// otherwise. `None` where servers of this protocol have no bus.
     fn bus_port_offset(&self) -> Option<u16> {
         None
     }

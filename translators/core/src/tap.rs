@@ -53,7 +53,7 @@ impl Excerpt {
 }
 
 impl TappedWord {
-    /// Most words that are kept of a message. A further one tells how many were omitted.
+    /// Most words that are kept of a message. A further one indicates how many were omitted.
     pub const COUNT_MAX: usize = 32;
 
     /// Returns the word as an operator may see it.

@@ -1,4 +1,4 @@
-//! Mistakes in a description, and how to mend them.
+//! Mistakes in a description, and how to fix them.
 
 use std::fmt;
 
@@ -11,7 +11,7 @@ pub struct Place {
 
 /// A mistake in a description.
 ///
-/// Displayed as several lines: the message behind its place, the line of the file with a mark below it, and the mend.
+/// Displayed as several lines: the message behind its place, the line of the file with a mark below it, and the remedy.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Diagnostic {
     pub place: Place,

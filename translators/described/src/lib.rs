@@ -8,7 +8,7 @@
 //! |---|---|
 //! | `yaml`, `expression` | the two notations of a file, with the place of each part |
 //! | `read`, `model` | the description, and how it is read |
-//! | `diagnostic` | mistakes in a description, with their place and their mend |
+//! | `diagnostic` | mistakes in a description, with their place and their remedy |
 //! | `compile`, `plan` | the operations for a pair of releases, and how they follow from the description |
 //! | `growth` | how operations change the size of what they translate |
 //! | `translate`, `message`, `number`, `checksum` | runs them on a message |

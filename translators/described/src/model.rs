@@ -65,7 +65,7 @@ pub enum Repeat {
 
 #[derive(Debug)]
 pub enum Size {
-    /// The content tells where it ends.
+    /// The content indicates where it ends.
     Own,
     Of(Expression),
     ToEnd,

@@ -25,7 +25,7 @@ pub struct Plan {
 pub struct Piece {
     /// Position of the type in the description.
     pub of: usize,
-    /// Names it in reports, if it tells no kind.
+    /// Its name in reports, if it has no kind.
     pub name: &'static str,
     /// Finds its end. It changes nothing.
     pub measure: Vec<Op>,
@@ -235,7 +235,7 @@ impl ValueMap {
     }
 }
 
-/// A number that tells the sender's release.
+/// A number that announces the sender's release.
 #[derive(Debug, PartialEq)]
 pub struct Announcement {
     /// The first value of each release, with the release; sorted.

@@ -1,7 +1,7 @@
 //! Translates the messages of one connection.
 //!
 //! A message goes through three steps. The plan of the sender's own release finds its end. The plan for the pair then looks at
-//! what has arrived. If that tells that the message stays as it is, it passes, however much of it is still to come. Otherwise
+//! what has arrived. If that indicates that the message stays as it is, it passes, however much of it is still to come. Otherwise
 //! the session waits for the whole message and writes it in the receiver's form.
 
 use std::sync::Arc;
@@ -55,7 +55,7 @@ struct End {
     release: Option<usize>,
     /// The operator has set the release.
     is_fixed: bool,
-    /// The wire has told the release.
+    /// The wire has reported the release.
     is_learned: bool,
 }
 
@@ -418,7 +418,7 @@ impl DescribedSession {
     }
 
     /// Judges a message while a release is unknown. It may tell its sender's, or be the same for all releases that the
-    /// stores can have.
+    /// servers can have.
     fn judge_undecided(&mut self, from: Side, input: &[u8]) -> Result<Judged, FaultKind> {
         let description = &self.description;
         let all = 0..description.releases().len();
@@ -539,7 +539,7 @@ impl DescribedSession {
         out.push(Effect::Splice);
     }
 
-    /// Notes what a server has told of its release.
+    /// Notes what a server has reported of its release.
     fn learn(&mut self, side: Side, release: usize, out: &mut Effects) {
         let end = &mut self.ends[index(side)];
         if !end.is_learned && !end.is_fixed {

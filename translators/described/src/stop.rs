@@ -17,7 +17,7 @@ pub enum Stop {
 #[derive(Debug, PartialEq)]
 pub enum Failure {
     Malformed(String),
-    /// The receiver can't hold this, and the description does not say what to do. The mend completes it.
+    /// The receiver can't hold this, and the description does not say what to do. The remedy completes it.
     Refused {
         what: String,
         mend: &'static str,

@@ -81,7 +81,7 @@ pub fn causes(configuration: &Configuration, loss: &Loss) -> bool {
     CAPABILITIES.iter().any(|entry| entry.losses.contains(&loss.kind) && (entry.is_missing)(configuration))
 }
 
-/// Returns what a server tells that has this many databases, or these modules.
+/// Returns what a server reports that has this many databases, or these modules.
 #[cfg(test)]
 pub fn told(databases: impl Into<Option<u64>>, modules: Option<&[(&str, u64)]>) -> segue_core::Capabilities {
     let module = |&(name, version): &(&str, u64)| Module { name: name.to_owned(), version };

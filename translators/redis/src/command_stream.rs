@@ -40,7 +40,7 @@ pub struct CommandStream {
     in_transaction: bool,
     /// The database that was selected on this link.
     db: Option<u64>,
-    /// The next command would make the offsets differ, and the replica still follows by the master's
+    /// The next command would make the offsets differ, and the replica still replicates under the master's
     /// replication ID.
     diverging: bool,
     /// Content of this stream was omitted.
@@ -59,17 +59,17 @@ pub struct CommandStream {
     output: Effects,
 }
 
-/// The replication ID by which the replica follows.
+/// The replication ID that the replica uses.
 ///
 /// Equal offsets of one ID mean equal data to everyone who compares them: the master, a sub-replica, a server
-/// without a sidecar. So a replica follows by the master's ID only as long as its offset has never differed.
+/// without a sidecar. So a replica replicates under the master's ID only as long as its offset has never differed.
 /// Before it first does, the stream gets an ID of its own.
 #[derive(Debug)]
 pub struct ReplicationIdentity {
     /// The replication ID of the master.
     pub master_replid: String,
     pub follower: String,
-    /// The replication ID that only this replica follows by.
+    /// The replication ID that only this replica uses.
     pub own_replid: Option<String>,
     /// The replica's previous own stream, until the replica has acknowledged something of this one.
     pub earlier: Option<StreamKey>,
@@ -80,7 +80,7 @@ pub struct ReplicationIdentity {
 }
 
 impl ReplicationIdentity {
-    /// Returns the key of a replica's own stream. It names no follower, because no other server follows that
+    /// Returns the key of a replica's own stream. It names no follower, because no other server receives that
     /// ID.
     pub const fn own_key(id: String) -> StreamKey {
         StreamKey { stream: id, follower: String::new() }
@@ -201,7 +201,7 @@ impl CommandStream {
         });
     }
 
-    /// Records that the replica has the snapshot that this stream continues. `left_out` tells whether content
+    /// Records that the replica has the snapshot that this stream continues. `left_out` indicates whether content
     /// of the snapshot was lost.
     pub fn snapshot_loaded(&mut self, left_out: bool, out: &mut Effects) {
         self.identity.incomplete = left_out || self.lost;
@@ -508,7 +508,7 @@ impl CommandStream {
         }
     }
 
-    /// Saves the whole map. A replica that follows by the master's ID needs none.
+    /// Saves the whole map. A replica that replicates under the master's ID needs none.
     pub fn save_whole(&mut self, out: &mut Effects) {
         let ReplicationIdentity {
             master_replid,

@@ -10,19 +10,19 @@ use crate::{
     releases::StoreVersion,
 };
 
-/// What the configuration of a receiving store changes.
+/// What the configuration of a receiving server changes.
 #[derive(Clone, Debug, Default)]
 pub struct Configuration {
     /// The number of databases, where the sender has more.
     pub databases: Option<u64>,
     /// The modules of both servers, in addition to those that ship with the release.
     pub modules: MasterModules,
-    /// All that the receiver told.
+    /// All that the receiver reported.
     pub replica: Capabilities,
 }
 
 impl Configuration {
-    /// Compares what a master and its replica tell. `is_same` tells whether their releases make no difference.
+    /// Compares what a master and its replica report. `is_same` indicates whether their releases make no difference.
     pub fn compare(
         (from, master): (StoreVersion, &Capabilities),
         (to, replica): (StoreVersion, &Capabilities),

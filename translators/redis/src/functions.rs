@@ -1,5 +1,5 @@
 //! Tells which function libraries a server runs, and makes them run on servers that lack the name by which they call their
-//! store.
+//! server.
 //!
 //! A library names its engine in its first line: `#!lua name=mylib`. Modules of Valkey can add engines, and from 9.1 on,
 //! Lua comes as a module too.

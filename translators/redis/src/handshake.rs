@@ -235,7 +235,7 @@ fn options(replconf: &Command) -> impl Iterator<Item = (&Bytes, &Bytes)> {
 /// `PSYNC ? -1` or `PSYNC <replid> <offset>`, with an optional `FAILOVER`.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Psync {
-    /// The stream that the replica follows, and the offset of the last byte it has of it.
+    /// The stream that the replica receives, and the offset of the last byte it has of it.
     pub resume: Option<(String, u64)>,
     /// The dialer, a master, hands over to the listener.
     pub failover: bool,

@@ -15,7 +15,7 @@
 //! | `changes` | the tables of [`rdb`] and [`rules`] for two releases, described for a person |
 //! | `modules` | the modules that a master and its replica share |
 //! | [`capabilities`] | what a server can do because of its configuration |
-//! | `configuration` | what a receiving store lacks, on a link or as the one that will load a file |
+//! | `configuration` | what a receiving server lacks, on a link or as the one that will load a file |
 //! | `functions` | function libraries that use a fork's name for their server |
 //! | `offsets` | the map between replica offsets and master offsets |
 //! | `resume_state` | the state of a stream that is saved between two links |

@@ -1,6 +1,6 @@
 //! Decides which values and commands of modules a replica understands.
 //!
-//! A server tells the names and versions of its modules, but not which types and commands each has. The tables
+//! A server reports the names and versions of its modules, but not which types and commands each has. The tables
 //! list those of widespread modules. All others could belong to any module that the tables lack.
 //!
 //! Each value names its type and the version of its encoding. A module that doesn't know this version reports an
@@ -98,7 +98,7 @@ const ENCODINGS: &[Encodings] = &[
     ),
 ];
 
-/// Returns the number by which a module tells its version.
+/// Returns the number by which a module reports its version.
 const fn version(major: u64, minor: u64, patch: u64) -> u64 {
     major * 10_000 + minor * 100 + patch
 }
@@ -295,7 +295,7 @@ pub enum Support {
 /// The modules of a master, as far as they matter to its replica.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct MasterModules {
-    /// `None` if a server did not tell.
+    /// `None` if a server did not report it.
     listed: Option<Vec<Loaded>>,
     /// The releases make no difference, so that everything unknown passes.
     passes_unknown: bool,
@@ -304,7 +304,7 @@ pub struct MasterModules {
 }
 
 impl MasterModules {
-    /// Compares the modules of two servers. `is_same` tells whether their releases make no difference.
+    /// Compares the modules of two servers. `is_same` indicates whether their releases make no difference.
     pub fn new(
         (from, master): (StoreVersion, &Capabilities),
         (to, replica): (StoreVersion, &Capabilities),
@@ -355,7 +355,7 @@ impl MasterModules {
         }
     }
 
-    /// Returns whether the servers have told their modules.
+    /// Returns whether the servers have reported their modules.
     pub const fn are_listed(&self) -> bool {
         self.listed.is_some()
     }
@@ -384,7 +384,7 @@ impl MasterModules {
         self.support(|module| module.owns_command(name), |module| module.has_command(name))
     }
 
-    /// Returns whether the replica has an engine that a module adds. A server does not tell which of its modules does.
+    /// Returns whether the replica has an engine that a module adds. A server does not report which of its modules does.
     pub fn of_engine(&self) -> Support {
         self.support(|_| false, Loaded::is_understood)
     }

@@ -17,7 +17,7 @@ const SLOTS: u64 = 16384;
 /// read there.
 ///
 /// # Errors
-/// [`DriverError::NotYet`] tells what a client would see.
+/// [`DriverError::NotYet`] indicates what a client would see.
 pub async fn check_served(
     own: &mut Connection,
     own_options: &ConnectOptions,

@@ -44,7 +44,7 @@ struct Pair<'a> {
 /// Moves the role, unless an earlier call has done that, and checks that clients find the new master.
 ///
 /// # Errors
-/// [`DriverError::NotYet`] tells why the role has not moved, or what clients would see.
+/// [`DriverError::NotYet`] indicates why the role has not moved, or what clients would see.
 pub async fn fail_over(
     [own_options, replica_options]: [&ConnectOptions; 2],
     control: &(dyn SwitchoverControl + '_),

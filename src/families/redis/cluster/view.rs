@@ -24,7 +24,7 @@ pub struct NodeLine {
     pub address: Option<StoreAddress>,
     pub is_myself: bool,
     pub is_master: bool,
-    /// ID of the master that a replica follows.
+    /// ID of the master that a replica replicates from.
     pub follows: Option<String>,
     /// Reason why the node can't be counted on, such as `fail?`.
     pub problem: Option<String>,
@@ -108,7 +108,7 @@ pub fn unserved(info: &Info) -> Option<String> {
 pub mod tests {
     use super::*;
 
-    /// Answer of a 7.0 and an 8.0 that follow each other, of a node that is down, and of slots on their way.
+    /// Answer of a 7.0 and an 8.0 that replicate from each other, of a node that is down, and of slots on their way.
     pub const NODES: &str = "\
 07c3 10.0.0.1:6379@16379 myself,master - 0 1426238316232 2 connected 5461-10922 [77->-e7d1] [93-<-292f]
 67ed 10.0.0.2:6379@16379,,tls-port=0,shard-id=7a master - 0 1426238316232 1 connected 0-99 200

@@ -53,7 +53,7 @@ impl Source {
         Self { parts: vec![Part { name: "IN".to_owned(), reader, metadata }], bytes, folder: None }
     }
 
-    /// Opens all files of a directory at once, because a running store may delete those that it has rewritten.
+    /// Opens all files of a directory at once, because a running server may delete those that it has rewritten.
     fn from_folder(path: &Path, metadata: Metadata) -> Result<Self, Error> {
         let manifest_path = manifest_path(path)?;
         let (file, manifest_metadata) = open_file(&manifest_path)?;

@@ -1,4 +1,4 @@
-//! Waits until stores are in sync, and compares the scratch server with the live one if there is no reference server.
+//! Waits until servers are in sync, and compares the scratch server with the live one if there is no reference server.
 //!
 //! A sample of keys is then compared twice: right after the sync, which checks the snapshot, and after some seconds of the clients'
 //! writes. Clients go on writing meanwhile, so a key is compared until both servers agree, or the live one has it unchanged while the
@@ -46,7 +46,7 @@ pub struct Compared {
     /// Number of all of them.
     pub differing_total: u64,
     pub losses: LossesStatus,
-    /// What only a reference server tells.
+    /// What only a reference server reveals.
     pub exact: Option<Exact>,
 }
 
@@ -97,7 +97,7 @@ fn names(loss: &LossStatus, key: &Key) -> bool {
     name && loss.db == key.db && loss.grade == Grade::Data.label()
 }
 
-/// What stands between a server and the one that it follows.
+/// What stands between a server and the one that it replicates from.
 pub enum Source<'a> {
     Gate(&'a Gate),
     Sidecar(&'a Sidecar),

@@ -1,4 +1,4 @@
-//! The live server that the scratch server follows.
+//! The live server that the scratch server replicates from.
 
 use std::{fs, sync::Arc, time::Duration};
 
@@ -80,7 +80,7 @@ impl Live {
         Ok(Self { is_master: description.is_master, options, release, version, load })
     }
 
-    /// Returns whether this host has the memory for so many copies of the data, as far as it tells.
+    /// Returns whether this host has the memory for so many copies of the data, as far as it reports it.
     pub fn has_memory_for(&self, copies: u64) -> bool {
         available_memory().is_none_or(|available| available >= self.load.data_bytes.saturating_mul(copies))
     }
@@ -114,7 +114,7 @@ impl Live {
     }
 }
 
-/// Returns the memory that programs can still get without swapping, if the system tells.
+/// Returns the memory that programs can still get without swapping, if the system reports it.
 fn available_memory() -> Option<u64> {
     let text = fs::read_to_string("/proc/meminfo").ok()?;
     let line = text.lines().find_map(|line| line.strip_prefix("MemAvailable:"))?;

@@ -1,6 +1,6 @@
 //! `segue rehearse`: shows what an older release would hold of this node's data.
 //!
-//! A scratch server of that release follows the live server through a sidecar of its own. Everything is ended afterwards, and the
+//! A scratch server of that release replicates from the live server through a sidecar of its own. Everything is ended afterwards, and the
 //! cluster does not notice more than a replica that comes and goes.
 //!
 //! ```text
@@ -9,7 +9,7 @@
 //! ```
 //!
 //! While the gate is closed, both servers of the rehearsal stand still at the same offset, so that they can be compared exactly
-//! although clients write. Without a program for the reference server, the scratch server follows the live one directly.
+//! although clients write. Without a program for the reference server, the scratch server replicates from the live one directly.
 //!
 //! | module | holds |
 //! |---|---|
@@ -19,8 +19,8 @@
 //! | `gate` | holds back the stream of the live server |
 //! | `reference` | finds the program of the reference server, and starts it |
 //! | `stage` | the temporary directory, and the programs that run there |
-//! | `scratch` | starts an empty store |
-//! | `sidecar` | starts the sidecar, and asks it for losses |
+//! | `scratch` | starts an empty server |
+//! | `sidecar` | starts the sidecar, and queries it for losses |
 //! | `exact` | compares the scratch server with the reference server |
 //! | `comparison` | waits for a sync; without a reference server, compares with the live one |
 //! | `report` | the result |

@@ -1,6 +1,6 @@
-//! The reference server: a server of the live release that follows the live one through a [`Gate`].
+//! The reference server: a server of the live release that replicates from the live one through a [`Gate`].
 //!
-//! While the gate is closed, it stands still with everything that follows it. So it can be compared exactly, and the live server
+//! While the gate is closed, it stands still with everything that replicates from it. So it can be compared exactly, and the live server
 //! bears no more than one replica.
 
 use std::{fmt::Display, process::Stdio, time::Duration};
@@ -52,7 +52,7 @@ impl Choice {
         Ok(Self { command: ScratchCommand::of_program(&path, program.databases), is_demanded: false })
     }
 
-    /// Starts the server, and lets it follow the live one. Returns `None` if the live server's binary doesn't do, and says why.
+    /// Starts the server, and lets it replicate from the live one. Returns `None` if the live server's binary doesn't do, and says why.
     ///
     /// # Errors
     /// The operator's command fails, or its server can't stand for the live one.

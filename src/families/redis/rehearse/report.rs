@@ -27,7 +27,7 @@ pub struct Report {
     pub reference: Option<String>,
     pub live: LiveReport,
     pub keys: u64,
-    /// Number of keys that were compared again because clients had written them. Only a reference server tells which.
+    /// Number of keys that were compared again because clients had written them. Only a reference server reveals which.
     pub written_keys: Option<u64>,
     /// Number of keys that differ because of a loss.
     pub explained: u64,
@@ -65,7 +65,7 @@ pub struct LossCount {
     /// `data` or `bookkeeping`.
     pub grade: String,
     pub count: u64,
-    /// Number of keys that held such content when all were compared. Only a reference server tells.
+    /// Number of keys that held such content when all were compared. Known only with a reference server.
     pub keys: Option<u64>,
     /// A key that the loss concerns.
     pub example: Option<String>,

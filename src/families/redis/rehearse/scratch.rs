@@ -1,4 +1,4 @@
-//! New, empty stores on this host: the scratch server of the older release, and the reference server of the live one.
+//! New, empty servers on this host: the scratch server of the older release, and the reference server of the live one.
 
 use std::{net::Ipv4Addr, path::Path, time::Duration};
 
@@ -66,7 +66,7 @@ impl ScratchCommand {
 
 /// A server that is to be started.
 pub struct Wanted<'a> {
-    /// Name in messages, such as "the scratch store".
+    /// Name in messages, such as "the scratch server".
     pub name: &'static str,
     pub command: &'a ScratchCommand,
     pub release: &'a Release,
@@ -80,7 +80,7 @@ pub struct Scratch {
     pub options: ConnectOptions,
     /// Program and version, such as `redis 6.0.16`.
     pub version: String,
-    /// Number of its databases, if it tells.
+    /// Number of its databases, if it reports it.
     pub databases: Option<u64>,
 }
 

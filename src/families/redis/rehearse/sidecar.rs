@@ -1,4 +1,4 @@
-//! The sidecar of the rehearsal: an ordinary one with a link to the server that the scratch server follows.
+//! The sidecar of the rehearsal: an ordinary one with a link to the server that the scratch server replicates from.
 
 use std::{
     net::{Ipv4Addr, SocketAddr},

@@ -1,4 +1,4 @@
-//! The message by which Sentinels tell each other who they are, and which store they take for the master.
+//! The message by which Sentinels tell each other who they are, and which server they take for the master.
 
 use std::str::FromStr;
 

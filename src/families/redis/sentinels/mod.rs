@@ -1,4 +1,4 @@
-//! Sentinels: who watches this node's server, and which store they take for the master.
+//! Sentinels: who watches this node's server, and which server they take for the master.
 //!
 //! Sentinels talk to each other through the servers that they watch, by [`Hello`]s. The sidecar listens there too, so it
 //! needs neither the addresses nor the passwords of the Sentinels.

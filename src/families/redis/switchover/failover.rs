@@ -19,7 +19,7 @@ const FAILOVER_STATE: &str = "master_failover_state";
 const IN_HANDSHAKE: &str = "failover-in-progress";
 
 /// Returns true if the servers can do this themselves. Both have to know `FAILOVER`, and this node's server has to list the
-/// replica under `dial`: `FAILOVER` takes only a listed address, and afterwards this node's server follows that address.
+/// replica under `dial`: `FAILOVER` takes only a listed address, and afterwards this node's server replicates from that address.
 ///
 /// The replication IDs have to be equal. If the replica has one of its own, a sidecar translates its stream and may
 /// have shifted its offsets, and would then refuse the handshake.
@@ -76,7 +76,7 @@ impl StorePair<'_> {
 /// Waits for a `FAILOVER` that an earlier call or somebody else has begun, and returns the reason to try again later.
 ///
 /// Its time limit holds only until the replica has caught up. Afterwards the server is a replica that offers its role, and no
-/// store is master while the replica is away. So the failover is aborted then, which makes the server master again.
+/// server is master while the replica is away. So the failover is aborted then, which makes the server master again.
 pub async fn end_failover(own: &mut Connection, options: &ConnectOptions) -> DriverError {
     let until = Instant::now() + HANDSHAKE_TIME_MAX;
     let not_yet = |why: &str| DriverError::NotYet(format!("{}: {why}", options.address));

@@ -186,7 +186,7 @@ impl Compiler<'_, '_> {
         Back::Solve(target, Vec::new())
     }
 
-    /// Returns the operation that gives the length of an absent field the sender's value, which tells empty from null. There is
+    /// Returns the operation that gives the length of an absent field the sender's value, which distinguishes empty from null. There is
     /// none if the length has that value anyway, or if the description sets it.
     pub(super) fn absent_length(&mut self, sent: Expr, length: Expr, at: At) -> Option<Op> {
         let written = |operand: &Expr| {

@@ -13,7 +13,7 @@ use crate::{
 /// Rewrites the files of an AOF to the form that another release loads, while they are read.
 ///
 /// If the release loads the other one's files directly, only the content of modules is rewritten: a release's
-/// name doesn't tell which modules its server has.
+/// name doesn't indicate which modules its server has.
 ///
 /// Feed the files in the order in which a server loads them, with [`Rewriter::end_file`] after each. For a
 /// release with [`Layout::File`], the whole output belongs into one file.
@@ -373,7 +373,7 @@ impl Rewriter {
         Ok(())
     }
 
-    /// Returns whether the target store lacks the current database.
+    /// Returns whether the target server lacks the current database.
     fn leaves_out(&self) -> bool {
         self.rules.lacks_database(Some(self.db))
     }

@@ -125,7 +125,7 @@ pub fn paused_at(header: &[u8]) -> Option<u64> {
 }
 
 /// Writes the offset at which the receiver has everything from its paused master. Without one, the header no
-/// longer tells that the master has paused.
+/// longer indicates that the master has paused.
 pub fn set_paused_at(header: &mut [u8], offset: Option<u64>) {
     match offset {
         Some(offset) => put(header, OFFSET_AT, &offset.to_be_bytes()),

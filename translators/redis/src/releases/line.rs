@@ -28,7 +28,7 @@ pub const FORKED: Number = (7, 2, 0);
 
 /// A version of one of the servers. Redis, Redict and Valkey have no common order after the forks.
 ///
-/// [`super::Since`] tells which features a version has. The patch counts only where a patch release changed
+/// [`super::Since`] indicates which features a version has. The patch counts only where a patch release changed
 /// the wire.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct StoreVersion {

@@ -72,7 +72,7 @@ pub fn is_known(release: &Release) -> bool {
 }
 
 /// Returns the more conservative of two releases: the one from which the other descends. There is none if a
-/// store is unknown, or if they are on different forks.
+/// server is unknown, or if they are on different forks.
 pub fn older<'a>(a: &'a Release, b: &'a Release) -> Option<&'a Release> {
     let (level_a, level_b) = (known::level(a)?, known::level(b)?);
     if level_b.descends_from(level_a) { Some(a) } else { level_a.descends_from(level_b).then_some(b) }

@@ -35,7 +35,7 @@ impl Pair {
         known::sender(&release).is_some_and(|sender| sender.is_beyond).then_some(release)
     }
 
-    /// Adds what the two servers tell about their configuration. `is_same` tells whether their releases
+    /// Adds what the two servers report about their configuration. `is_same` indicates whether their releases
     /// make no difference.
     pub fn with_capabilities(mut self, master: &Capabilities, replica: &Capabilities, is_same: bool) -> Self {
         self.rdb.configuration = Configuration::compare((self.from, master), (self.to, replica), is_same);
@@ -86,7 +86,7 @@ pub fn payload_target(to: &Release) -> Option<rdb::Target> {
 const REFUSES_MODULE_VALUES: Since = common(6, 2);
 
 /// Returns the modules whose values a server understands that is to restore them. The capabilities are those of the
-/// `source` and those of the server. `is_same` tells whether their releases make no difference.
+/// `source` and those of the server. `is_same` indicates whether their releases make no difference.
 pub fn payload_modules(
     source: Option<&Release>,
     target: &rdb::Target,

@@ -16,7 +16,7 @@ pub const DATABASE: &str = "database";
 const NAME_A_DATABASE: [&str; 3] = ["COPY", "MOVE", "SWAPDB"];
 
 impl Rules {
-    /// Returns whether the databases of the replica can matter to this command. `left_out` tells whether it
+    /// Returns whether the databases of the replica can matter to this command. `left_out` indicates whether it
     /// lacks the selected one.
     pub fn needs_database(&self, name: &[u8], left_out: bool) -> bool {
         self.pair.rdb.configuration.databases.is_some() && (left_out || names_a_database(name))

@@ -226,7 +226,7 @@ fn lose_wide(to: &mut Rewriting<'_>, destination: &Bytes) {
     to.lose("geo-wide", "a search whose result differs between these releases", Some(destination));
 }
 
-/// Returns the key under which a search is stored. If there are several, stores use the last one.
+/// Returns the key under which a search is stored. If there are several, servers use the last one.
 fn destination(radius: &Command) -> Option<&Bytes> {
     let place = options::of(radius).find_map(|options| options.find_last(radius, &["STORE", "STOREDIST"]))?;
     radius.get(place.value_at())

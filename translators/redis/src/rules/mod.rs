@@ -302,7 +302,7 @@ impl Rules {
         &self.missing_keys
     }
 
-    /// Rewrites a command for the database that is selected. `left_out` tells whether the replica lacks that one.
+    /// Rewrites a command for the database that is selected. `left_out` indicates whether the replica lacks that one.
     pub fn rewrite_in(&mut self, command: Command, limits: &Limits, left_out: bool) -> Rewritten {
         let Some(for_databases) = self.rewrite_for_databases(&command, left_out) else {
             return self.rewrite(command, limits);

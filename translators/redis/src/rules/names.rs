@@ -1,4 +1,4 @@
-//! Finds out what the names of commands stand for, because stores can rename and disable commands.
+//! Finds out what the names of commands stand for, because servers can rename and disable commands.
 //!
 //! A client's command is replicated under the name that the client used. A command that the master issues itself,
 //! such as the `DEL` of an expired key, has its original name. A replica that renames `DEL` like its master needs the
@@ -7,7 +7,7 @@
 //! The servers are asked before the first command, and again when a name appears that the tables lack. A server that
 //! gives no answer is asked again later. Until then, every name counts as an original one.
 //!
-//! With the names, the replica tells whether it refuses scripts. Before 7.0, it does so while it can't save its data, although it
+//! With the names, the replica reports whether it refuses scripts. Before 7.0, it does so while it can't save its data, although it
 //! executes all other commands of its master. That can begin at any time, so it is asked again a second after a script was sent.
 
 use std::collections::HashMap;
@@ -116,7 +116,7 @@ impl Names {
         self.is_due
     }
 
-    /// Counts an acknowledgement of the replica. Once the wait is over, stores that gave no answer are asked again.
+    /// Counts an acknowledgement of the replica. Once the wait is over, servers that gave no answer are asked again.
     pub fn acknowledged(&mut self) {
         self.is_due |= self.has_sent_script || self.script_refusal.is_some();
         let Some(Retry { left, .. }) = &mut self.retry else { return };
@@ -226,7 +226,7 @@ impl Names {
     }
 
     /// Rewrites a command by the rules of its original command, with the names that the replica has.
-    /// `database_left_out` tells whether the replica lacks the selected database.
+    /// `database_left_out` indicates whether the replica lacks the selected database.
     pub fn rewrite(
         &self,
         rules: &mut Rules,

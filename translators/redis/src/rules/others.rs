@@ -1,4 +1,4 @@
-//! The commands for connections, scripts, messages, clusters and the types of a single store.
+//! The commands for connections, scripts, messages, clusters and the types of a single server.
 
 use super::{
     Rewriting, is_word,

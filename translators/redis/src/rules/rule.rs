@@ -38,7 +38,7 @@ pub struct Rule {
 pub enum Source {
     /// `COMMAND DOCS` of the newest servers, which tests/matrix/documents.rs compares with the rules.
     Documents,
-    /// Tests with real servers, because the documentation does not tell.
+    /// Tests with real servers, because the documentation doesn't cover it.
     Measured,
 }
 

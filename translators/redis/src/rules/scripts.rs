@@ -216,7 +216,7 @@ pub const AGGREGATE_COUNT: &str = "local sum,times,order={},{},{} for i=2,#KEYS 
      then redis.call('ZADD',KEYS[1],string.format('%.17g',sum[x]),x) end end";
 
 /// Functions for references to stream entries: `earlier` compares IDs, `forget` removes an ID from the
-/// pending list of every group, and `held` tells whether a group has yet to read or acknowledge it.
+/// pending list of every group, and `held` indicates whether a group has yet to read or acknowledge it.
 macro_rules! references {
     () => {
         "local k=KEYS[1] local groups=redis.call('XINFO','GROUPS',k) \

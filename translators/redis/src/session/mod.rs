@@ -11,12 +11,12 @@
 //!                                            <-      commands, rewritten and padded
 //! ```
 //!
-//! The replica follows by the master's replication ID as long as its offset equals the master's. Where the
+//! The replica replicates under the master's replication ID as long as its offset equals the master's. Where the
 //! offsets would begin to differ, the link ends. When the replica reconnects, it gets a replication ID of its
 //! own.
 //!
 //! A dialer that sends anything else is a client of the server. Its bytes pass unchanged, unless it is another
-//! store that migrates keys, or requests a snapshot while the links are pinned to a release.
+//! server that migrates keys, or requests a snapshot while the links are pinned to a release.
 //!
 //! If a link has two sidecars, the one at the master's end translates. The one at the replica's end asks
 //! first, with `REPLCONF segue 1`. A sidecar that will translate answers `+SEGUE 1`, and any server answers

@@ -2,7 +2,7 @@
 //!
 //! The place where it was refused is still in the master's backlog, so that a partial resync would meet the
 //! same command again. The next sync is therefore a full one, for which the master forks. To do that only when
-//! it can succeed, the session first asks the master for the content that was refused: usually a single key.
+//! it can succeed, the session first queries the master for the content that was refused: usually a single key.
 
 use bytes::Bytes;
 use segue_core::{Content, Effect, Effects, FaultKind, Grade, Held, Loss, Question, Refusal};

@@ -22,7 +22,7 @@
 //!
 //! A replica sends `SYNC` after the master has refused its `PSYNC`, for example for lack of a right. On a link
 //! that is rewritten, it is refused before it deletes its data. The stream would have to wait until the replica
-//! has loaded the snapshot, which releases up to 6.0 don't tell after `SYNC`. Newer ones report no offset.
+//! has loaded the snapshot, which releases up to 6.0 don't report after `SYNC`. Newer ones report no offset.
 
 use bytes::{Bytes, BytesMut};
 use segue_core::{Effects, Mode, Refusal, Release};

@@ -75,8 +75,8 @@ impl Comparer {
         Ok(Self { pair, options })
     }
 
-    /// Accepts that keys expire later in the second server, by up to `delay`, if it follows a first server before Redis 7.0. Such a
-    /// store sends the time that is left, and a replica counts it from the moment when it receives the command.
+    /// Accepts that keys expire later in the second server, by up to `delay`, if it replicates from a first server before Redis 7.0. Such a
+    /// server sends the time that is left, and a replica counts it from the moment when it receives the command.
     pub fn accept_later_expiry(&mut self, delay: Duration) {
         // The same release brought absolute times to both, to the stream and to clients.
         if !self.pair.first.knows_expiretime {
@@ -123,7 +123,7 @@ impl Comparer {
         }
     }
 
-    /// Compares these keys of a database, whichever store has them.
+    /// Compares these keys of a database, whichever server has them.
     ///
     /// # Errors
     /// Same as [`Self::compare_page`].
