@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use segue_api::report::{Event, EventKind, NodeRecord, OperatorCommand, Report, StepRecord, Tally};
-use segue_core::PeerName;
+use segue_core::{PeerName, Release};
 
 use super::{
     format,
@@ -12,6 +12,14 @@ use super::{
     steps::Timestamp,
     transaction::{Phase, Transaction},
 };
+
+/// A node's last report can be older than its last restart, whereas its agreed release is always current.
+fn up_to_date(tally: &Tally, release: Option<&str>) -> Tally {
+    let short = |version: &str| version.parse::<Release>().ok().map(|release| release.short());
+    let is_current = |version: &&String| release.is_none_or(|release| short(release) == short(version));
+    let version_after = tally.version_after.iter().chain(&tally.version_before).find(is_current).cloned();
+    Tally { version_after, ..tally.clone() }
+}
 
 /// Returns the record of the latest upgrade, if there is one.
 #[must_use]
@@ -37,7 +45,10 @@ pub fn report(state: &State, tallies: &BTreeMap<PeerName, Tally>) -> Option<Repo
             release: node.release.clone(),
             sidecar: format::split_version(&node.sidecar).0.to_owned(),
             steps: steps.remove(&node.node).unwrap_or_default(),
-            tally: tallies.get(&node.node).filter(|tally| tally.transaction == id).cloned(),
+            tally: tallies
+                .get(&node.node)
+                .filter(|tally| tally.transaction == id)
+                .map(|tally| up_to_date(tally, node.release.as_deref())),
         }
     });
     let end =
@@ -106,6 +117,17 @@ mod tests {
         EventKind::*,
         *,
     };
+
+    #[test]
+    fn a_version_from_before_the_last_restart_is_not_reported() {
+        let [version_before, version_after] = ["redis-7.0.15", "redis-8.0.2"].map(|it| Some(it.to_owned()));
+        let tally = Tally { version_before, version_after, ..Tally::default() };
+        let after = |release| up_to_date(&tally, release).version_after;
+        assert_eq!(after(Some("redis-7.0")), tally.version_before);
+        assert_eq!(after(Some("redis-8.0")), tally.version_after);
+        assert_eq!(after(None), tally.version_after);
+        assert_eq!(after(Some("valkey-8.1")), None);
+    }
 
     #[test]
     fn each_event_occurs_once_even_if_states_were_skipped() {
