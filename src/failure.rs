@@ -53,7 +53,9 @@ impl Failure {
 
 impl From<ConfigError> for Failure {
     fn from(error: ConfigError) -> Self {
-        Self { exit: Exit::Usage, message: error.to_string() }
+        let lacks_default = error.file.as_os_str() == crate::cli::SYSTEM_CONFIG && !error.file.exists();
+        let remedy = if lacks_default { "; specify the sidecar's config with --config" } else { "" };
+        Self { exit: Exit::Usage, message: format!("{error}{remedy}") }
     }
 }
 

@@ -93,7 +93,7 @@ pub struct Cli {
 }
 
 /// Config file of the sidecar that `segue.service` runs.
-const SYSTEM_CONFIG: &str = "/etc/segue/segue.toml";
+pub(crate) const SYSTEM_CONFIG: &str = "/etc/segue/segue.toml";
 
 /// Shortest time for which a change of the translation can hold.
 const TERM_MIN: Duration = Duration::from_secs(1);

@@ -381,7 +381,7 @@ pub(super) fn refusal(refusal: &RefusalStatus, now_unix_s: u64) -> String {
 /// Renders the losses. `now_unix_s` is the current time in seconds since the epoch.
 pub(super) fn losses(losses: &LossesStatus, now_unix_s: u64) -> String {
     let shadow = losses.shadow.as_ref().map(|shadow| {
-        let heading = "SHADOW: sent, but a translation to the release of the mode would have omitted";
+        let heading = "SHADOW: sent, but the shadowed release would have lost";
         format!("\n{}", loss_report(shadow, heading, now_unix_s))
     });
     let text = match losses.total {

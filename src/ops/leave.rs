@@ -137,7 +137,7 @@ async fn check_no_upgrade(config: &Config) -> Result<(), Error> {
     match status.transaction.filter(|transaction| !transaction.over) {
         None => Ok(()),
         Some(transaction) => Err(Error::failed(format_args!(
-            "upgrade {} is not over ({}): complete it by segue upgrade finalize or rollback, then leave",
+            "upgrade {} is not over ({}): complete it with segue upgrade finalize or rollback, then leave",
             transaction.id,
             escape_control(&transaction.phase)
         ))),

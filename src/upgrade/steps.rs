@@ -174,7 +174,7 @@ impl Action {
             Step::GateBefore => {
                 "wait until links are up and in sync, and no content was refused or omitted".to_owned()
             }
-            Step::GateAfter => "wait for the same again, and compare data by sample".to_owned(),
+            Step::GateAfter => "check the cluster again, and compare a sample of keys".to_owned(),
             Step::MoveMaster => {
                 let new_master = self.new_master.as_deref().unwrap_or("another node");
                 format!("pause writes, wait for {new_master} to catch up, and promote it")

@@ -128,8 +128,12 @@ pub struct SetUpPodArgs {
 /// The files can't be made to fit, or the command can't be run.
 pub async fn prepare(args: &PrepareArgs, environment: Environment<'_>) -> Result<(), Failure> {
     let how_to_accept = match environment("SEGUE_POD") {
-        Some(pod) => format!("To drop it, run: kubectl annotate pod {pod} segue/loss=degrade"),
-        None => "To drop it, set SEGUE_LOSS=degrade or add --loss degrade.".to_owned(),
+        Some(pod) => {
+            let namespace =
+                environment("SEGUE_NAMESPACE").map(|name| format!("-n {name} ")).unwrap_or_default();
+            format!("To accept the loss, run: kubectl {namespace}annotate pod {pod} segue/loss=degrade")
+        }
+        None => "To accept the loss, set SEGUE_LOSS=degrade or add --loss degrade.".to_owned(),
     };
     let options = prepare::Options {
         dir: args.dir.clone(),

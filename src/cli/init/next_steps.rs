@@ -53,7 +53,7 @@ pub fn text(plan: &Plan, out: &Path) -> String {
             "Let every server announce its sidecar, also after a restart. Clients are then led there too",
             redis::announce_commands(plan),
         ),
-        ("On each node, see that all is there for an upgrade", on_node("check --live --to RELEASE")),
+        ("Check that each node is ready for an upgrade", on_node("check --live --to RELEASE")),
         ("Upgrade, from any node", on_node("upgrade start --to RELEASE --watch")),
     ];
     for (number, (step, commands)) in (1..).zip(steps.iter().filter(|(_, commands)| !commands.is_empty())) {

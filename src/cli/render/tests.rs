@@ -305,7 +305,7 @@ fn losses_by_kind_and_one_by_one() {
 
     let shadow = LossesStatus { shadow: Some(Box::new(status)), ..LossesStatus::default() };
     let text = losses(&shadow, NOW_UNIX_S);
-    let heading = "nothing was omitted\n\nSHADOW: sent, but a translation to the release of the mode would have omitted: 23\n";
+    let heading = "nothing was omitted\n\nSHADOW: sent, but the shadowed release would have lost: 23\n";
     assert!(text.starts_with(heading) && text.ends_with(tail), "{text}");
 }
 

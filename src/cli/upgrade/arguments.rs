@@ -17,7 +17,7 @@ use crate::registry;
 #[command(after_help = "\
 Examples:
   segue upgrade plan --to redis-8.0           list all steps, and change nothing
-  segue upgrade start --to redis-8.0 --watch  upgrade the cluster, and watch until it ends
+  segue upgrade start --to redis-8.0 --watch  upgrade the cluster, and show the progress
   segue upgrade start --to redis-8.0 --wait   the same for scripts: returns once all nodes are upgraded
   segue upgrade explain                       list what the upgrade waits for, with remedies
   segue upgrade rollback                      return all nodes to the old release, keep all writes

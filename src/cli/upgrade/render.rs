@@ -228,7 +228,7 @@ pub(super) fn notes(status: &UpgradeStatus) -> Vec<String> {
         lines.push(format!("longest pause of writes: {pause_ms} ms"));
     }
     for snapshot in &transaction.snapshots {
-        lines.push(format!("saved before the upgrade: {}", escape_control(snapshot)));
+        lines.push(format!("saved on {}", escape_control(snapshot)));
     }
     if let Some((state, remedy)) = decision(status) {
         lines.push(state);
@@ -339,7 +339,7 @@ pub(super) fn end(status: &UpgradeStatus) -> Option<String> {
     Some(match transaction.phase.as_str() {
         "done" => format!("Success: all nodes run {to}, and all links use it.{took}"),
         "rolled-back" => {
-            format!("Rolled back: all nodes run {from} as before, with the newest writes.{took}")
+            format!("Rolled back: all nodes run {from} as before, with the newest writes.")
         }
         "failed" => format!("Nothing was changed: all nodes run {from}. Try again with segue upgrade start."),
         _ => return None,
@@ -353,7 +353,7 @@ pub(super) fn cost(status: &UpgradeStatus) -> Option<String> {
         // A loss of the last seconds may still be on its way here, and then stops the rollback.
         0 => "no data would be lost, according to the latest reports\n".to_owned(),
         losses => format!(
-            "the rollback does not restore {losses} losses since the start; segue losses on each node lists them\n"
+            "losses that a rollback would cause or keep: {losses}; segue losses on each node lists them\n"
         ),
     })
 }

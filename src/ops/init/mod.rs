@@ -98,7 +98,7 @@ pub async fn run(options: &Options, context: &Context<'_>) -> Result<Plan, Error
     let Context { probe, questions, wording, .. } = *context;
     if options.out.exists() {
         return Err(Error::failed(format_args!(
-            "{0} exists already: name a new directory by --out, or renew its certificates by --renew --out {0}",
+            "{0} exists already: specify a new directory with --out, or renew its certificates with --renew --out {0}",
             options.out.display()
         )));
     }

@@ -241,13 +241,13 @@ impl Preparation<'_> {
         }
         match options.loss {
             _ if losses.is_empty() => {}
-            LossPolicy::Degrade => {
-                progress(Event::Warning(format!("dropped what {reader} can't hold:{losses}")))
-            }
+            LossPolicy::Degrade => progress(Event::Warning(format!(
+                "omitted what {reader} can't hold; docs/troubleshooting.md explains each kind of loss:{losses}"
+            ))),
             LossPolicy::Refuse => {
                 return Err(Error::failed(format_args!(
                     "{reader} can't hold some of the data in {}, so nothing was changed:{losses}\nTo keep it, return to the previous \
-                     image. {}",
+                     image. If you change those keys there, run BGREWRITEAOF afterwards on every server with an append-only file. {}",
                     dir.display(),
                     options.how_to_accept
                 )));

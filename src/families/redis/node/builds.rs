@@ -129,7 +129,7 @@ pub fn running(kind: &HostKind, running: &Running) -> Result<Build> {
         .find(is_running)
         .with_context(|| {
             format!(
-                "the running build of {name} is no longer on disk, and a rollback needs it: put it at {}",
+                "the running build of {name} is not on disk or fails with --version, and a rollback needs it at {}",
                 template.replace(VERSION, &version.version)
             )
         })?;

@@ -44,7 +44,7 @@ impl Choice {
         let program = rehearsal::program(&live.options).await.map_err(|error| error.to_string())?;
         let path = program.path.ok_or("the live server doesn't report its binary")?;
         if !prints_version(&path, &live.version).await {
-            return Err(format!("this host has no {path} of version {}", live.version));
+            return Err(format!("{path} --version doesn't report {} on this host", live.version));
         }
         if !live.has_memory_for(2) {
             return Err("this host has too little memory for a second copy of the data".to_owned());

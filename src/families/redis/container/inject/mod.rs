@@ -84,6 +84,7 @@ fn patch(image: &str) -> Vec<Add> {
     let from_pod = |name: &str, path: &str| json!({ "name": name, "valueFrom": { "fieldRef": { "apiVersion": "v1", "fieldPath": path } } });
     let variables = json!([
         from_pod("SEGUE_POD", "metadata.name"),
+        from_pod("SEGUE_NAMESPACE", "metadata.namespace"),
         from_pod("SEGUE_POD_IP", "status.podIP"),
         from_pod("SEGUE_LOSS", "metadata.annotations['segue/loss']"),
     ]);
