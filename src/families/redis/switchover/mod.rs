@@ -239,6 +239,13 @@ impl Pair for StorePair<'_> {
         if std::mem::take(&mut self.are_links_held) {
             links::resume(&mut self.secondary.connection).await;
         }
+        // A sidecar that finishes an interrupted switchover may have just started, and must know the Sentinels to inform them.
+        if self.pause.is_none()
+            && let Err(error) =
+                self.driver.sentinels.await_hellos(&mut self.own.connection, &self.own.options).await
+        {
+            tracing::warn!(%error, "the Sentinels may not learn of the new master");
+        }
     }
 
     async fn tell(&mut self) {
