@@ -16,14 +16,14 @@ use crate::{
         self, Cli, Command, Exit, Failure, RunArgs, Terminal, VerdictsArgs,
         laptop::{self, Operator},
     },
-    config::{Config, KnownProtocol, Log, LogFormat},
-    consensus::raft::LibraryLog,
-    net::inherit,
     registry::{self, DescriptionError},
     sidecar::{self, Notifier, Program, SetLogLevel, SidecarOptions},
 };
 use clap::{ArgMatches, FromArgMatches};
 use listenfd::ListenFd;
+use segue_base::net::inherit;
+use segue_config::{Config, KnownProtocol, Log, LogFormat, Settings};
+use segue_consensus::raft::LibraryLog;
 use segue_core::Protocol;
 use tracing::Level;
 use tracing_subscriber::{
@@ -166,7 +166,7 @@ fn run(args: RunArgs, known: &[KnownProtocol<'_>]) -> Result<(), Failure> {
         true => args.pod.write_config(&variable)?,
         false => args.config.config,
     };
-    let config = Config::load(&config_file, known)?;
+    let Settings { config, additions } = Settings::load(&config_file, known)?;
     let set_log_level = log_to_stderr(&config.log);
     args.pod.start_front(&config, &config_file)?;
     let family = registry::family(&config.node.protocol)
@@ -176,7 +176,7 @@ fn run(args: RunArgs, known: &[KnownProtocol<'_>]) -> Result<(), Failure> {
     })?;
     // Determined at the start, because an upgrade of Segue replaces the file.
     let program = Program { path: own_program()?, arguments: env::args_os().skip(1).collect() };
-    sidecar::run(SidecarOptions {
+    let options = SidecarOptions {
         config,
         config_file,
         family,
@@ -186,7 +186,8 @@ fn run(args: RunArgs, known: &[KnownProtocol<'_>]) -> Result<(), Failure> {
         program,
         search_path: env::var_os("PATH"),
         set_log_level,
-    })
+    };
+    sidecar::run_with(options, additions)
 }
 
 fn own_program() -> Result<PathBuf, Failure> {

@@ -1,12 +1,16 @@
-//! Decides who may change something through the admin API. Everyone who reaches it may read, except for users' values.
+//! Decides who may change something through the admin API, or see users' data. Everyone who reaches it may read the status.
 
 use std::{fmt, net::SocketAddr};
 
 use hyper::{HeaderMap, StatusCode, header::AUTHORIZATION};
+use segue_api::{LossesStatus, Status};
 use segue_config::Admin;
 use subtle::ConstantTimeEq;
 
-use super::http::ApiError;
+use super::{backend::AdminBackend, http::ApiError};
+
+/// Stands in place of a text that may contain the name of a key.
+const HIDDEN: &str = "details are hidden by [admin] hide_keys";
 
 /// The client of a connection.
 pub(super) enum Client {
@@ -41,19 +45,43 @@ pub(super) fn check_right(
     headers: &HeaderMap,
     admin: &Admin,
 ) -> Result<(), ApiError> {
-    let may_change = match client {
-        Client::Local(_) | Client::Remote { has_certificate: true, .. } => true,
-        Client::Remote { .. } => !admin.restricts_changes() || has_token(headers, admin),
-    };
-    if may_change {
+    if is_trusted(client, headers, admin) {
         return Ok(());
     }
     let message = format!(
-        "{what} needs the sidecar's Unix socket, a token or a client certificate: name the sidecar's config by --config, \
-         the socket by --admin {}, or a file with the token by --token-file",
+        "{what} needs the sidecar's Unix socket, a token or a client certificate: run the command as root or as the sidecar's \
+         user, with --config FILE or --admin {}, or pass the token of [admin] token_file with --token-file",
         admin.socket.display()
     );
     Err(ApiError(StatusCode::UNAUTHORIZED, message))
+}
+
+/// Returns whether a client may see the names of keys.
+pub(super) fn may_see_keys(client: &Client, headers: &HeaderMap, sidecar: &dyn AdminBackend) -> bool {
+    !sidecar.hides_keys() || is_trusted(client, headers, &sidecar.admin_config())
+}
+
+pub(super) fn hide_keys_in_status(status: &mut Status) {
+    for refusal in &mut status.refusals {
+        refusal.detail = format!("{}; {HIDDEN}", refusal.reason);
+    }
+}
+
+pub(super) fn hide_keys_in_losses(losses: &mut LossesStatus) {
+    for loss in &mut losses.recent {
+        loss.key = None;
+        loss.what = HIDDEN.to_owned();
+    }
+    if let Some(shadow) = &mut losses.shadow {
+        hide_keys_in_losses(shadow);
+    }
+}
+
+fn is_trusted(client: &Client, headers: &HeaderMap, admin: &Admin) -> bool {
+    match client {
+        Client::Local(_) | Client::Remote { has_certificate: true, .. } => true,
+        Client::Remote { .. } => !admin.restricts_changes() || has_token(headers, admin),
+    }
 }
 
 fn has_token(headers: &HeaderMap, admin: &Admin) -> bool {

@@ -57,6 +57,12 @@ pub trait AdminBackend: Send + Sync + 'static {
     /// Returns the table `[admin]` in force.
     fn admin_config(&self) -> Admin;
 
+    /// Returns whether clients need proof of identity to see the names of keys.
+    #[doc(hidden)]
+    fn hides_keys(&self) -> bool {
+        false
+    }
+
     /// Returns whether this is a name of the sidecar's host, by which clients may call it.
     fn is_own_name(&self, name: &str) -> bool;
 

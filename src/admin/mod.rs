@@ -14,10 +14,11 @@
 //!
 //! | module | holds |
 //! |---|---|
-//! | `access` | decides who may change something |
+//! | `access` | decides who may change something or see users' data |
 //! | `advice` | remedies for refused links and for losses |
 //! | `backend` | [`AdminBackend`]: the sidecar, as the API uses it |
 //! | `browser` | refuses what a foreign web page sends |
+//! | `gateway` | the local end of `segue ui` |
 //! | `http` | responses, errors and request bodies |
 //! | `page` | the status page |
 //! | `tap` | shows what is translated on live links |
@@ -33,6 +34,7 @@ pub(crate) mod advice;
 mod audit;
 mod backend;
 mod browser;
+pub(crate) mod gateway;
 mod http;
 mod page;
 mod routes;

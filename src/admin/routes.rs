@@ -80,8 +80,8 @@ async fn answer(
 ) -> Answer {
     let answer = match (page, request.method()) {
         (Page::File(file), &Method::GET | &Method::HEAD) => Ok(file.answer()),
-        (Page::Status, &Method::GET | &Method::HEAD) => Ok(http::json(StatusCode::OK, &sidecar.status())),
-        (Page::Losses, &Method::GET | &Method::HEAD) => Ok(http::json(StatusCode::OK, &sidecar.losses())),
+        (Page::Status, &Method::GET | &Method::HEAD) => Ok(status(request, client, sidecar)),
+        (Page::Losses, &Method::GET | &Method::HEAD) => Ok(losses(request, client, sidecar)),
         (Page::Translation, &Method::GET | &Method::HEAD) => {
             Ok(http::json(StatusCode::OK, &sidecar.translation()))
         }
@@ -108,6 +108,31 @@ async fn answer(
         (page, method) => return refuse_method(method, page),
     };
     answer.unwrap_or_else(Answer::from)
+}
+
+fn status(request: &Request<Incoming>, client: &Client, sidecar: &dyn AdminBackend) -> Answer {
+    let mut status = sidecar.status();
+    if !access::may_see_keys(client, request.headers(), sidecar) {
+        access::hide_keys_in_status(&mut status);
+    }
+    http::json(StatusCode::OK, &status)
+}
+
+fn losses(request: &Request<Incoming>, client: &Client, sidecar: &dyn AdminBackend) -> Answer {
+    let mut losses = sidecar.losses();
+    if !access::may_see_keys(client, request.headers(), sidecar) {
+        access::hide_keys_in_losses(&mut losses);
+    }
+    http::json(StatusCode::OK, &losses)
+}
+
+/// Returns whether a request only reads the status or a file of its page. A sidecar of a later release may have more of those files.
+pub(super) fn only_reads_status(method: &Method, path: &str) -> bool {
+    match Page::at(path, Routes::Admin) {
+        Some(Page::Tap) => false,
+        Some(page) => !page.is_changed_by(method),
+        None => method == Method::GET && path.starts_with("/page/"),
+    }
 }
 
 fn refuse_method(method: &Method, page: Page) -> Answer {

@@ -44,6 +44,14 @@ const STOP_TIME_MAX: Duration = Duration::from_secs(2);
 /// Maximum length of a request's head.
 const HEADER_BYTES_MAX: usize = 16 << 10;
 
+/// Returns the settings of a connection. It carries one request, because an idle one would occupy a permit.
+pub(super) fn connection_settings() -> http1::Builder {
+    let mut settings = http1::Builder::new();
+    settings.timer(TokioTimer::new()).header_read_timeout(HEADER_TIME_MAX);
+    settings.max_buf_size(HEADER_BYTES_MAX).keep_alive(false);
+    settings
+}
+
 /// A listening socket of the API or the metrics.
 pub enum Listener {
     Tcp(TcpListener),
@@ -131,15 +139,8 @@ async fn serve_connection(
         streams.store(matches!(answer.body(), Either::Right(_)), Relaxed);
         Ok::<_, Infallible>(answer)
     });
-    let mut connection = std::pin::pin!(
-        http1::Builder::new()
-            .timer(TokioTimer::new())
-            .header_read_timeout(HEADER_TIME_MAX)
-            .max_buf_size(HEADER_BYTES_MAX)
-            // One request for each connection, because an idle one would occupy a permit.
-            .keep_alive(false)
-            .serve_connection(TokioIo::new(stream), service)
-    );
+    let mut connection =
+        std::pin::pin!(connection_settings().serve_connection(TokioIo::new(stream), service));
     let ended = tokio::select! {
         ended = connection.as_mut() => ended,
         () = stop.cancelled() => {

@@ -32,7 +32,7 @@ struct TapBody {
     alive: Interval,
 }
 
-/// Handles `GET /v1/tap`. Values need the same right as a change.
+/// Handles `GET /v1/tap`. Values need the same right as a change, and so do keys that the config hides.
 pub(super) fn open(
     request: &Request<Incoming>,
     client: &Client,
@@ -40,8 +40,9 @@ pub(super) fn open(
 ) -> Result<Answer, ApiError> {
     let invalid = |message| ApiError(StatusCode::BAD_REQUEST, message);
     let (filter, shows_values) = parse(request.uri().query().unwrap_or_default()).map_err(invalid)?;
-    if shows_values {
-        access::check_right("a view of values", client, request.headers(), &sidecar.admin_config())?;
+    if shows_values || sidecar.hides_keys() {
+        let what = if shows_values { "a view of values" } else { "a view of keys" };
+        access::check_right(what, client, request.headers(), &sidecar.admin_config())?;
     }
     let tap = sidecar.tap(filter, shows_values).map_err(invalid)?;
     let mut alive = interval(ALIVE_PERIOD);

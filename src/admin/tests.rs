@@ -6,8 +6,8 @@ use parking_lot::Mutex;
 use prometheus::{IntCounterVec, Opts, Registry};
 use segue_agent::control::UpgradeControl;
 use segue_api::{
-    AuditEntry, AuditStatus, ConfigStatus, LossCount, LossesStatus, NodeStatus, Status,
-    TranslationAuditEntry, TranslationChange, TranslationStatus,
+    AuditEntry, AuditStatus, ConfigStatus, LossCount, LossStatus, LossesStatus, NodeStatus, RefusalStatus,
+    Status, TranslationAuditEntry, TranslationChange, TranslationStatus,
 };
 use segue_config::{ADMIN_DEFAULT, Admin, Secret};
 use segue_lab::port;
@@ -22,6 +22,9 @@ use tokio_util::sync::CancellationToken;
 
 use super::{upgrade_tests::FakeControl, *};
 
+/// The name of a user's key, in the fake sidecar's losses and refusals.
+pub(crate) const KEY: &str = "session:4711";
+
 /// A sidecar with a fixed status, which records the changes that it receives.
 #[derive(Default)]
 pub(crate) struct FakeBackend {
@@ -29,12 +32,18 @@ pub(crate) struct FakeBackend {
     not_ready: bool,
     wrong_config: bool,
     token: Option<&'static str>,
+    hides_keys: bool,
     control: Option<Arc<FakeControl>>,
 }
 
 impl FakeBackend {
     pub fn with(control: Arc<FakeControl>) -> Self {
         Self { control: Some(control), ..Self::default() }
+    }
+
+    /// Returns a sidecar with a generated config.
+    pub fn protected_by(token: &'static str) -> Self {
+        Self { token: Some(token), hides_keys: true, ..Self::default() }
     }
 }
 
@@ -54,19 +63,33 @@ impl AdminBackend for FakeBackend {
             second_connection: "strip".to_owned(),
             links: Vec::new(),
             limits: Vec::new(),
-            refusals: Vec::new(),
+            refusals: vec![RefusalStatus {
+                at_unix_s: 6,
+                listen: "127.0.0.1:7401".to_owned(),
+                peer: None,
+                reason: "loss".to_owned(),
+                detail: format!("redis-6.0 cannot represent {KEY}"),
+                count: 1,
+            }],
             certificates: Vec::new(),
         }
     }
 
     fn losses(&self) -> LossesStatus {
         let (kind, grade) = ("vector-set".to_owned(), "data".to_owned());
-        LossesStatus {
-            total: 2,
-            counts: vec![LossCount { kind, grade, peer: None, count: 2 }],
-            recent: Vec::new(),
-            shadow: None,
-        }
+        let counts = vec![LossCount { kind: kind.clone(), grade: grade.clone(), peer: None, count: 2 }];
+        let what = format!("vector set {KEY}");
+        let recent = vec![LossStatus {
+            at_unix_s: 6,
+            kind,
+            grade,
+            peer: None,
+            what,
+            key: Some(KEY.to_owned()),
+            db: 0,
+        }];
+        let own = LossesStatus { total: 2, counts, recent, shadow: None };
+        LossesStatus { shadow: Some(Box::new(own.clone())), ..own }
     }
 
     fn translation(&self) -> TranslationStatus {
@@ -133,6 +156,10 @@ impl AdminBackend for FakeBackend {
         }
     }
 
+    fn hides_keys(&self) -> bool {
+        self.hides_keys
+    }
+
     fn is_own_name(&self, name: &str) -> bool {
         name == "segue"
     }
@@ -184,14 +211,18 @@ impl Answer {
     }
 }
 
+pub(crate) async fn send(address: SocketAddr, request: &str) -> Answer {
+    let mut stream = TcpStream::connect(address).await.unwrap();
+    stream.write_all(request.as_bytes()).await.unwrap();
+    let mut text = String::new();
+    stream.read_to_string(&mut text).await.unwrap();
+    let (head, body) = text.split_once("\r\n\r\n").unwrap();
+    Answer { head: head.to_lowercase(), body: body.to_owned() }
+}
+
 impl FakeServer {
     pub async fn send(&self, request: &str) -> Answer {
-        let mut stream = TcpStream::connect(self.address).await.unwrap();
-        stream.write_all(request.as_bytes()).await.unwrap();
-        let mut text = String::new();
-        stream.read_to_string(&mut text).await.unwrap();
-        let (head, body) = text.split_once("\r\n\r\n").unwrap();
-        Answer { head: head.to_lowercase(), body: body.to_owned() }
+        send(self.address, request).await
     }
 
     pub async fn get(&self, path: &str) -> Answer {
@@ -288,6 +319,19 @@ async fn values_of_watched_messages_need_the_right_to_change_something() {
     let with_token = format!("GET {values} HTTP/1.1\r\nHost: segue\r\nAuthorization: Bearer secret\r\n\r\n");
     for allowed in [server.send(&with_token).await, server.get("/v1/tap").await] {
         assert_eq!(allowed.error(), "the fake sidecar has no links");
+    }
+}
+
+#[tokio::test]
+async fn hidden_keys_need_the_token() {
+    let server = start(Routes::Admin, FakeBackend::protected_by("secret")).await;
+    assert_eq!(server.get("/v1/tap").await.status(), "401");
+    for path in ["/v1/status", "/v1/losses"] {
+        let anonymous = server.get(path).await;
+        assert!(anonymous.status() == "200" && !anonymous.body.contains(KEY), "{}", anonymous.body);
+        let with_token =
+            format!("GET {path} HTTP/1.1\r\nHost: segue\r\nAuthorization: Bearer secret\r\n\r\n");
+        assert!(server.send(&with_token).await.body.contains(KEY), "{path}");
     }
 }
 

@@ -1,13 +1,6 @@
-//! `segue deploy`, `segue remove` and `segue ui`: a cluster's hosts, over SSH.
+//! `segue deploy` and `segue remove`: a cluster's hosts, over SSH.
 
-use std::{
-    io,
-    net::{Ipv4Addr, TcpListener},
-    path::PathBuf,
-    process::Stdio,
-    thread,
-    time::Duration,
-};
+use std::{io, path::PathBuf, thread, time::Duration};
 
 use clap::Args;
 use segue_config::StoreAddress;
@@ -22,13 +15,15 @@ use serde_json::json;
 use tokio::sync::oneshot;
 
 use super::{
-    AdminAddress, Failure,
+    Failure,
     init::{self, questions::Prompts},
     laptop::{self, Operator},
     print, progress, sample,
     table::{Align, escape_control, table},
     upgrade::shutdown_signal,
 };
+
+pub use super::ui::{UiArgs, run as ui};
 
 /// Time for a signal to arrive after it has killed `ssh`, whose error would be misleading.
 const SIGNAL_TIME_MAX: Duration = Duration::from_millis(100);
@@ -92,19 +87,6 @@ pub struct RemoveArgs {
     /// Print JSON.
     #[arg(long)]
     pub json: bool,
-}
-
-#[derive(Clone, Debug, Args)]
-pub struct UiArgs {
-    /// Cluster that was deployed from this machine [default: the only one].
-    #[arg(long, value_name = "NAME")]
-    pub cluster: Option<String>,
-    /// Node whose page is shown [default: the first that answers].
-    #[arg(long, value_name = "NAME")]
-    pub node: Option<String>,
-    /// Local port of the tunnel [default: a free one].
-    #[arg(long)]
-    pub port: Option<u16>,
 }
 
 /// Runs `segue deploy`. `program` is this binary.
@@ -175,6 +157,7 @@ fn plan_text(deployment: &Deployment) -> String {
             Change::Install => "install",
             Change::UpdateSegue => "update Segue",
             Change::AddPeers => "add new nodes",
+            Change::ProtectAdmin => "protect admin API",
             Change::RenewCertificate => "renew certificate",
             Change::ReplaceCa => "replace mesh CA",
         });
@@ -192,6 +175,10 @@ fn plan_text(deployment: &Deployment) -> String {
         text += "Installing adds /usr/bin/segue, /etc/segue, the user segue, its systemd units\n\
                  and nftables rules. The hosts connect to each other on port 9902. No server\nrestarts.\n";
     }
+    if deployment.nodes.iter().any(|node| node.changes.contains(&Change::ProtectAdmin)) {
+        text += "From now on, changes and values need root on a host, this machine, or the token\n\
+                 that [admin] token_file in /etc/segue/segue.toml specifies.\n";
+    }
     if rows.len() == 2 {
         text += "Two sidecars can't agree on anything while one is down: consider --witness HOST.\n";
     }
@@ -208,7 +195,7 @@ fn confirm(questions: &Prompts, is_confirmed: bool) -> Result<(), Failure> {
 }
 
 /// Runs blocking work until a signal arrives. `state` describes what an interruption leaves.
-async fn interruptible<T: Send + 'static>(
+pub(super) async fn interruptible<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, Failure> + Send + 'static,
     state: &str,
 ) -> Result<T, Failure> {
@@ -254,32 +241,6 @@ pub async fn remove(args: RemoveArgs, operator: Operator) -> Result<(), Failure>
         [] => "Segue is removed; snapshots from before an upgrade stay\n".to_owned(),
         nodes => format!("Segue is removed, except for its package on {}\n", nodes.join(", ")),
     })
-}
-
-/// Runs `segue ui` until ctrl-c.
-///
-/// # Errors
-/// No sidecar can be reached, or the tunnel breaks.
-pub async fn ui(args: &UiArgs, operator: &Operator) -> Result<(), Failure> {
-    let cluster = Inventory(operator.clusters.clone()).get(args.cluster.as_deref())?;
-    let address = TcpListener::bind((Ipv4Addr::LOCALHOST, args.port.unwrap_or_default()))
-        .and_then(|free| free.local_addr());
-    let address = address.map_err(|error| {
-        Failure::failed(format_args!("cannot use the local port ({error}): choose another --port"))
-    })?;
-    let (host, shell) =
-        laptop::tunnel(&cluster.select(args.node.as_deref())?, &AdminAddress::Tcp(address.into()), operator)
-            .await?;
-    let url = format!("http://{address}/");
-    print(&format!("{url} shows cluster {} through {}; ctrl-c closes the tunnel\n", cluster.name, host.id))?;
-    if operator.has_display {
-        let _has_no_browser = tokio::process::Command::new("xdg-open")
-            .arg(url)
-            .stdout(Stdio::null())
-            .stderr(Stdio::null())
-            .spawn();
-    }
-    interruptible(move || Ok(shell.wait()), "").await.map_or(Ok(()), |lost| Err(lost.into()))
 }
 
 /// Runs `segue remote`, which answers one request on standard input.

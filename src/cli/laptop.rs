@@ -4,21 +4,24 @@
 
 use std::{
     collections::BTreeSet,
+    fs,
     io::{self, Write},
     path::{Path, PathBuf},
 };
 
 use clap::{Arg, ArgMatches, CommandFactory, FromArgMatches, parser::ValueSource};
+use segue_config::{ADMIN_DEFAULT, admin};
 use segue_ops::{
     Error,
     check::{NO_ACTION, Outcome},
-    client::{self, Sidecar},
-    deploy::{Cluster, Finding, Fleet, Host, Inventory, Shell},
+    client,
+    deploy::{Cluster, Finding, Fleet, Inventory},
 };
 
 use super::{
     AdminAddress, AdminArgs, CheckArgs, Cli, Command, Exit, Failure, SYSTEM_CONFIG, Terminal, audit,
     brief::fit,
+    connection::{Access, Connection},
     init::questions::Prompts,
     losses, print, progress, status,
     table::escape_control,
@@ -123,11 +126,15 @@ impl Target {
             findings.extend(fleet.check(to.as_ref()));
             return print_findings(&findings, hosts.len(), *json);
         }
-        let directory = tempfile::tempdir().map_err(Failure::failed)?;
-        let socket = AdminAddress::Unix(directory.path().join("admin"));
-        let (host, _tunnel) = tunnel(&hosts, &socket, operator).await?;
-        let _closed = writeln!(io::stderr(), "cluster {}, through {}", self.cluster.name, host.id);
-        admin_of(&mut command).into_iter().for_each(|admin| admin.admin = Some(socket.clone()));
+        let access = access_of(&command);
+        let connection = Connection::open(&self.cluster, self.node.as_deref(), access, operator).await?;
+        let _closed = writeln!(io::stderr(), "cluster {}, through {}", self.cluster.name, connection.host.id);
+        if let Some(admin) = admin_of(&mut command) {
+            direct_through(&connection, admin)?;
+        }
+        if matches!(command, Command::Status(_)) {
+            warn_if_open(&connection).await;
+        }
         match command {
             Command::Status(args) => status::run(&args, operator.terminal).await,
             Command::Losses(args) => losses::run(&args).await,
@@ -169,25 +176,36 @@ fn admin_of(command: &mut Command) -> Option<&mut AdminArgs> {
     })
 }
 
-/// Forwards a local address to the first host whose sidecar answers.
-pub(super) async fn tunnel<'a>(
-    hosts: &[&'a Host],
-    local: &AdminAddress,
-    operator: &Operator,
-) -> Result<(&'a Host, Shell), Failure> {
-    let mut reasons = Vec::new();
-    for host in hosts {
-        let forward = format!("{local}:127.0.0.1:{}", host.admin_port);
-        match Shell::open(&host.ssh, &["-o", "StreamLocalBindUnlink=yes", "-L", &forward], operator.asks) {
-            Ok(shell) if client::get(&Sidecar::at(local.clone(), None), "/livez").await.is_ok() => return Ok((host, shell)),
-            Ok(_) => reasons.push(format!(
-                "the sidecar on {} doesn't answer: start it with segue deploy, and check that sshd has AllowTcpForwarding",
-                host.ssh.host
-            )),
-            Err(error) => reasons.push(error.to_string()),
+fn access_of(command: &Command) -> Access {
+    use UpgradeCommand::{Explain, Plan, Report, Status};
+    match command {
+        Command::Status(_) | Command::Audit(_) | Command::Losses(_) => Access::Read,
+        Command::Upgrade(args) if matches!(args.command, Plan(_) | Status(_) | Explain(_) | Report(_)) => {
+            Access::Read
         }
+        _ => Access::Control,
     }
-    Err(Failure::failed(reasons.join("\nsegue: ")))
+}
+
+/// Makes a command use the tunnel and its token, unless the operator has specified another token.
+fn direct_through(connection: &Connection<'_>, admin: &mut AdminArgs) -> Result<(), Error> {
+    admin.admin = Some(connection.address());
+    if let (None, Some(token)) = (&admin.token_file, &connection.token) {
+        let file = connection.tunnel.socket.with_file_name("token");
+        fs::write(&file, token.reveal()).map_err(Error::cannot("write", &file))?;
+        admin.token_file = Some(file);
+    }
+    Ok(())
+}
+
+/// Warns about a sidecar of Segue 0.3 that needs no proof of identity. Later ones report that in their status.
+async fn warn_if_open(connection: &Connection<'_>) {
+    let sidecar = connection.sidecar().without_token();
+    let Ok(status) = client::get(&sidecar, "/v1/status").await else { return };
+    if status["node"]["version"] == "0.3.0" && client::may_change(&sidecar).await.is_ok_and(|may| may) {
+        let (host, exposure) = (&connection.host.ssh.host, admin::exposure(ADMIN_DEFAULT));
+        let _closed = writeln!(io::stderr(), "warning: {host}: {exposure}; {}", admin::OPEN_REMEDY);
+    }
 }
 
 fn rehearse((mut fleet, failures): (Fleet, Vec<Finding>), given: &ArgMatches) -> Result<(), Failure> {

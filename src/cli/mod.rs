@@ -3,7 +3,10 @@
 //! | module | holds |
 //! |---|---|
 //! | this file | [`Cli`], [`Command`] and their arguments |
-//! | [`deploy`] | `segue deploy`, `remove` and `ui`: a cluster's hosts, over SSH |
+//! | `added` | commands that are newer than [`Command`] |
+//! | [`deploy`] | `segue deploy` and `remove`: a cluster's hosts, over SSH |
+//! | `ui` | the status page of a deployed cluster |
+//! | `connection` | the way from the operator's machine to a deployed sidecar |
 //! | [`laptop`] | leads the other commands to a deployed cluster |
 //! | [`init`] | `segue init`: writes the files for a running cluster |
 //! | [`host`] | `segue host` and `segue hook`: the steps on a host, for the sidecar and for the sample hooks |
@@ -34,12 +37,14 @@
 //! No module here reads the environment: `main.rs` does, and passes the values on.
 
 mod brief;
+mod connection;
 mod overview;
 mod progress;
 mod render;
 mod store_access;
 mod table;
 mod terminal;
+mod ui;
 
 pub mod audit;
 pub mod check;
@@ -288,7 +293,7 @@ pub struct AdminArgs {
     /// Config file to read the admin API's address and credentials from.
     #[arg(long, value_name = "FILE")]
     pub config: Option<PathBuf>,
-    /// File with the token that authorizes changes over TCP.
+    /// File with the sidecar's token, for a user who can't read its config.
     #[arg(long, value_name = "FILE", conflicts_with = "config")]
     pub token_file: Option<PathBuf>,
 }
@@ -501,16 +506,24 @@ impl AdminArgs {
         if let Some(file) = &self.config {
             return Ok(Sidecar::of_config(Config::admin_client(file)?));
         }
-        let token = self.token_file.as_ref().map(|file| {
-            Secret::from_file(file).map_err(|reason| Failure {
-                exit: Exit::Usage,
-                message: format!("segue: cannot read the token in {}: {reason}", file.display()),
-            })
-        });
         let address =
             self.admin.clone().unwrap_or_else(|| AdminAddress::Tcp(segue_config::ADMIN_DEFAULT.into()));
-        Ok(Sidecar::at(address, token.transpose()?))
+        let Some(file) = &self.token_file else {
+            let configs = [SYSTEM_CONFIG, segue_family_redis::container::inject::CONFIG];
+            return Ok(local_sidecar(&configs, &address).unwrap_or(Sidecar::at(address, None)));
+        };
+        let token = Secret::from_file(file).map_err(|reason| Failure {
+            exit: Exit::Usage,
+            message: format!("segue: cannot read the token in {}: {reason}", file.display()),
+        })?;
+        Ok(Sidecar::at(address, Some(token)))
     }
+}
+
+/// Returns the sidecar at an address with the socket and the credentials in its config, if this user can read that among `configs`.
+fn local_sidecar(configs: &[&str], address: &AdminAddress) -> Option<Sidecar> {
+    let readable = configs.iter().filter_map(|file| Config::admin_client(Path::new(file)).ok());
+    readable.map(Sidecar::of_config).find(|sidecar| sidecar.is_at(address))
 }
 
 /// Prints to stdout. A reader that closed the pipe, as in `segue status | head`, is not an error.

@@ -217,3 +217,17 @@ async fn the_metrics_port_answers_with_its_own_pages() {
     let failure = losses::run(&LossesArgs { admin, json: false }).await.unwrap_err();
     assert_eq!(failure.message, "segue: no such page; there are /metrics, /livez and /readyz");
 }
+
+#[test]
+fn a_local_config_supplies_credentials_only_for_its_own_address() {
+    let directory = tempfile::tempdir().unwrap();
+    let file = directory.path().join("segue.toml");
+    let is_used = |admin: &str, address: &str| {
+        std::fs::write(&file, format!("[admin]\n{admin}")).unwrap();
+        local_sidecar(&["/nonexistent", file.to_str().unwrap()], &address.parse().unwrap()).is_some()
+    };
+    assert!(is_used("", "127.0.0.1:9901") && is_used("", "localhost:9901"));
+    assert!(is_used("listen = '0.0.0.0:9901'", "127.0.0.1:9901"));
+    assert!(!is_used("", "192.0.2.1:9901") && !is_used("", "/run/other.sock"));
+    assert!(!is_used("listen = '127.0.0.1:9911'", "127.0.0.1:9901"));
+}

@@ -17,6 +17,11 @@ use super::{
 
 /// File name of the socket in the state directory that is used if the table names none.
 const SOCKET_DEFAULT: &str = "admin.sock";
+/// File name of the token beside a generated config.
+pub const TOKEN_FILE: &str = "admin.token";
+/// The fix for an API that needs no proof of identity.
+pub const OPEN_REMEDY: &str =
+    "run segue deploy again, or set token_file in [admin] to a private file with a random token";
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Admin {
@@ -41,18 +46,30 @@ impl Admin {
     }
 }
 
+/// Returns what is wrong if the API needs no proof of identity.
+#[must_use]
+pub fn exposure(listen: SocketAddr) -> String {
+    let who =
+        if listen.ip().is_loopback() { "every user of this host" } else { "whoever reaches this address" };
+    format!("{who} can upgrade the cluster, change the translation and read values")
+}
+
 #[derive(Default)]
 pub(super) struct RawAdmin {
+    /// Line of the table's header, if the file has one.
+    line: Option<usize>,
     pub listen: Option<Located<SocketAddr>>,
     socket: Option<Located<String>>,
     group: Option<Located<String>>,
     hosts: Vec<String>,
     token_file: Option<Located<String>>,
+    pub hide_keys: Option<Located<bool>>,
     tls: Option<RawTls>,
 }
 
 pub(super) fn read(mut section: Section<'_>, problems: &mut Problems) -> RawAdmin {
     let raw = RawAdmin {
+        line: Some(section.line()),
         listen: section.text("listen", LISTEN_EXPECTED, listen_address, problems),
         socket: section.text("socket", "the path of a Unix socket", non_empty, problems),
         group: section.text("group", "a group of this host", non_empty, problems),
@@ -60,6 +77,7 @@ pub(super) fn read(mut section: Section<'_>, problems: &mut Problems) -> RawAdmi
             .texts("hosts", "such as \"segue.example.com\"", non_empty, problems)
             .unwrap_or_default(),
         token_file: section.text("token_file", "the path of a file", non_empty, problems),
+        hide_keys: section.flag("hide_keys", problems),
         tls: tls::read_optional_files(&mut section, AuthClients::Optional, problems),
     };
     section.finish(problems);
@@ -88,14 +106,15 @@ pub(super) fn check(
         token: token.map_or(Some(None), |token| token.map(Some))?,
         keys: keys.map_or(Some(None), |keys| keys.map(Some))?,
     };
-    if let Some(listen) =
-        raw.listen.filter(|listen| !listen.value.ip().is_loopback() && !admin.restricts_changes())
-    {
-        listen.warning(
-            problems,
-            "whoever reaches this address can upgrade the cluster or switch the translation off; set token_file, or \
-             certificate_file, key_file and ca_file",
-        );
+    if !admin.restricts_changes() {
+        if let Some(hide_keys) = raw.hide_keys.filter(|flag| flag.value) {
+            hide_keys.problem(problems, "needs token_file or certificates, which tell clients apart");
+        }
+        let message = format!("{}; {OPEN_REMEDY}", exposure(admin.listen));
+        match raw.listen {
+            Some(listen) => listen.warning(problems, message),
+            None => problems.warn(raw.line.unwrap_or(1), "[admin]", message),
+        }
     }
     Some(admin)
 }

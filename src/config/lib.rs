@@ -3,6 +3,7 @@
 //! | module | content |
 //! |---|---|
 //! | this one | [`Config`] and its parts |
+//! | `additions` | keys that are newer than `Config` |
 //! | `document` | TOML tables whose values know their line and key |
 //! | `raw` | the file as written: known keys, each value parsed to its type |
 //! | `value` | values that several tables share |
@@ -16,6 +17,7 @@
 //!
 //! Internal crate. It may depend on `api` and `base`, and knows protocols only through `segue-core`.
 
+mod additions;
 mod check;
 mod document;
 mod legacy;
@@ -48,6 +50,7 @@ use std::{
 use segue_base::tls::{AuthClients, Keys};
 use segue_core::{LossPolicy, Mode, PeerName, Protocol, Release, SecondConnection};
 
+pub use additions::{Additions, Settings};
 pub use address::StoreAddress;
 pub use admin::{Admin, AdminClient};
 pub use etcd::{Endpoint, Etcd};
@@ -291,13 +294,7 @@ impl Config {
     /// # Errors
     /// Returns the same errors as [`Config::load`].
     pub fn parse(file: &Path, text: &str, protocols: &[KnownProtocol<'_>]) -> Result<Self, ConfigError> {
-        let mut problems = problem::Problems::default();
-        let config =
-            raw::read(text, &mut problems).and_then(|raw| check::check(raw, file, protocols, &mut problems));
-        match config {
-            Some(config) if problems.is_empty() => Ok(config),
-            _ => Err(problems.into_error(file)),
-        }
+        Settings::parse(file, text, protocols).map(|settings| settings.config)
     }
 
     /// Returns whether everyone who connects by this link has to show a certificate.

@@ -1,9 +1,17 @@
 //! Passwords, which never appear in logs or messages.
 
-use std::{fmt, fs::File, io::Read, path::Path};
+use std::{
+    fmt,
+    fs::File,
+    io::{self, Read},
+    path::Path,
+};
 
 /// Size limit of a password file. No server accepts a longer password in practice, so a larger file is a mistake.
 pub const PASSWORD_BYTES_MAX: u64 = 4096;
+
+/// Entropy of a generated secret.
+const RANDOM_BYTES: usize = 32;
 
 /// Length from which a secret is looked for in other texts. A shorter one may be a word like any other.
 const SOUGHT_BYTES_MIN: usize = 6;
@@ -39,11 +47,28 @@ impl Secret {
             return Err(format!("larger than {PASSWORD_BYTES_MAX} bytes"));
         }
         let text = String::from_utf8(bytes).map_err(|_| "not UTF-8 text".to_owned())?;
-        let text = text.strip_prefix('\u{feff}').unwrap_or(&text);
-        let text = text.strip_suffix('\n').unwrap_or(text);
-        let text = text.strip_suffix('\r').unwrap_or(text);
-        if text.is_empty() { Err("empty".to_owned()) } else { Ok(Self(text.to_owned())) }
+        from_text(&text).ok_or_else(|| "empty".to_owned())
     }
+}
+
+/// Returns the secret in the text of a file, as [`Secret::from_file`] does, or `None` if it is empty.
+#[must_use]
+pub fn from_text(text: &str) -> Option<Secret> {
+    let text = text.strip_prefix('\u{feff}').unwrap_or(text);
+    let text = text.strip_suffix('\n').unwrap_or(text);
+    let text = text.strip_suffix('\r').unwrap_or(text);
+    (!text.is_empty()).then(|| Secret(text.to_owned()))
+}
+
+/// Generates a secret of hexadecimal digits.
+///
+/// # Errors
+/// The kernel supplies no random bytes.
+pub fn random() -> io::Result<Secret> {
+    let mut bytes = [0; RANDOM_BYTES];
+    getrandom::fill(&mut bytes)
+        .map_err(|error| io::Error::other(format!("cannot generate a secret: {error}")))?;
+    Ok(Secret(bytes.iter().map(|byte| format!("{byte:02x}")).collect()))
 }
 
 /// Replaces secrets in a text that others have written, such as the output of a hook or the answer of a server.

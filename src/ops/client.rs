@@ -75,6 +75,23 @@ impl Sidecar {
         let AdminClient { listen, socket, token, keys } = admin;
         Self { socket: Some(socket), address: AdminAddress::Tcp(local_address(listen).into()), token, keys }
     }
+
+    /// Returns the same sidecar, for a client that doesn't know its token.
+    #[must_use]
+    pub fn without_token(&self) -> Self {
+        Self { token: None, ..self.clone() }
+    }
+
+    /// Returns whether this is the sidecar's TCP address.
+    #[must_use]
+    pub fn is_at(&self, address: &AdminAddress) -> bool {
+        match (&self.address, address) {
+            (AdminAddress::Tcp(own), AdminAddress::Tcp(other)) if other.host() == "localhost" => {
+                own.port() == other.port() && own.socket_addr().is_some_and(|own| own.ip().is_loopback())
+            }
+            (own, other) => own == other,
+        }
+    }
 }
 
 impl fmt::Display for Sidecar {
@@ -109,8 +126,9 @@ pub fn typed<T: serde::de::DeserializeOwned>(response: Value) -> Result<T, Error
 /// Sends a request and returns the JSON of the response. If the sidecar reports an error, its message becomes the
 /// error's.
 pub async fn request(admin: &Sidecar, method: Method, path: &str, body: Vec<u8>) -> Result<Value, Error> {
-    let (status, text) = in_time(admin, exchange(admin, method, path, body)).await?;
-    let json: Result<Value, _> = serde_json::from_slice(&text);
+    let response = exchange(admin, method, path, body).await?;
+    let status = response.status();
+    let json: Result<Value, _> = serde_json::from_slice(response.body());
     if status.is_success() {
         return json.map_err(|e| {
             Error::failed(format_args!(
@@ -119,6 +137,13 @@ pub async fn request(admin: &Sidecar, method: Method, path: &str, body: Vec<u8>)
         });
     }
     Err(refusal(admin, path, status, json.ok()))
+}
+
+/// Returns whether the sidecar would accept a change from this client. Every release checks the client before it rejects the empty
+/// body, so nothing changes.
+pub async fn may_change(admin: &Sidecar) -> Result<bool, Error> {
+    let response = exchange(admin, Method::PUT, "/v1/translation", Vec::new()).await?;
+    Ok(response.status() != StatusCode::UNAUTHORIZED)
 }
 
 /// Returns the error for a request that the sidecar has answered with an error.
@@ -185,14 +210,18 @@ fn broken(admin: &Sidecar, error: &dyn fmt::Display) -> Error {
     Error::failed(format_args!("the connection to the sidecar at {admin} broke: {error}"))
 }
 
-async fn exchange(
+/// Sends a request, and returns the whole response, whatever its status.
+pub async fn exchange(
     admin: &Sidecar,
     method: Method,
     path: &str,
     body: Vec<u8>,
-) -> Result<(StatusCode, Bytes), Error> {
-    let response = send(admin, method, path, body).await?;
-    Ok((response.status(), collect(admin, response.into_body()).await?))
+) -> Result<Response<Bytes>, Error> {
+    let whole = async {
+        let (head, body) = send(admin, method, path, body).await?.into_parts();
+        Ok(Response::from_parts(head, collect(admin, body).await?))
+    };
+    in_time(admin, whole).await
 }
 
 async fn collect(admin: &Sidecar, body: Incoming) -> Result<Bytes, Error> {

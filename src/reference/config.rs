@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use segue_config::{Config, ConfigError};
+use segue_config::{ConfigError, Settings};
 use segue_core::Protocol;
 use segue_lab::test_ca::TestCa;
 use segue_redis::Redis;
@@ -151,8 +151,9 @@ const TABLES: &[Table] = &[
         ("listen", Is("\"127.0.0.1:9901\""), "Its TCP address."),
         ("socket", Like("`admin.sock` in `state.dir`"), "A Unix socket with the same API, for the sidecar's user, root and `group`."),
         ("group", Unset, "A group of the sidecar's user whose members may use the socket. Requires `socket`."),
-        ("token_file", Unset, "Changes over TCP then need this token or a certificate."),
-        ("certificate_file key_file ca_file", Unset, "The port also accepts TLS. Changes over TCP then need the token or a certificate from this CA."),
+        ("token_file", Unset, "Changes and values then need the socket, this token or a certificate. Generated configs set it."),
+        ("hide_keys", Is("false"), "Requires the same proof for `segue tap`, and for the names of keys in losses and refusals. Generated configs set it."),
+        ("certificate_file key_file ca_file", Unset, "The port also accepts TLS. Changes and values then need the socket, the token or a certificate from this CA."),
         ("hosts", Unset, "Additional host names by which clients reach the API, if they contain a dot."),
     ] },
     Table { header: "[metrics]", about: "The [metrics](metrics.md).", keys: &[
@@ -204,10 +205,12 @@ fn configs(ca: &TestCa) -> [String; 2] {
     ]
 }
 
-fn parse(ca: &TestCa, text: &str) -> Result<Config, ConfigError> {
-    let config = Config::parse(&ca.folder().join("segue.toml"), text, &[(&Redis as &dyn Protocol).into()])?;
+fn parse(ca: &TestCa, text: &str) -> Result<Settings, ConfigError> {
+    let mut settings =
+        Settings::parse(&ca.folder().join("segue.toml"), text, &[(&Redis as &dyn Protocol).into()])?;
     // Warnings have line numbers, which an added key changes.
-    Ok(Config { warnings: Vec::new(), ..config })
+    settings.config.warnings.clear();
+    Ok(settings)
 }
 
 fn with_line(config: &str, header: &str, line: &str) -> Option<String> {
@@ -245,7 +248,7 @@ fn each_default_has_the_effect_of_omitting_its_key() {
         for (names, default, _) in *keys {
             let Is(value) = default else { continue };
             for line in names.split(' ').map(|name| format!("{name} = {value}")) {
-                let is_unchanged = |(config, text): &(Config, String)| {
+                let is_unchanged = |(config, text): &(Settings, String)| {
                     with_line(text, header, &line)
                         .is_some_and(|text| parse(&ca, &text).is_ok_and(|other| other == *config))
                 };

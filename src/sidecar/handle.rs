@@ -18,7 +18,7 @@ use segue_api::{
     AUDIT_SHOWN_MAX, CertificateStatus, ConfigStatus, LossesStatus, Status, TranslationAuditEntry,
     TranslationChange, TranslationStatus, upgrade::RehearsalStatus,
 };
-use segue_config::{Admin, Config, KnownProtocol};
+use segue_config::{Additions, Admin, KnownProtocol, Settings};
 use segue_consensus::raft;
 use segue_relay::{ChangeError, RelayContext, Tap, TapFilter};
 
@@ -33,6 +33,8 @@ pub struct SidecarHandle {
     /// False once the sidecar closes its links.
     pub accepting: AtomicBool,
     pub config_file: PathBuf,
+    /// The settings in force that the relay's config has no field for.
+    pub additions: ArcSwap<Additions>,
     pub set_log_level: SetLogLevel,
     /// Allows one reload at a time, because signals and the admin API can request them.
     pub reloading: Mutex<()>,
@@ -93,12 +95,13 @@ impl SidecarHandle {
         }
         let protocols = registry::protocols();
         let known: Vec<KnownProtocol<'_>> = protocols.iter().map(|protocol| (&**protocol).into()).collect();
-        let config = Config::load(&self.config_file, &known)
+        let Settings { config, additions } = Settings::load(&self.config_file, &known)
             .map_err(|error| refused(ChangeRefusedKind::Invalid, error.to_string()))?;
         let level = config.log.level;
         self.relay
             .reload(config)
             .map_err(|error| refused(ChangeRefusedKind::WouldBreak, error.to_string()))?;
+        self.additions.store(Arc::new(additions));
         (self.set_log_level)(level);
         Ok(())
     }
@@ -165,6 +168,10 @@ impl admin::AdminBackend for SidecarHandle {
 
     fn admin_config(&self) -> Admin {
         self.relay.config().admin.clone()
+    }
+
+    fn hides_keys(&self) -> bool {
+        self.additions.load().hide_keys
     }
 
     fn is_own_name(&self, name: &str) -> bool {

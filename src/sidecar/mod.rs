@@ -42,7 +42,7 @@ use segue_base::{
     accounts,
     net::{Listeners, unix},
 };
-use segue_config::{Admin, Config};
+use segue_config::{Additions, Admin, Config};
 use segue_consensus::raft;
 use segue_intercept::guard::{self, RunLock};
 use segue_relay::{Relay, RelayContext};
@@ -101,15 +101,21 @@ pub struct SidecarOptions {
 /// sidecar to take over from.
 pub fn run(options: impl Into<SidecarOptions>) -> Result<(), Failure> {
     let options = options.into();
+    let additions = Additions::in_file(&options.config_file);
+    run_with(options, additions)
+}
+
+/// Same as [`run`], with the additions that were read together with the config.
+pub(crate) fn run_with(options: SidecarOptions, additions: Additions) -> Result<(), Failure> {
     let main = runtime::Builder::new_current_thread().enable_all().build();
     let main = main.map_err(|error| Failure::failed(format_args!("cannot start the runtime: {error}")))?;
-    let served = main.block_on(serve(options));
+    let served = main.block_on(serve(options, additions));
     // A takeover or a disk may hang; the exit does not wait for them.
     main.shutdown_timeout(END_TIME_MAX);
     served
 }
 
-async fn serve(options: SidecarOptions) -> Result<(), Failure> {
+async fn serve(options: SidecarOptions, additions: Additions) -> Result<(), Failure> {
     let mut signals = Signals::new().map_err(Failure::failed)?;
     let SidecarOptions { config, notifier, .. } = options;
     let (node, state_dir) = (config.node.id.clone(), config.state.dir.clone());
@@ -160,6 +166,7 @@ async fn serve(options: SidecarOptions) -> Result<(), Failure> {
         relay: relay.context(),
         accepting: AtomicBool::new(true),
         config_file: options.config_file,
+        additions: ArcSwap::from_pointee(additions),
         set_log_level: options.set_log_level,
         reloading: Mutex::default(),
         mesh: ArcSwap::from_pointee(mesh_state),

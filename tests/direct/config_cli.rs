@@ -37,14 +37,19 @@ fn check(config: &str) -> Output {
 fn a_valid_config_is_summarized() {
     let output = check(CONFIG);
     assert_eq!(output.status.code(), Some(0));
-    assert!(output.stderr.is_empty());
+    let warning = String::from_utf8_lossy(&output.stderr);
+    assert!(
+        warning.starts_with("warning: segue.toml:1: [admin]: ") && warning.lines().count() == 1,
+        "{warning}"
+    );
     assert!(output.stdout.ends_with(b"\nok\n"), "{}", output.stdout.escape_ascii());
 }
 
 #[test]
 fn the_summary_can_be_json() {
     let folder = tempfile::tempdir().unwrap();
-    fs::write(folder.path().join("segue.toml"), CONFIG).unwrap();
+    fs::write(folder.path().join("token"), "secret").unwrap();
+    fs::write(folder.path().join("segue.toml"), format!("{CONFIG}[admin]\ntoken_file = 'token'\n")).unwrap();
     let mut command = segue(&["check", "--json", "--config", "segue.toml"]);
     let output = command.current_dir(folder.path()).output().unwrap();
     let answer: serde_json::Value = serde_json::from_slice(&output.stdout).unwrap();

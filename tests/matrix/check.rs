@@ -13,10 +13,12 @@ fn warnings(server: &Server, listen: &str) -> Result<String> {
     let folder = tempfile::tempdir()?;
     let file = folder.path().join("segue.toml");
     let store = server.address();
+    std::fs::write(folder.path().join("token"), "secret")?;
     std::fs::write(
         &file,
         format!(
-            "[node]\nid = \"n1\"\nprotocol = \"redis\"\nstore = \"{store}\"\n[[link]]\nlisten = \"{listen}\"\nto = \"store\"\n"
+            "[node]\nid = \"n1\"\nprotocol = \"redis\"\nstore = \"{store}\"\n[[link]]\nlisten = \"{listen}\"\nto = \"store\"\n\
+             [admin]\ntoken_file = \"token\"\n"
         ),
     )?;
     let output = Command::new(env!("CARGO_BIN_EXE_segue")).arg("check").arg("--config").arg(file).output()?;

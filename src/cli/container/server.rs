@@ -15,7 +15,8 @@ use clap::{Args, ValueEnum};
 use hyper::Method;
 use segue_base::atomic_file;
 use segue_config::{
-    Config, KnownProtocol, METRICS_DEFAULT, StoreAddress, intercept::INBOUND_LISTEN_PORT_DEFAULT,
+    Config, KnownProtocol, METRICS_DEFAULT, Secret, StoreAddress, admin::TOKEN_FILE,
+    intercept::INBOUND_LISTEN_PORT_DEFAULT, secret,
 };
 use segue_family_redis::container::{Environment, ServerCommand, front};
 use segue_ops::{Error, client};
@@ -78,7 +79,7 @@ impl ServerArgs {
 }
 
 impl PodArgs {
-    /// Writes the config and the passwords, and returns the config's path.
+    /// Writes the config, the passwords and the token, and returns the config's path.
     ///
     /// # Errors
     /// A password can't be read, the server's TLS files are unknown, or the state directory can't be written.
@@ -119,6 +120,8 @@ impl PodArgs {
         let metrics = format!("{}:{}", if is_ipv6 { "[::]" } else { "0.0.0.0" }, METRICS_DEFAULT.port());
         let loss = if loss(environment)? == LossChoice::Degrade { "degrade" } else { "refuse" };
         let mut config = toml! { node = node state = { dir = "." } metrics = { listen = metrics } translation = { loss = loss } };
+        provide_token(&dir.join(TOKEN_FILE))?;
+        config.extend(toml! { admin = { token_file = TOKEN_FILE, hide_keys = true } });
         if let Some(tls) = access.tls {
             let value = |key: &str, text: String| {
                 if key.ends_with("_file") { cwd.join(text).display().to_string() } else { text }
@@ -187,6 +190,14 @@ impl front::Listener for Front {
         }
         Ok(())
     }
+}
+
+/// Generates a token, unless an earlier start has: its clients keep working when the sidecar restarts.
+fn provide_token(file: &Path) -> Result<(), Error> {
+    if Secret::from_file(file).is_ok() {
+        return Ok(());
+    }
+    write(file, secret::random().map_err(Error::failed)?.reveal())
 }
 
 fn link(listen: SocketAddr) -> Value {

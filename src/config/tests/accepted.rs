@@ -64,7 +64,7 @@ fn every_key_of_the_example_is_applied() {
         state: StateDir { dir: "segue-state".into() },
         limits: Limits::default(),
         log: Log { format: LogFormat::Text, level: tracing::Level::INFO },
-        warnings: Vec::new(),
+        warnings: config.warnings.clone(),
     };
     assert_eq!(config, expected);
 }
@@ -180,7 +180,23 @@ fn a_client_needs_only_the_admin_address() {
 }
 
 #[test]
-fn an_admin_address_for_other_hosts_that_lets_everybody_change_something_is_a_warning() {
+fn an_admin_api_without_a_token_or_certificates_is_a_warning_with_the_fix() {
+    let without_table = changed("[admin]\nlisten = \"127.0.0.1:9901\"", "");
+    for (text, place) in
+        [(EXAMPLE, "25: [admin] listen = \"127.0.0.1:9901\""), (&without_table, "1: [admin]")]
+    {
+        let warnings: Vec<_> = parse(text).unwrap().warnings.iter().map(ToString::to_string).collect();
+        let exposure =
+            "every user of this host can upgrade the cluster, change the translation and read values";
+        assert_eq!(warnings, [format!("{place}: {exposure}; {}", admin::OPEN_REMEDY)]);
+    }
+    assert_refused(
+        &changed("[admin]\n", "[admin]\nhide_keys = true\n"),
+        &[
+            "segue.toml:25: [admin] hide_keys = true: needs token_file or certificates, which tell clients apart",
+        ],
+    );
+
     let open = changed("listen = \"127.0.0.1:9901\"", "listen = \"0.0.0.0:9901\"");
     let warnings = parse(&open).unwrap().warnings;
     let [warning] = &warnings[..] else { panic!("{warnings:?}") };

@@ -39,6 +39,7 @@ fn the_example_is_accepted() {
     for text in [FILE, &every_key] {
         let redis = KnownProtocol { name: "redis", releases: &[], bus_port_offset: None };
         let config = Config::parse(&folder.join("segue.toml"), text, &[redis]).unwrap();
+        assert_eq!(other_warnings(&config), [""; 0]);
         let etcd = config.etcd.unwrap();
         assert_eq!((config.mesh, &*etcd.prefix, &*etcd.cluster), (None, "/segue/", "orders"));
         assert_eq!(etcd.members, ["n1", "n2", "w1"].map(PeerName::from));
@@ -46,7 +47,6 @@ fn the_example_is_accepted() {
         let login = etcd.login.unwrap();
         assert_eq!((login.username.as_deref(), login.password.reveal()), (Some("segue"), "hunter2"));
         assert_eq!(etcd.tls.unwrap().ca, folder.join("etcd-ca.crt"));
-        assert_eq!(config.warnings, []);
     }
 }
 

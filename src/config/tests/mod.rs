@@ -59,3 +59,8 @@ fn assert_refused(text: &str, messages: &[&str]) {
     let error = parse(text).expect_err("the config was accepted").to_string();
     assert_eq!(error.lines().collect::<Vec<_>>(), messages);
 }
+
+/// Returns the warnings of a config, except the one about its open admin API.
+fn other_warnings(config: &Config) -> Vec<String> {
+    config.warnings.iter().map(ToString::to_string).filter(|warning| !warning.contains("[admin]")).collect()
+}

@@ -46,7 +46,7 @@ fn the_example_loads_and_its_comments_are_the_defaults() {
 #[test]
 fn a_certificate_outside_its_validity_is_used_with_a_warning() {
     let (folder, other_ca) = (folder(), TestCa::new("another").unwrap());
-    assert_eq!(parse_in(&folder, FILE).unwrap().warnings, []);
+    assert_eq!(other_warnings(&parse_in(&folder, FILE).unwrap()), [""; 0]);
     for (issued, wrong) in [
         (other_ca.issue_expired("expired"), "expired on 2001-01-01"),
         (other_ca.issue_early("early"), "not valid before 4000-01-01"),
@@ -55,8 +55,7 @@ fn a_certificate_outside_its_validity_is_used_with_a_warning() {
         for (from, to) in [(&issued.certificate, "segue.crt"), (&issued.key, "segue.key")] {
             fs::copy(from, folder.path().join(to)).unwrap();
         }
-        let warnings = parse_in(&folder, FILE).unwrap().warnings;
-        let messages: Vec<_> = warnings.iter().map(ToString::to_string).collect();
+        let messages = other_warnings(&parse_in(&folder, FILE).unwrap());
         let place = "22: [tls] certificate_file = \"segue.crt\"";
         assert_eq!(messages, [format!("{place}: {wrong}; other TLS endpoints will refuse it: renew it")]);
     }

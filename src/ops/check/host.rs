@@ -3,12 +3,18 @@
 use std::{ffi::OsStr, path::Path};
 
 use segue_agent::{gates::space_obstacle, preflight};
-use segue_config::{Config, ReleaseSetting, Upgrade, upgrade::DriverKind};
+use segue_config::{Config, ReleaseSetting, Upgrade, admin, upgrade::DriverKind};
 
 use super::findings::Findings;
 
+/// Name of the check that the admin API needs proof of identity.
+pub const ACCESS: &str = "access";
+
 pub fn check(config: &Config, search_path: Option<&OsStr>, findings: &mut Findings) {
     let node = &*config.node.id;
+    if !config.admin.restricts_changes() {
+        findings.note(ACCESS, node, admin::exposure(config.admin.listen), admin::OPEN_REMEDY);
+    }
     if config.mesh.is_none() && config.etcd.is_none() {
         let remedy = "add [mesh] to the config of every node";
         findings.failed(

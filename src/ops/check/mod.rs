@@ -24,6 +24,7 @@ use segue_store::{
 
 use crate::{Error, Servers};
 pub use findings::{Finding, Findings, Outcome};
+pub(crate) use host::ACCESS;
 pub use node::NO_ACTION;
 
 /// Runs every check of `--live`, also those for an upgrade `to` a release. The programs of hooks are looked up in `search_path`.

@@ -6,10 +6,12 @@ use std::{
 };
 
 use segue_api::upgrade::{NodeRole, UpgradeNode, UpgradeStatus};
+use segue_config::{ADMIN_DEFAULT, admin};
 use segue_core::Release;
 use serde::{Deserialize, Serialize};
 
 use super::{
+    access,
     discover::ask,
     inventory::{Cluster, Host, Inventory},
     node::Request,
@@ -17,7 +19,7 @@ use super::{
 };
 use crate::{
     Error, Event, Progress,
-    check::Outcome,
+    check::{ACCESS, Outcome},
     init::{Questions, set_up::PROGRAM},
 };
 
@@ -47,6 +49,11 @@ impl Finding {
     fn failure(node: &str, check: &str, text: String) -> Self {
         let (from, node, check) = (node.to_owned(), node.to_owned(), check.to_owned());
         Self { from, check, node, result: Outcome::Failed, text, remedy: None }
+    }
+
+    fn open_admin(node: &str) -> Self {
+        let remedy = Some(admin::OPEN_REMEDY.to_owned());
+        Self { result: Outcome::Note, remedy, ..Self::failure(node, ACCESS, admin::exposure(ADMIN_DEFAULT)) }
     }
 }
 
@@ -88,7 +95,14 @@ impl Fleet {
             let answer =
                 output.and_then(|output| serde_json::from_str(&output.stdout).map_err(|_| output.reason()));
             match answer {
-                Ok(Answer { checks }) => {
+                Ok(Answer { mut checks }) => {
+                    // Segue 0.3 lacks this check.
+                    let has_reported = checks.iter().any(|finding| finding.check == ACCESS);
+                    if !has_reported
+                        && access::installed_members(shell).is_ok_and(|members| members.admin.is_open())
+                    {
+                        checks.push(Finding::open_admin(id));
+                    }
                     checks.into_iter().map(|it| Finding { from: id.to_owned(), ..it }).collect()
                 }
                 Err(why) => {

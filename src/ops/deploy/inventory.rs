@@ -1,4 +1,5 @@
-//! The clusters that were deployed from this machine. Each has a directory with its hosts and the CA of its mesh, but no password.
+//! The clusters that were deployed from this machine. Each has a private directory with its hosts, the CA of its mesh and
+//! the tokens of its sidecars, but no server's password.
 
 use std::{
     fs,
@@ -6,6 +7,7 @@ use std::{
 };
 
 use segue_base::atomic_file;
+use segue_config::Secret;
 use serde::{Deserialize, Serialize};
 
 use super::ssh::Destination;
@@ -101,6 +103,28 @@ impl Inventory {
         let saved = create_folder(&directory)
             .and_then(|()| atomic_file::write_json(&directory, &directory.join(FILE), cluster));
         saved.map_err(Error::cannot("write", &directory))
+    }
+
+    /// Returns the copy of a node's token. A cluster that Segue 0.3 deployed has none.
+    #[must_use]
+    pub fn token(&self, cluster: &Cluster, node: &str) -> Option<Secret> {
+        Secret::from_file(&self.token_file(cluster, node)).ok()
+    }
+
+    /// Keeps a copy of a node's token, which only this user can read.
+    ///
+    /// # Errors
+    /// The file can't be written.
+    pub fn save_token(&self, cluster: &Cluster, node: &str, token: &Secret) -> Result<(), Error> {
+        let file = self.token_file(cluster, node);
+        let text = format!("{}\n", token.reveal());
+        let written = atomic_file::write(&self.directory(&cluster.name), &file, text.as_bytes());
+        written.map(drop).map_err(Error::cannot("write", &file))
+    }
+
+    fn token_file(&self, cluster: &Cluster, node: &str) -> PathBuf {
+        // The name comes from a host's config.
+        self.directory(&cluster.name).join(format!("{}.token", node.replace('/', "_")))
     }
 
     pub(super) fn forget(&self, name: &str) -> Result<(), Error> {

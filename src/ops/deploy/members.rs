@@ -27,6 +27,15 @@ pub struct Member {
 #[derive(Default, Deserialize)]
 pub struct Admin {
     pub listen: Option<StoreAddress>,
+    pub token_file: Option<String>,
+    ca_file: Option<String>,
+}
+
+impl Admin {
+    /// Returns whether the API needs no proof of identity.
+    pub const fn is_open(&self) -> bool {
+        self.token_file.is_none() && self.ca_file.is_none()
+    }
 }
 
 #[derive(Default, Deserialize)]

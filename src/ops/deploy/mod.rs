@@ -4,12 +4,15 @@
 //! |---|---|
 //! | here | the plan, and its application |
 //! | `ssh`, `routes` | a shell on a host, and the way there |
+//! | `tunnel` | a local socket that leads to a sidecar |
+//! | `access` | the tokens of the sidecars |
 //! | `discover` | finds all hosts from one of them |
 //! | [`node`] | the requests that run on a host |
 //! | `members` | the nodes in an existing config |
 //! | `inventory` | the clusters that this machine remembers |
 //! | `fleet` | check, rehearsal and removal on all hosts |
 
+mod access;
 mod discover;
 mod fleet;
 mod inventory;
@@ -17,10 +20,11 @@ mod members;
 pub mod node;
 mod routes;
 mod ssh;
+mod tunnel;
 
 use std::{collections::BTreeMap, fs, path::PathBuf};
 
-use segue_config::{ADMIN_DEFAULT, Credentials, Secret, StoreAddress};
+use segue_config::{ADMIN_DEFAULT, Credentials, Secret, StoreAddress, admin::TOKEN_FILE};
 use segue_hosts::command::{run, tool};
 use serde::Serialize;
 
@@ -28,11 +32,14 @@ use crate::{
     Error, Event, Progress,
     init::{self, Access, CA_FOLDER, CONFIG_FILE, Context, Node, keys::MeshCa, set_up::PROGRAM},
 };
+use access::Token;
+pub use access::fetch_token;
 use discover::{Discovery, Visited, ask};
 pub use fleet::{Finding, Fleet, remove};
 pub use inventory::{Cluster, Host, Inventory, parse_name};
 use node::{Login, Request};
 pub use ssh::{Destination, Shell};
+pub use tunnel::Tunnel;
 
 /// Options of `segue deploy`; its help describes them.
 pub struct Options {
@@ -77,6 +84,8 @@ pub enum Change {
     Install,
     UpdateSegue,
     AddPeers,
+    /// The admin API is to require proof of identity.
+    ProtectAdmin,
     RenewCertificate,
     /// The host's mesh has a CA that this machine lacks.
     ReplaceCa,
@@ -85,6 +94,7 @@ pub enum Change {
 struct Job {
     upload: Option<String>,
     files: Vec<(String, String)>,
+    token: Token,
 }
 
 /// Discovers the cluster, and works out what each host needs.
@@ -240,6 +250,36 @@ fn sidecars(
     Ok(plan)
 }
 
+/// Returns the config that a host is to have, and what changes there. `ca` is the certificate of this machine's mesh CA.
+fn config_and_changes(
+    host: &Visited,
+    generated: &str,
+    ca: Option<&str>,
+) -> anyhow::Result<(String, Vec<Change>)> {
+    let knows_hide_keys = host.inspection.knows_hide_keys;
+    let Some(existing) = &host.inspection.config else {
+        let config =
+            if knows_hide_keys { generated.to_owned() } else { access::without_hide_keys(generated) };
+        return Ok((config, vec![Change::Install]));
+    };
+    let with_peers = members::add_joined(existing, generated)?;
+    let protected = access::protect(&with_peers, knows_hide_keys)?;
+
+    let mut changes = Vec::new();
+    if host.upload.is_some() {
+        changes.push(Change::UpdateSegue);
+    }
+    if with_peers != *existing {
+        changes.push(Change::AddPeers);
+    }
+    if protected != with_peers {
+        changes.push(Change::ProtectAdmin);
+    }
+    let has_our_ca = host.inspection.mesh_ca.as_deref() == ca;
+    changes.push(if has_our_ca { Change::RenewCertificate } else { Change::ReplaceCa });
+    Ok((protected, changes))
+}
+
 struct Silence;
 
 impl init::Questions for Silence {
@@ -260,7 +300,7 @@ impl Deployment {
     fn add(
         &mut self,
         (id, address): (String, String),
-        host: Visited,
+        mut host: Visited,
         ca: Option<&str>,
         context: &Context<'_>,
     ) -> Result<(), Error> {
@@ -269,21 +309,15 @@ impl Deployment {
         let mut files: Vec<_> =
             self.plan.files(member, context)?.into_iter().map(|(name, text, _)| (name, text)).collect();
         files.extend(host.server().iter().flat_map(|server| server.tls_files.clone()));
-        let mut changes = vec![Change::Install];
-        if let (Some(existing), Some((_, config))) =
-            (&host.inspection.config, files.iter_mut().find(|(name, _)| name == CONFIG_FILE))
-        {
-            *config = members::add_joined(existing, config).map_err(Error::failed)?;
-            let certificate = if host.inspection.mesh_ca.as_deref() == ca {
-                Change::RenewCertificate
-            } else {
-                Change::ReplaceCa
-            };
-            let (update, join) = (
-                host.upload.is_some().then_some(Change::UpdateSegue),
-                (config != existing).then_some(Change::AddPeers),
-            );
-            changes = update.into_iter().chain(join).chain([certificate]).collect();
+        let token = Token::of_host(&mut host.shell, &host.members)?;
+        if let Token::New(token) = &token {
+            files.push((TOKEN_FILE.to_owned(), format!("{}\n", token.reveal())));
+        }
+        let mut changes = Vec::new();
+        if let Some((_, config)) = files.iter_mut().find(|(name, _)| name == CONFIG_FILE) {
+            (*config, changes) = config_and_changes(&host, config, ca).map_err(Error::failed)?;
+        }
+        if host.inspection.config.is_some() {
             // The operator may have adapted the scripts.
             files.retain(|(name, _)| !name.ends_with(".sh"));
         }
@@ -303,7 +337,7 @@ impl Deployment {
             ssh: host.shell.destination.clone(),
             admin_port,
         });
-        self.jobs.insert(id.clone(), Job { upload: host.upload, files });
+        self.jobs.insert(id.clone(), Job { upload: host.upload, files, token });
         self.fleet.0.push((id, host.shell));
         Ok(())
     }
@@ -322,12 +356,13 @@ impl Deployment {
             MeshCa::create(&directory)
         })?;
         for (id, job) in &mut self.jobs {
+            self.inventory.save_token(&self.cluster, id, job.token.secret())?;
             // The config goes last, because it marks a host as set up.
             job.files.splice(..0, ca.files(id)?.map(|(name, text, _)| (name, text)));
             job.files.sort_by_key(|(name, _)| name == CONFIG_FILE);
         }
         let install = |id: &str, shell: &mut Shell| {
-            let Some(Job { upload, files }) = self.jobs.get(id) else { return Ok(()) };
+            let Some(Job { upload, files, .. }) = self.jobs.get(id) else { return Ok(()) };
             progress(Event::Step(format!("{id}: installing")));
             upload
                 .as_deref()

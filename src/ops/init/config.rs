@@ -6,7 +6,7 @@ use std::{
     net::{IpAddr, Ipv4Addr, SocketAddr, ToSocketAddrs as _},
 };
 
-use segue_config::{StoreAddress, host};
+use segue_config::{StoreAddress, admin::TOKEN_FILE, host};
 use toml::Value;
 
 use super::{
@@ -185,16 +185,26 @@ impl Content<'_> {
         writeln!(text, "\n[mesh]\nlisten = {}", quoted(&own.listen(own.ports.mesh)))?;
         write_files(text, [keys::CERTIFICATE_FILE, keys::KEY_FILE, keys::CA_FILE])?;
         writeln!(text, "verify_name = true")?;
-        if own.ports.admin != USUAL.admin {
-            let listen = |port| quoted(&SocketAddr::new(Ipv4Addr::LOCALHOST.into(), port).to_string());
-            writeln!(text, "\n[admin]\nlisten = {}", listen(own.ports.admin))?;
-            writeln!(text, "\n[metrics]\nlisten = {}", listen(own.ports.metrics))?;
-        }
+        self.write_admin(text)?;
         if let Some(dir) = self.state_dir {
             writeln!(text, "\n[state]\ndir = {}", quoted(dir))?;
         }
         if own.store.is_some() {
             self.write_upgrade(text)?;
+        }
+        Ok(())
+    }
+
+    fn write_admin(&self, text: &mut String) -> std::fmt::Result {
+        writeln!(
+            text,
+            "\n# Users who can't read the token see only the status.\n[admin]\ntoken_file = {}\nhide_keys = true",
+            quoted(TOKEN_FILE)
+        )?;
+        let Ports { admin, metrics, .. } = self.own.ports;
+        if admin != USUAL.admin {
+            let listen = |port| quoted(&SocketAddr::new(Ipv4Addr::LOCALHOST.into(), port).to_string());
+            writeln!(text, "listen = {}\n\n[metrics]\nlisten = {}", listen(admin), listen(metrics))?;
         }
         Ok(())
     }

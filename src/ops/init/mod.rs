@@ -27,7 +27,7 @@ use std::{
 };
 
 use segue_base::tls::{Files, Keys};
-use segue_config::{Config, Credentials, KnownProtocol, Secret, StoreAddress};
+use segue_config::{Config, Credentials, KnownProtocol, Secret, StoreAddress, admin::TOKEN_FILE, secret};
 use segue_store::{driver::Probe, family::Wording};
 
 use crate::Error;
@@ -287,7 +287,11 @@ impl Plan {
         for member in &self.members {
             let folder = new.path().join(&member.id);
             create_folder(&folder).map_err(failed)?;
-            for (name, text, mode) in self.files(member, context)?.into_iter().chain(ca.files(&member.id)?) {
+            let mut files = self.files(member, context)?;
+            files.extend(ca.files(&member.id)?);
+            let token = secret::random().map_err(Error::failed)?;
+            files.push((TOKEN_FILE.to_owned(), format!("{}\n", token.reveal()), 0o600));
+            for (name, text, mode) in files {
                 let file = folder.join(name);
                 file.parent().map_or(Ok(()), create_folder).map_err(failed)?;
                 write_new(&file, &text, mode).map_err(failed)?;
@@ -300,7 +304,7 @@ impl Plan {
         Ok(())
     }
 
-    /// Returns the name, text and mode of each file of a sidecar, except those of the mesh.
+    /// Returns the name, text and mode of each file of a sidecar, except for its keys of the mesh and its token.
     pub(crate) fn files(
         &self,
         member: &Member,

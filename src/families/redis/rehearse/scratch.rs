@@ -2,7 +2,7 @@
 
 use std::{net::Ipv4Addr, path::Path, time::Duration};
 
-use segue_config::{Config, Credentials, Secret};
+use segue_config::{Config, Credentials, secret};
 use segue_core::{Protocol, Release};
 use segue_ops::{Error, split_command};
 use segue_redis::{Redis, capabilities::DATABASES};
@@ -18,7 +18,6 @@ const PORT: &str = "{port}";
 const DIR: &str = "{dir}";
 const START_TIME_MAX: Duration = Duration::from_secs(60);
 const POLL_PERIOD: Duration = Duration::from_millis(100);
-const PASSWORD_BYTES: usize = 32;
 
 /// Words of the command, with placeholders.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -117,7 +116,7 @@ pub async fn start(
     let (version, databases) = await_release(wanted, &open, stage).await?;
 
     // It will hold the data of the live server, which may have a password for them.
-    let password = random_password()?;
+    let password = secret::random().map_err(Error::failed)?;
     let password_file = stage.folder().join(format!("{}.password", wanted.folder));
     std::fs::write(&password_file, password.reveal()).map_err(Error::cannot("write", &password_file))?;
     rehearsal::protect(&open, &password).await.map_err(|error| stage.failure(&error.to_string()))?;
@@ -170,14 +169,6 @@ async fn await_release(
 fn is_of(found: &Release, wanted: &Release) -> bool {
     let has_one_patch = found.patch().is_none() || wanted.patch().is_none();
     found == wanted || has_one_patch && found.short() == wanted.short()
-}
-
-fn random_password() -> Result<Secret, Error> {
-    let mut bytes = [0; PASSWORD_BYTES];
-    getrandom::fill(&mut bytes).map_err(|error| {
-        Error::failed(format_args!("cannot draw a password for a scratch server: {error}"))
-    })?;
-    Ok(Secret::new(bytes.iter().map(|byte| format!("{byte:02x}")).collect()))
 }
 
 #[cfg(test)]

@@ -7,7 +7,8 @@ use std::{
 };
 
 use segue_api::{LossesStatus, Status};
-use segue_config::{Config, Credentials, ReleaseSetting, StoreAddress};
+use segue_base::atomic_file;
+use segue_config::{Config, Credentials, ReleaseSetting, StoreAddress, admin::TOKEN_FILE, secret};
 use segue_ops::{
     Error,
     client::{self, AdminAddress, typed},
@@ -43,9 +44,13 @@ pub async fn start(
     let text = toml::to_string(&settings(options, config, reference, scratch, link, admin))
         .map_err(Error::failed)?;
     std::fs::write(&file, text).map_err(Error::cannot("write", &file))?;
+    // The copy of the data passes through this sidecar.
+    let (token, token_file) = (secret::random().map_err(Error::failed)?, stage.folder().join(TOKEN_FILE));
+    atomic_file::write(stage.folder(), &token_file, token.reveal().as_bytes())
+        .map_err(Error::cannot("write", &token_file))?;
     let arguments = ["run", "--config", &file.display().to_string()].map(str::to_owned);
     stage.start("the sidecar of the rehearsal", &options.program, &arguments, None, None)?;
-    let admin = client::Sidecar::at(AdminAddress::Tcp(admin.into()), None);
+    let admin = client::Sidecar::at(AdminAddress::Tcp(admin.into()), Some(token));
     let until = Instant::now() + START_TIME_MAX;
     while client::get(&admin, "/readyz").await.is_err() {
         stage.check()?;
@@ -84,7 +89,7 @@ fn settings(
         "peer": [{ "id": "scratch", "store": scratch.options.address.to_string(), "tls": false }],
         "link": [{ "listen": link, "to": "store", "peer": "scratch", "tls": false }],
         "translation": { "mode": options.to.to_string(), "loss": "degrade" },
-        "admin": { "listen": admin },
+        "admin": { "listen": admin, "token_file": TOKEN_FILE, "hide_keys": true },
         "metrics": { "listen": "127.0.0.1:0" },
         "limits": {
             "held_bytes_max": limits.session.held_bytes_max,

@@ -22,7 +22,8 @@ const STATE_VOLUME: &str = "segue-state";
 const HOME: &str = "/segue";
 const BINARY: &str = "/segue/segue";
 const STATE: &str = "/segue/state";
-const CONFIG: &str = "/segue/state/segue.toml";
+/// The sidecar's config, in every container that has its volume.
+pub const CONFIG: &str = "/segue/state/segue.toml";
 
 /// A JSON value that may depend on the pod.
 #[derive(Clone)]

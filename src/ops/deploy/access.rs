@@ -1,0 +1,134 @@
+//! The token of a deployed sidecar's admin API. The host has the original, and the operator's machine keeps a copy.
+
+use std::path::Path;
+
+use anyhow::{Context, Result};
+use segue_config::{Secret, admin::TOKEN_FILE, secret};
+use toml_edit::{DocumentMut, table, value};
+
+use super::{
+    members::Members,
+    ssh::{Shell, quote},
+};
+use crate::{
+    Error,
+    init::{CONFIG_FILE, hooks::SYSTEM_FOLDER},
+};
+
+/// The token that a host will have after the deployment.
+pub(super) enum Token {
+    Existing(Secret),
+    /// It still has to be written to [`TOKEN_FILE`].
+    New(Secret),
+}
+
+impl Token {
+    /// Keeps the token of a host, so that the operator's other machines and scripts keep working, or generates its first one.
+    pub fn of_host(shell: &mut Shell, members: &Members) -> Result<Self, Error> {
+        if let Some(file) = &members.admin.token_file {
+            match read(shell, file)? {
+                Some(token) => return Ok(Self::Existing(token)),
+                None if file == TOKEN_FILE => {}
+                None => {
+                    return Err(Error::failed(format_args!(
+                        "{}: [admin] token_file = {file:?} is missing or empty: restore that file, or remove the key",
+                        shell.destination.host
+                    )));
+                }
+            }
+        }
+        secret::random().map(Self::New).map_err(Error::failed)
+    }
+
+    pub const fn secret(&self) -> &Secret {
+        match self {
+            Self::Existing(token) | Self::New(token) => token,
+        }
+    }
+}
+
+/// Reads a host's token through a root shell. Returns `None` if it has none.
+///
+/// # Errors
+/// The connection is lost, or the config is invalid.
+pub fn fetch_token(shell: &mut Shell) -> Result<Option<Secret>, Error> {
+    match installed_members(shell)?.admin.token_file {
+        Some(file) => read(shell, &file),
+        None => Ok(None),
+    }
+}
+
+/// Reads the config of a host through a root shell.
+pub(super) fn installed_members(shell: &mut Shell) -> Result<Members, Error> {
+    let config = shell.run(&format!("cat {SYSTEM_FOLDER}/{CONFIG_FILE}"))?;
+    Members::parse(&config.stdout).map_err(Error::failed)
+}
+
+fn read(shell: &mut Shell, file: &str) -> Result<Option<Secret>, Error> {
+    let path = Path::new(SYSTEM_FOLDER).join(file);
+    let output = shell.run(&format!("cat {}", quote(&path.to_string_lossy())))?;
+    Ok(secret::from_text(&output.stdout))
+}
+
+/// Adds the keys that protect the admin API to a config that lacks them. Everything that the operator has set stays.
+pub(super) fn protect(config: &str, knows_hide_keys: bool) -> Result<String> {
+    let mut document: DocumentMut = config.parse()?;
+    let admin = document
+        .entry("admin")
+        .or_insert_with(table)
+        .as_table_like_mut()
+        .context("[admin] is not a table")?;
+    let keys_before = admin.len();
+    admin.entry("token_file").or_insert(value(TOKEN_FILE));
+    if knows_hide_keys {
+        admin.entry("hide_keys").or_insert(value(true));
+    }
+    Ok(if admin.len() == keys_before { config.to_owned() } else { document.to_string() })
+}
+
+/// Takes `hide_keys` out of a generated config, for a host that keeps a package of Segue 0.3.
+pub(super) fn without_hide_keys(generated: &str) -> String {
+    generated.replace("hide_keys = true\n", "")
+}
+
+#[cfg(test)]
+mod tests {
+    use toml::{Table, Value};
+
+    use super::*;
+
+    fn admin(config: &str) -> Value {
+        config.parse::<Table>().unwrap()["admin"].clone()
+    }
+
+    #[test]
+    fn every_way_to_write_the_table_gains_the_keys_and_keeps_the_rest() {
+        for config in [
+            "# mine\n[node]\nid = 'n1' # é\n[admin]\nlisten = '127.0.0.1:1'\n[log]\nlevel = 'warn'",
+            "\u{feff}# mine\r\n[ admin ]\r\nlisten = '127.0.0.1:1'\r\n[node]\r\nid = 'n1' # é\r\n",
+            "# mine\nadmin = { listen = '127.0.0.1:1' }\n[node]\nid = 'n1' # é\n",
+            "# mine\nadmin.listen = '127.0.0.1:1'\n[node]\nid = 'n1' # é\n",
+        ] {
+            let protected = protect(config, true).unwrap();
+            let expected = toml::toml! { listen = "127.0.0.1:1" token_file = "admin.token" hide_keys = true };
+            assert_eq!(admin(&protected), expected.into(), "{protected}");
+            assert!(protected.contains("# mine") && protected.contains("id = 'n1' # é"), "{protected}");
+            assert_eq!(protect(&protected, true).unwrap(), protected);
+        }
+    }
+
+    #[test]
+    fn a_missing_table_is_added_with_only_the_keys_that_the_host_knows() {
+        let protected = protect("[node]\nid = 'n1'\n[[peer]]\nid = 'n2'", false).unwrap();
+        assert_eq!(
+            protected,
+            "[node]\nid = 'n1'\n[[peer]]\nid = 'n2'\n\n[admin]\ntoken_file = \"admin.token\"\n"
+        );
+    }
+
+    #[test]
+    fn the_operators_own_settings_stay() {
+        let config = "[admin]\r\ntoken_file = '/srv/token'\r\nhide_keys = false\r\n";
+        assert_eq!(protect(config, true).unwrap(), config);
+    }
+}
