@@ -101,6 +101,8 @@ pub mod cluster {
         pub use segue_consensus::etcd::{REPORT_BYTES_MAX as WORD_BYTES_MAX, *};
         #[deprecated = "use `EtcdOptions`"]
         pub type Settings = EtcdOptions;
+        #[deprecated = "a proposal is now retried until its deadline"]
+        pub const PROPOSAL_TRIES_MAX: u32 = 100;
     }
 
     pub mod raft {

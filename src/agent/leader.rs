@@ -15,10 +15,12 @@ use segue_upgrade::{
     state::{Entry, State},
     steps::Timestamp,
     topology::{NodeView, Role, Topology},
+    transaction::Transaction,
 };
 
 use super::{
     Agent, PERIOD,
+    legacy::outages::Outages,
     report::{IDLE_PERIOD, NodeReport, REPORT_AGE_MAX, ReceivedReport, StoreReport},
     shards,
 };
@@ -116,9 +118,27 @@ pub struct Round<'a> {
 #[derive(Default)]
 pub struct Observer {
     proposed_at: Option<Instant>,
+    outages: Outages,
 }
 
 impl Observer {
+    /// Returns the longest time without a master that has ended since the last call. `age` is the time since the agreed masters were
+    /// last known to serve. The agent itself measures outages by each sidecar's polls, which is more precise.
+    #[doc(hidden)]
+    pub fn ended_outage(
+        &mut self,
+        reports: &[ReceivedReport],
+        running: &Transaction,
+        age: Duration,
+        now: Instant,
+    ) -> Option<Duration> {
+        // The sidecar that moves the role measures that pause itself.
+        if running.is_moving_master() {
+            return None;
+        }
+        self.outages.ended(reports, &running.topology, age, now)
+    }
+
     /// Returns the topology as an entry if it is to be proposed: at once after a relevant change, else with new offsets every
     /// few seconds.
     pub fn observe(&mut self, round: &Round<'_>, state: &State, now: Instant) -> Option<Entry> {
@@ -317,6 +337,19 @@ mod tests {
         assert_eq!(n2(&changed(|_, n2| store(n2).link_up = false)), (true, false));
         assert_eq!(n2(&changed(|_, n2| store(n2).error = Some("refused".to_owned()))), (false, false));
         assert_eq!(n2(&changed(|_, n2| n2.is_fresh = false)), (false, false));
+    }
+
+    #[test]
+    fn an_outage_is_reported_once_when_a_master_serves_again() {
+        let (state, mut observer, began) = (running(), Observer::default(), Instant::now());
+        let mut round = |reports: &[ReceivedReport], seconds| {
+            let now = began + Duration::from_secs(seconds);
+            observer.ended_outage(reports, state.running().unwrap(), Duration::ZERO, now)
+        };
+        assert_eq!(round(&all(), 0), None);
+        assert_eq!(round(&changed(|n1, _| store(n1).error = Some("refused".to_owned())), 1), None);
+        assert_eq!(round(&all(), 4), Some(Duration::from_secs(4)));
+        assert_eq!(round(&all(), 5), None);
     }
 
     #[test]

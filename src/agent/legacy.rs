@@ -1,5 +1,7 @@
 //! Names from earlier releases of the Rust API.
 
+pub(crate) mod outages;
+
 use std::{ffi::OsString, io, path::Path, sync::Arc};
 
 use segue_api::RefusalStatus;
