@@ -98,7 +98,7 @@ pub mod cluster {
     pub type Word = segue_consensus::RawReport;
 
     pub mod etcd {
-        pub use segue_consensus::etcd::{REPORT_BYTES_MAX as WORD_BYTES_MAX, *};
+        pub use crate::consensus::etcd::{REPORT_BYTES_MAX as WORD_BYTES_MAX, *};
         #[deprecated = "use `EtcdOptions`"]
         pub type Settings = EtcdOptions;
         #[deprecated = "a proposal is now retried until its deadline"]
@@ -106,7 +106,7 @@ pub mod cluster {
     }
 
     pub mod raft {
-        pub use segue_consensus::{
+        pub use crate::consensus::{
             metrics,
             raft::{LogStorageError as StoreError, REPORT_BYTES_MAX as WORD_BYTES_MAX, *},
         };
@@ -123,13 +123,13 @@ pub mod hands {
     pub type Settings = segue_agent::AgentOptions;
 
     pub mod hooks {
-        pub use segue_base::process::*;
+        pub use crate::process::*;
         #[deprecated = "use `CommandResult`"]
         pub type Ran = CommandResult;
     }
 
     pub mod losses {
-        pub use segue_agent::loss_counter::*;
+        pub use crate::agent::loss_counter::*;
         #[deprecated = "use `LossCounter`"]
         pub type Losses = LossCounter;
     }
@@ -147,26 +147,26 @@ pub mod peers {
 }
 
 pub mod seldom {
-    pub use segue_base::log_throttle::*;
+    pub use crate::log_throttle::*;
     #[deprecated = "use `LogThrottle`"]
     pub type Seldom = LogThrottle;
 }
 
 pub mod streams {
-    pub use segue_relay::stream_state::*;
+    pub use crate::relay::stream_state::*;
     #[deprecated = "use `StreamStates`"]
     pub type Streams = StreamStates;
 }
 
 pub mod status {
-    pub use segue_api::{ReleaseSource as Learned, *};
+    pub use crate::api::{ReleaseSource as Learned, *};
     #[deprecated = "use `PinStatus`"]
     pub type SpokenStatus = PinStatus;
     #[deprecated = "use `TranslationAuditEntry`"]
     pub type TranslationChanged = TranslationAuditEntry;
 
     pub mod upgrade {
-        pub use segue_api::upgrade::*;
+        pub use crate::api::upgrade::*;
         #[deprecated = "use `MeshMemberStatus`"]
         pub type MeshMember = MeshMemberStatus;
         #[deprecated = "use `NodeProgressStatus`"]

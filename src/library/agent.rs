@@ -1,0 +1,49 @@
+//! Runs a node's steps of an upgrade, and decides on its role.
+
+#[doc(hidden)]
+pub use segue_agent::AgentParts;
+pub use segue_agent::{Agent, AgentOptions, Metrics};
+
+pub mod clock {
+    pub use segue_agent::clock::{Clock, SystemClock, UpgradeClock};
+}
+
+pub mod control {
+    pub use segue_agent::control::{
+        NodeReport, Observer, ReceivedReport, Round, StoreReport, UpgradeControl, would_tick,
+    };
+}
+
+pub mod environment {
+    pub use segue_agent::environment::{Environment, Limit, Placeholders, Sidecar};
+}
+
+pub mod gates {
+    pub use segue_agent::gates::space_obstacle;
+    #[doc(hidden)]
+    #[allow(deprecated, reason = "released names")]
+    pub use segue_agent::gates::{check_cluster, check_disk, check_keys, check_store, full_disk};
+}
+
+pub mod loss_counter {
+    pub use segue_agent::loss_counter::{Count, LossCounter, LossCounters};
+}
+
+pub mod metrics {
+    pub use segue_agent::metrics::{Metrics, UpgradeMetrics, store_states};
+}
+
+pub mod preflight {
+    pub use segue_agent::preflight::{check_address, roles};
+    #[doc(hidden)]
+    #[allow(deprecated, reason = "released names")]
+    pub use segue_agent::preflight::{check_announced, check_hook, check_program};
+}
+
+pub mod rehearsal {
+    pub use segue_agent::rehearsal::{last, read, save};
+}
+
+pub mod upkeep {
+    pub use segue_agent::upkeep::{finish, run};
+}
