@@ -14,6 +14,7 @@ use std::{
 use crate::{
     cli::{
         self, Cli, Command, Exit, Failure, RunArgs, Terminal, VerdictsArgs,
+        added::Added,
         laptop::{self, Operator},
     },
     registry::{self, DescriptionError},
@@ -53,6 +54,9 @@ pub fn main_with(protocol: impl Protocol + 'static) -> ExitCode {
 
 /// Runs a command against a deployed cluster, or else on this host.
 fn route(given: &ArgMatches) -> Result<(), Failure> {
+    if let Some(added) = <Added>::parse(given).unwrap_or_else(|error| error.exit()) {
+        return added.run(&operator());
+    }
     if let Some(target) = laptop::Target::of(given, &operator())? {
         return wait(target.run(given, &operator()));
     }

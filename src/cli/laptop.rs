@@ -19,7 +19,9 @@ use segue_ops::{
 };
 
 use super::{
-    AdminAddress, AdminArgs, CheckArgs, Cli, Command, Exit, Failure, SYSTEM_CONFIG, Terminal, audit,
+    AdminArgs, CheckArgs, Cli, Command, Exit, Failure, SYSTEM_CONFIG, Terminal,
+    added::Added,
+    audit,
     brief::fit,
     connection::{Access, Connection},
     init::questions::Prompts,
@@ -63,7 +65,7 @@ pub fn command() -> clap::Command {
             .arg(option("node", "Node of that cluster to run this on"))
     }
     let optional = |argument: Arg| argument.required(false);
-    Cli::command()
+    <Added>::extend(Cli::command())
         .mut_subcommands(|command| with_target(command, true))
         .mut_subcommand("rehearse", |it| it.mut_arg("to", optional).mut_arg("scratch", optional))
 }

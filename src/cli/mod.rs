@@ -36,6 +36,7 @@
 //!
 //! No module here reads the environment: `main.rs` does, and passes the values on.
 
+pub(crate) mod added;
 mod brief;
 mod connection;
 mod overview;

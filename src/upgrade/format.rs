@@ -13,7 +13,7 @@
 //! | 6 | 0.2.0 | nodes that host a part of a manager, of which one is upgraded at a time ([`NodeView::hosts_manager`]); changes of the translation that end by themselves ([`Entry::EndTranslation`]) |
 //! | 7 | 0.3.0 | a master that keeps its role while it is upgraded ([`UpgradeStrategy::master_restart`]) |
 //! | 8 | 0.3.0 | the state of a large cluster as a log in an etcd; no offsets of such a cluster while their master answers ([`Topology::level_offsets`]) |
-//! | 9 | after 0.3.0 | the code of each reason ([`Entry::Obstructed`]); fenced switchovers ([`Entry::Role`]); the options of a transaction ([`Entry::StartWith`], [`Entry::Progressed`]) |
+//! | 9 | 0.3.0 (`4e9183c9`) | the code of each reason ([`Entry::Obstructed`]); fenced switchovers ([`Entry::Role`]); the options of a transaction ([`Entry::StartWith`], [`Entry::Progressed`]) |
 //!
 //! A release adds at most one level.
 //!

@@ -18,6 +18,7 @@
 //! | [`options`] | deadlines that follow progress; chains, empty masters and the return of the master role |
 //! | `shards` | what a node of a cluster waits for while others are changed |
 //! | [`state`] | the state that all sidecars agree on: registry, transaction, journal |
+//! | [`added`] | entries that are newer than the released `Entry` |
 //! | [`format`] | levels of the state's format, for sidecars of different releases |
 //! | `stored` | the state as JSON, with its level |
 //! | [`request`] | an operator's request, checked against the cluster |
@@ -34,6 +35,7 @@
     deny(clippy::disallowed_methods, clippy::disallowed_types, clippy::iter_over_hash_type)
 )]
 
+pub mod added;
 pub mod authority;
 mod finalize;
 pub mod forecast;

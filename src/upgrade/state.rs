@@ -14,6 +14,7 @@ use segue_core::{PeerName, Release};
 use serde::{Deserialize, Serialize};
 
 use super::{
+    added::AddedEntry,
     authority::RoleChange,
     format,
     options::Options,
@@ -218,6 +219,9 @@ impl StateMachine for State {
     }
 
     fn apply(&mut self, entry: Entry) -> EntryResponse {
+        if let Some((added, at)) = AddedEntry::inside(&entry) {
+            return added.apply(self, at);
+        }
         match entry {
             Entry::Register(node) => {
                 self.nodes.insert(node.node.clone(), node);

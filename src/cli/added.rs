@@ -1,0 +1,83 @@
+//! Commands that are newer than [`Command`](super::Command) and [`UpgradeCommand`](super::upgrade::UpgradeCommand).
+//!
+//! Callers of the library match those enums exhaustively, so they can't gain a variant. A new command is a variant here, with its
+//! arguments and its code in a module of its own. Help, completions, man pages and the reference include it from here.
+
+use clap::{ArgMatches, FromArgMatches, Subcommand};
+
+use super::{Failure, laptop::Operator};
+
+/// `segue NAME`.
+#[derive(Debug, Subcommand)]
+pub enum TopLevel {}
+
+/// `segue upgrade NAME`.
+#[derive(Debug, Subcommand)]
+pub enum OfUpgrade {}
+
+#[derive(Debug)]
+pub enum Added<T = TopLevel, U = OfUpgrade> {
+    TopLevel(T),
+    OfUpgrade(U),
+}
+
+impl<T: Subcommand, U: Subcommand> Added<T, U> {
+    /// Adds the commands to the definition of the released ones.
+    pub fn extend(released: clap::Command) -> clap::Command {
+        // An enum's own description would replace that of its parent, so only its subcommands are taken.
+        let subcommands = |augment: fn(clap::Command) -> clap::Command| {
+            augment(clap::Command::new("added")).get_subcommands().cloned().collect::<Vec<_>>()
+        };
+        released
+            .subcommands(subcommands(T::augment_subcommands))
+            .mut_subcommand("upgrade", |upgrade| upgrade.subcommands(subcommands(U::augment_subcommands)))
+    }
+
+    /// Returns `None` for a released command.
+    pub fn parse(given: &ArgMatches) -> Result<Option<Self>, clap::Error> {
+        Ok(match given.subcommand() {
+            Some(("upgrade", inner)) if inner.subcommand_name().is_some_and(U::has_subcommand) => {
+                Some(Self::OfUpgrade(FromArgMatches::from_arg_matches(inner)?))
+            }
+            Some((name, _)) if T::has_subcommand(name) => {
+                Some(Self::TopLevel(FromArgMatches::from_arg_matches(given)?))
+            }
+            _ => None,
+        })
+    }
+}
+
+impl Added {
+    pub fn run(self, _operator: &Operator) -> Result<(), Failure> {
+        match self {}
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::CommandFactory;
+
+    use super::*;
+    use crate::cli::Cli;
+
+    #[derive(Debug, Subcommand)]
+    enum Example {
+        Greet { name: String },
+    }
+
+    #[test]
+    fn an_added_command_is_parsed_beside_the_released_ones() {
+        type WithExample = Added<Example, Example>;
+        let definition = WithExample::extend(Cli::command());
+        assert_eq!(definition.get_about(), Cli::command().get_about());
+        let parse =
+            |line: &str| WithExample::parse(&definition.clone().get_matches_from(line.split(' '))).unwrap();
+        assert!(
+            matches!(parse("segue greet a"), Some(Added::TopLevel(Example::Greet { name })) if name == "a")
+        );
+        assert!(
+            matches!(parse("segue upgrade greet b"), Some(Added::OfUpgrade(Example::Greet { name })) if name == "b")
+        );
+        assert!(parse("segue status").is_none() && parse("segue upgrade pause").is_none());
+    }
+}
