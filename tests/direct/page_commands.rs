@@ -11,7 +11,7 @@ use serde_json::Value;
 /// Commands of cargo itself, and of the extension for fuzzing.
 const SUBCOMMANDS: [&str; 5] = ["build", "fmt", "fuzz", "install", "run"];
 /// Options whose value is no test's name.
-const WITH_VALUE: [&str; 5] = ["-p", "--bin", "--test", "--soak", "--test-threads"];
+const WITH_VALUE: [&str; 6] = ["-p", "--bin", "--test", "--part", "--soak", "--test-threads"];
 
 #[test]
 fn the_cargo_commands_in_the_pages_name_what_exists() {

@@ -8,25 +8,33 @@ use serde_json::Value;
 
 use crate::cargo::cargo;
 
+const STATIC: &[&str] = &["--", "-C", "target-feature=+crt-static"];
+
 /// Builds the optimized sidecar and returns its path.
 pub fn sidecar() -> Result<PathBuf> {
-    build("build", &["--release"])
+    build("build", &["--bin", "segue", "--release"])
 }
 
 /// Builds the sidecar that the tests use and returns its path.
 pub fn test_sidecar() -> Result<PathBuf> {
     // Selecting an example enables the features of the tests, so nothing is compiled a second time.
-    build("build", &["--example", "demo"])
+    build("build", &["--bin", "segue", "--example", "demo"])
 }
 
-/// Builds a sidecar that needs no libraries and returns its path. Only the binary itself is compiled differently.
-pub fn static_sidecar(options: &[&str]) -> Result<PathBuf> {
-    build("rustc", &[options, &["--", "-C", "target-feature=+crt-static"]].concat())
+/// Builds a sidecar that needs no libraries with a profile of cargo, and returns its path. Only the binary itself is compiled
+/// differently.
+pub fn static_sidecar(profile: &str) -> Result<PathBuf> {
+    build("rustc", &[&["--bin", "segue", "--profile", profile], STATIC].concat())
+}
+
+/// Same as [`static_sidecar`], from the libraries that the tests have compiled.
+pub fn static_test_sidecar() -> Result<PathBuf> {
+    build("rustc", &[&["--example", "pod-segue"], STATIC].concat())
 }
 
 fn build(subcommand: &str, options: &[&str]) -> Result<PathBuf> {
     let output = cargo()
-        .args([subcommand, "--bin", "segue", "--message-format=json-render-diagnostics"])
+        .args([subcommand, "--message-format=json-render-diagnostics"])
         .args(options)
         .stderr(Stdio::inherit())
         .output()
@@ -38,7 +46,7 @@ fn build(subcommand: &str, options: &[&str]) -> Result<PathBuf> {
     let text = String::from_utf8_lossy(&output.stdout);
     let executable = |line: &str| -> Option<PathBuf> {
         let message: Value = serde_json::from_str(line).ok()?;
-        Some(PathBuf::from(message.get("executable")?.as_str()?)).filter(|file| file.ends_with("segue"))
+        message.get("executable")?.as_str().filter(|file| file.ends_with("segue")).map(PathBuf::from)
     };
     text.lines().rev().find_map(executable).context("cargo reported no executable")
 }

@@ -19,7 +19,8 @@ pub struct Release {
 
 pub const FORMAT_1: Release = Release { commit: "b21428e", format_level: 1 };
 pub const FORMAT_8: Release = Release { commit: "eda57d5", format_level: 8 };
-pub const RELEASES: [Release; 2] = [FORMAT_1, FORMAT_8];
+pub const FORMAT_9: Release = Release { commit: "4e9183c9", format_level: 9 };
+pub const RELEASES: [Release; 3] = [FORMAT_1, FORMAT_8, FORMAT_9];
 
 impl Release {
     /// Returns the path of the release's binary, like [`segue`].
@@ -72,7 +73,9 @@ fn build(commit: &str, folder: &Path, program: &Path) -> Result<()> {
         .args(["build", "--quiet", "--locked", "--bin", "segue", "--target-dir"])
         .arg(&target);
     // Debug information would take most of the space, and nobody needs it.
-    build.env("CARGO_PROFILE_DEV_DEBUG", "0");
+    build.env("CARGO_PROFILE_DEV_DEBUG", "0").env("CARGO_INCREMENTAL", "0");
+    // Optimizing would take longer than the few tests that use the binary.
+    build.env_remove("CARGO_PROFILE_DEV_OPT_LEVEL");
     let status = build.status().context("cannot run cargo")?;
     ensure!(status.success(), "commit {commit} does not build in {}: {status}", source.display());
     let built = folder.join("segue.new");

@@ -16,6 +16,7 @@ mod command;
 pub mod compare;
 pub mod damage;
 pub mod data;
+pub mod debian_root;
 pub mod dns;
 pub mod earlier;
 pub mod forms;

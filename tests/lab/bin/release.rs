@@ -1,4 +1,4 @@
-//! `cargo release`: writes the static binary, the packages, the image and their checksums for this architecture to `target/dist`.
+//! `cargo release`: writes the static binary, its debug symbols, the packages, the image and their checksums for this architecture to `target/dist`.
 
 use std::{env::consts::ARCH, fs, process::Command};
 
@@ -10,20 +10,25 @@ use segue_lab::{
 };
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
+/// The profile that has line numbers. They go into a file of their own, which debuggers match to the binary by its build ID.
+const PROFILE: &str = "profiling";
 
 fn main() -> Result<()> {
     Command::new("rpmbuild")
         .arg("--version")
         .output()
         .context("the RPM needs rpmbuild: apt-get install rpm")?;
-    let (dist, binary) = (workspace().join("target/dist"), build::static_sidecar(&["--release"])?);
+    let (dist, binary) = (workspace().join("target/dist"), build::static_sidecar(PROFILE)?);
     let _absent = fs::remove_dir_all(&dist);
     fs::create_dir_all(&dist)?;
-    run(Command::new("strip")
-        .arg("-o")
-        .arg(dist.join(format!("segue-{VERSION}-linux-{ARCH}")))
-        .arg(&binary))?;
-    let deb = package::make(&binary, "release", &["--no-dbgsym", "--strip", "--no-separate-debug-symbols"])?;
+    let name = format!("segue-{VERSION}-linux-{ARCH}");
+    run(Command::new("strip").arg("-o").arg(dist.join(&name)).arg(&binary))?;
+    let symbols = dist.join(format!("{name}.debug"));
+    run(Command::new("objcopy")
+        .args(["--only-keep-debug", "--compress-debug-sections"])
+        .arg(&binary)
+        .arg(symbols))?;
+    let deb = package::make(&binary, PROFILE, &["--no-dbgsym", "--strip", "--no-separate-debug-symbols"])?;
     fs::copy(&deb, dist.join(deb.file_name().context("the package has no name")?))?;
     package::rpm(&deb, &dist)?;
     image::segue(

@@ -20,7 +20,7 @@ use anyhow::{Context, Result, ensure};
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 use serde_json::json;
 use tempfile::TempDir;
-pub use tools::IMAGE;
+pub use tools::{IMAGE, fetch};
 
 use crate::{
     child::{ChildProcess, wait_for},

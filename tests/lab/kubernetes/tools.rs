@@ -40,10 +40,14 @@ const DEBIAN: [(&str, &[&str]); 2] = [
     ("trixie", &["containerd", "containernetworking-plugins", "etcd-server", "catatonit"]),
 ];
 
-/// Returns a directory with the binaries in `usr`, and with the images in `images`. That of Segue is made anew.
-pub(super) fn prepare() -> Result<PathBuf> {
-    let dir = workspace().join("target/peers/kubernetes");
-    let tools = Programs::unpack_once(&dir, |downloads, root| {
+fn directory() -> PathBuf {
+    workspace().join("target/peers/kubernetes")
+}
+
+/// Fetches the binaries of a node and writes the images of the servers, unless that was done before.
+pub fn fetch() -> Result<Programs> {
+    let dir = directory();
+    Programs::unpack_once(&dir, |downloads, root| {
         for (suite, names) in DEBIAN {
             let names = names.iter().map(|name| (*name).to_owned()).collect();
             Apt::open(&dir.join("apt"), &[suite])?.unpack(&names, &downloads.join(suite), root)?;
@@ -55,11 +59,16 @@ pub(super) fn prepare() -> Result<PathBuf> {
         fs::copy(root.join("usr/bin/catatonit"), pause.path().join("pause"))?;
         image::write("pause:lab", &[pause.path()], &["/pause", "-P"], &root.join("images/pause.tar"))?;
         SERVERS.iter().try_for_each(|(name, build)| write_server(name, &Store::want(build)?, root))
-    })?;
+    })
+}
+
+/// Returns a directory with the binaries in `usr`, and with the images in `images`. That of Segue is made anew.
+pub(super) fn prepare() -> Result<PathBuf> {
+    let (tools, dir) = (fetch()?, directory());
     let lock = File::create(dir.join(".lock"))?;
     lock.lock()?;
     // Another node may be importing the previous one.
-    image::segue(&build::static_sidecar(&[])?, IMAGE, &dir.join("next.tar"))?;
+    image::segue(&build::static_test_sidecar()?, IMAGE, &dir.join("next.tar"))?;
     fs::rename(dir.join("next.tar"), tools.root().join("images/segue.tar"))?;
     Ok(tools.root().to_owned())
 }

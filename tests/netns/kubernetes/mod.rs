@@ -67,6 +67,27 @@ fn there_and_back(shape: Shape) -> Result<()> {
     both(|| journey("newer", "redis:7.0", "redis:8.0"), || journey("valkey", "redis:8.0", "valkey:8.1"))
 }
 
+/// The shortest rollback, for CI. It runs beside other tests, so it doesn't limit the pause.
+#[test]
+fn a_rollback_keeps_every_write_and_only_the_sidecars_user_has_control() -> Result<()> {
+    let cluster = cluster()?;
+    let mut set = Set::install(&cluster, "rollback", Shape::Sentinel, "redis:8.0", true)?;
+    let (lost, _) =
+        set.under_writes(|set| set.set_image("redis:7.0").and_then(|()| set.await_rollout("redis:7.0")))?;
+    ensure!(lost == 0, "{lost} writes were lost\n{}", set.describe());
+
+    let segue = |words: &str| set.kubectl(&format!("exec redis-0 -c segue -- /segue/segue {words}"));
+    segue("translate auto")?;
+    // As for a container that lacks the sidecar's volume.
+    let stranger = "--token-file /etc/hostname";
+    segue(&format!("status {stranger}"))?;
+    for words in ["translate auto", "tap --show-values"] {
+        let refusal = segue(&format!("{words} {stranger}")).err().context("a stranger has control")?;
+        ensure!(refusal.to_string().contains("needs the sidecar's Unix socket"), "{refusal}");
+    }
+    Ok(())
+}
+
 #[test]
 fn with_sentinel_and_volumes() -> Result<()> {
     there_and_back(Shape::Sentinel)

@@ -7,7 +7,7 @@ use std::{collections::BTreeSet, env};
 use super::*;
 
 const PASSWORD: &str = "pa$$;w&o|rd`";
-const DEPLOY: &str = "segue deploy --store db1 --ssh admin";
+pub const DEPLOY: &str = "segue deploy --store db1 --ssh admin";
 /// Paths that the new server release, its data and the system's own records may change.
 const MAY_DIFFER: [&str; 10] = [
     "valkey",
@@ -24,17 +24,17 @@ const MAY_DIFFER: [&str; 10] = [
 const ACCOUNTS: [&str; 6] =
     ["/etc/passwd", "/etc/shadow", "/etc/group", "/etc/gshadow", "/etc/subuid", "/etc/subgid"];
 
-struct Site {
-    laptop: Machine,
-    machines: Vec<Machine>,
+pub struct Site {
+    pub laptop: Machine,
+    pub machines: Vec<Machine>,
     clients: Host,
     _folder: tempfile::TempDir,
     _network: segue_lab::netns::Network,
 }
 
 impl Site {
-    fn start() -> Result<Self> {
-        let (network, root, folder) = (network(HOSTS + 2)?, root()?, tempfile::tempdir()?);
+    pub fn start() -> Result<Self> {
+        let (network, root, folder) = (network(HOSTS + 2)?, debian_root::prepare()?, tempfile::tempdir()?);
         let (clients, hosts) = network.hosts.split_last().context("no host")?;
         let boot = |host: &Host| Machine::boot(host, &root, folder.path().join(host.ipv4()));
         let mut machines = hosts.iter().map(boot).collect::<Result<Vec<_>>>()?;
@@ -73,7 +73,7 @@ impl Site {
     }
 
     /// Runs a command on the laptop, and checks its exit code and parts of its output.
-    fn expect(&self, command: &str, code: u8, parts: &[&str]) -> Result<String> {
+    pub fn expect(&self, command: &str, code: u8, parts: &[&str]) -> Result<String> {
         let output =
             self.laptop.run(&format!("export USER=operator; {{ {command}; }} 2>&1; echo \"exit $?\""))?;
         println!("$ {command}\n{output}");
@@ -86,10 +86,26 @@ impl Site {
     }
 
     /// Waits until the status has a part. Outside an upgrade, nodes report every few seconds.
-    fn await_status(&self, part: &str) -> Result<()> {
+    pub fn await_status(&self, part: &str) -> Result<()> {
         wait_for(SETTLE_TIME_MAX, || Ok(self.laptop.run("segue status")?.contains(part).then_some(())))?;
         let status = self.expect("segue status", 0, &[part])?;
         ensure!(status.lines().count() <= 24 && status.lines().all(|line| line.chars().count() <= 80));
+        Ok(())
+    }
+
+    pub fn write(&self) -> Result<Writers> {
+        let addresses = self.machines.iter().map(|machine| machine.host.address(STORE_PORT)).collect();
+        self.clients.enter(|| Ok(Writers::start(addresses, WRITES_PER_S)))
+    }
+
+    pub fn assert_nothing_lost(&self, writers: Writers) -> Result<()> {
+        let master =
+            self.machines.iter().find(|machine| machine.is_master()).context("there is no master")?;
+        master.await_secondaries()?;
+        let history = writers.stop()?;
+        let lost = master.host.enter(|| history.lost(STORE_PORT))?;
+        println!("{} writes, longest pause {:?}", history.writes.len(), history.longest_pause);
+        ensure!(lost.is_empty(), "{} of {} acknowledged writes are lost", lost.len(), history.writes.len());
         Ok(())
     }
 
@@ -135,12 +151,11 @@ impl Machine {
 }
 
 #[test]
-#[ignore = "too long for every change: boots four Debian hosts, and installs packages"]
+#[ignore = "boots four Debian hosts, and installs packages: `cargo verify --end-to-end` runs it"]
 fn five_commands_upgrade_a_cluster_and_leave_no_trace() -> Result<()> {
     let site = Site::start()?;
     let before = site.files()?;
-    let addresses = site.machines.iter().map(|machine| machine.host.address(STORE_PORT)).collect();
-    let writers = site.clients.enter(|| Ok(Writers::start(addresses, WRITES_PER_S)))?;
+    let writers = site.write()?;
 
     site.expect(DEPLOY, 0, &["n3 admin@db3 replica redis-7.0.15 install", "ready:"])?;
     site.await_status("n1, bypasses Segue")?;
@@ -157,14 +172,13 @@ fn five_commands_upgrade_a_cluster_and_leave_no_trace() -> Result<()> {
         &["a rollback is possible"],
     )?;
     site.await_status("translated")?;
+    access::assert_hosts_are_protected(&site)?;
+    access::assert_page_is_protected(&site)?;
     site.expect("segue rehearse", 0, &["redis-7.0", "different 0"])?;
     site.expect("segue upgrade finalize", 0, &["Success"])?;
     let parts =
         ["| operator | finalize |", "| redis-7.0.15 | valkey-8.1.", "3 of 3 nodes", "before-upgrade.rdb"];
     let report = site.expect("segue upgrade report >change.md && cat change.md", 0, &parts)?;
-    let page = "segue ui --port 8080 >ui 2>&1 & until grep -qs . ui; do sleep 0.1; done; \
-                bash -c 'exec 3<>/dev/tcp/127.0.0.1/8080; printf \"GET / HTTP/1.0\\r\\n\\r\\n\" >&3; grep title\\> <&3'; kill $!";
-    site.expect(page, 0, &["<title>Segue</title>"])?;
     let events: Vec<_> = site
         .machines
         .iter()
@@ -173,12 +187,7 @@ fn five_commands_upgrade_a_cluster_and_leave_no_trace() -> Result<()> {
     assert_eq!(events.concat().trim(), "started paused upgraded done");
     site.expect("segue remove && test ! -e ~/.local/state/segue/db1", 0, &["Segue is removed"])?;
 
-    let master = site.machines.iter().find(|machine| machine.is_master()).context("there is no master")?;
-    master.await_secondaries()?;
-    let history = writers.stop()?;
-    let lost = master.host.enter(|| history.lost(STORE_PORT))?;
-    println!("{} writes, longest pause {:?}", history.writes.len(), history.longest_pause);
-    ensure!(lost.is_empty(), "{} of {} acknowledged writes are lost", lost.len(), history.writes.len());
+    site.assert_nothing_lost(writers)?;
     for machine in &site.machines {
         let backups = machine.run(
             "find /etc /var/lib -xdev -name 'before-*' -o -name 'aside*' -o -name '*.orig' -o -name '*.bak'",

@@ -1,7 +1,9 @@
 //! Hosts under systemd with Redis, its Sentinels and Segue's package: from `segue init` over an upgrade and its rollback to the removal
 //! of Segue and a reboot, without a file written by hand.
 
+mod access;
 mod laptop;
+mod previous;
 
 use std::{
     collections::BTreeMap,
@@ -16,6 +18,7 @@ use anyhow::{Context, Result, ensure};
 use segue_lab::{
     acked_writes::Writers,
     child::{ChildProcess, wait_for},
+    debian_root,
     netns::Host,
     package, workspace,
 };
@@ -243,20 +246,6 @@ fn remove_segue(machines: &[Machine]) -> Result<&Machine> {
     Ok(master)
 }
 
-/// Returns a root that has been made before, or makes it.
-fn root() -> Result<PathBuf> {
-    let root = workspace().join("target/packages-root");
-    let lock = fs::File::create(root.with_extension("lock"))?;
-    lock.lock()?;
-    if !root.join("usr/sbin/sshd").exists() {
-        let script = workspace().join("tests/netns/packages/root.sh");
-        let output = Command::new("sh").arg(script).arg(&root).stdin(Stdio::null()).output()?;
-        let errors = String::from_utf8_lossy(&output.stderr);
-        ensure!(output.status.success(), "no Debian root (this needs a mirror): {errors}");
-    }
-    Ok(root)
-}
-
 fn copy(from: &Path, to: &Path) -> Result<()> {
     let status = Command::new("cp").arg("-r").arg(from).arg(to).status()?;
     ensure!(status.success(), "cannot copy {} to {}", from.display(), to.display());
@@ -334,7 +323,7 @@ journeys! {
 /// Takes three hosts of a kind that `hosts.sh` knows up, back and up again, finalizes, removes Segue, and reboots them.
 fn journey(kind: &str, release: &str) -> Result<()> {
     let (package, lock) = make_package("--no-dbgsym")?;
-    let (network, root) = (network(HOSTS + 1)?, root()?);
+    let (network, root) = (network(HOSTS + 1)?, debian_root::prepare()?);
     let (clients, hosts) = network.hosts.split_last().context("no host")?;
     let folder = tempfile::tempdir()?;
     let boot = |host: &Host| Machine::boot(host, &root, folder.path().join(host.ipv4()));

@@ -6,7 +6,7 @@
 set -eu
 root=$1
 mirror=http://deb.debian.org/debian
-command -v debootstrap >/dev/null || apt-get -qq install -y --no-install-recommends debootstrap
+command -v debootstrap >/dev/null || { apt-get -qq update && apt-get -qq install -y --no-install-recommends debootstrap; }
 rm -rf "$root.new"
 debootstrap --variant=minbase --include=systemd,systemd-sysv,dbus,nftables,iproute2,apt-utils,procps trixie "$root.new" "$mirror"
 cp /etc/resolv.conf "$root.new/etc/"

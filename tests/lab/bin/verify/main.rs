@@ -1,0 +1,216 @@
+//! `cargo verify`: fetches what the tests need, and runs those that `tests/suites.toml` selects.
+//!
+//! It uses cargo-nextest where that is installed, and `cargo test` otherwise. The last line is `N passed, N failed`.
+//!
+//! | module | holds |
+//! |---|---|
+//! | `suites` | `tests/suites.toml`, and the part to which a test belongs |
+//! | `needs` | servers and tools, and the tests that can't run without them |
+//! | `runner` | the calls of cargo |
+//! | `tally` | counts and times, read from cargo's output |
+
+mod needs;
+mod runner;
+mod suites;
+mod tally;
+
+use std::{
+    process::ExitCode,
+    thread,
+    time::{Duration, Instant},
+};
+
+use anyhow::{Result, ensure};
+use clap::{Parser, ValueEnum};
+
+use needs::Skip;
+use runner::{Batch, Runner};
+use suites::{Pace, Part, Suites};
+
+/// Number of tests in the list of the slowest ones.
+const SLOWEST_SHOWN: usize = 10;
+
+/// Runs every quick test and a sample of the tests with real servers; as root, also in network namespaces
+#[derive(Parser)]
+#[command(name = "cargo verify", after_help = format!("Areas: {}", Suites::read().area_names()))]
+struct Arguments {
+    /// Run every test with all its cases, which takes hours and builds the earlier releases
+    #[arg(long)]
+    all: bool,
+    /// Run only this part of --all, which takes under an hour; repeatable
+    #[arg(long = "part", value_name = "PART", requires = "all")]
+    parts: Vec<Part>,
+    /// Also deploy to hosts with systemd and roll back on Kubernetes, as CI does. Needs root
+    #[arg(long, conflicts_with_all = ["all", "names", "targets", "soak"])]
+    end_to_end: bool,
+    /// Upgrade and roll back a cluster for this long, such as 1h, while injecting faults. Needs root
+    #[arg(long, value_name = "TIME", value_parser = humantime::parse_duration, conflicts_with = "names")]
+    soak: Option<Duration>,
+    /// Test the optimized build
+    #[arg(long)]
+    release: bool,
+    /// Run only this test target, such as matrix
+    #[arg(long = "test", value_name = "TARGET")]
+    targets: Vec<String>,
+    /// An area, or a part of the names of tests
+    #[arg(value_name = "AREA or NAME")]
+    names: Vec<String>,
+    /// Arguments for the test programs, such as --nocapture
+    #[arg(last = true)]
+    test_arguments: Vec<String>,
+}
+
+impl Arguments {
+    fn is_default_tier(&self) -> bool {
+        !self.all && self.names.is_empty() && self.targets.is_empty()
+    }
+
+    fn includes(&self, part: Part) -> bool {
+        self.parts.is_empty() || self.parts.contains(&part)
+    }
+}
+
+fn main() -> ExitCode {
+    run(Arguments::parse()).unwrap_or_else(|error| {
+        eprintln!("verify: {error:#}");
+        ExitCode::FAILURE
+    })
+}
+
+fn run(mut arguments: Arguments) -> Result<ExitCode> {
+    if arguments.soak.is_some() {
+        arguments.targets = vec!["netns".to_owned()];
+        arguments.names = vec!["upgrade::faults::soak::".to_owned()];
+        arguments.test_arguments.extend(["--include-ignored", "--nocapture"].map(str::to_owned));
+    }
+    let suites = Suites::read();
+    let mut runner = Runner::new(&arguments);
+    let mut skips = build_and_fetch(&mut runner, &arguments)?;
+    if arguments.all {
+        skips.extend(suites.manual.iter().map(|name| Skip::new(name, "records samples or needs input")));
+    }
+    let mut targets =
+        if arguments.targets.is_empty() { suites.slow.clone() } else { arguments.targets.clone() };
+    targets.retain(|target| skips.iter().all(|skip| skip.tests != *target));
+    let mut run =
+        Run { arguments: &arguments, suites: &suites, runner, targets, skips, summaries: Vec::new() };
+
+    if arguments.is_default_tier() {
+        run.default_tier()?;
+    } else {
+        run.parts()?;
+    }
+    run.report()
+}
+
+/// Compiles the tests while the servers are fetched, and returns what can't run on this machine.
+fn build_and_fetch(runner: &mut Runner<'_>, arguments: &Arguments) -> Result<Vec<Skip>> {
+    thread::scope(|scope| {
+        let fetched = scope.spawn(|| needs::fetch(arguments));
+        ensure!(runner.build()?, "the tests do not compile");
+        runner.tally.show_progress_until(|| fetched.is_finished());
+        fetched.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+    })
+}
+
+struct Run<'a> {
+    arguments: &'a Arguments,
+    suites: &'a Suites,
+    runner: Runner<'a>,
+    /// The slow targets that can run here.
+    targets: Vec<String>,
+    skips: Vec<Skip>,
+    /// A line for each part that has run.
+    summaries: Vec<String>,
+}
+
+impl Run<'_> {
+    fn default_tier(&mut self) -> Result<()> {
+        self.quick_tests()?;
+        let sample = self.slow_tests(&self.suites.sample)?;
+        self.run_slow(&sample, Pace::Together, false)?;
+        if self.arguments.end_to_end {
+            let end_to_end = self.slow_tests(&self.suites.end_to_end)?;
+            self.run_slow(&end_to_end, Pace::Together, true)?;
+        }
+        Ok(())
+    }
+
+    fn parts(&mut self) -> Result<()> {
+        let Self { arguments, suites, .. } = *self;
+        let slow = self.slow_tests(&suites.expand_areas(&arguments.names))?;
+        for part in Part::value_variants().iter().copied().filter(|part| arguments.includes(*part)) {
+            let (before, began) = (self.runner.tally.counts, Instant::now());
+            if part == Part::Quick && arguments.targets.is_empty() {
+                self.quick_tests()?;
+            }
+            for pace in [Pace::Together, Pace::Paired, Pace::Alone] {
+                let belongs = |test: &&String| suites.part_of(test) == part && suites.pace_of(test) == pace;
+                let tests: Vec<_> = slow.iter().filter(belongs).cloned().collect();
+                self.run_slow(&tests, pace, arguments.all)?;
+            }
+            let counts = self.runner.tally.counts.since(before);
+            if arguments.all && counts.total() > 0 {
+                self.summaries.push(format!("part {part} took {} s: {counts}", began.elapsed().as_secs()));
+            }
+        }
+        Ok(())
+    }
+
+    fn quick_tests(&mut self) -> Result<()> {
+        let names = &self.arguments.names;
+        let has_area = names.iter().any(|name| self.suites.areas.contains_key(name));
+        let mut filters = if has_area { Vec::new() } else { names.clone() };
+        filters.extend(self.skips.iter().flat_map(|skip| ["--skip".to_owned(), skip.tests.clone()]));
+        let (targets, includes_ignored) = (vec!["--tests".to_owned()], self.arguments.all);
+        self.runner.test(&Batch {
+            targets,
+            filters: filters.clone(),
+            pace: Pace::Together,
+            includes_ignored,
+        })?;
+        self.runner.doc_tests(&filters)
+    }
+
+    /// Returns the slow tests that can run here and match one of the names, or all of them without a name.
+    fn slow_tests(&self, names: &[String]) -> Result<Vec<String>> {
+        let mut tests = self.runner.list(&self.targets, names)?;
+        tests.retain(|test| !self.skips.iter().any(|skip| skip.covers(test)));
+        Ok(tests)
+    }
+
+    fn run_slow(&mut self, tests: &[String], pace: Pace, includes_ignored: bool) -> Result<()> {
+        if tests.is_empty() {
+            return Ok(());
+        }
+        let filters = [&["--exact".to_owned()], tests].concat();
+        self.runner.test(&Batch {
+            targets: runner::target_options(&self.targets),
+            filters,
+            pace,
+            includes_ignored,
+        })
+    }
+
+    fn report(self) -> Result<ExitCode> {
+        let tally = &self.runner.tally;
+        if self.arguments.all {
+            print!("{}", tally.slowest(SLOWEST_SHOWN));
+        }
+        for Skip { tests, why } in &self.skips {
+            println!("skipped: {tests}: {why}");
+        }
+        for summary in &self.summaries {
+            println!("{summary}");
+        }
+        if self.arguments.is_default_tier() {
+            println!("This was a sample of the slow tests; `cargo verify --all` runs every test.");
+        }
+        println!("{}", tally.counts);
+        ensure!(
+            tally.has_error || tally.counts.total() > 0,
+            "no test ran: expected a part of a test's name, or an area (see --help)"
+        );
+        Ok(if tally.has_error || tally.counts.failed > 0 { ExitCode::FAILURE } else { ExitCode::SUCCESS })
+    }
+}

@@ -1,0 +1,65 @@
+//! Fetches servers and tools, and finds out which tests can't run on this machine.
+
+use std::env;
+
+use anyhow::{Context, Result};
+use segue_lab::{
+    browser, debian_root, earlier, kaitai, kubernetes, netns, programs::Programs, progress::Progress, stores,
+};
+
+use crate::{Arguments, suites::Part};
+
+/// Tests that don't run, with the reason.
+pub struct Skip {
+    /// A slow target, or a part of the names of tests.
+    pub tests: String,
+    pub why: String,
+}
+
+impl Skip {
+    pub fn new(tests: &str, why: &str) -> Self {
+        Self { tests: tests.to_owned(), why: why.to_owned() }
+    }
+
+    pub fn covers(&self, test: &str) -> bool {
+        test.contains(&self.tests)
+    }
+}
+
+/// Returns what has to be skipped. In CI, those tests run regardless, and fail.
+pub fn fetch(arguments: &Arguments) -> Result<Vec<Skip>> {
+    stores::fetch(&stores::all_names(), &Progress::quiet()).context("cannot fetch the servers")?;
+    Programs::etcd().context("cannot fetch etcd")?;
+    let installed = |program| browser::find(program).map(drop).with_context(|| format!("needs {program}"));
+    let has_browser = || installed("chromium").and(installed("chromedriver"));
+    let mut needs = vec![
+        ("netns", netns::prepare()),
+        ("own::a_store_is_known_by_its_cgroup", netns::cgroups().map(drop)),
+        ("kaitai", kaitai::fetch()),
+        ("monitoring::", Programs::prometheus().map(drop)),
+        ("page::a", has_browser()),
+        ("page::losses", has_browser()),
+    ];
+
+    let runs = |part| {
+        arguments.end_to_end || arguments.all && arguments.names.is_empty() && arguments.includes(part)
+    };
+    let can_nest = || netns::prepare().and_then(|()| netns::cgroups()).map(drop);
+    let hosts =
+        can_nest().and_then(|()| if runs(Part::Hosts) { debian_root::prepare().map(drop) } else { Ok(()) });
+    let pods =
+        can_nest().and_then(|()| if runs(Part::Kubernetes) { kubernetes::fetch().map(drop) } else { Ok(()) });
+    needs.extend([("packages::", hosts), ("kubernetes::", pods)]);
+    if arguments.all && (runs(Part::Upgrades) || runs(Part::Servers) || runs(Part::Hosts)) {
+        for release in earlier::RELEASES {
+            earlier::segue(release.commit)?;
+        }
+    }
+
+    if env::var_os("CI").is_some_and(|ci| ci == "true") {
+        return Ok(Vec::new());
+    }
+    let unmet =
+        needs.into_iter().filter_map(|(tests, met)| Some(Skip::new(tests, &format!("{:#}", met.err()?))));
+    Ok(unmet.collect())
+}

@@ -1,0 +1,131 @@
+//! The contents of `tests/suites.toml`, and the part and pace that they give a slow test.
+
+use std::{collections::BTreeMap, fmt};
+
+use clap::ValueEnum;
+
+#[derive(serde::Deserialize)]
+pub struct Suites {
+    pub slow: Vec<String>,
+    pub sample: Vec<String>,
+    pub end_to_end: Vec<String>,
+    alone: Vec<String>,
+    paired: Vec<String>,
+    pub manual: Vec<String>,
+    pub areas: BTreeMap<String, Vec<String>>,
+}
+
+/// A part of `--all`. Every test belongs to exactly one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub enum Part {
+    /// The tests that need no server, with all their cases
+    Quick,
+    /// Translation, links, interception and etcd
+    Servers,
+    /// Upgrades and switchovers
+    Upgrades,
+    /// Packages and deployments, on hosts with systemd
+    Hosts,
+    /// The tests that measure pauses, which need an idle machine
+    Pauses,
+    /// Rollouts on Kubernetes, which need an idle machine too
+    Kubernetes,
+}
+
+impl fmt::Display for Part {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&format!("{self:?}").to_lowercase())
+    }
+}
+
+/// How many tests may run beside a test.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Pace {
+    Together,
+    Paired,
+    Alone,
+}
+
+fn matches(test: &str, names: &[String]) -> bool {
+    names.iter().any(|name| test.contains(name))
+}
+
+impl Suites {
+    #[allow(clippy::expect_used, reason = "the file is part of the program")]
+    pub fn read() -> Self {
+        toml::from_str(include_str!("../../../suites.toml")).expect("tests/suites.toml is invalid")
+    }
+
+    pub fn area_names(&self) -> String {
+        self.areas.keys().cloned().collect::<Vec<_>>().join(", ")
+    }
+
+    /// Replaces each area by its names.
+    pub fn expand_areas(&self, names: &[String]) -> Vec<String> {
+        names
+            .iter()
+            .flat_map(|name| self.areas.get(name).cloned().unwrap_or_else(|| vec![name.clone()]))
+            .collect()
+    }
+
+    pub fn pace_of(&self, test: &str) -> Pace {
+        if matches(test, &self.alone) {
+            Pace::Alone
+        } else if matches(test, &self.paired) {
+            Pace::Paired
+        } else {
+            Pace::Together
+        }
+    }
+
+    pub fn part_of(&self, test: &str) -> Part {
+        if test.starts_with("kubernetes::") {
+            Part::Kubernetes
+        } else if test.starts_with("packages::") {
+            Part::Hosts
+        } else if self.pace_of(test) != Pace::Together {
+            Part::Pauses
+        } else if matches(test, &self.areas["upgrade"]) {
+            Part::Upgrades
+        } else {
+            Part::Servers
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use segue_lab::{rust_files, workspace};
+
+    use super::*;
+
+    /// A renamed test must not silently drop out of its tier, and a new module must not be missing from the areas.
+    #[test]
+    fn the_suites_agree_with_the_tests() {
+        let mut tests = Vec::new();
+        for target in ["matrix", "netns", "compat", "lab/tests", "../translators/described/tests/kaitai"] {
+            let root = workspace().join("tests").join(target);
+            for file in rust_files(&root).unwrap() {
+                let module = file.strip_prefix(&root).unwrap().with_extension("");
+                let module = module.to_str().unwrap().trim_end_matches("/mod").replace('/', "::");
+                let text = fs::read_to_string(&file).unwrap();
+                let attributed = text.split("#[test]").skip(1).chain(text.split("#[tokio::test").skip(1));
+                let names = attributed.filter_map(|rest| rest.split_once("fn ")?.1.split('(').next());
+                tests.extend(names.map(|name| (target, format!("{module}::{name}"))));
+            }
+        }
+        let Suites { sample, end_to_end, alone, paired, manual, areas, .. } = Suites::read();
+        let areas: Vec<_> = areas.into_values().flatten().collect();
+        for part in [&sample, &end_to_end, &alone, &paired, &manual, &areas].into_iter().flatten() {
+            assert!(
+                tests.iter().any(|(_, test)| test.contains(part)),
+                "tests/suites.toml: no test matches {part}"
+            );
+        }
+        for (_, test) in tests.iter().filter(|(target, _)| ["matrix", "netns"].contains(target)) {
+            assert!(areas.iter().any(|part| test.contains(part)), "tests/suites.toml: no area has {test}");
+        }
+    }
+}

@@ -1,0 +1,66 @@
+//! A cluster that the previous release of Segue has deployed and upgraded.
+
+use std::env;
+
+use segue_lab::earlier;
+
+use super::{
+    laptop::{DEPLOY, Site},
+    *,
+};
+
+/// Returns a site whose upgrade waits for the operator's decision.
+fn upgraded_by(release: &Path) -> Result<Site> {
+    let site = Site::start()?;
+    copy(release, &site.laptop.path("/usr/sbin/segue"))?;
+    site.expect(DEPLOY, 0, &["ready:"])?;
+    site.expect("segue upgrade start --to valkey-8.1 --wait", 0, &[])?;
+    // That directory is first in `PATH`.
+    site.laptop.run("rm /usr/sbin/segue")?;
+    Ok(site)
+}
+
+#[test]
+#[ignore = "too long for every change: builds the previous release, and boots four Debian hosts"]
+fn a_rerun_protects_an_earlier_deployment_whose_upgrade_can_still_be_rolled_back() -> Result<()> {
+    let site = upgraded_by(&earlier::segue(earlier::FORMAT_9.commit)?)?;
+    let writers = site.write()?;
+    let warning = ["every user of this host", "run segue deploy again"];
+    site.expect("segue status", 0, &warning)?;
+    site.expect("segue check --live", 0, &warning)?;
+    site.expect("segue translate auto", 0, &[])?;
+
+    site.expect("segue deploy", 0, &["update Segue, protect admin API", "ready:"])?;
+    access::assert_hosts_are_protected(&site)?;
+    let output = site.expect("segue status && segue check --live", 0, &[])?;
+    ensure!(!output.contains(warning[0]));
+
+    // A machine without the tokens fetches one as root, and keeps it.
+    site.expect("rm ~/.local/state/segue/db1/*.token && segue translate auto", 0, &[])?;
+    site.machines[0].run("mv /etc/sudoers.d/admin /etc/sudoers.d/admin.off")?;
+    site.expect("segue translate auto", 0, &[])?;
+    site.expect("rm ~/.local/state/segue/db1/*.token && segue status", 0, &[])?;
+    site.expect("segue translate auto", 1, &["lacks the token of the sidecar on db1", "can't become root"])?;
+    site.machines[0].run("mv /etc/sudoers.d/admin.off /etc/sudoers.d/admin")?;
+
+    site.expect("segue upgrade rollback", 0, &[])?;
+    for machine in &site.machines {
+        let releases = machine.releases()?;
+        ensure!(releases.iter().all(|release| release.starts_with("redis-7.0")), "{releases:?}");
+    }
+    site.assert_nothing_lost(writers)
+}
+
+#[test]
+#[ignore = "writes tests/compat/$SEGUE_SAMPLES: see the README there"]
+fn take_deployment() -> Result<()> {
+    let samples = workspace().join("tests/compat").join(env::var("SEGUE_SAMPLES")?).join("deployed");
+    fs::create_dir(&samples).context("recorded samples are never changed")?;
+    let site =
+        upgraded_by(env::var("SEGUE_SAMPLED").unwrap_or(env!("CARGO_BIN_EXE_segue").to_owned()).as_ref())?;
+    copy(&site.laptop.path("/root/.local/state/segue/db1/cluster.json"), &samples)?;
+    for file in [CONFIG, "/var/lib/segue-host/host-6379.json"] {
+        copy(&site.machines[1].path(file), &samples)?;
+    }
+    Ok(())
+}
