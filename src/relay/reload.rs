@@ -161,6 +161,7 @@ fn fixed_differences(before: &Config, after: &Config) -> Vec<&'static str> {
         upgrade: after.upgrade.clone(),
         translation: after.translation.clone(),
         limits: after.limits.clone(),
+        warnings: after.warnings.clone(),
         log: config::Log { level: after.log.level, ..before.log.clone() },
         ..before.clone()
     };
@@ -294,6 +295,7 @@ mod tests {
     fn a_difference_that_needs_a_restart_is_named() {
         assert_eq!(fixed(&[]), [""; 0]);
         let added = |table: &str| fixed(&[("[node]", &format!("{table}\n[node]"))]);
+        assert_eq!(added("\n[admin]"), [""; 0], "only the line of a warning differs");
         assert_eq!(fixed(&[("\"n1\"", "\"n9\"")]), ["node.id"]);
         assert_eq!(added("[state]\ndir = \"other\""), ["state.dir"]);
         assert_eq!(added("[log]\nformat = \"json\""), ["log.format"]);
