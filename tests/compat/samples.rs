@@ -13,9 +13,9 @@ use tempfile::TempDir;
 use crate::names::*;
 
 /// Folders with samples, named after the format level of the agreed state in them.
-pub const FORMATS: [&str; 4] = ["format-1", "format-5", "format-6", "format-8"];
+pub const FORMATS: [&str; 5] = ["format-1", "format-5", "format-6", "format-8", "format-9"];
 /// Number of losses that n2 had counted in each of them.
-const LOSSES: [u64; FORMATS.len()] = [44, 23, 23, 24];
+const LOSSES: [u64; FORMATS.len()] = [44, 23, 23, 24, 24];
 
 pub fn folder(format: &str) -> PathBuf {
     workspace().join("tests/compat").join(format)
@@ -49,10 +49,13 @@ fn copy_folder(from: &Path, to: &Path) {
 /// Sidecars of two releases in one mesh must derive the same state from the same entries.
 #[test]
 fn the_recorded_log_leads_to_the_recorded_state() {
-    let common = ["claim", "command", "ended", "register", "start", "translate"];
+    let common = ["claim", "command", "ended", "register", "translate"];
     for format in FORMATS {
-        let own: &[&str] =
-            if format == "format-1" { &["seen"] } else { &["observe", "paused", "raise-format"] };
+        let own: &[&str] = match format {
+            "format-1" => &["start", "seen"],
+            "format-9" => &["start-with", "observe", "obstructed", "paused", "require-format", "role"],
+            _ => &["start", "observe", "paused", "raise-format"],
+        };
         assert_log_leads_to_state(format, &[&common[..], own].concat());
     }
 }
@@ -144,7 +147,7 @@ fn loss_counts_and_translation_changes_are_read() {
 /// The name of a file is derived from the stream and its follower. Today's release must find the same file.
 #[test]
 fn the_saved_state_of_every_stream_is_found() {
-    for (format, own_ids) in FORMATS.into_iter().zip([1, 1, 2, 1]) {
+    for (format, own_ids) in FORMATS.into_iter().zip([1, 1, 2, 1, 1]) {
         assert_streams_are_found(format, own_ids);
     }
 }

@@ -68,6 +68,7 @@ fn take_scripts() {
     write("commands.json", outline::commands(program).unwrap());
     write("alone.json", json!(alone(program, &format)));
     write("verdicts.json", verdicts(program));
+    write("samples.json", json_of(Command::new(program).args(["sample", "--json"])));
 }
 
 /// Returns the answers of n2's sidecar when it runs on the samples and no other sidecar does.
@@ -156,8 +157,8 @@ fn answers_during_an_upgrade_keep_their_fields() {
     fn again<T: Serialize + DeserializeOwned>(then: &Value) -> Value {
         json!(serde_json::from_value::<T>(then.clone()).unwrap())
     }
-    let recorded: [BTreeMap<String, Value>; 3] =
-        ["format-1", "format-6", "format-8"].map(|format| samples::json(format, "answers.json"));
+    let recorded: [BTreeMap<String, Value>; 4] =
+        ["format-1", "format-6", "format-8", "format-9"].map(|format| samples::json(format, "answers.json"));
     let mut compared = 0;
     for (asked, then) in recorded.iter().flatten() {
         let now = match asked.split(['/', ' ']).next_back().unwrap() {
@@ -172,7 +173,7 @@ fn answers_during_an_upgrade_keep_their_fields() {
         assert!(missing.is_empty(), "the answer to {asked} lacks fields:\n{}", missing.join("\n"));
         compared += 1;
     }
-    assert_eq!(compared, 27, "{recorded:?}");
+    assert_eq!(compared, 36, "{recorded:?}");
 }
 
 #[test]
@@ -184,7 +185,7 @@ fn every_config_key_is_accepted() {
         fs::copy(file, folder.path().join(at)).unwrap();
     }
     fs::write(folder.path().join("password"), "secret\n").unwrap();
-    for format in ["format-1", "format-7"] {
+    for format in ["format-1", "format-7", "format-9"] {
         for recorded in fs::read_dir(samples::folder(format).join("config")).unwrap() {
             let recorded = recorded.unwrap().path();
             let name = recorded.display();
@@ -207,7 +208,10 @@ fn every_config_key_is_accepted() {
 #[test]
 fn samples_are_listed_and_printed_as_json() {
     let all = json_of(Command::new(SEGUE).args(["sample", "--json"]));
-    assert!(all["samples"].as_array().unwrap().contains(&json!("segue.toml")), "{all}");
+    let released: Value = samples::json("format-9", "samples.json");
+    for name in released["samples"].as_array().unwrap() {
+        assert!(all["samples"].as_array().unwrap().contains(name), "the sample {name} is gone");
+    }
     let one = json_of(Command::new(SEGUE).args(["sample", "segue.toml", "--json"]));
     assert!(one["name"] == "segue.toml" && one["text"].as_str().unwrap().contains("[node]"), "{one}");
 }

@@ -1,6 +1,7 @@
 //! The commands for containers, with real servers but without Kubernetes.
 
 mod prepare;
+mod recorded;
 
 use std::process::Command;
 

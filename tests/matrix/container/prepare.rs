@@ -18,13 +18,13 @@ use segue_lab::{
 };
 use tempfile::TempDir;
 
-const APPENDS: [&str; 4] = ["--appendonly", "yes", "--save", ""];
+pub const APPENDS: [&str; 4] = ["--appendonly", "yes", "--save", ""];
 
 /// A volume, on which containers run one after the other.
-struct Volume(TempDir);
+pub struct Volume(pub TempDir);
 
 impl Volume {
-    fn new() -> Result<Self> {
+    pub fn new() -> Result<Self> {
         Ok(Self(tempfile::tempdir()?))
     }
 
@@ -65,14 +65,14 @@ impl Volume {
     }
 
     /// Adds a member to a set, and returns the size of the set.
-    fn add(&self, release: &str, has_segue: bool, options: &[&str]) -> Result<u64> {
+    pub fn add(&self, release: &str, has_segue: bool, options: &[&str]) -> Result<u64> {
         self.run(release, has_segue, options, |server| {
             command!("SADD", "members", format!("m{}", fastrand::u64(..))).exec(server)?;
             command!("SCARD", "members").query(server)
         })
     }
 
-    fn files(&self) -> BTreeMap<PathBuf, Vec<u8>> {
+    pub fn files(&self) -> BTreeMap<PathBuf, Vec<u8>> {
         fn read(path: PathBuf) -> Vec<(PathBuf, Vec<u8>)> {
             match fs::read_dir(&path) {
                 Ok(entries) => entries.flatten().flat_map(|entry| read(entry.path())).collect(),

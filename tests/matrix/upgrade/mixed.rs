@@ -24,6 +24,11 @@ fn sidecars_of_format_8_can_be_replaced_during_an_upgrade() -> Result<()> {
 }
 
 #[test]
+fn sidecars_of_format_9_can_be_replaced_during_an_upgrade() -> Result<()> {
+    replace_sidecars(earlier::FORMAT_9, "")
+}
+
+#[test]
 fn sidecars_of_format_1_can_be_replaced_during_an_upgrade_with_etcd() -> Result<()> {
     let etcd = Server::start(1, None)?;
     replace_sidecars(earlier::FORMAT_1, etcd.mesh_lines())
@@ -33,6 +38,12 @@ fn sidecars_of_format_1_can_be_replaced_during_an_upgrade_with_etcd() -> Result<
 fn sidecars_of_format_8_can_be_replaced_during_an_upgrade_with_etcd() -> Result<()> {
     let etcd = Server::start(1, None)?;
     replace_sidecars(earlier::FORMAT_8, etcd.mesh_lines())
+}
+
+#[test]
+fn sidecars_of_format_9_can_be_replaced_during_an_upgrade_with_etcd() -> Result<()> {
+    let etcd = Server::start(1, None)?;
+    replace_sidecars(earlier::FORMAT_9, etcd.mesh_lines())
 }
 
 /// Replaces each sidecar while another node's upgrade is under way: that of n1, which is master then, by a takeover, and

@@ -386,3 +386,21 @@ fn check_room(running: &Running) -> Result<()> {
     );
     Ok(())
 }
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    /// Segue may be updated between an upgrade and its rollback, which depends on this record.
+    #[test]
+    fn the_record_of_format_9_is_read_completely() {
+        let file = segue_lab::workspace().join("tests/compat/format-9/deployed/host-6379.json");
+        let record: Record = atomic_file::read_json(&file).unwrap().unwrap();
+        let releases =
+            [&record.old, &record.new].map(|side| side.build.release().unwrap().short().to_string());
+        assert_eq!(releases, ["redis-7.0", "valkey-8.1"]);
+        assert_eq!(json!(record), atomic_file::read_json::<Value>(&file).unwrap().unwrap());
+    }
+}
