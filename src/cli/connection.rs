@@ -12,7 +12,7 @@ use super::{Failure, init::questions::Prompts, laptop::Operator};
 /// What a command does with the sidecar.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Access {
-    /// It reads the status, which needs no proof of identity.
+    /// It only reads the status, or brings a token of its own.
     Read,
     /// It changes something, or shows users' data.
     Control,
@@ -41,8 +41,7 @@ impl<'a> Connection<'a> {
                 Ok(mut connection) => {
                     if access == Access::Control && !client::may_change(&connection.sidecar()).await? {
                         let token = connection.renew_token(operator).await?;
-                        // Without a copy, the next command fetches it again.
-                        let _read_only = inventory.save_token(cluster, &host.id, &token);
+                        inventory.save_token(cluster, &host.id, &token)?;
                     }
                     return Ok(connection);
                 }

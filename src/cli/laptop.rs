@@ -4,7 +4,6 @@
 
 use std::{
     collections::BTreeSet,
-    fs,
     io::{self, Write},
     path::{Path, PathBuf},
 };
@@ -128,11 +127,16 @@ impl Target {
             findings.extend(fleet.check(to.as_ref()));
             return print_findings(&findings, hosts.len(), *json);
         }
-        let access = access_of(&command);
+        let has_own_token = admin_of(&mut command).is_some_and(|admin| admin.token_file.is_some());
+        let access = if has_own_token { Access::Read } else { access_of(&command) };
         let connection = Connection::open(&self.cluster, self.node.as_deref(), access, operator).await?;
         let _closed = writeln!(io::stderr(), "cluster {}, through {}", self.cluster.name, connection.host.id);
         if let Some(admin) = admin_of(&mut command) {
-            direct_through(&connection, admin)?;
+            admin.admin = Some(connection.address());
+            if !has_own_token && connection.token.is_some() {
+                let inventory = Inventory(operator.clusters.clone());
+                admin.token_file = Some(inventory.token_file(&self.cluster, &connection.host.id));
+            }
         }
         if matches!(command, Command::Status(_)) {
             warn_if_open(&connection).await;
@@ -187,17 +191,6 @@ fn access_of(command: &Command) -> Access {
         }
         _ => Access::Control,
     }
-}
-
-/// Makes a command use the tunnel and its token, unless the operator has specified another token.
-fn direct_through(connection: &Connection<'_>, admin: &mut AdminArgs) -> Result<(), Error> {
-    admin.admin = Some(connection.address());
-    if let (None, Some(token)) = (&admin.token_file, &connection.token) {
-        let file = connection.tunnel.socket.with_file_name("token");
-        fs::write(&file, token.reveal()).map_err(Error::cannot("write", &file))?;
-        admin.token_file = Some(file);
-    }
-    Ok(())
 }
 
 /// Warns about a sidecar of Segue 0.3 that needs no proof of identity. Later ones report that in their status.

@@ -156,7 +156,7 @@ fn the_shipped_example_loads() {
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("segue.toml");
     std::fs::write(&file, all.join("\n")).unwrap();
-    for file in ["segue.password", "sentinel.password"] {
+    for file in ["segue.password", "sentinel.password", "admin.token"] {
         std::fs::write(folder.path().join(file), "pw").unwrap();
     }
     let full = Config::load(&file, &redis).unwrap();
@@ -183,7 +183,7 @@ fn a_client_needs_only_the_admin_address() {
 fn an_admin_api_without_a_token_or_certificates_is_a_warning_with_the_fix() {
     let without_table = changed("[admin]\nlisten = \"127.0.0.1:9901\"", "");
     for (text, place) in
-        [(EXAMPLE, "25: [admin] listen = \"127.0.0.1:9901\""), (&without_table, "1: [admin]")]
+        [(EXAMPLE, "26: [admin] listen = \"127.0.0.1:9901\""), (&without_table, "1: [admin]")]
     {
         let warnings: Vec<_> = parse(text).unwrap().warnings.iter().map(ToString::to_string).collect();
         let exposure =
@@ -193,7 +193,7 @@ fn an_admin_api_without_a_token_or_certificates_is_a_warning_with_the_fix() {
     assert_refused(
         &changed("[admin]\n", "[admin]\nhide_keys = true\n"),
         &[
-            "segue.toml:25: [admin] hide_keys = true: needs token_file or certificates, which tell clients apart",
+            "segue.toml:26: [admin] hide_keys = true: needs token_file or certificates, which tell clients apart",
         ],
     );
 

@@ -122,7 +122,8 @@ impl Inventory {
         written.map(drop).map_err(Error::cannot("write", &file))
     }
 
-    fn token_file(&self, cluster: &Cluster, node: &str) -> PathBuf {
+    #[must_use]
+    pub fn token_file(&self, cluster: &Cluster, node: &str) -> PathBuf {
         // The name comes from a host's config.
         self.directory(&cluster.name).join(format!("{}.token", node.replace('/', "_")))
     }

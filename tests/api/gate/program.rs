@@ -22,6 +22,8 @@ const PRELUDE: &str = "
 use std::marker::PhantomData as Is;
 
 macro_rules! pin { ($($item:item)*) => { const _: () = { $($item)* }; }; }
+// Two statements, because an expected type would let the reference be coerced.
+macro_rules! is { ($value:expr, $expected:ty) => { let found = type_of($value); let _: Is<$expected> = found; }; }
 fn type_of<T>(_: &T) -> Is<T> { Is }
 
 ";
@@ -77,7 +79,7 @@ fn exported(syntax: Syntax<'_>, export: &Export<'_>) -> Result<Vec<String>> {
         ItemEnum::Function(function) => vec![call(syntax, path, function, None)?],
         ItemEnum::Constant { type_, .. } => vec![format!("const _: {} = {path};", syntax.ty(type_)?)],
         ItemEnum::Static(value) => {
-            vec![format!("fn f() -> Is<{}> {{ type_of(&{path}) }}", syntax.ty(&value.type_)?)]
+            vec![format!("fn f() {{ is!(&{path}, {}); }}", syntax.ty(&value.type_)?)]
         }
         ItemEnum::TypeAlias(alias) => {
             vec![same_type(syntax, path, &alias.generics, &syntax.ty(&alias.type_)?)?]
@@ -182,7 +184,7 @@ fn destructure(syntax: Syntax<'_>, path: &str, fields: &Fields<'_>, may_grow: bo
         let ItemEnum::StructField(ty) = &field.item.inner else { continue };
         bindings.push(format!("a{number}"));
         named_bindings.push(format!("{}: a{number}", field.name()));
-        types += &format!(" let _: Is<{}> = type_of(a{number});", syntax.ty(ty)?);
+        types += &format!(" is!(a{number}, {});", syntax.ty(ty)?);
     }
     let pattern = match fields.form {
         _ if may_grow || fields.has_private => {
@@ -227,7 +229,7 @@ fn methods(syntax: Syntax<'_>, block: &Impl) -> Result<Vec<String>> {
         match &member.item.inner {
             ItemEnum::Function(method) => checks.push(call(syntax, &path, method, Some(block))?),
             ItemEnum::AssocConst { type_, .. } => {
-                let body = format!("let _: Is<{}> = type_of(&{path});", syntax.ty(type_)?);
+                let body = format!("is!(&{path}, {});", syntax.ty(type_)?);
                 checks.push(function(&syntax.declaration(&[&block.generics])?, "()", &body));
             }
             _ => {}

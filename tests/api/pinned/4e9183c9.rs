@@ -5,6 +5,8 @@
 use std::marker::PhantomData as Is;
 
 macro_rules! pin { ($($item:item)*) => { const _: () = { $($item)* }; }; }
+// Two statements, because an expected type would let the reference be coerced.
+macro_rules! is { ($value:expr, $expected:ty) => { let found = type_of($value); let _: Is<$expected> = found; }; }
 fn type_of<T>(_: &T) -> Is<T> { Is }
 
 pin! { use segue::accounts as _; }
@@ -27,7 +29,7 @@ pin! { const _: usize = segue::admin::CONNECTIONS_MAX; }
 pin! { use segue::admin::CONNECTION_TIME_MAX as _; }
 pin! { const _: std::time::Duration = segue::admin::CONNECTION_TIME_MAX; }
 pin! { use segue::admin::ChangeRefused as _; }
-pin! { fn f(x: &segue::admin::ChangeRefused) { if let segue::admin::ChangeRefused { kind: a0, message: a1 } = x { let _: Is<segue::admin::ChangeRefusedKind> = type_of(a0); let _: Is<std::string::String> = type_of(a1); } } }
+pin! { fn f(x: &segue::admin::ChangeRefused) { if let segue::admin::ChangeRefused { kind: a0, message: a1 } = x { is!(a0, segue::admin::ChangeRefusedKind); is!(a1, std::string::String); } } }
 pin! { fn f(x: segue::admin::ChangeRefused) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq + std::error::Error + std::fmt::Display { x } }
 pin! { use segue::admin::ChangeRefusedKind as _; }
 pin! { fn f(x: &segue::admin::ChangeRefusedKind) { if let segue::admin::ChangeRefusedKind::Invalid = x { } } }
@@ -37,8 +39,8 @@ pin! { fn f(x: segue::admin::ChangeRefusedKind) -> impl std::marker::Send + std:
 pin! { use segue::admin::HEADER_TIME_MAX as _; }
 pin! { const _: std::time::Duration = segue::admin::HEADER_TIME_MAX; }
 pin! { use segue::admin::Listener as _; }
-pin! { fn f(x: &segue::admin::Listener) { if let segue::admin::Listener::Tcp(a0) = x { let _: Is<tokio::net::TcpListener> = type_of(a0); } } }
-pin! { fn f(x: &segue::admin::Listener) { if let segue::admin::Listener::Unix(a0) = x { let _: Is<tokio::net::UnixListener> = type_of(a0); } } }
+pin! { fn f(x: &segue::admin::Listener) { if let segue::admin::Listener::Tcp(a0) = x { is!(a0, tokio::net::TcpListener); } } }
+pin! { fn f(x: &segue::admin::Listener) { if let segue::admin::Listener::Unix(a0) = x { is!(a0, tokio::net::UnixListener); } } }
 pin! { fn f(x: &segue::admin::Listener) { match *x { segue::admin::Listener::Tcp { .. } => {} segue::admin::Listener::Unix { .. } => {} } } }
 pin! { fn f(x: segue::admin::Listener) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::convert::From<tokio::net::TcpListener> + segue::net::accept::Listener { x } }
 pin! { use segue::admin::NoDesk as _; }
@@ -53,7 +55,7 @@ pin! { use segue::admin::UpgradeMetrics as _; }
 pin! { fn f(x: Is<segue::admin::UpgradeMetrics>) -> Is<segue::agent::metrics::UpgradeMetrics> { x } }
 pin! { use segue::admin::UpgradeUnavailable as _; }
 pin! { fn f(x: &segue::admin::UpgradeUnavailable) { if let segue::admin::UpgradeUnavailable::NoMesh = x { } } }
-pin! { fn f(x: &segue::admin::UpgradeUnavailable) { if let segue::admin::UpgradeUnavailable::NotJoined(a0) = x { let _: Is<std::string::String> = type_of(a0); } } }
+pin! { fn f(x: &segue::admin::UpgradeUnavailable) { if let segue::admin::UpgradeUnavailable::NotJoined(a0) = x { is!(a0, std::string::String); } } }
 pin! { fn f(x: &segue::admin::UpgradeUnavailable) { match *x { segue::admin::UpgradeUnavailable::NoMesh { .. } => {} segue::admin::UpgradeUnavailable::NotJoined { .. } => {} } } }
 pin! { fn f(x: segue::admin::UpgradeUnavailable) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq + std::error::Error + std::fmt::Display { x } }
 pin! { use segue::admin::serve as _; }
@@ -67,10 +69,10 @@ pin! { async fn f(a0: std::sync::Arc<segue::agent::Agent>, a1: tokio_util::sync:
 pin! { fn f<'this>(a0: &'this std::sync::Arc<segue::agent::Agent>) -> std::vec::Vec<std::pin::Pin<std::boxed::Box<dyn std::future::Future<Output = ()> + std::marker::Send>>> { <segue::agent::Agent>::tasks(a0) } }
 pin! { fn f(x: segue::agent::Agent) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + segue::agent::control::UpgradeControl + segue::stores::driver::RoleListener { x } }
 pin! { use segue::agent::AgentOptions as _; }
-pin! { fn f(x: &segue::agent::AgentOptions) { if let segue::agent::AgentOptions { relay: a0, consensus: a1, driver: a2, search_path: a3, losses: a4, metrics: a5 } = x { let _: Is<std::sync::Arc<segue::relay::RelayContext>> = type_of(a0); let _: Is<std::sync::Arc<dyn segue::consensus::Consensus<segue::upgrade::state::State>>> = type_of(a1); let _: Is<std::option::Option<std::sync::Arc<dyn segue::stores::driver::Driver>>> = type_of(a2); let _: Is<std::option::Option<std::ffi::OsString>> = type_of(a3); let _: Is<std::sync::Arc<segue::agent::loss_counter::LossCounters>> = type_of(a4); let _: Is<segue::agent::Metrics> = type_of(a5); } } }
+pin! { fn f(x: &segue::agent::AgentOptions) { if let segue::agent::AgentOptions { relay: a0, consensus: a1, driver: a2, search_path: a3, losses: a4, metrics: a5 } = x { is!(a0, std::sync::Arc<segue::relay::RelayContext>); is!(a1, std::sync::Arc<dyn segue::consensus::Consensus<segue::upgrade::state::State>>); is!(a2, std::option::Option<std::sync::Arc<dyn segue::stores::driver::Driver>>); is!(a3, std::option::Option<std::ffi::OsString>); is!(a4, std::sync::Arc<segue::agent::loss_counter::LossCounters>); is!(a5, segue::agent::Metrics); } } }
 pin! { fn f(x: segue::agent::AgentOptions) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin { x } }
 pin! { use segue::agent::AgentParts as _; }
-pin! { fn f(x: &segue::agent::AgentParts) { if let segue::agent::AgentParts { environment: a0, clock: a1, consensus: a2, driver: a3, search_path: a4, losses: a5, metrics: a6 } = x { let _: Is<std::sync::Arc<dyn segue::agent::environment::Environment>> = type_of(a0); let _: Is<std::sync::Arc<dyn segue::agent::clock::Clock>> = type_of(a1); let _: Is<std::sync::Arc<dyn segue::consensus::Consensus<segue::upgrade::state::State>>> = type_of(a2); let _: Is<std::option::Option<std::sync::Arc<dyn segue_store::control::Store>>> = type_of(a3); let _: Is<std::option::Option<std::ffi::OsString>> = type_of(a4); let _: Is<std::sync::Arc<segue::agent::loss_counter::LossCounters>> = type_of(a5); let _: Is<segue::agent::Metrics> = type_of(a6); } } }
+pin! { fn f(x: &segue::agent::AgentParts) { if let segue::agent::AgentParts { environment: a0, clock: a1, consensus: a2, driver: a3, search_path: a4, losses: a5, metrics: a6 } = x { is!(a0, std::sync::Arc<dyn segue::agent::environment::Environment>); is!(a1, std::sync::Arc<dyn segue::agent::clock::Clock>); is!(a2, std::sync::Arc<dyn segue::consensus::Consensus<segue::upgrade::state::State>>); is!(a3, std::option::Option<std::sync::Arc<dyn segue_store::control::Store>>); is!(a4, std::option::Option<std::ffi::OsString>); is!(a5, std::sync::Arc<segue::agent::loss_counter::LossCounters>); is!(a6, segue::agent::Metrics); } } }
 pin! { use segue::agent::Metrics as _; }
 pin! { fn f(x: &segue::agent::Metrics) { if let segue::agent::Metrics { .. } = x { } } }
 pin! { fn f() -> std::result::Result<segue::agent::Metrics, prometheus::Error> { <segue::agent::Metrics>::new() } }
@@ -92,7 +94,7 @@ pin! { fn f<'this>(a0: &'this segue::agent::clock::UpgradeClock, a1: &segue::upg
 pin! { fn f(x: segue::agent::clock::UpgradeClock) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::fmt::Debug + std::default::Default { x } }
 pin! { use segue::agent::control as _; }
 pin! { use segue::agent::control::NodeReport as _; }
-pin! { fn f(x: &segue::agent::control::NodeReport) { if let segue::agent::control::NodeReport { sidecar: a0, store: a1, transaction: a2, losses: a3, rollback_only: a4, follows: a5, ended_circle: a6, problems: a7, lacking: a8, rehearsal: a9, traffic: a10 } = x { let _: Is<std::string::String> = type_of(a0); let _: Is<std::option::Option<segue::agent::control::StoreReport>> = type_of(a1); let _: Is<u64> = type_of(a2); let _: Is<u64> = type_of(a3); let _: Is<u64> = type_of(a4); let _: Is<std::option::Option<segue_core::PeerName>> = type_of(a5); let _: Is<bool> = type_of(a6); let _: Is<std::vec::Vec<segue::api::upgrade::NodeProblem>> = type_of(a7); let _: Is<std::vec::Vec<segue_core::PeerName>> = type_of(a8); let _: Is<std::option::Option<segue::api::upgrade::RehearsalStatus>> = type_of(a9); let _: Is<std::option::Option</* private */ _>> = type_of(a10); } } }
+pin! { fn f(x: &segue::agent::control::NodeReport) { if let segue::agent::control::NodeReport { sidecar: a0, store: a1, transaction: a2, losses: a3, rollback_only: a4, follows: a5, ended_circle: a6, problems: a7, lacking: a8, rehearsal: a9, traffic: a10 } = x { is!(a0, std::string::String); is!(a1, std::option::Option<segue::agent::control::StoreReport>); is!(a2, u64); is!(a3, u64); is!(a4, u64); is!(a5, std::option::Option<segue_core::PeerName>); is!(a6, bool); is!(a7, std::vec::Vec<segue::api::upgrade::NodeProblem>); is!(a8, std::vec::Vec<segue_core::PeerName>); is!(a9, std::option::Option<segue::api::upgrade::RehearsalStatus>); is!(a10, std::option::Option</* private */ _>); } } }
 pin! { fn f<'this>(a0: &'this segue::agent::control::NodeReport, a1: &segue::agent::control::NodeReport, a2: u64) -> bool { <segue::agent::control::NodeReport>::differs_from(a0, a1, a2) } }
 pin! { fn f(x: segue::agent::control::NodeReport) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::default::Default + std::cmp::PartialEq + std::cmp::Eq + serde::Serialize { x } }
 pin! { fn f<'de>(x: segue::agent::control::NodeReport) -> impl serde::de::Deserialize<'de> { x } }
@@ -101,14 +103,14 @@ pin! { fn f(x: &segue::agent::control::Observer) { if let segue::agent::control:
 pin! { fn f<'this>(a0: &'this mut segue::agent::control::Observer, a1: &segue::agent::control::Round<'_>, a2: &segue::upgrade::state::State, a3: std::time::Instant) -> std::option::Option<segue::upgrade::state::Entry> { <segue::agent::control::Observer>::observe(a0, a1, a2, a3) } }
 pin! { fn f(x: segue::agent::control::Observer) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::default::Default { x } }
 pin! { use segue::agent::control::ReceivedReport as _; }
-pin! { fn f(x: &segue::agent::control::ReceivedReport) { if let segue::agent::control::ReceivedReport { node: a0, report: a1, age: a2, is_fresh: a3 } = x { let _: Is<segue_core::PeerName> = type_of(a0); let _: Is<segue::agent::control::NodeReport> = type_of(a1); let _: Is<std::time::Duration> = type_of(a2); let _: Is<bool> = type_of(a3); } } }
+pin! { fn f(x: &segue::agent::control::ReceivedReport) { if let segue::agent::control::ReceivedReport { node: a0, report: a1, age: a2, is_fresh: a3 } = x { is!(a0, segue_core::PeerName); is!(a1, segue::agent::control::NodeReport); is!(a2, std::time::Duration); is!(a3, bool); } } }
 pin! { fn f(a0: &segue::consensus::RawReport, a1: std::time::Duration) -> std::option::Option<segue::agent::control::ReceivedReport> { <segue::agent::control::ReceivedReport>::parse(a0, a1) } }
 pin! { fn f(x: segue::agent::control::ReceivedReport) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin { x } }
 pin! { use segue::agent::control::Round as _; }
-pin! { fn f<'a>(x: &segue::agent::control::Round<'a>) { if let segue::agent::control::Round { reports: a0, shards: a1, is_settled: a2, lag_bytes_max: a3, at: a4 } = x { let _: Is<&'a [segue::agent::control::ReceivedReport]> = type_of(a0); let _: Is<&'a [segue::stores::driver::Shard]> = type_of(a1); let _: Is<bool> = type_of(a2); let _: Is<u64> = type_of(a3); let _: Is<segue::upgrade::steps::Timestamp> = type_of(a4); } } }
+pin! { fn f<'a>(x: &segue::agent::control::Round<'a>) { if let segue::agent::control::Round { reports: a0, shards: a1, is_settled: a2, lag_bytes_max: a3, at: a4 } = x { is!(a0, &'a [segue::agent::control::ReceivedReport]); is!(a1, &'a [segue::stores::driver::Shard]); is!(a2, bool); is!(a3, u64); is!(a4, segue::upgrade::steps::Timestamp); } } }
 pin! { fn f<'a>(x: segue::agent::control::Round<'a>) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin { x } }
 pin! { use segue::agent::control::StoreReport as _; }
-pin! { fn f(x: &segue::agent::control::StoreReport) { if let segue::agent::control::StoreReport { address: a0, number: a1, error: a2, release: a3, is_master: a4, link_up: a5, loading: a6, offset: a7, replication_id: a8, behind_bytes: a9, appointed: a10, is_reserve: a11, hosts_manager: a12 } = x { let _: Is<std::string::String> = type_of(a0); let _: Is<std::option::Option<u32>> = type_of(a1); let _: Is<std::option::Option<std::string::String>> = type_of(a2); let _: Is<std::option::Option<std::string::String>> = type_of(a3); let _: Is<bool> = type_of(a4); let _: Is<bool> = type_of(a5); let _: Is<bool> = type_of(a6); let _: Is<u64> = type_of(a7); let _: Is<std::string::String> = type_of(a8); let _: Is<std::option::Option<u64>> = type_of(a9); let _: Is<std::option::Option<u64>> = type_of(a10); let _: Is<bool> = type_of(a11); let _: Is<bool> = type_of(a12); } } }
+pin! { fn f(x: &segue::agent::control::StoreReport) { if let segue::agent::control::StoreReport { address: a0, number: a1, error: a2, release: a3, is_master: a4, link_up: a5, loading: a6, offset: a7, replication_id: a8, behind_bytes: a9, appointed: a10, is_reserve: a11, hosts_manager: a12 } = x { is!(a0, std::string::String); is!(a1, std::option::Option<u32>); is!(a2, std::option::Option<std::string::String>); is!(a3, std::option::Option<std::string::String>); is!(a4, bool); is!(a5, bool); is!(a6, bool); is!(a7, u64); is!(a8, std::string::String); is!(a9, std::option::Option<u64>); is!(a10, std::option::Option<u64>); is!(a11, bool); is!(a12, bool); } } }
 pin! { fn f<'this>(a0: &'this segue::agent::control::StoreReport) -> segue_store::position::Position<'this> { <segue::agent::control::StoreReport>::position(a0) } }
 pin! { fn f<'this>(a0: &'this segue::agent::control::StoreReport, a1: u64) -> bool { <segue::agent::control::StoreReport>::is_in_sync(a0, a1) } }
 pin! { fn f(x: segue::agent::control::StoreReport) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::default::Default + std::cmp::PartialEq + std::cmp::Eq + serde::Serialize { x } }
@@ -131,7 +133,7 @@ pin! { fn f<'a>(x: Is<segue::agent::environment::Limit<'a>>) -> Is<&'a (dyn std:
 pin! { use segue::agent::environment::Placeholders as _; }
 pin! { fn f<'a>(x: Is<segue::agent::environment::Placeholders<'a>>) -> Is<&'a (dyn std::ops::Fn(segue::config::hook::Placeholder) -> std::string::String + std::marker::Sync)> { x } }
 pin! { use segue::agent::environment::Sidecar as _; }
-pin! { fn f(x: &segue::agent::environment::Sidecar) { if let segue::agent::environment::Sidecar(a0) = x { let _: Is<std::sync::Arc<segue::relay::RelayContext>> = type_of(a0); } } }
+pin! { fn f(x: &segue::agent::environment::Sidecar) { if let segue::agent::environment::Sidecar(a0) = x { is!(a0, std::sync::Arc<segue::relay::RelayContext>); } } }
 pin! { fn f(x: segue::agent::environment::Sidecar) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + segue::agent::environment::Environment { x } }
 pin! { use segue::agent::gates as _; }
 pin! { use segue::agent::gates::check_cluster as _; }
@@ -148,7 +150,7 @@ pin! { use segue::agent::gates::space_obstacle as _; }
 pin! { fn f(a0: &std::path::Path, a1: &segue::config::Upgrade) -> std::option::Option<segue_store::cause::Cause> { segue::agent::gates::space_obstacle(a0, a1) } }
 pin! { use segue::agent::loss_counter as _; }
 pin! { use segue::agent::loss_counter::Count as _; }
-pin! { fn f(x: &segue::agent::loss_counter::Count) { if let segue::agent::loss_counter::Count { transaction: a0, count: a1 } = x { let _: Is<u64> = type_of(a0); let _: Is<u64> = type_of(a1); } } }
+pin! { fn f(x: &segue::agent::loss_counter::Count) { if let segue::agent::loss_counter::Count { transaction: a0, count: a1 } = x { is!(a0, u64); is!(a1, u64); } } }
 pin! { fn f(x: segue::agent::loss_counter::Count) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::marker::Copy + std::fmt::Debug + std::default::Default + std::cmp::PartialEq + std::cmp::Eq + serde::Serialize { x } }
 pin! { fn f<'de>(x: segue::agent::loss_counter::Count) -> impl serde::de::Deserialize<'de> { x } }
 pin! { use segue::agent::loss_counter::LossCounter as _; }
@@ -205,71 +207,71 @@ pin! { use segue::api as _; }
 pin! { use segue::api::AUDIT_SHOWN_MAX as _; }
 pin! { const _: usize = segue::api::AUDIT_SHOWN_MAX; }
 pin! { use segue::api::AuditEntry as _; }
-pin! { fn f(x: &segue::api::AuditEntry) { if let segue::api::AuditEntry { at_unix_s: a0, who: a1, what: a2, why: a3, forced: a4 } = x { let _: Is<u64> = type_of(a0); let _: Is<std::string::String> = type_of(a1); let _: Is<std::string::String> = type_of(a2); let _: Is<std::option::Option<std::string::String>> = type_of(a3); let _: Is<bool> = type_of(a4); } } }
+pin! { fn f(x: &segue::api::AuditEntry) { if let segue::api::AuditEntry { at_unix_s: a0, who: a1, what: a2, why: a3, forced: a4 } = x { is!(a0, u64); is!(a1, std::string::String); is!(a2, std::string::String); is!(a3, std::option::Option<std::string::String>); is!(a4, bool); } } }
 pin! { fn f(x: segue::api::AuditEntry) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq + serde::Serialize { x } }
 pin! { fn f<'de>(x: segue::api::AuditEntry) -> impl serde::de::Deserialize<'de> { x } }
 pin! { use segue::api::AuditStatus as _; }
-pin! { fn f(x: &segue::api::AuditStatus) { if let segue::api::AuditStatus { entries: a0, has_more: a1 } = x { let _: Is<std::vec::Vec<segue::api::AuditEntry>> = type_of(a0); let _: Is<bool> = type_of(a1); } } }
+pin! { fn f(x: &segue::api::AuditStatus) { if let segue::api::AuditStatus { entries: a0, has_more: a1 } = x { is!(a0, std::vec::Vec<segue::api::AuditEntry>); is!(a1, bool); } } }
 pin! { fn f(x: segue::api::AuditStatus) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::default::Default + std::cmp::PartialEq + std::cmp::Eq + serde::Serialize { x } }
 pin! { fn f<'de>(x: segue::api::AuditStatus) -> impl serde::de::Deserialize<'de> { x } }
 pin! { use segue::api::CHANGES_KEPT_MAX as _; }
 pin! { const _: usize = segue::api::CHANGES_KEPT_MAX; }
 pin! { use segue::api::CertificateStatus as _; }
-pin! { fn f(x: &segue::api::CertificateStatus) { if let segue::api::CertificateStatus { table: a0, key: a1, ends_at_unix_s: a2 } = x { let _: Is<std::string::String> = type_of(a0); let _: Is<std::string::String> = type_of(a1); let _: Is<i64> = type_of(a2); } } }
+pin! { fn f(x: &segue::api::CertificateStatus) { if let segue::api::CertificateStatus { table: a0, key: a1, ends_at_unix_s: a2 } = x { is!(a0, std::string::String); is!(a1, std::string::String); is!(a2, i64); } } }
 pin! { fn f(x: segue::api::CertificateStatus) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq + serde::Serialize { x } }
 pin! { fn f<'de>(x: segue::api::CertificateStatus) -> impl serde::de::Deserialize<'de> { x } }
 pin! { use segue::api::ConfigStatus as _; }
-pin! { fn f(x: &segue::api::ConfigStatus) { if let segue::api::ConfigStatus { loaded_at_unix_s: a0, last_error: a1, warnings: a2 } = x { let _: Is<u64> = type_of(a0); let _: Is<std::option::Option<std::string::String>> = type_of(a1); let _: Is<std::vec::Vec<std::string::String>> = type_of(a2); } } }
+pin! { fn f(x: &segue::api::ConfigStatus) { if let segue::api::ConfigStatus { loaded_at_unix_s: a0, last_error: a1, warnings: a2 } = x { is!(a0, u64); is!(a1, std::option::Option<std::string::String>); is!(a2, std::vec::Vec<std::string::String>); } } }
 pin! { fn f(x: segue::api::ConfigStatus) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq + serde::Serialize { x } }
 pin! { fn f<'de>(x: segue::api::ConfigStatus) -> impl serde::de::Deserialize<'de> { x } }
 pin! { use segue::api::EndStatus as _; }
-pin! { fn f(x: &segue::api::EndStatus) { if let segue::api::EndStatus { peer: a0, address: a1, release: a2, tls: a3, lacks: a4, names_unknown: a5, capabilities_unknown: a6 } = x { let _: Is<std::option::Option<std::string::String>> = type_of(a0); let _: Is<std::string::String> = type_of(a1); let _: Is<std::option::Option<segue::api::KnownRelease>> = type_of(a2); let _: Is<std::option::Option<std::string::String>> = type_of(a3); let _: Is<std::vec::Vec<std::string::String>> = type_of(a4); let _: Is<std::option::Option<std::string::String>> = type_of(a5); let _: Is<std::vec::Vec<std::string::String>> = type_of(a6); } } }
+pin! { fn f(x: &segue::api::EndStatus) { if let segue::api::EndStatus { peer: a0, address: a1, release: a2, tls: a3, lacks: a4, names_unknown: a5, capabilities_unknown: a6 } = x { is!(a0, std::option::Option<std::string::String>); is!(a1, std::string::String); is!(a2, std::option::Option<segue::api::KnownRelease>); is!(a3, std::option::Option<std::string::String>); is!(a4, std::vec::Vec<std::string::String>); is!(a5, std::option::Option<std::string::String>); is!(a6, std::vec::Vec<std::string::String>); } } }
 pin! { fn f(x: segue::api::EndStatus) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::cmp::PartialEq + serde::Serialize { x } }
 pin! { fn f<'de>(x: segue::api::EndStatus) -> impl serde::de::Deserialize<'de> { x } }
 pin! { use segue::api::INHERIT as _; }
 pin! { const _: &str = segue::api::INHERIT; }
 pin! { use segue::api::KnownRelease as _; }
-pin! { fn f(x: &segue::api::KnownRelease) { if let segue::api::KnownRelease { release: a0, learned: a1, taken_for: a2, reported: a3 } = x { let _: Is<std::string::String> = type_of(a0); let _: Is<segue::api::ReleaseSource> = type_of(a1); let _: Is<std::option::Option<std::string::String>> = type_of(a2); let _: Is<std::option::Option<std::string::String>> = type_of(a3); } } }
+pin! { fn f(x: &segue::api::KnownRelease) { if let segue::api::KnownRelease { release: a0, learned: a1, taken_for: a2, reported: a3 } = x { is!(a0, std::string::String); is!(a1, segue::api::ReleaseSource); is!(a2, std::option::Option<std::string::String>); is!(a3, std::option::Option<std::string::String>); } } }
 pin! { fn f(x: segue::api::KnownRelease) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq + serde::Serialize { x } }
 pin! { fn f<'de>(x: segue::api::KnownRelease) -> impl serde::de::Deserialize<'de> { x } }
 pin! { use segue::api::LOSSES_KEPT_MAX as _; }
 pin! { const _: usize = segue::api::LOSSES_KEPT_MAX; }
 pin! { use segue::api::LimitStatus as _; }
-pin! { fn f(x: &segue::api::LimitStatus) { if let segue::api::LimitStatus { limit: a0, max: a1, used: a2, hits: a3 } = x { let _: Is<std::string::String> = type_of(a0); let _: Is<u64> = type_of(a1); let _: Is<std::option::Option<u64>> = type_of(a2); let _: Is<u64> = type_of(a3); } } }
+pin! { fn f(x: &segue::api::LimitStatus) { if let segue::api::LimitStatus { limit: a0, max: a1, used: a2, hits: a3 } = x { is!(a0, std::string::String); is!(a1, u64); is!(a2, std::option::Option<u64>); is!(a3, u64); } } }
 pin! { fn f(x: segue::api::LimitStatus) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq + serde::Serialize { x } }
 pin! { fn f<'de>(x: segue::api::LimitStatus) -> impl serde::de::Deserialize<'de> { x } }
 pin! { use segue::api::LinkStatus as _; }
-pin! { fn f(x: &segue::api::LinkStatus) { if let segue::api::LinkStatus { id: a0, listen: a1, dialer: a2, listener: a3, bus: a4, verdict: a5, target: a6, unspoken: a7, bytes_from_dialer: a8, bytes_from_listener: a9, messages_rewritten: a10, losses: a11, offset_shift_bytes: a12, own_offsets: a13, held_bytes: a14, age_s: a15 } = x { let _: Is<u64> = type_of(a0); let _: Is<std::string::String> = type_of(a1); let _: Is<segue::api::EndStatus> = type_of(a2); let _: Is<segue::api::EndStatus> = type_of(a3); let _: Is<bool> = type_of(a4); let _: Is<std::string::String> = type_of(a5); let _: Is<std::option::Option<std::string::String>> = type_of(a6); let _: Is<std::option::Option<std::string::String>> = type_of(a7); let _: Is<u64> = type_of(a8); let _: Is<u64> = type_of(a9); let _: Is<u64> = type_of(a10); let _: Is<u64> = type_of(a11); let _: Is<i64> = type_of(a12); let _: Is<bool> = type_of(a13); let _: Is<u64> = type_of(a14); let _: Is<u64> = type_of(a15); } } }
+pin! { fn f(x: &segue::api::LinkStatus) { if let segue::api::LinkStatus { id: a0, listen: a1, dialer: a2, listener: a3, bus: a4, verdict: a5, target: a6, unspoken: a7, bytes_from_dialer: a8, bytes_from_listener: a9, messages_rewritten: a10, losses: a11, offset_shift_bytes: a12, own_offsets: a13, held_bytes: a14, age_s: a15 } = x { is!(a0, u64); is!(a1, std::string::String); is!(a2, segue::api::EndStatus); is!(a3, segue::api::EndStatus); is!(a4, bool); is!(a5, std::string::String); is!(a6, std::option::Option<std::string::String>); is!(a7, std::option::Option<std::string::String>); is!(a8, u64); is!(a9, u64); is!(a10, u64); is!(a11, u64); is!(a12, i64); is!(a13, bool); is!(a14, u64); is!(a15, u64); } } }
 pin! { fn f(x: segue::api::LinkStatus) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::cmp::PartialEq + serde::Serialize { x } }
 pin! { fn f<'de>(x: segue::api::LinkStatus) -> impl serde::de::Deserialize<'de> { x } }
 pin! { use segue::api::LossCount as _; }
-pin! { fn f(x: &segue::api::LossCount) { if let segue::api::LossCount { kind: a0, grade: a1, peer: a2, count: a3 } = x { let _: Is<std::string::String> = type_of(a0); let _: Is<std::string::String> = type_of(a1); let _: Is<std::option::Option<std::string::String>> = type_of(a2); let _: Is<u64> = type_of(a3); } } }
+pin! { fn f(x: &segue::api::LossCount) { if let segue::api::LossCount { kind: a0, grade: a1, peer: a2, count: a3 } = x { is!(a0, std::string::String); is!(a1, std::string::String); is!(a2, std::option::Option<std::string::String>); is!(a3, u64); } } }
 pin! { fn f(x: segue::api::LossCount) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::cmp::PartialEq + serde::Serialize { x } }
 pin! { fn f<'de>(x: segue::api::LossCount) -> impl serde::de::Deserialize<'de> { x } }
 pin! { use segue::api::LossStatus as _; }
-pin! { fn f(x: &segue::api::LossStatus) { if let segue::api::LossStatus { at_unix_s: a0, kind: a1, grade: a2, peer: a3, what: a4, key: a5, db: a6 } = x { let _: Is<u64> = type_of(a0); let _: Is<std::string::String> = type_of(a1); let _: Is<std::string::String> = type_of(a2); let _: Is<std::option::Option<std::string::String>> = type_of(a3); let _: Is<std::string::String> = type_of(a4); let _: Is<std::option::Option<std::string::String>> = type_of(a5); let _: Is<u64> = type_of(a6); } } }
+pin! { fn f(x: &segue::api::LossStatus) { if let segue::api::LossStatus { at_unix_s: a0, kind: a1, grade: a2, peer: a3, what: a4, key: a5, db: a6 } = x { is!(a0, u64); is!(a1, std::string::String); is!(a2, std::string::String); is!(a3, std::option::Option<std::string::String>); is!(a4, std::string::String); is!(a5, std::option::Option<std::string::String>); is!(a6, u64); } } }
 pin! { fn f(x: segue::api::LossStatus) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::cmp::PartialEq + serde::Serialize { x } }
 pin! { fn f<'de>(x: segue::api::LossStatus) -> impl serde::de::Deserialize<'de> { x } }
 pin! { use segue::api::LossesStatus as _; }
-pin! { fn f(x: &segue::api::LossesStatus) { if let segue::api::LossesStatus { total: a0, counts: a1, recent: a2, shadow: a3 } = x { let _: Is<u64> = type_of(a0); let _: Is<std::vec::Vec<segue::api::LossCount>> = type_of(a1); let _: Is<std::vec::Vec<segue::api::LossStatus>> = type_of(a2); let _: Is<std::option::Option<std::boxed::Box<segue::api::LossesStatus>>> = type_of(a3); } } }
+pin! { fn f(x: &segue::api::LossesStatus) { if let segue::api::LossesStatus { total: a0, counts: a1, recent: a2, shadow: a3 } = x { is!(a0, u64); is!(a1, std::vec::Vec<segue::api::LossCount>); is!(a2, std::vec::Vec<segue::api::LossStatus>); is!(a3, std::option::Option<std::boxed::Box<segue::api::LossesStatus>>); } } }
 pin! { fn f(x: segue::api::LossesStatus) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::default::Default + std::cmp::PartialEq + serde::Serialize { x } }
 pin! { fn f<'de>(x: segue::api::LossesStatus) -> impl serde::de::Deserialize<'de> { x } }
 pin! { use segue::api::NodeStatus as _; }
-pin! { fn f(x: &segue::api::NodeStatus) { if let segue::api::NodeStatus { id: a0, protocol: a1, store: a2, release: a3, version: a4, uptime_s: a5 } = x { let _: Is<std::string::String> = type_of(a0); let _: Is<std::string::String> = type_of(a1); let _: Is<std::option::Option<std::string::String>> = type_of(a2); let _: Is<std::option::Option<segue::api::KnownRelease>> = type_of(a3); let _: Is<std::string::String> = type_of(a4); let _: Is<u64> = type_of(a5); } } }
+pin! { fn f(x: &segue::api::NodeStatus) { if let segue::api::NodeStatus { id: a0, protocol: a1, store: a2, release: a3, version: a4, uptime_s: a5 } = x { is!(a0, std::string::String); is!(a1, std::string::String); is!(a2, std::option::Option<std::string::String>); is!(a3, std::option::Option<segue::api::KnownRelease>); is!(a4, std::string::String); is!(a5, u64); } } }
 pin! { fn f(x: segue::api::NodeStatus) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::cmp::PartialEq + serde::Serialize { x } }
 pin! { fn f<'de>(x: segue::api::NodeStatus) -> impl serde::de::Deserialize<'de> { x } }
 pin! { use segue::api::PeerTranslation as _; }
-pin! { fn f(x: &segue::api::PeerTranslation) { if let segue::api::PeerTranslation { peer: a0, mode: a1, loss: a2, mode_ends: a3, loss_ends: a4, without_rules: a5, rules_end: a6 } = x { let _: Is<std::string::String> = type_of(a0); let _: Is<std::string::String> = type_of(a1); let _: Is<std::string::String> = type_of(a2); let _: Is<std::option::Option<segue::api::SettingEnd>> = type_of(a3); let _: Is<std::option::Option<segue::api::SettingEnd>> = type_of(a4); let _: Is<std::vec::Vec<std::string::String>> = type_of(a5); let _: Is<std::option::Option<segue::api::SettingEnd>> = type_of(a6); } } }
+pin! { fn f(x: &segue::api::PeerTranslation) { if let segue::api::PeerTranslation { peer: a0, mode: a1, loss: a2, mode_ends: a3, loss_ends: a4, without_rules: a5, rules_end: a6 } = x { is!(a0, std::string::String); is!(a1, std::string::String); is!(a2, std::string::String); is!(a3, std::option::Option<segue::api::SettingEnd>); is!(a4, std::option::Option<segue::api::SettingEnd>); is!(a5, std::vec::Vec<std::string::String>); is!(a6, std::option::Option<segue::api::SettingEnd>); } } }
 pin! { fn f(x: segue::api::PeerTranslation) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq + serde::Serialize { x } }
 pin! { fn f<'de>(x: segue::api::PeerTranslation) -> impl serde::de::Deserialize<'de> { x } }
 pin! { use segue::api::PinStatus as _; }
-pin! { fn f(x: &segue::api::PinStatus) { if let segue::api::PinStatus { release: a0, who: a1, in_force: a2, orphaned: a3, exceeded_by: a4 } = x { let _: Is<std::string::String> = type_of(a0); let _: Is<std::string::String> = type_of(a1); let _: Is<bool> = type_of(a2); let _: Is<bool> = type_of(a3); let _: Is<std::option::Option<std::string::String>> = type_of(a4); } } }
+pin! { fn f(x: &segue::api::PinStatus) { if let segue::api::PinStatus { release: a0, who: a1, in_force: a2, orphaned: a3, exceeded_by: a4 } = x { is!(a0, std::string::String); is!(a1, std::string::String); is!(a2, bool); is!(a3, bool); is!(a4, std::option::Option<std::string::String>); } } }
 pin! { fn f(x: segue::api::PinStatus) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq + serde::Serialize { x } }
 pin! { fn f<'de>(x: segue::api::PinStatus) -> impl serde::de::Deserialize<'de> { x } }
 pin! { use segue::api::REFUSALS_KEPT_MAX as _; }
 pin! { const _: usize = segue::api::REFUSALS_KEPT_MAX; }
 pin! { use segue::api::RefusalStatus as _; }
-pin! { fn f(x: &segue::api::RefusalStatus) { if let segue::api::RefusalStatus { at_unix_s: a0, listen: a1, peer: a2, reason: a3, detail: a4, count: a5 } = x { let _: Is<u64> = type_of(a0); let _: Is<std::string::String> = type_of(a1); let _: Is<std::option::Option<std::string::String>> = type_of(a2); let _: Is<std::string::String> = type_of(a3); let _: Is<std::string::String> = type_of(a4); let _: Is<u64> = type_of(a5); } } }
+pin! { fn f(x: &segue::api::RefusalStatus) { if let segue::api::RefusalStatus { at_unix_s: a0, listen: a1, peer: a2, reason: a3, detail: a4, count: a5 } = x { is!(a0, u64); is!(a1, std::string::String); is!(a2, std::option::Option<std::string::String>); is!(a3, std::string::String); is!(a4, std::string::String); is!(a5, u64); } } }
 pin! { fn f(x: segue::api::RefusalStatus) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::cmp::PartialEq + serde::Serialize { x } }
 pin! { fn f<'de>(x: segue::api::RefusalStatus) -> impl serde::de::Deserialize<'de> { x } }
 pin! { use segue::api::ReleaseSource as _; }
@@ -281,23 +283,23 @@ pin! { const fn f(a0: segue::api::ReleaseSource) -> &'static str { <segue::api::
 pin! { fn f(x: segue::api::ReleaseSource) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::marker::Copy + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq + serde::Serialize { x } }
 pin! { fn f<'de>(x: segue::api::ReleaseSource) -> impl serde::de::Deserialize<'de> { x } }
 pin! { use segue::api::SettingEnd as _; }
-pin! { fn f(x: &segue::api::SettingEnd) { if let segue::api::SettingEnd { in_s: a0, then: a1, who: a2 } = x { let _: Is<u64> = type_of(a0); let _: Is<std::string::String> = type_of(a1); let _: Is<std::string::String> = type_of(a2); } } }
+pin! { fn f(x: &segue::api::SettingEnd) { if let segue::api::SettingEnd { in_s: a0, then: a1, who: a2 } = x { is!(a0, u64); is!(a1, std::string::String); is!(a2, std::string::String); } } }
 pin! { fn f(x: segue::api::SettingEnd) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq + serde::Serialize { x } }
 pin! { fn f<'de>(x: segue::api::SettingEnd) -> impl serde::de::Deserialize<'de> { x } }
 pin! { use segue::api::Status as _; }
-pin! { fn f(x: &segue::api::Status) { if let segue::api::Status { node: a0, config: a1, translation: a2, second_connection: a3, links: a4, limits: a5, refusals: a6, certificates: a7 } = x { let _: Is<segue::api::NodeStatus> = type_of(a0); let _: Is<segue::api::ConfigStatus> = type_of(a1); let _: Is<segue::api::TranslationStatus> = type_of(a2); let _: Is<std::string::String> = type_of(a3); let _: Is<std::vec::Vec<segue::api::LinkStatus>> = type_of(a4); let _: Is<std::vec::Vec<segue::api::LimitStatus>> = type_of(a5); let _: Is<std::vec::Vec<segue::api::RefusalStatus>> = type_of(a6); let _: Is<std::vec::Vec<segue::api::CertificateStatus>> = type_of(a7); } } }
+pin! { fn f(x: &segue::api::Status) { if let segue::api::Status { node: a0, config: a1, translation: a2, second_connection: a3, links: a4, limits: a5, refusals: a6, certificates: a7 } = x { is!(a0, segue::api::NodeStatus); is!(a1, segue::api::ConfigStatus); is!(a2, segue::api::TranslationStatus); is!(a3, std::string::String); is!(a4, std::vec::Vec<segue::api::LinkStatus>); is!(a5, std::vec::Vec<segue::api::LimitStatus>); is!(a6, std::vec::Vec<segue::api::RefusalStatus>); is!(a7, std::vec::Vec<segue::api::CertificateStatus>); } } }
 pin! { fn f(x: segue::api::Status) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::cmp::PartialEq + serde::Serialize { x } }
 pin! { fn f<'de>(x: segue::api::Status) -> impl serde::de::Deserialize<'de> { x } }
 pin! { use segue::api::TranslationAuditEntry as _; }
-pin! { fn f(x: &segue::api::TranslationAuditEntry) { if let segue::api::TranslationAuditEntry { at_unix_s: a0, who: a1, reason: a2, forced: a3, mode: a4, loss: a5, peer: a6, without_rules: a7, for_s: a8, over: a9 } = x { let _: Is<u64> = type_of(a0); let _: Is<std::string::String> = type_of(a1); let _: Is<std::option::Option<std::string::String>> = type_of(a2); let _: Is<bool> = type_of(a3); let _: Is<std::string::String> = type_of(a4); let _: Is<std::string::String> = type_of(a5); let _: Is<std::option::Option<std::string::String>> = type_of(a6); let _: Is<std::vec::Vec<std::string::String>> = type_of(a7); let _: Is<std::option::Option<u64>> = type_of(a8); let _: Is<bool> = type_of(a9); } } }
+pin! { fn f(x: &segue::api::TranslationAuditEntry) { if let segue::api::TranslationAuditEntry { at_unix_s: a0, who: a1, reason: a2, forced: a3, mode: a4, loss: a5, peer: a6, without_rules: a7, for_s: a8, over: a9 } = x { is!(a0, u64); is!(a1, std::string::String); is!(a2, std::option::Option<std::string::String>); is!(a3, bool); is!(a4, std::string::String); is!(a5, std::string::String); is!(a6, std::option::Option<std::string::String>); is!(a7, std::vec::Vec<std::string::String>); is!(a8, std::option::Option<u64>); is!(a9, bool); } } }
 pin! { fn f(x: segue::api::TranslationAuditEntry) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::default::Default + std::cmp::PartialEq + std::cmp::Eq + serde::Serialize { x } }
 pin! { fn f<'de>(x: segue::api::TranslationAuditEntry) -> impl serde::de::Deserialize<'de> { x } }
 pin! { use segue::api::TranslationChange as _; }
-pin! { fn f(x: &segue::api::TranslationChange) { if let segue::api::TranslationChange { mode: a0, loss: a1, who: a2, reason: a3, force: a4, for_s: a5, without_rules: a6, peer: a7 } = x { let _: Is<std::option::Option<std::string::String>> = type_of(a0); let _: Is<std::option::Option<std::string::String>> = type_of(a1); let _: Is<std::option::Option<std::string::String>> = type_of(a2); let _: Is<std::option::Option<std::string::String>> = type_of(a3); let _: Is<bool> = type_of(a4); let _: Is<std::option::Option<u64>> = type_of(a5); let _: Is<std::option::Option<std::vec::Vec<std::string::String>>> = type_of(a6); let _: Is<std::option::Option<std::string::String>> = type_of(a7); } } }
+pin! { fn f(x: &segue::api::TranslationChange) { if let segue::api::TranslationChange { mode: a0, loss: a1, who: a2, reason: a3, force: a4, for_s: a5, without_rules: a6, peer: a7 } = x { is!(a0, std::option::Option<std::string::String>); is!(a1, std::option::Option<std::string::String>); is!(a2, std::option::Option<std::string::String>); is!(a3, std::option::Option<std::string::String>); is!(a4, bool); is!(a5, std::option::Option<u64>); is!(a6, std::option::Option<std::vec::Vec<std::string::String>>); is!(a7, std::option::Option<std::string::String>); } } }
 pin! { fn f(x: segue::api::TranslationChange) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::default::Default + std::cmp::PartialEq + std::cmp::Eq + serde::Serialize { x } }
 pin! { fn f<'de>(x: segue::api::TranslationChange) -> impl serde::de::Deserialize<'de> { x } }
 pin! { use segue::api::TranslationStatus as _; }
-pin! { fn f(x: &segue::api::TranslationStatus) { if let segue::api::TranslationStatus { mode: a0, loss: a1, mode_ends: a2, loss_ends: a3, without_rules: a4, rules_end: a5, peers: a6, spoken: a7, changes: a8 } = x { let _: Is<std::string::String> = type_of(a0); let _: Is<std::string::String> = type_of(a1); let _: Is<std::option::Option<segue::api::SettingEnd>> = type_of(a2); let _: Is<std::option::Option<segue::api::SettingEnd>> = type_of(a3); let _: Is<std::vec::Vec<std::string::String>> = type_of(a4); let _: Is<std::option::Option<segue::api::SettingEnd>> = type_of(a5); let _: Is<std::vec::Vec<segue::api::PeerTranslation>> = type_of(a6); let _: Is<std::option::Option<segue::api::PinStatus>> = type_of(a7); let _: Is<std::vec::Vec<segue::api::TranslationAuditEntry>> = type_of(a8); } } }
+pin! { fn f(x: &segue::api::TranslationStatus) { if let segue::api::TranslationStatus { mode: a0, loss: a1, mode_ends: a2, loss_ends: a3, without_rules: a4, rules_end: a5, peers: a6, spoken: a7, changes: a8 } = x { is!(a0, std::string::String); is!(a1, std::string::String); is!(a2, std::option::Option<segue::api::SettingEnd>); is!(a3, std::option::Option<segue::api::SettingEnd>); is!(a4, std::vec::Vec<std::string::String>); is!(a5, std::option::Option<segue::api::SettingEnd>); is!(a6, std::vec::Vec<segue::api::PeerTranslation>); is!(a7, std::option::Option<segue::api::PinStatus>); is!(a8, std::vec::Vec<segue::api::TranslationAuditEntry>); } } }
 pin! { fn f(x: segue::api::TranslationStatus) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::default::Default + std::cmp::PartialEq + serde::Serialize { x } }
 pin! { fn f<'de>(x: segue::api::TranslationStatus) -> impl serde::de::Deserialize<'de> { x } }
 pin! { use segue::api::agreement as _; }
@@ -356,18 +358,18 @@ pin! { fn f(x: &segue::api::code::Code) { if let segue::api::code::Code::WrongRe
 pin! { fn f(x: &segue::api::code::Code) { if let segue::api::code::Code::WrongRole = x { } } }
 pin! { fn f(x: &segue::api::code::Code) { if let segue::api::code::Code::Unknown = x { } } }
 pin! { fn f(x: &segue::api::code::Code) { match *x { segue::api::code::Code::ClientsMisled { .. } => {} segue::api::code::Code::ConfigCheck { .. } => {} segue::api::code::Code::Decision { .. } => {} segue::api::code::Code::DialSilent { .. } => {} segue::api::code::Code::DiskFull { .. } => {} segue::api::code::Code::FixedRelease { .. } => {} segue::api::code::Code::ForeignOrders { .. } => {} segue::api::code::Code::GateKeys { .. } => {} segue::api::code::Code::GateLag { .. } => {} segue::api::code::Code::GateLoading { .. } => {} segue::api::code::Code::GateLosses { .. } => {} segue::api::code::Code::GateManager { .. } => {} segue::api::code::Code::GateMaster { .. } => {} segue::api::code::Code::GateMesh { .. } => {} segue::api::code::Code::GateNode { .. } => {} segue::api::code::Code::GateRefused { .. } => {} segue::api::code::Code::GateReplica { .. } => {} segue::api::code::Code::GateRights { .. } => {} segue::api::code::Code::GateSettings { .. } => {} segue::api::code::Code::GateUnlinked { .. } => {} segue::api::code::Code::HookFailed { .. } => {} segue::api::code::Code::HookMissing { .. } => {} segue::api::code::Code::HookTimeout { .. } => {} segue::api::code::Code::HostFailed { .. } => {} segue::api::code::Code::ManagerAddress { .. } => {} segue::api::code::Code::ManagerBehind { .. } => {} segue::api::code::Code::ManagerRights { .. } => {} segue::api::code::Code::MasterStays { .. } => {} segue::api::code::Code::MeshMajority { .. } => {} segue::api::code::Code::MeshOut { .. } => {} segue::api::code::Code::MissingDial { .. } => {} segue::api::code::Code::MissingPeer { .. } => {} segue::api::code::Code::MissingUpgrade { .. } => {} segue::api::code::Code::NoMaster { .. } => {} segue::api::code::Code::RoleUnfit { .. } => {} segue::api::code::Code::SecondMaster { .. } => {} segue::api::code::Code::ShardsUnknown { .. } => {} segue::api::code::Code::SidecarSilent { .. } => {} segue::api::code::Code::StepFailed { .. } => {} segue::api::code::Code::StepRunning { .. } => {} segue::api::code::Code::StepWaiting { .. } => {} segue::api::code::Code::StoreLoop { .. } => {} segue::api::code::Code::StoreRuns { .. } => {} segue::api::code::Code::StoreSilent { .. } => {} segue::api::code::Code::WrongRelease { .. } => {} segue::api::code::Code::WrongRole { .. } => {} segue::api::code::Code::Unknown { .. } => {} } } }
-pin! { fn f() { let _: Is<&[segue::api::code::Code]> = type_of(&<segue::api::code::Code>::ALL); } }
+pin! { fn f() { is!(&<segue::api::code::Code>::ALL, &[segue::api::code::Code]); } }
 pin! { const fn f(a0: segue::api::code::Code) -> &'static str { <segue::api::code::Code>::label(a0) } }
 pin! { const fn f(a0: segue::api::code::Code) -> (&'static str, &'static str) { <segue::api::code::Code>::explanation(a0) } }
 pin! { fn f(x: segue::api::code::Code) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::marker::Copy + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq + serde::Serialize { x } }
 pin! { fn f<'de>(x: segue::api::code::Code) -> impl serde::de::Deserialize<'de> { x } }
 pin! { use segue::api::code::Codes as _; }
-pin! { fn f(x: &segue::api::code::Codes) { if let segue::api::code::Codes { halt: a0, nodes: a1 } = x { let _: Is<std::option::Option<segue::api::code::Code>> = type_of(a0); let _: Is<std::collections::BTreeMap<segue_core::PeerName, segue::api::code::Code>> = type_of(a1); } } }
+pin! { fn f(x: &segue::api::code::Codes) { if let segue::api::code::Codes { halt: a0, nodes: a1 } = x { is!(a0, std::option::Option<segue::api::code::Code>); is!(a1, std::collections::BTreeMap<segue_core::PeerName, segue::api::code::Code>); } } }
 pin! { fn f(x: segue::api::code::Codes) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::default::Default + std::cmp::PartialEq + std::cmp::Eq + serde::Serialize { x } }
 pin! { fn f<'de>(x: segue::api::code::Codes) -> impl serde::de::Deserialize<'de> { x } }
 pin! { use segue::api::report as _; }
 pin! { use segue::api::report::Event as _; }
-pin! { fn f(x: &segue::api::report::Event) { if let segue::api::report::Event { event: a0, at_ms: a1, id: a2, from: a3, to: a4, node: a5, reason: a6, text: a7 } = x { let _: Is<segue::api::report::EventKind> = type_of(a0); let _: Is<u64> = type_of(a1); let _: Is<u64> = type_of(a2); let _: Is<std::string::String> = type_of(a3); let _: Is<std::string::String> = type_of(a4); let _: Is<std::option::Option<std::string::String>> = type_of(a5); let _: Is<std::option::Option<std::string::String>> = type_of(a6); let _: Is<std::string::String> = type_of(a7); } } }
+pin! { fn f(x: &segue::api::report::Event) { if let segue::api::report::Event { event: a0, at_ms: a1, id: a2, from: a3, to: a4, node: a5, reason: a6, text: a7 } = x { is!(a0, segue::api::report::EventKind); is!(a1, u64); is!(a2, u64); is!(a3, std::string::String); is!(a4, std::string::String); is!(a5, std::option::Option<std::string::String>); is!(a6, std::option::Option<std::string::String>); is!(a7, std::string::String); } } }
 pin! { fn f(x: segue::api::report::Event) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq + serde::Serialize { x } }
 pin! { fn f<'de>(x: segue::api::report::Event) -> impl serde::de::Deserialize<'de> { x } }
 pin! { use segue::api::report::EventKind as _; }
@@ -381,23 +383,23 @@ pin! { fn f(x: &segue::api::report::EventKind) { match *x { segue::api::report::
 pin! { fn f(x: segue::api::report::EventKind) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::marker::Copy + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq + serde::Serialize { x } }
 pin! { fn f<'de>(x: segue::api::report::EventKind) -> impl serde::de::Deserialize<'de> { x } }
 pin! { use segue::api::report::NodeRecord as _; }
-pin! { fn f(x: &segue::api::report::NodeRecord) { if let segue::api::report::NodeRecord { id: a0, store: a1, release: a2, sidecar: a3, steps: a4, tally: a5 } = x { let _: Is<std::string::String> = type_of(a0); let _: Is<std::option::Option<std::string::String>> = type_of(a1); let _: Is<std::option::Option<std::string::String>> = type_of(a2); let _: Is<std::string::String> = type_of(a3); let _: Is<std::vec::Vec<segue::api::report::StepRecord>> = type_of(a4); let _: Is<std::option::Option<segue::api::report::Tally>> = type_of(a5); } } }
+pin! { fn f(x: &segue::api::report::NodeRecord) { if let segue::api::report::NodeRecord { id: a0, store: a1, release: a2, sidecar: a3, steps: a4, tally: a5 } = x { is!(a0, std::string::String); is!(a1, std::option::Option<std::string::String>); is!(a2, std::option::Option<std::string::String>); is!(a3, std::string::String); is!(a4, std::vec::Vec<segue::api::report::StepRecord>); is!(a5, std::option::Option<segue::api::report::Tally>); } } }
 pin! { fn f(x: segue::api::report::NodeRecord) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq + serde::Serialize { x } }
 pin! { fn f<'de>(x: segue::api::report::NodeRecord) -> impl serde::de::Deserialize<'de> { x } }
 pin! { use segue::api::report::OperatorCommand as _; }
-pin! { fn f(x: &segue::api::report::OperatorCommand) { if let segue::api::report::OperatorCommand { at_ms: a0, who: a1, command: a2 } = x { let _: Is<u64> = type_of(a0); let _: Is<std::string::String> = type_of(a1); let _: Is<std::string::String> = type_of(a2); } } }
+pin! { fn f(x: &segue::api::report::OperatorCommand) { if let segue::api::report::OperatorCommand { at_ms: a0, who: a1, command: a2 } = x { is!(a0, u64); is!(a1, std::string::String); is!(a2, std::string::String); } } }
 pin! { fn f(x: segue::api::report::OperatorCommand) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq + serde::Serialize { x } }
 pin! { fn f<'de>(x: segue::api::report::OperatorCommand) -> impl serde::de::Deserialize<'de> { x } }
 pin! { use segue::api::report::Report as _; }
-pin! { fn f(x: &segue::api::report::Report) { if let segue::api::report::Report { id: a0, from: a1, to: a2, phase: a3, reason: a4, started_at_ms: a5, ended_at_ms: a6, commands: a7, nodes: a8, longest_pause_ms: a9, losses: a10, rollback_only: a11, snapshots: a12, journal: a13 } = x { let _: Is<u64> = type_of(a0); let _: Is<std::string::String> = type_of(a1); let _: Is<std::string::String> = type_of(a2); let _: Is<std::string::String> = type_of(a3); let _: Is<std::option::Option<std::string::String>> = type_of(a4); let _: Is<u64> = type_of(a5); let _: Is<std::option::Option<u64>> = type_of(a6); let _: Is<std::vec::Vec<segue::api::report::OperatorCommand>> = type_of(a7); let _: Is<std::vec::Vec<segue::api::report::NodeRecord>> = type_of(a8); let _: Is<std::option::Option<u64>> = type_of(a9); let _: Is<u64> = type_of(a10); let _: Is<u64> = type_of(a11); let _: Is<std::vec::Vec<std::string::String>> = type_of(a12); let _: Is<std::vec::Vec<segue::api::upgrade::JournalLine>> = type_of(a13); } } }
+pin! { fn f(x: &segue::api::report::Report) { if let segue::api::report::Report { id: a0, from: a1, to: a2, phase: a3, reason: a4, started_at_ms: a5, ended_at_ms: a6, commands: a7, nodes: a8, longest_pause_ms: a9, losses: a10, rollback_only: a11, snapshots: a12, journal: a13 } = x { is!(a0, u64); is!(a1, std::string::String); is!(a2, std::string::String); is!(a3, std::string::String); is!(a4, std::option::Option<std::string::String>); is!(a5, u64); is!(a6, std::option::Option<u64>); is!(a7, std::vec::Vec<segue::api::report::OperatorCommand>); is!(a8, std::vec::Vec<segue::api::report::NodeRecord>); is!(a9, std::option::Option<u64>); is!(a10, u64); is!(a11, u64); is!(a12, std::vec::Vec<std::string::String>); is!(a13, std::vec::Vec<segue::api::upgrade::JournalLine>); } } }
 pin! { fn f(x: segue::api::report::Report) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq + serde::Serialize { x } }
 pin! { fn f<'de>(x: segue::api::report::Report) -> impl serde::de::Deserialize<'de> { x } }
 pin! { use segue::api::report::StepRecord as _; }
-pin! { fn f(x: &segue::api::report::StepRecord) { if let segue::api::report::StepRecord { step: a0, took_ms: a1 } = x { let _: Is<std::string::String> = type_of(a0); let _: Is<u64> = type_of(a1); } } }
+pin! { fn f(x: &segue::api::report::StepRecord) { if let segue::api::report::StepRecord { step: a0, took_ms: a1 } = x { is!(a0, std::string::String); is!(a1, u64); } } }
 pin! { fn f(x: segue::api::report::StepRecord) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq + serde::Serialize { x } }
 pin! { fn f<'de>(x: segue::api::report::StepRecord) -> impl serde::de::Deserialize<'de> { x } }
 pin! { use segue::api::report::Tally as _; }
-pin! { fn f(x: &segue::api::report::Tally) { if let segue::api::report::Tally { transaction: a0, version_before: a1, version_after: a2, carried: a3, closed: a4 } = x { let _: Is<u64> = type_of(a0); let _: Is<std::option::Option<std::string::String>> = type_of(a1); let _: Is<std::option::Option<std::string::String>> = type_of(a2); let _: Is<u64> = type_of(a3); let _: Is<u64> = type_of(a4); } } }
+pin! { fn f(x: &segue::api::report::Tally) { if let segue::api::report::Tally { transaction: a0, version_before: a1, version_after: a2, carried: a3, closed: a4 } = x { is!(a0, u64); is!(a1, std::option::Option<std::string::String>); is!(a2, std::option::Option<std::string::String>); is!(a3, u64); is!(a4, u64); } } }
 pin! { fn f(x: segue::api::report::Tally) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::default::Default + std::cmp::PartialEq + std::cmp::Eq + serde::Serialize { x } }
 pin! { fn f<'de>(x: segue::api::report::Tally) -> impl serde::de::Deserialize<'de> { x } }
 pin! { use segue::api::strategy as _; }
@@ -407,12 +409,12 @@ pin! { use segue::api::strategy::BATCH_MAX as _; }
 pin! { const _: usize = segue::api::strategy::BATCH_MAX; }
 pin! { use segue::api::strategy::Finalize as _; }
 pin! { fn f(x: &segue::api::strategy::Finalize) { if let segue::api::strategy::Finalize::Manual = x { } } }
-pin! { fn f(x: &segue::api::strategy::Finalize) { if let segue::api::strategy::Finalize::After(a0) = x { let _: Is<std::time::Duration> = type_of(a0); } } }
+pin! { fn f(x: &segue::api::strategy::Finalize) { if let segue::api::strategy::Finalize::After(a0) = x { is!(a0, std::time::Duration); } } }
 pin! { fn f(x: &segue::api::strategy::Finalize) { match *x { segue::api::strategy::Finalize::Manual { .. } => {} segue::api::strategy::Finalize::After { .. } => {} } } }
 pin! { fn f(x: segue::api::strategy::Finalize) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::marker::Copy + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq + serde::Serialize { x } }
 pin! { fn f<'de>(x: segue::api::strategy::Finalize) -> impl serde::de::Deserialize<'de> { x } }
 pin! { use segue::api::strategy::MasterRestart as _; }
-pin! { fn f(x: &segue::api::strategy::MasterRestart) { if let segue::api::strategy::MasterRestart { time_max: a0, is_one_way: a1 } = x { let _: Is<std::time::Duration> = type_of(a0); let _: Is<bool> = type_of(a1); } } }
+pin! { fn f(x: &segue::api::strategy::MasterRestart) { if let segue::api::strategy::MasterRestart { time_max: a0, is_one_way: a1 } = x { is!(a0, std::time::Duration); is!(a1, bool); } } }
 pin! { fn f(x: segue::api::strategy::MasterRestart) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::marker::Copy + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq + serde::Serialize { x } }
 pin! { fn f<'de>(x: segue::api::strategy::MasterRestart) -> impl serde::de::Deserialize<'de> { x } }
 pin! { use segue::api::strategy::OnFailure as _; }
@@ -428,29 +430,29 @@ pin! { fn f(x: &segue::api::strategy::Order) { match *x { segue::api::strategy::
 pin! { fn f(x: segue::api::strategy::Order) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::marker::Copy + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq + serde::Serialize { x } }
 pin! { fn f<'de>(x: segue::api::strategy::Order) -> impl serde::de::Deserialize<'de> { x } }
 pin! { use segue::api::strategy::UpgradeStrategy as _; }
-pin! { fn f(x: &segue::api::strategy::UpgradeStrategy) { if let segue::api::strategy::UpgradeStrategy { order: a0, first: a1, batch: a2, canary: a3, canary_soak: a4, hold_before_master: a5, soak: a6, finalize: a7, on_failure: a8, attempts_max: a9, step_time_max: a10, gate_time_max: a11, master_restart: a12 } = x { let _: Is<segue::api::strategy::Order> = type_of(a0); let _: Is<std::vec::Vec<segue_core::PeerName>> = type_of(a1); let _: Is<usize> = type_of(a2); let _: Is<usize> = type_of(a3); let _: Is<std::time::Duration> = type_of(a4); let _: Is<bool> = type_of(a5); let _: Is<std::time::Duration> = type_of(a6); let _: Is<segue::api::strategy::Finalize> = type_of(a7); let _: Is<segue::api::strategy::OnFailure> = type_of(a8); let _: Is<u32> = type_of(a9); let _: Is<std::time::Duration> = type_of(a10); let _: Is<std::time::Duration> = type_of(a11); let _: Is<std::option::Option<segue::api::strategy::MasterRestart>> = type_of(a12); } } }
+pin! { fn f(x: &segue::api::strategy::UpgradeStrategy) { if let segue::api::strategy::UpgradeStrategy { order: a0, first: a1, batch: a2, canary: a3, canary_soak: a4, hold_before_master: a5, soak: a6, finalize: a7, on_failure: a8, attempts_max: a9, step_time_max: a10, gate_time_max: a11, master_restart: a12 } = x { is!(a0, segue::api::strategy::Order); is!(a1, std::vec::Vec<segue_core::PeerName>); is!(a2, usize); is!(a3, usize); is!(a4, std::time::Duration); is!(a5, bool); is!(a6, std::time::Duration); is!(a7, segue::api::strategy::Finalize); is!(a8, segue::api::strategy::OnFailure); is!(a9, u32); is!(a10, std::time::Duration); is!(a11, std::time::Duration); is!(a12, std::option::Option<segue::api::strategy::MasterRestart>); } } }
 pin! { fn f(x: segue::api::strategy::UpgradeStrategy) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq + serde::Serialize + std::default::Default { x } }
 pin! { fn f<'de>(x: segue::api::strategy::UpgradeStrategy) -> impl serde::de::Deserialize<'de> { x } }
 pin! { use segue::api::tap as _; }
 pin! { use segue::api::tap::TapLine as _; }
-pin! { fn f(x: &segue::api::tap::TapLine) { if let segue::api::tap::TapLine::Message(a0) = x { let _: Is<segue::api::tap::TappedMessage> = type_of(a0); } } }
-pin! { fn f(x: &segue::api::tap::TapLine) { if let segue::api::tap::TapLine::Dropped { dropped: a0 } = x { let _: Is<u64> = type_of(a0); } } }
+pin! { fn f(x: &segue::api::tap::TapLine) { if let segue::api::tap::TapLine::Message(a0) = x { is!(a0, segue::api::tap::TappedMessage); } } }
+pin! { fn f(x: &segue::api::tap::TapLine) { if let segue::api::tap::TapLine::Dropped { dropped: a0 } = x { is!(a0, u64); } } }
 pin! { fn f(x: &segue::api::tap::TapLine) { match *x { segue::api::tap::TapLine::Message { .. } => {} segue::api::tap::TapLine::Dropped { .. } => {} } } }
 pin! { fn f(x: segue::api::tap::TapLine) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq + serde::Serialize { x } }
 pin! { fn f<'de>(x: segue::api::tap::TapLine) -> impl serde::de::Deserialize<'de> { x } }
 pin! { use segue::api::tap::TappedLoss as _; }
-pin! { fn f(x: &segue::api::tap::TappedLoss) { if let segue::api::tap::TappedLoss { kind: a0, what: a1 } = x { let _: Is<std::string::String> = type_of(a0); let _: Is<std::string::String> = type_of(a1); } } }
+pin! { fn f(x: &segue::api::tap::TappedLoss) { if let segue::api::tap::TappedLoss { kind: a0, what: a1 } = x { is!(a0, std::string::String); is!(a1, std::string::String); } } }
 pin! { fn f(x: segue::api::tap::TappedLoss) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq + serde::Serialize { x } }
 pin! { fn f<'de>(x: segue::api::tap::TappedLoss) -> impl serde::de::Deserialize<'de> { x } }
 pin! { use segue::api::tap::TappedMessage as _; }
-pin! { fn f(x: &segue::api::tap::TappedMessage) { if let segue::api::tap::TappedMessage { at_unix_ms: a0, link: a1, peer: a2, rules: a3, original: a4, sent: a5, losses: a6 } = x { let _: Is<u64> = type_of(a0); let _: Is<u64> = type_of(a1); let _: Is<std::option::Option<std::string::String>> = type_of(a2); let _: Is<std::vec::Vec<std::string::String>> = type_of(a3); let _: Is<std::vec::Vec<std::string::String>> = type_of(a4); let _: Is<std::vec::Vec<std::vec::Vec<std::string::String>>> = type_of(a5); let _: Is<std::vec::Vec<segue::api::tap::TappedLoss>> = type_of(a6); } } }
+pin! { fn f(x: &segue::api::tap::TappedMessage) { if let segue::api::tap::TappedMessage { at_unix_ms: a0, link: a1, peer: a2, rules: a3, original: a4, sent: a5, losses: a6 } = x { is!(a0, u64); is!(a1, u64); is!(a2, std::option::Option<std::string::String>); is!(a3, std::vec::Vec<std::string::String>); is!(a4, std::vec::Vec<std::string::String>); is!(a5, std::vec::Vec<std::vec::Vec<std::string::String>>); is!(a6, std::vec::Vec<segue::api::tap::TappedLoss>); } } }
 pin! { fn f(x: segue::api::tap::TappedMessage) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq + serde::Serialize { x } }
 pin! { fn f<'de>(x: segue::api::tap::TappedMessage) -> impl serde::de::Deserialize<'de> { x } }
 pin! { use segue::api::upgrade as _; }
 pin! { use segue::api::upgrade::JOURNAL_SHOWN_MAX as _; }
 pin! { const _: usize = segue::api::upgrade::JOURNAL_SHOWN_MAX; }
 pin! { use segue::api::upgrade::JournalLine as _; }
-pin! { fn f(x: &segue::api::upgrade::JournalLine) { if let segue::api::upgrade::JournalLine { at_ms: a0, transaction: a1, node: a2, action: a3, text: a4 } = x { let _: Is<u64> = type_of(a0); let _: Is<u64> = type_of(a1); let _: Is<std::option::Option<std::string::String>> = type_of(a2); let _: Is<std::option::Option<std::string::String>> = type_of(a3); let _: Is<std::string::String> = type_of(a4); } } }
+pin! { fn f(x: &segue::api::upgrade::JournalLine) { if let segue::api::upgrade::JournalLine { at_ms: a0, transaction: a1, node: a2, action: a3, text: a4 } = x { is!(a0, u64); is!(a1, u64); is!(a2, std::option::Option<std::string::String>); is!(a3, std::option::Option<std::string::String>); is!(a4, std::string::String); } } }
 pin! { fn f(x: segue::api::upgrade::JournalLine) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq + serde::Serialize { x } }
 pin! { fn f<'de>(x: segue::api::upgrade::JournalLine) -> impl serde::de::Deserialize<'de> { x } }
 pin! { use segue::api::upgrade::LinkState as _; }
@@ -463,23 +465,23 @@ pin! { fn f(x: &segue::api::upgrade::LinkState) { match *x { segue::api::upgrade
 pin! { fn f(x: segue::api::upgrade::LinkState) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::marker::Copy + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq + serde::Serialize { x } }
 pin! { fn f<'de>(x: segue::api::upgrade::LinkState) -> impl serde::de::Deserialize<'de> { x } }
 pin! { use segue::api::upgrade::MeshMemberStatus as _; }
-pin! { fn f(x: &segue::api::upgrade::MeshMemberStatus) { if let segue::api::upgrade::MeshMemberStatus { id: a0, votes: a1, reachable: a2 } = x { let _: Is<std::string::String> = type_of(a0); let _: Is<bool> = type_of(a1); let _: Is<bool> = type_of(a2); } } }
+pin! { fn f(x: &segue::api::upgrade::MeshMemberStatus) { if let segue::api::upgrade::MeshMemberStatus { id: a0, votes: a1, reachable: a2 } = x { is!(a0, std::string::String); is!(a1, bool); is!(a2, bool); } } }
 pin! { fn f(x: segue::api::upgrade::MeshMemberStatus) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq + serde::Serialize { x } }
 pin! { fn f<'de>(x: segue::api::upgrade::MeshMemberStatus) -> impl serde::de::Deserialize<'de> { x } }
 pin! { use segue::api::upgrade::MeshStatus as _; }
-pin! { fn f(x: &segue::api::upgrade::MeshStatus) { if let segue::api::upgrade::MeshStatus { backend: a0, leader: a1, members: a2, failed: a3 } = x { let _: Is<std::string::String> = type_of(a0); let _: Is<std::option::Option<std::string::String>> = type_of(a1); let _: Is<std::vec::Vec<segue::api::upgrade::MeshMemberStatus>> = type_of(a2); let _: Is<std::option::Option<std::string::String>> = type_of(a3); } } }
+pin! { fn f(x: &segue::api::upgrade::MeshStatus) { if let segue::api::upgrade::MeshStatus { backend: a0, leader: a1, members: a2, failed: a3 } = x { is!(a0, std::string::String); is!(a1, std::option::Option<std::string::String>); is!(a2, std::vec::Vec<segue::api::upgrade::MeshMemberStatus>); is!(a3, std::option::Option<std::string::String>); } } }
 pin! { fn f(x: segue::api::upgrade::MeshStatus) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq + serde::Serialize { x } }
 pin! { fn f<'de>(x: segue::api::upgrade::MeshStatus) -> impl serde::de::Deserialize<'de> { x } }
 pin! { use segue::api::upgrade::NodeProblem as _; }
-pin! { fn f(x: &segue::api::upgrade::NodeProblem) { if let segue::api::upgrade::NodeProblem { reason: a0, peer: a1, detail: a2 } = x { let _: Is<std::string::String> = type_of(a0); let _: Is<std::option::Option<std::string::String>> = type_of(a1); let _: Is<std::string::String> = type_of(a2); } } }
-pin! { fn f() { let _: Is<&str> = type_of(&<segue::api::upgrade::NodeProblem>::MISSING_DIAL); } }
-pin! { fn f() { let _: Is<&str> = type_of(&<segue::api::upgrade::NodeProblem>::FOREIGN_ORDERS); } }
-pin! { fn f() { let _: Is<&str> = type_of(&<segue::api::upgrade::NodeProblem>::NO_MASTER); } }
-pin! { fn f() { let _: Is<&str> = type_of(&<segue::api::upgrade::NodeProblem>::CLIENTS_MISLED); } }
+pin! { fn f(x: &segue::api::upgrade::NodeProblem) { if let segue::api::upgrade::NodeProblem { reason: a0, peer: a1, detail: a2 } = x { is!(a0, std::string::String); is!(a1, std::option::Option<std::string::String>); is!(a2, std::string::String); } } }
+pin! { fn f() { is!(&<segue::api::upgrade::NodeProblem>::MISSING_DIAL, &str); } }
+pin! { fn f() { is!(&<segue::api::upgrade::NodeProblem>::FOREIGN_ORDERS, &str); } }
+pin! { fn f() { is!(&<segue::api::upgrade::NodeProblem>::NO_MASTER, &str); } }
+pin! { fn f() { is!(&<segue::api::upgrade::NodeProblem>::CLIENTS_MISLED, &str); } }
 pin! { fn f(x: segue::api::upgrade::NodeProblem) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq + serde::Serialize { x } }
 pin! { fn f<'de>(x: segue::api::upgrade::NodeProblem) -> impl serde::de::Deserialize<'de> { x } }
 pin! { use segue::api::upgrade::NodeProgressStatus as _; }
-pin! { fn f(x: &segue::api::upgrade::NodeProgressStatus) { if let segue::api::upgrade::NodeProgressStatus { generation: a0, heading: a1, steps: a2, blocked: a3, finalized: a4 } = x { let _: Is<std::string::String> = type_of(a0); let _: Is<std::option::Option<std::string::String>> = type_of(a1); let _: Is<std::vec::Vec<segue::api::upgrade::StepStatus>> = type_of(a2); let _: Is<std::option::Option<std::string::String>> = type_of(a3); let _: Is<bool> = type_of(a4); } } }
+pin! { fn f(x: &segue::api::upgrade::NodeProgressStatus) { if let segue::api::upgrade::NodeProgressStatus { generation: a0, heading: a1, steps: a2, blocked: a3, finalized: a4 } = x { is!(a0, std::string::String); is!(a1, std::option::Option<std::string::String>); is!(a2, std::vec::Vec<segue::api::upgrade::StepStatus>); is!(a3, std::option::Option<std::string::String>); is!(a4, bool); } } }
 pin! { fn f(x: segue::api::upgrade::NodeProgressStatus) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq + serde::Serialize { x } }
 pin! { fn f<'de>(x: segue::api::upgrade::NodeProgressStatus) -> impl serde::de::Deserialize<'de> { x } }
 pin! { use segue::api::upgrade::NodeRole as _; }
@@ -493,35 +495,35 @@ pin! { fn f<'de>(x: segue::api::upgrade::NodeRole) -> impl serde::de::Deserializ
 pin! { use segue::api::upgrade::PROBLEMS_MAX as _; }
 pin! { const _: usize = segue::api::upgrade::PROBLEMS_MAX; }
 pin! { use segue::api::upgrade::PastTransactionStatus as _; }
-pin! { fn f(x: &segue::api::upgrade::PastTransactionStatus) { if let segue::api::upgrade::PastTransactionStatus { id: a0, from: a1, to: a2, phase: a3, reason: a4, at_ms: a5 } = x { let _: Is<u64> = type_of(a0); let _: Is<std::string::String> = type_of(a1); let _: Is<std::string::String> = type_of(a2); let _: Is<std::string::String> = type_of(a3); let _: Is<std::option::Option<std::string::String>> = type_of(a4); let _: Is<u64> = type_of(a5); } } }
+pin! { fn f(x: &segue::api::upgrade::PastTransactionStatus) { if let segue::api::upgrade::PastTransactionStatus { id: a0, from: a1, to: a2, phase: a3, reason: a4, at_ms: a5 } = x { is!(a0, u64); is!(a1, std::string::String); is!(a2, std::string::String); is!(a3, std::string::String); is!(a4, std::option::Option<std::string::String>); is!(a5, u64); } } }
 pin! { fn f(x: segue::api::upgrade::PastTransactionStatus) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq + serde::Serialize { x } }
 pin! { fn f<'de>(x: segue::api::upgrade::PastTransactionStatus) -> impl serde::de::Deserialize<'de> { x } }
 pin! { use segue::api::upgrade::PauseStatus as _; }
-pin! { fn f(x: &segue::api::upgrade::PauseStatus) { if let segue::api::upgrade::PauseStatus { node: a0, cause: a1, why: a2, advice: a3 } = x { let _: Is<std::option::Option<std::string::String>> = type_of(a0); let _: Is<std::string::String> = type_of(a1); let _: Is<std::string::String> = type_of(a2); let _: Is<std::string::String> = type_of(a3); } } }
+pin! { fn f(x: &segue::api::upgrade::PauseStatus) { if let segue::api::upgrade::PauseStatus { node: a0, cause: a1, why: a2, advice: a3 } = x { is!(a0, std::option::Option<std::string::String>); is!(a1, std::string::String); is!(a2, std::string::String); is!(a3, std::string::String); } } }
 pin! { fn f(x: segue::api::upgrade::PauseStatus) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq + serde::Serialize { x } }
 pin! { fn f<'de>(x: segue::api::upgrade::PauseStatus) -> impl serde::de::Deserialize<'de> { x } }
 pin! { use segue::api::upgrade::PendingStatus as _; }
-pin! { fn f(x: &segue::api::upgrade::PendingStatus) { if let segue::api::upgrade::PendingStatus { id: a0, node: a1, step: a2, attempt: a3, claimed: a4, waits_for: a5, asked_at_ms: a6, deadline_ms: a7 } = x { let _: Is<std::string::String> = type_of(a0); let _: Is<std::string::String> = type_of(a1); let _: Is<std::string::String> = type_of(a2); let _: Is<u32> = type_of(a3); let _: Is<bool> = type_of(a4); let _: Is<std::option::Option<std::string::String>> = type_of(a5); let _: Is<u64> = type_of(a6); let _: Is<u64> = type_of(a7); } } }
+pin! { fn f(x: &segue::api::upgrade::PendingStatus) { if let segue::api::upgrade::PendingStatus { id: a0, node: a1, step: a2, attempt: a3, claimed: a4, waits_for: a5, asked_at_ms: a6, deadline_ms: a7 } = x { is!(a0, std::string::String); is!(a1, std::string::String); is!(a2, std::string::String); is!(a3, u32); is!(a4, bool); is!(a5, std::option::Option<std::string::String>); is!(a6, u64); is!(a7, u64); } } }
 pin! { fn f(x: segue::api::upgrade::PendingStatus) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq + serde::Serialize { x } }
 pin! { fn f<'de>(x: segue::api::upgrade::PendingStatus) -> impl serde::de::Deserialize<'de> { x } }
 pin! { use segue::api::upgrade::PlanStatus as _; }
-pin! { fn f(x: &segue::api::upgrade::PlanStatus) { if let segue::api::upgrade::PlanStatus { from: a0, to: a1, batches: a2, master: a3, shards: a4, managers: a5, apart: a6, modules: a7, no_return_after: a8, absences_ms: a9, steps: a10 } = x { let _: Is<std::string::String> = type_of(a0); let _: Is<std::string::String> = type_of(a1); let _: Is<std::vec::Vec<std::vec::Vec<std::string::String>>> = type_of(a2); let _: Is<std::string::String> = type_of(a3); let _: Is<std::vec::Vec<segue::api::upgrade::PlannedShard>> = type_of(a4); let _: Is<std::vec::Vec<std::string::String>> = type_of(a5); let _: Is<std::vec::Vec<std::string::String>> = type_of(a6); let _: Is<std::vec::Vec<std::string::String>> = type_of(a7); let _: Is<std::option::Option<std::string::String>> = type_of(a8); let _: Is<std::collections::BTreeMap<std::string::String, u64>> = type_of(a9); let _: Is<std::vec::Vec<segue::api::upgrade::PlannedStep>> = type_of(a10); } } }
+pin! { fn f(x: &segue::api::upgrade::PlanStatus) { if let segue::api::upgrade::PlanStatus { from: a0, to: a1, batches: a2, master: a3, shards: a4, managers: a5, apart: a6, modules: a7, no_return_after: a8, absences_ms: a9, steps: a10 } = x { is!(a0, std::string::String); is!(a1, std::string::String); is!(a2, std::vec::Vec<std::vec::Vec<std::string::String>>); is!(a3, std::string::String); is!(a4, std::vec::Vec<segue::api::upgrade::PlannedShard>); is!(a5, std::vec::Vec<std::string::String>); is!(a6, std::vec::Vec<std::string::String>); is!(a7, std::vec::Vec<std::string::String>); is!(a8, std::option::Option<std::string::String>); is!(a9, std::collections::BTreeMap<std::string::String, u64>); is!(a10, std::vec::Vec<segue::api::upgrade::PlannedStep>); } } }
 pin! { fn f(x: segue::api::upgrade::PlanStatus) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::cmp::PartialEq + serde::Serialize { x } }
 pin! { fn f<'de>(x: segue::api::upgrade::PlanStatus) -> impl serde::de::Deserialize<'de> { x } }
 pin! { use segue::api::upgrade::PlannedShard as _; }
-pin! { fn f(x: &segue::api::upgrade::PlannedShard) { if let segue::api::upgrade::PlannedShard { shard: a0, master: a1, replicas: a2, lacks_spare: a3, lacks_spare_ms: a4 } = x { let _: Is<u32> = type_of(a0); let _: Is<std::string::String> = type_of(a1); let _: Is<std::vec::Vec<std::string::String>> = type_of(a2); let _: Is<bool> = type_of(a3); let _: Is<std::option::Option<u64>> = type_of(a4); } } }
+pin! { fn f(x: &segue::api::upgrade::PlannedShard) { if let segue::api::upgrade::PlannedShard { shard: a0, master: a1, replicas: a2, lacks_spare: a3, lacks_spare_ms: a4 } = x { is!(a0, u32); is!(a1, std::string::String); is!(a2, std::vec::Vec<std::string::String>); is!(a3, bool); is!(a4, std::option::Option<u64>); } } }
 pin! { fn f(x: segue::api::upgrade::PlannedShard) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq + serde::Serialize { x } }
 pin! { fn f<'de>(x: segue::api::upgrade::PlannedShard) -> impl serde::de::Deserialize<'de> { x } }
 pin! { use segue::api::upgrade::PlannedStep as _; }
-pin! { fn f(x: &segue::api::upgrade::PlannedStep) { if let segue::api::upgrade::PlannedStep { node: a0, step: a1, does: a2 } = x { let _: Is<std::option::Option<std::string::String>> = type_of(a0); let _: Is<std::string::String> = type_of(a1); let _: Is<std::string::String> = type_of(a2); } } }
+pin! { fn f(x: &segue::api::upgrade::PlannedStep) { if let segue::api::upgrade::PlannedStep { node: a0, step: a1, does: a2 } = x { is!(a0, std::option::Option<std::string::String>); is!(a1, std::string::String); is!(a2, std::string::String); } } }
 pin! { fn f(x: segue::api::upgrade::PlannedStep) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq + serde::Serialize { x } }
 pin! { fn f<'de>(x: segue::api::upgrade::PlannedStep) -> impl serde::de::Deserialize<'de> { x } }
 pin! { use segue::api::upgrade::RehearsalStatus as _; }
-pin! { fn f(x: &segue::api::upgrade::RehearsalStatus) { if let segue::api::upgrade::RehearsalStatus { at_ms: a0, release: a1, keys: a2, differences: a3, losses: a4 } = x { let _: Is<u64> = type_of(a0); let _: Is<std::string::String> = type_of(a1); let _: Is<u64> = type_of(a2); let _: Is<u64> = type_of(a3); let _: Is<u64> = type_of(a4); } } }
+pin! { fn f(x: &segue::api::upgrade::RehearsalStatus) { if let segue::api::upgrade::RehearsalStatus { at_ms: a0, release: a1, keys: a2, differences: a3, losses: a4 } = x { is!(a0, u64); is!(a1, std::string::String); is!(a2, u64); is!(a3, u64); is!(a4, u64); } } }
 pin! { fn f(x: segue::api::upgrade::RehearsalStatus) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq + serde::Serialize { x } }
 pin! { fn f<'de>(x: segue::api::upgrade::RehearsalStatus) -> impl serde::de::Deserialize<'de> { x } }
 pin! { use segue::api::upgrade::Replication as _; }
-pin! { fn f(x: &segue::api::upgrade::Replication) { if let segue::api::upgrade::Replication { at_ms: a0, offset: a1, lag_bytes: a2, source: a3, link: a4 } = x { let _: Is<u64> = type_of(a0); let _: Is<u64> = type_of(a1); let _: Is<std::option::Option<u64>> = type_of(a2); let _: Is<std::option::Option<std::string::String>> = type_of(a3); let _: Is<std::option::Option<segue::api::upgrade::LinkState>> = type_of(a4); } } }
+pin! { fn f(x: &segue::api::upgrade::Replication) { if let segue::api::upgrade::Replication { at_ms: a0, offset: a1, lag_bytes: a2, source: a3, link: a4 } = x { is!(a0, u64); is!(a1, u64); is!(a2, std::option::Option<u64>); is!(a3, std::option::Option<std::string::String>); is!(a4, std::option::Option<segue::api::upgrade::LinkState>); } } }
 pin! { fn f(x: segue::api::upgrade::Replication) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq + serde::Serialize { x } }
 pin! { fn f<'de>(x: segue::api::upgrade::Replication) -> impl serde::de::Deserialize<'de> { x } }
 pin! { use segue::api::upgrade::StepState as _; }
@@ -532,19 +534,19 @@ pin! { fn f(x: &segue::api::upgrade::StepState) { match *x { segue::api::upgrade
 pin! { fn f(x: segue::api::upgrade::StepState) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::marker::Copy + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq + serde::Serialize { x } }
 pin! { fn f<'de>(x: segue::api::upgrade::StepState) -> impl serde::de::Deserialize<'de> { x } }
 pin! { use segue::api::upgrade::StepStatus as _; }
-pin! { fn f(x: &segue::api::upgrade::StepStatus) { if let segue::api::upgrade::StepStatus { step: a0, state: a1 } = x { let _: Is<std::string::String> = type_of(a0); let _: Is<segue::api::upgrade::StepState> = type_of(a1); } } }
+pin! { fn f(x: &segue::api::upgrade::StepStatus) { if let segue::api::upgrade::StepStatus { step: a0, state: a1 } = x { is!(a0, std::string::String); is!(a1, segue::api::upgrade::StepState); } } }
 pin! { fn f(x: segue::api::upgrade::StepStatus) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq + serde::Serialize { x } }
 pin! { fn f<'de>(x: segue::api::upgrade::StepStatus) -> impl serde::de::Deserialize<'de> { x } }
 pin! { use segue::api::upgrade::TransactionStatus as _; }
-pin! { fn f(x: &segue::api::upgrade::TransactionStatus) { if let segue::api::upgrade::TransactionStatus { id: a0, from: a1, to: a2, phase: a3, reason: a4, over: a5, started_at_ms: a6, batches: a7, paused: a8, pending: a9, losses: a10, rollback_only: a11, longest_pause_ms: a12, snapshots: a13, snapshot: a14, until_ms: a15, steps_done: a16, steps_ahead: a17, left_ms: a18, left_is_at_least: a19, next: a20, codes: a21 } = x { let _: Is<u64> = type_of(a0); let _: Is<std::string::String> = type_of(a1); let _: Is<std::string::String> = type_of(a2); let _: Is<std::string::String> = type_of(a3); let _: Is<std::option::Option<std::string::String>> = type_of(a4); let _: Is<bool> = type_of(a5); let _: Is<u64> = type_of(a6); let _: Is<std::vec::Vec<std::vec::Vec<std::string::String>>> = type_of(a7); let _: Is<std::option::Option<segue::api::upgrade::PauseStatus>> = type_of(a8); let _: Is<std::vec::Vec<segue::api::upgrade::PendingStatus>> = type_of(a9); let _: Is<u64> = type_of(a10); let _: Is<u64> = type_of(a11); let _: Is<std::option::Option<u64>> = type_of(a12); let _: Is<std::vec::Vec<std::string::String>> = type_of(a13); let _: Is<std::option::Option<std::string::String>> = type_of(a14); let _: Is<std::option::Option<u64>> = type_of(a15); let _: Is<u64> = type_of(a16); let _: Is<u64> = type_of(a17); let _: Is<std::option::Option<u64>> = type_of(a18); let _: Is<bool> = type_of(a19); let _: Is<std::option::Option<std::string::String>> = type_of(a20); let _: Is<std::option::Option<segue::api::code::Codes>> = type_of(a21); } } }
+pin! { fn f(x: &segue::api::upgrade::TransactionStatus) { if let segue::api::upgrade::TransactionStatus { id: a0, from: a1, to: a2, phase: a3, reason: a4, over: a5, started_at_ms: a6, batches: a7, paused: a8, pending: a9, losses: a10, rollback_only: a11, longest_pause_ms: a12, snapshots: a13, snapshot: a14, until_ms: a15, steps_done: a16, steps_ahead: a17, left_ms: a18, left_is_at_least: a19, next: a20, codes: a21 } = x { is!(a0, u64); is!(a1, std::string::String); is!(a2, std::string::String); is!(a3, std::string::String); is!(a4, std::option::Option<std::string::String>); is!(a5, bool); is!(a6, u64); is!(a7, std::vec::Vec<std::vec::Vec<std::string::String>>); is!(a8, std::option::Option<segue::api::upgrade::PauseStatus>); is!(a9, std::vec::Vec<segue::api::upgrade::PendingStatus>); is!(a10, u64); is!(a11, u64); is!(a12, std::option::Option<u64>); is!(a13, std::vec::Vec<std::string::String>); is!(a14, std::option::Option<std::string::String>); is!(a15, std::option::Option<u64>); is!(a16, u64); is!(a17, u64); is!(a18, std::option::Option<u64>); is!(a19, bool); is!(a20, std::option::Option<std::string::String>); is!(a21, std::option::Option<segue::api::code::Codes>); } } }
 pin! { fn f(x: segue::api::upgrade::TransactionStatus) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::cmp::PartialEq + serde::Serialize { x } }
 pin! { fn f<'de>(x: segue::api::upgrade::TransactionStatus) -> impl serde::de::Deserialize<'de> { x } }
 pin! { use segue::api::upgrade::UpgradeNode as _; }
-pin! { fn f(x: &segue::api::upgrade::UpgradeNode) { if let segue::api::upgrade::UpgradeNode { id: a0, store: a1, release: a2, role: a3, in_sync: a4, reachable: a5, behind_bytes: a6, shard: a7, sidecar: a8, part: a9, follows: a10, problems: a11, rehearsal: a12, replication: a13 } = x { let _: Is<std::string::String> = type_of(a0); let _: Is<std::option::Option<std::string::String>> = type_of(a1); let _: Is<std::option::Option<std::string::String>> = type_of(a2); let _: Is<segue::api::upgrade::NodeRole> = type_of(a3); let _: Is<bool> = type_of(a4); let _: Is<bool> = type_of(a5); let _: Is<std::option::Option<u64>> = type_of(a6); let _: Is<std::option::Option<u32>> = type_of(a7); let _: Is<std::string::String> = type_of(a8); let _: Is<std::option::Option<segue::api::upgrade::NodeProgressStatus>> = type_of(a9); let _: Is<std::option::Option<std::string::String>> = type_of(a10); let _: Is<std::vec::Vec<segue::api::upgrade::NodeProblem>> = type_of(a11); let _: Is<std::option::Option<segue::api::upgrade::RehearsalStatus>> = type_of(a12); let _: Is<std::option::Option<segue::api::upgrade::Replication>> = type_of(a13); } } }
+pin! { fn f(x: &segue::api::upgrade::UpgradeNode) { if let segue::api::upgrade::UpgradeNode { id: a0, store: a1, release: a2, role: a3, in_sync: a4, reachable: a5, behind_bytes: a6, shard: a7, sidecar: a8, part: a9, follows: a10, problems: a11, rehearsal: a12, replication: a13 } = x { is!(a0, std::string::String); is!(a1, std::option::Option<std::string::String>); is!(a2, std::option::Option<std::string::String>); is!(a3, segue::api::upgrade::NodeRole); is!(a4, bool); is!(a5, bool); is!(a6, std::option::Option<u64>); is!(a7, std::option::Option<u32>); is!(a8, std::string::String); is!(a9, std::option::Option<segue::api::upgrade::NodeProgressStatus>); is!(a10, std::option::Option<std::string::String>); is!(a11, std::vec::Vec<segue::api::upgrade::NodeProblem>); is!(a12, std::option::Option<segue::api::upgrade::RehearsalStatus>); is!(a13, std::option::Option<segue::api::upgrade::Replication>); } } }
 pin! { fn f(x: segue::api::upgrade::UpgradeNode) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq + serde::Serialize { x } }
 pin! { fn f<'de>(x: segue::api::upgrade::UpgradeNode) -> impl serde::de::Deserialize<'de> { x } }
 pin! { use segue::api::upgrade::UpgradeStatus as _; }
-pin! { fn f(x: &segue::api::upgrade::UpgradeStatus) { if let segue::api::upgrade::UpgradeStatus { node: a0, at_ms: a1, mesh: a2, format_level: a3, nodes: a4, transaction: a5, managers: a6, history: a7, journal: a8, translations: a9, rehearsal: a10 } = x { let _: Is<std::string::String> = type_of(a0); let _: Is<u64> = type_of(a1); let _: Is<segue::api::upgrade::MeshStatus> = type_of(a2); let _: Is<u32> = type_of(a3); let _: Is<std::vec::Vec<segue::api::upgrade::UpgradeNode>> = type_of(a4); let _: Is<std::option::Option<segue::api::upgrade::TransactionStatus>> = type_of(a5); let _: Is<std::vec::Vec<std::string::String>> = type_of(a6); let _: Is<std::vec::Vec<segue::api::upgrade::PastTransactionStatus>> = type_of(a7); let _: Is<std::vec::Vec<segue::api::upgrade::JournalLine>> = type_of(a8); let _: Is<std::vec::Vec<segue::api::TranslationAuditEntry>> = type_of(a9); let _: Is<std::option::Option<segue::api::upgrade::RehearsalStatus>> = type_of(a10); } } }
+pin! { fn f(x: &segue::api::upgrade::UpgradeStatus) { if let segue::api::upgrade::UpgradeStatus { node: a0, at_ms: a1, mesh: a2, format_level: a3, nodes: a4, transaction: a5, managers: a6, history: a7, journal: a8, translations: a9, rehearsal: a10 } = x { is!(a0, std::string::String); is!(a1, u64); is!(a2, segue::api::upgrade::MeshStatus); is!(a3, u32); is!(a4, std::vec::Vec<segue::api::upgrade::UpgradeNode>); is!(a5, std::option::Option<segue::api::upgrade::TransactionStatus>); is!(a6, std::vec::Vec<std::string::String>); is!(a7, std::vec::Vec<segue::api::upgrade::PastTransactionStatus>); is!(a8, std::vec::Vec<segue::api::upgrade::JournalLine>); is!(a9, std::vec::Vec<segue::api::TranslationAuditEntry>); is!(a10, std::option::Option<segue::api::upgrade::RehearsalStatus>); } } }
 pin! { fn f(x: segue::api::upgrade::UpgradeStatus) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::cmp::PartialEq + serde::Serialize { x } }
 pin! { fn f<'de>(x: segue::api::upgrade::UpgradeStatus) -> impl serde::de::Deserialize<'de> { x } }
 pin! { use segue::atomic_file as _; }
@@ -568,61 +570,61 @@ pin! { fn f() -> std::time::Duration { segue::boot_time::now() } }
 pin! { use segue::bytes as _; }
 pin! { use segue::cli as _; }
 pin! { use segue::cli::AdminAddress as _; }
-pin! { fn f(x: &segue::cli::AdminAddress) { if let segue::cli::AdminAddress::Tcp(a0) = x { let _: Is<segue::config::StoreAddress> = type_of(a0); } } }
-pin! { fn f(x: &segue::cli::AdminAddress) { if let segue::cli::AdminAddress::Unix(a0) = x { let _: Is<std::path::PathBuf> = type_of(a0); } } }
+pin! { fn f(x: &segue::cli::AdminAddress) { if let segue::cli::AdminAddress::Tcp(a0) = x { is!(a0, segue::config::StoreAddress); } } }
+pin! { fn f(x: &segue::cli::AdminAddress) { if let segue::cli::AdminAddress::Unix(a0) = x { is!(a0, std::path::PathBuf); } } }
 pin! { fn f(x: &segue::cli::AdminAddress) { match *x { segue::cli::AdminAddress::Tcp { .. } => {} segue::cli::AdminAddress::Unix { .. } => {} } } }
 pin! { fn f(x: segue::cli::AdminAddress) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq + std::str::FromStr<Err = <segue::config::StoreAddress as std::str::FromStr>::Err> + std::fmt::Display { x } }
 pin! { use segue::cli::AdminArgs as _; }
-pin! { fn f(x: &segue::cli::AdminArgs) { if let segue::cli::AdminArgs { admin: a0, config: a1, token_file: a2 } = x { let _: Is<std::option::Option<segue::cli::AdminAddress>> = type_of(a0); let _: Is<std::option::Option<std::path::PathBuf>> = type_of(a1); let _: Is<std::option::Option<std::path::PathBuf>> = type_of(a2); } } }
+pin! { fn f(x: &segue::cli::AdminArgs) { if let segue::cli::AdminArgs { admin: a0, config: a1, token_file: a2 } = x { is!(a0, std::option::Option<segue::cli::AdminAddress>); is!(a1, std::option::Option<std::path::PathBuf>); is!(a2, std::option::Option<std::path::PathBuf>); } } }
 pin! { fn f(x: segue::cli::AdminArgs) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::default::Default + clap::FromArgMatches + clap::Args { x } }
 pin! { use segue::cli::AuditArgs as _; }
-pin! { fn f(x: &segue::cli::AuditArgs) { if let segue::cli::AuditArgs { admin: a0, since: a1, json: a2 } = x { let _: Is<segue::cli::AdminArgs> = type_of(a0); let _: Is<std::option::Option<std::time::Duration>> = type_of(a1); let _: Is<bool> = type_of(a2); } } }
+pin! { fn f(x: &segue::cli::AuditArgs) { if let segue::cli::AuditArgs { admin: a0, since: a1, json: a2 } = x { is!(a0, segue::cli::AdminArgs); is!(a1, std::option::Option<std::time::Duration>); is!(a2, bool); } } }
 pin! { fn f(x: segue::cli::AuditArgs) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + clap::FromArgMatches + clap::Args { x } }
 pin! { use segue::cli::CheckArgs as _; }
-pin! { fn f(x: &segue::cli::CheckArgs) { if let segue::cli::CheckArgs { config: a0, live: a1, to: a2, json: a3 } = x { let _: Is<segue::cli::ConfigArgs> = type_of(a0); let _: Is<bool> = type_of(a1); let _: Is<std::option::Option<segue_core::Release>> = type_of(a2); let _: Is<bool> = type_of(a3); } } }
+pin! { fn f(x: &segue::cli::CheckArgs) { if let segue::cli::CheckArgs { config: a0, live: a1, to: a2, json: a3 } = x { is!(a0, segue::cli::ConfigArgs); is!(a1, bool); is!(a2, std::option::Option<segue_core::Release>); is!(a3, bool); } } }
 pin! { fn f(x: segue::cli::CheckArgs) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + clap::FromArgMatches + clap::Args { x } }
 pin! { use segue::cli::Cli as _; }
-pin! { fn f(x: &segue::cli::Cli) { if let segue::cli::Cli { command: a0 } = x { let _: Is<segue::cli::Command> = type_of(a0); } } }
+pin! { fn f(x: &segue::cli::Cli) { if let segue::cli::Cli { command: a0 } = x { is!(a0, segue::cli::Command); } } }
 pin! { fn f(x: segue::cli::Cli) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + clap::Parser + clap::CommandFactory + clap::FromArgMatches + clap::Args { x } }
 pin! { use segue::cli::Command as _; }
-pin! { fn f(x: &segue::cli::Command) { if let segue::cli::Command::Deploy(a0) = x { let _: Is<segue::cli::deploy::DeployArgs> = type_of(a0); } } }
-pin! { fn f(x: &segue::cli::Command) { if let segue::cli::Command::Remove(a0) = x { let _: Is<segue::cli::deploy::RemoveArgs> = type_of(a0); } } }
-pin! { fn f(x: &segue::cli::Command) { if let segue::cli::Command::Ui(a0) = x { let _: Is<segue::cli::deploy::UiArgs> = type_of(a0); } } }
-pin! { fn f(x: &segue::cli::Command) { if let segue::cli::Command::Init(a0) = x { let _: Is<segue::cli::init::InitArgs> = type_of(a0); } } }
-pin! { fn f(x: &segue::cli::Command) { if let segue::cli::Command::Run(a0) = x { let _: Is<segue::cli::RunArgs> = type_of(a0); } } }
-pin! { fn f(x: &segue::cli::Command) { if let segue::cli::Command::Check(a0) = x { let _: Is<segue::cli::CheckArgs> = type_of(a0); } } }
-pin! { fn f(x: &segue::cli::Command) { if let segue::cli::Command::Status(a0) = x { let _: Is<segue::cli::StatusArgs> = type_of(a0); } } }
-pin! { fn f(x: &segue::cli::Command) { if let segue::cli::Command::Losses(a0) = x { let _: Is<segue::cli::LossesArgs> = type_of(a0); } } }
-pin! { fn f(x: &segue::cli::Command) { if let segue::cli::Command::Tap(a0) = x { let _: Is<segue::cli::tap::TapArgs> = type_of(a0); } } }
-pin! { fn f(x: &segue::cli::Command) { if let segue::cli::Command::Audit(a0) = x { let _: Is<segue::cli::AuditArgs> = type_of(a0); } } }
-pin! { fn f(x: &segue::cli::Command) { if let segue::cli::Command::Translate(a0) = x { let _: Is<segue::cli::TranslateArgs> = type_of(a0); } } }
-pin! { fn f(x: &segue::cli::Command) { if let segue::cli::Command::Rehearse(a0) = x { let _: Is<segue::cli::rehearse::RehearseArgs> = type_of(a0); } } }
-pin! { fn f(x: &segue::cli::Command) { if let segue::cli::Command::Upgrade(a0) = x { let _: Is<segue::cli::upgrade::UpgradeArgs> = type_of(a0); } } }
-pin! { fn f(x: &segue::cli::Command) { if let segue::cli::Command::Intercept(a0) = x { let _: Is<segue::cli::intercept::InterceptArgs> = type_of(a0); } } }
-pin! { fn f(x: &segue::cli::Command) { if let segue::cli::Command::Convert(a0) = x { let _: Is<segue::cli::ConvertArgs> = type_of(a0); } } }
-pin! { fn f(x: &segue::cli::Command) { if let segue::cli::Command::Prepare(a0) = x { let _: Is<segue::cli::container::PrepareArgs> = type_of(a0); } } }
-pin! { fn f(x: &segue::cli::Command) { if let segue::cli::Command::Inject(a0) = x { let _: Is<segue::cli::container::inject::InjectArgs> = type_of(a0); } } }
-pin! { fn f(x: &segue::cli::Command) { if let segue::cli::Command::Ready(a0) = x { let _: Is<segue::cli::container::ReadyArgs> = type_of(a0); } } }
-pin! { fn f(x: &segue::cli::Command) { if let segue::cli::Command::HandOver(a0) = x { let _: Is<segue::cli::container::HandOverArgs> = type_of(a0); } } }
-pin! { fn f(x: &segue::cli::Command) { if let segue::cli::Command::Verdicts(a0) = x { let _: Is<segue::cli::VerdictsArgs> = type_of(a0); } } }
-pin! { fn f(x: &segue::cli::Command) { if let segue::cli::Command::Protocol(a0) = x { let _: Is<segue::cli::protocol::ProtocolArgs> = type_of(a0); } } }
-pin! { fn f(x: &segue::cli::Command) { if let segue::cli::Command::Leave(a0) = x { let _: Is<segue::cli::leave::LeaveArgs> = type_of(a0); } } }
-pin! { fn f(x: &segue::cli::Command) { if let segue::cli::Command::Sample(a0) = x { let _: Is<segue::cli::sample::SampleArgs> = type_of(a0); } } }
-pin! { fn f(x: &segue::cli::Command) { if let segue::cli::Command::Completions(a0) = x { let _: Is<segue::cli::manual::CompletionsArgs> = type_of(a0); } } }
-pin! { fn f(x: &segue::cli::Command) { if let segue::cli::Command::Man(a0) = x { let _: Is<segue::cli::manual::ManArgs> = type_of(a0); } } }
-pin! { fn f(x: &segue::cli::Command) { if let segue::cli::Command::SendLater(a0) = x { let _: Is<segue::cli::SendLaterArgs> = type_of(a0); } } }
-pin! { fn f(x: &segue::cli::Command) { if let segue::cli::Command::Host(a0) = x { let _: Is<segue::cli::ConfigArgs> = type_of(a0); } } }
-pin! { fn f(x: &segue::cli::Command) { if let segue::cli::Command::SetUpPod(a0) = x { let _: Is<segue::cli::container::SetUpPodArgs> = type_of(a0); } } }
+pin! { fn f(x: &segue::cli::Command) { if let segue::cli::Command::Deploy(a0) = x { is!(a0, segue::cli::deploy::DeployArgs); } } }
+pin! { fn f(x: &segue::cli::Command) { if let segue::cli::Command::Remove(a0) = x { is!(a0, segue::cli::deploy::RemoveArgs); } } }
+pin! { fn f(x: &segue::cli::Command) { if let segue::cli::Command::Ui(a0) = x { is!(a0, segue::cli::deploy::UiArgs); } } }
+pin! { fn f(x: &segue::cli::Command) { if let segue::cli::Command::Init(a0) = x { is!(a0, segue::cli::init::InitArgs); } } }
+pin! { fn f(x: &segue::cli::Command) { if let segue::cli::Command::Run(a0) = x { is!(a0, segue::cli::RunArgs); } } }
+pin! { fn f(x: &segue::cli::Command) { if let segue::cli::Command::Check(a0) = x { is!(a0, segue::cli::CheckArgs); } } }
+pin! { fn f(x: &segue::cli::Command) { if let segue::cli::Command::Status(a0) = x { is!(a0, segue::cli::StatusArgs); } } }
+pin! { fn f(x: &segue::cli::Command) { if let segue::cli::Command::Losses(a0) = x { is!(a0, segue::cli::LossesArgs); } } }
+pin! { fn f(x: &segue::cli::Command) { if let segue::cli::Command::Tap(a0) = x { is!(a0, segue::cli::tap::TapArgs); } } }
+pin! { fn f(x: &segue::cli::Command) { if let segue::cli::Command::Audit(a0) = x { is!(a0, segue::cli::AuditArgs); } } }
+pin! { fn f(x: &segue::cli::Command) { if let segue::cli::Command::Translate(a0) = x { is!(a0, segue::cli::TranslateArgs); } } }
+pin! { fn f(x: &segue::cli::Command) { if let segue::cli::Command::Rehearse(a0) = x { is!(a0, segue::cli::rehearse::RehearseArgs); } } }
+pin! { fn f(x: &segue::cli::Command) { if let segue::cli::Command::Upgrade(a0) = x { is!(a0, segue::cli::upgrade::UpgradeArgs); } } }
+pin! { fn f(x: &segue::cli::Command) { if let segue::cli::Command::Intercept(a0) = x { is!(a0, segue::cli::intercept::InterceptArgs); } } }
+pin! { fn f(x: &segue::cli::Command) { if let segue::cli::Command::Convert(a0) = x { is!(a0, segue::cli::ConvertArgs); } } }
+pin! { fn f(x: &segue::cli::Command) { if let segue::cli::Command::Prepare(a0) = x { is!(a0, segue::cli::container::PrepareArgs); } } }
+pin! { fn f(x: &segue::cli::Command) { if let segue::cli::Command::Inject(a0) = x { is!(a0, segue::cli::container::inject::InjectArgs); } } }
+pin! { fn f(x: &segue::cli::Command) { if let segue::cli::Command::Ready(a0) = x { is!(a0, segue::cli::container::ReadyArgs); } } }
+pin! { fn f(x: &segue::cli::Command) { if let segue::cli::Command::HandOver(a0) = x { is!(a0, segue::cli::container::HandOverArgs); } } }
+pin! { fn f(x: &segue::cli::Command) { if let segue::cli::Command::Verdicts(a0) = x { is!(a0, segue::cli::VerdictsArgs); } } }
+pin! { fn f(x: &segue::cli::Command) { if let segue::cli::Command::Protocol(a0) = x { is!(a0, segue::cli::protocol::ProtocolArgs); } } }
+pin! { fn f(x: &segue::cli::Command) { if let segue::cli::Command::Leave(a0) = x { is!(a0, segue::cli::leave::LeaveArgs); } } }
+pin! { fn f(x: &segue::cli::Command) { if let segue::cli::Command::Sample(a0) = x { is!(a0, segue::cli::sample::SampleArgs); } } }
+pin! { fn f(x: &segue::cli::Command) { if let segue::cli::Command::Completions(a0) = x { is!(a0, segue::cli::manual::CompletionsArgs); } } }
+pin! { fn f(x: &segue::cli::Command) { if let segue::cli::Command::Man(a0) = x { is!(a0, segue::cli::manual::ManArgs); } } }
+pin! { fn f(x: &segue::cli::Command) { if let segue::cli::Command::SendLater(a0) = x { is!(a0, segue::cli::SendLaterArgs); } } }
+pin! { fn f(x: &segue::cli::Command) { if let segue::cli::Command::Host(a0) = x { is!(a0, segue::cli::ConfigArgs); } } }
+pin! { fn f(x: &segue::cli::Command) { if let segue::cli::Command::SetUpPod(a0) = x { is!(a0, segue::cli::container::SetUpPodArgs); } } }
 pin! { fn f(x: &segue::cli::Command) { if let segue::cli::Command::Remote = x { } } }
-pin! { fn f(x: &segue::cli::Command) { if let segue::cli::Command::Hook(a0) = x { let _: Is<segue::cli::host::HookArgs> = type_of(a0); } } }
+pin! { fn f(x: &segue::cli::Command) { if let segue::cli::Command::Hook(a0) = x { is!(a0, segue::cli::host::HookArgs); } } }
 pin! { fn f(x: &segue::cli::Command) { match *x { segue::cli::Command::Deploy { .. } => {} segue::cli::Command::Remove { .. } => {} segue::cli::Command::Ui { .. } => {} segue::cli::Command::Init { .. } => {} segue::cli::Command::Run { .. } => {} segue::cli::Command::Check { .. } => {} segue::cli::Command::Status { .. } => {} segue::cli::Command::Losses { .. } => {} segue::cli::Command::Tap { .. } => {} segue::cli::Command::Audit { .. } => {} segue::cli::Command::Translate { .. } => {} segue::cli::Command::Rehearse { .. } => {} segue::cli::Command::Upgrade { .. } => {} segue::cli::Command::Intercept { .. } => {} segue::cli::Command::Convert { .. } => {} segue::cli::Command::Prepare { .. } => {} segue::cli::Command::Inject { .. } => {} segue::cli::Command::Ready { .. } => {} segue::cli::Command::HandOver { .. } => {} segue::cli::Command::Verdicts { .. } => {} segue::cli::Command::Protocol { .. } => {} segue::cli::Command::Leave { .. } => {} segue::cli::Command::Sample { .. } => {} segue::cli::Command::Completions { .. } => {} segue::cli::Command::Man { .. } => {} segue::cli::Command::SendLater { .. } => {} segue::cli::Command::Host { .. } => {} segue::cli::Command::SetUpPod { .. } => {} segue::cli::Command::Remote { .. } => {} segue::cli::Command::Hook { .. } => {} } } }
 pin! { fn f<'this>(a0: &'this segue::cli::Command) -> std::option::Option<&'this std::path::Path> { <segue::cli::Command>::config_file(a0) } }
 pin! { fn f(x: segue::cli::Command) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + clap::FromArgMatches + clap::Subcommand { x } }
 pin! { use segue::cli::ConfigArgs as _; }
-pin! { fn f(x: &segue::cli::ConfigArgs) { if let segue::cli::ConfigArgs { config: a0 } = x { let _: Is<std::path::PathBuf> = type_of(a0); } } }
+pin! { fn f(x: &segue::cli::ConfigArgs) { if let segue::cli::ConfigArgs { config: a0 } = x { is!(a0, std::path::PathBuf); } } }
 pin! { fn f(x: segue::cli::ConfigArgs) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + clap::FromArgMatches + clap::Args { x } }
 pin! { use segue::cli::ConvertArgs as _; }
-pin! { fn f(x: &segue::cli::ConvertArgs) { if let segue::cli::ConvertArgs { to: a0, from: a1, loss: a2, modules: a3, databases: a4, renamed: a5, json: a6, input: a7, output: a8 } = x { let _: Is<segue_core::Release> = type_of(a0); let _: Is<std::option::Option<segue_core::Release>> = type_of(a1); let _: Is<segue::cli::LossChoice> = type_of(a2); let _: Is<std::vec::Vec<std::string::String>> = type_of(a3); let _: Is<std::option::Option<u64>> = type_of(a4); let _: Is<std::vec::Vec<(std::string::String, std::string::String)>> = type_of(a5); let _: Is<bool> = type_of(a6); let _: Is<std::path::PathBuf> = type_of(a7); let _: Is<std::path::PathBuf> = type_of(a8); } } }
+pin! { fn f(x: &segue::cli::ConvertArgs) { if let segue::cli::ConvertArgs { to: a0, from: a1, loss: a2, modules: a3, databases: a4, renamed: a5, json: a6, input: a7, output: a8 } = x { is!(a0, segue_core::Release); is!(a1, std::option::Option<segue_core::Release>); is!(a2, segue::cli::LossChoice); is!(a3, std::vec::Vec<std::string::String>); is!(a4, std::option::Option<u64>); is!(a5, std::vec::Vec<(std::string::String, std::string::String)>); is!(a6, bool); is!(a7, std::path::PathBuf); is!(a8, std::path::PathBuf); } } }
 pin! { fn f(x: segue::cli::ConvertArgs) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + clap::FromArgMatches + clap::Args { x } }
 pin! { use segue::cli::Exit as _; }
 pin! { fn f(x: &segue::cli::Exit) { if let segue::cli::Exit::Failed = x { } } }
@@ -633,7 +635,7 @@ pin! { fn f(x: &segue::cli::Exit) { if let segue::cli::Exit::TimedOut = x { } } 
 pin! { fn f(x: &segue::cli::Exit) { match *x { segue::cli::Exit::Failed { .. } => {} segue::cli::Exit::Usage { .. } => {} segue::cli::Exit::Paused { .. } => {} segue::cli::Exit::Missed { .. } => {} segue::cli::Exit::TimedOut { .. } => {} } } }
 pin! { fn f(x: segue::cli::Exit) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::marker::Copy + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq { x } }
 pin! { use segue::cli::Failure as _; }
-pin! { fn f(x: &segue::cli::Failure) { if let segue::cli::Failure { exit: a0, message: a1 } = x { let _: Is<segue::cli::Exit> = type_of(a0); let _: Is<std::string::String> = type_of(a1); } } }
+pin! { fn f(x: &segue::cli::Failure) { if let segue::cli::Failure { exit: a0, message: a1 } = x { is!(a0, segue::cli::Exit); is!(a1, std::string::String); } } }
 pin! { fn f(a0: impl std::fmt::Display) -> segue::cli::Failure { <segue::cli::Failure>::failed(a0) } }
 pin! { fn f<'this>(a0: &'this segue::cli::Failure) -> std::process::ExitCode { <segue::cli::Failure>::report(a0) } }
 pin! { fn f(x: segue::cli::Failure) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::convert::From<segue::intercept::InterceptError> + std::clone::Clone + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq + std::convert::From<segue::config::ConfigError> + std::convert::From<segue_ops::Error> { x } }
@@ -644,32 +646,32 @@ pin! { fn f(x: &segue::cli::LossChoice) { match *x { segue::cli::LossChoice::Ref
 pin! { fn f(x: segue::cli::LossChoice) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::marker::Copy + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq + clap::ValueEnum { x } }
 pin! { fn f(x: segue_core::LossPolicy) -> impl std::convert::From<segue::cli::LossChoice> { x } }
 pin! { use segue::cli::LossesArgs as _; }
-pin! { fn f(x: &segue::cli::LossesArgs) { if let segue::cli::LossesArgs { admin: a0, json: a1 } = x { let _: Is<segue::cli::AdminArgs> = type_of(a0); let _: Is<bool> = type_of(a1); } } }
+pin! { fn f(x: &segue::cli::LossesArgs) { if let segue::cli::LossesArgs { admin: a0, json: a1 } = x { is!(a0, segue::cli::AdminArgs); is!(a1, bool); } } }
 pin! { fn f(x: segue::cli::LossesArgs) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + clap::FromArgMatches + clap::Args { x } }
 pin! { use segue::cli::ModeChoice as _; }
-pin! { fn f(x: &segue::cli::ModeChoice) { if let segue::cli::ModeChoice::Set(a0) = x { let _: Is<segue_core::Mode> = type_of(a0); } } }
+pin! { fn f(x: &segue::cli::ModeChoice) { if let segue::cli::ModeChoice::Set(a0) = x { is!(a0, segue_core::Mode); } } }
 pin! { fn f(x: &segue::cli::ModeChoice) { if let segue::cli::ModeChoice::Inherit = x { } } }
 pin! { fn f(x: &segue::cli::ModeChoice) { match *x { segue::cli::ModeChoice::Set { .. } => {} segue::cli::ModeChoice::Inherit { .. } => {} } } }
 pin! { fn f(x: segue::cli::ModeChoice) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq + std::fmt::Display { x } }
 pin! { use segue::cli::RunArgs as _; }
-pin! { fn f(x: &segue::cli::RunArgs) { if let segue::cli::RunArgs { config: a0, takeover: a1, pod: a2 } = x { let _: Is<segue::cli::ConfigArgs> = type_of(a0); let _: Is<bool> = type_of(a1); let _: Is<segue::cli::container::server::PodArgs> = type_of(a2); } } }
+pin! { fn f(x: &segue::cli::RunArgs) { if let segue::cli::RunArgs { config: a0, takeover: a1, pod: a2 } = x { is!(a0, segue::cli::ConfigArgs); is!(a1, bool); is!(a2, segue::cli::container::server::PodArgs); } } }
 pin! { fn f<'this>(a0: &'this segue::cli::RunArgs, a1: bool) -> std::result::Result<bool, segue::cli::Failure> { <segue::cli::RunArgs>::lacks_config(a0, a1) } }
 pin! { fn f(x: segue::cli::RunArgs) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + clap::FromArgMatches + clap::Args { x } }
 pin! { use segue::cli::SendLaterArgs as _; }
-pin! { fn f(x: &segue::cli::SendLaterArgs) { if let segue::cli::SendLaterArgs { time_ms: a0, text: a1, tls_host: a2, certificate: a3, key: a4, ca: a5, verify_name: a6 } = x { let _: Is<u64> = type_of(a0); let _: Is<std::string::String> = type_of(a1); let _: Is<std::option::Option<std::string::String>> = type_of(a2); let _: Is<std::option::Option<std::path::PathBuf>> = type_of(a3); let _: Is<std::option::Option<std::path::PathBuf>> = type_of(a4); let _: Is<std::option::Option<std::path::PathBuf>> = type_of(a5); let _: Is<bool> = type_of(a6); } } }
+pin! { fn f(x: &segue::cli::SendLaterArgs) { if let segue::cli::SendLaterArgs { time_ms: a0, text: a1, tls_host: a2, certificate: a3, key: a4, ca: a5, verify_name: a6 } = x { is!(a0, u64); is!(a1, std::string::String); is!(a2, std::option::Option<std::string::String>); is!(a3, std::option::Option<std::path::PathBuf>); is!(a4, std::option::Option<std::path::PathBuf>); is!(a5, std::option::Option<std::path::PathBuf>); is!(a6, bool); } } }
 pin! { fn f(x: segue::cli::SendLaterArgs) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + clap::FromArgMatches + clap::Args + std::clone::Clone + std::fmt::Debug { x } }
 pin! { use segue::cli::StatusArgs as _; }
-pin! { fn f(x: &segue::cli::StatusArgs) { if let segue::cli::StatusArgs { admin: a0, json: a1, watch: a2, details: a3 } = x { let _: Is<segue::cli::AdminArgs> = type_of(a0); let _: Is<bool> = type_of(a1); let _: Is<bool> = type_of(a2); let _: Is<bool> = type_of(a3); } } }
+pin! { fn f(x: &segue::cli::StatusArgs) { if let segue::cli::StatusArgs { admin: a0, json: a1, watch: a2, details: a3 } = x { is!(a0, segue::cli::AdminArgs); is!(a1, bool); is!(a2, bool); is!(a3, bool); } } }
 pin! { fn f(x: segue::cli::StatusArgs) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + clap::FromArgMatches + clap::Args { x } }
 pin! { use segue::cli::Terminal as _; }
-pin! { fn f(x: &segue::cli::Terminal) { if let segue::cli::Terminal { draws: a0, colors: a1 } = x { let _: Is<bool> = type_of(a0); let _: Is<bool> = type_of(a1); } } }
+pin! { fn f(x: &segue::cli::Terminal) { if let segue::cli::Terminal { draws: a0, colors: a1 } = x { is!(a0, bool); is!(a1, bool); } } }
 pin! { fn f(a0: std::option::Option<&std::ffi::OsStr>, a1: std::option::Option<&std::ffi::OsStr>) -> segue::cli::Terminal { <segue::cli::Terminal>::of(a0, a1) } }
 pin! { fn f(x: segue::cli::Terminal) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::marker::Copy + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq { x } }
 pin! { use segue::cli::TranslateArgs as _; }
-pin! { fn f(x: &segue::cli::TranslateArgs) { if let segue::cli::TranslateArgs { mode: a0, loss: a1, reason: a2, time: a3, force: a4, all: a5, without_rule: a6, peer: a7, json: a8, admin: a9 } = x { let _: Is<segue::cli::ModeChoice> = type_of(a0); let _: Is<std::option::Option<segue::cli::LossChoice>> = type_of(a1); let _: Is<std::option::Option<std::string::String>> = type_of(a2); let _: Is<std::option::Option<std::time::Duration>> = type_of(a3); let _: Is<bool> = type_of(a4); let _: Is<bool> = type_of(a5); let _: Is<std::vec::Vec<std::string::String>> = type_of(a6); let _: Is<std::option::Option<std::string::String>> = type_of(a7); let _: Is<bool> = type_of(a8); let _: Is<segue::cli::AdminArgs> = type_of(a9); } } }
+pin! { fn f(x: &segue::cli::TranslateArgs) { if let segue::cli::TranslateArgs { mode: a0, loss: a1, reason: a2, time: a3, force: a4, all: a5, without_rule: a6, peer: a7, json: a8, admin: a9 } = x { is!(a0, segue::cli::ModeChoice); is!(a1, std::option::Option<segue::cli::LossChoice>); is!(a2, std::option::Option<std::string::String>); is!(a3, std::option::Option<std::time::Duration>); is!(a4, bool); is!(a5, bool); is!(a6, std::vec::Vec<std::string::String>); is!(a7, std::option::Option<std::string::String>); is!(a8, bool); is!(a9, segue::cli::AdminArgs); } } }
 pin! { fn f(x: segue::cli::TranslateArgs) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + clap::FromArgMatches + clap::Args { x } }
 pin! { use segue::cli::VerdictsArgs as _; }
-pin! { fn f(x: &segue::cli::VerdictsArgs) { if let segue::cli::VerdictsArgs { protocol: a0, from: a1, to: a2, json: a3 } = x { let _: Is<std::string::String> = type_of(a0); let _: Is<std::option::Option<segue_core::Release>> = type_of(a1); let _: Is<std::option::Option<segue_core::Release>> = type_of(a2); let _: Is<bool> = type_of(a3); } } }
+pin! { fn f(x: &segue::cli::VerdictsArgs) { if let segue::cli::VerdictsArgs { protocol: a0, from: a1, to: a2, json: a3 } = x { is!(a0, std::string::String); is!(a1, std::option::Option<segue_core::Release>); is!(a2, std::option::Option<segue_core::Release>); is!(a3, bool); } } }
 pin! { fn f(x: segue::cli::VerdictsArgs) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + clap::FromArgMatches + clap::Args { x } }
 pin! { use segue::cli::audit as _; }
 pin! { use segue::cli::audit::run as _; }
@@ -679,25 +681,25 @@ pin! { use segue::cli::check::run as _; }
 pin! { async fn f(a0: &std::path::Path, a1: &[segue::config::KnownProtocol<'_>], a2: bool) -> std::result::Result<(), segue::cli::Failure> { segue::cli::check::run(a0, a1, a2).await } }
 pin! { use segue::cli::container as _; }
 pin! { use segue::cli::container::HandOverArgs as _; }
-pin! { fn f(x: &segue::cli::container::HandOverArgs) { if let segue::cli::container::HandOverArgs { target: a0, to: a1, timeout: a2, log: a3, command: a4 } = x { let _: Is<segue::cli::container::TargetArgs> = type_of(a0); let _: Is<std::option::Option<segue::config::StoreAddress>> = type_of(a1); let _: Is<std::time::Duration> = type_of(a2); let _: Is<std::option::Option<std::path::PathBuf>> = type_of(a3); let _: Is<std::vec::Vec<std::ffi::OsString>> = type_of(a4); } } }
+pin! { fn f(x: &segue::cli::container::HandOverArgs) { if let segue::cli::container::HandOverArgs { target: a0, to: a1, timeout: a2, log: a3, command: a4 } = x { is!(a0, segue::cli::container::TargetArgs); is!(a1, std::option::Option<segue::config::StoreAddress>); is!(a2, std::time::Duration); is!(a3, std::option::Option<std::path::PathBuf>); is!(a4, std::vec::Vec<std::ffi::OsString>); } } }
 pin! { fn f(x: segue::cli::container::HandOverArgs) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + clap::FromArgMatches + clap::Args { x } }
 pin! { use segue::cli::container::PrepareArgs as _; }
-pin! { fn f(x: &segue::cli::container::PrepareArgs) { if let segue::cli::container::PrepareArgs { dir: a0, program: a1, loss: a2, modules: a3, only: a4, command: a5 } = x { let _: Is<std::path::PathBuf> = type_of(a0); let _: Is<std::option::Option<std::path::PathBuf>> = type_of(a1); let _: Is<std::option::Option<segue::cli::LossChoice>> = type_of(a2); let _: Is<std::option::Option<std::vec::Vec<std::string::String>>> = type_of(a3); let _: Is<bool> = type_of(a4); let _: Is<std::vec::Vec<std::ffi::OsString>> = type_of(a5); } } }
+pin! { fn f(x: &segue::cli::container::PrepareArgs) { if let segue::cli::container::PrepareArgs { dir: a0, program: a1, loss: a2, modules: a3, only: a4, command: a5 } = x { is!(a0, std::path::PathBuf); is!(a1, std::option::Option<std::path::PathBuf>); is!(a2, std::option::Option<segue::cli::LossChoice>); is!(a3, std::option::Option<std::vec::Vec<std::string::String>>); is!(a4, bool); is!(a5, std::vec::Vec<std::ffi::OsString>); } } }
 pin! { fn f(x: segue::cli::container::PrepareArgs) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + clap::FromArgMatches + clap::Args { x } }
 pin! { use segue::cli::container::ReadyArgs as _; }
-pin! { fn f(x: &segue::cli::container::ReadyArgs) { if let segue::cli::container::ReadyArgs { target: a0, reason_file: a1 } = x { let _: Is<segue::cli::container::TargetArgs> = type_of(a0); let _: Is<std::option::Option<std::path::PathBuf>> = type_of(a1); } } }
+pin! { fn f(x: &segue::cli::container::ReadyArgs) { if let segue::cli::container::ReadyArgs { target: a0, reason_file: a1 } = x { is!(a0, segue::cli::container::TargetArgs); is!(a1, std::option::Option<std::path::PathBuf>); } } }
 pin! { fn f(x: segue::cli::container::ReadyArgs) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + clap::FromArgMatches + clap::Args { x } }
 pin! { use segue::cli::container::SetUpPodArgs as _; }
-pin! { fn f(x: &segue::cli::container::SetUpPodArgs) { if let segue::cli::container::SetUpPodArgs { dir: a0, intercept: a1 } = x { let _: Is<std::path::PathBuf> = type_of(a0); let _: Is<std::option::Option<u16>> = type_of(a1); } } }
+pin! { fn f(x: &segue::cli::container::SetUpPodArgs) { if let segue::cli::container::SetUpPodArgs { dir: a0, intercept: a1 } = x { is!(a0, std::path::PathBuf); is!(a1, std::option::Option<u16>); } } }
 pin! { fn f(x: segue::cli::container::SetUpPodArgs) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + clap::FromArgMatches + clap::Args { x } }
 pin! { use segue::cli::container::TargetArgs as _; }
-pin! { fn f(x: &segue::cli::container::TargetArgs) { if let segue::cli::container::TargetArgs { config: a0, server: a1 } = x { let _: Is<std::option::Option<std::path::PathBuf>> = type_of(a0); let _: Is<segue::cli::container::server::ServerArgs> = type_of(a1); } } }
+pin! { fn f(x: &segue::cli::container::TargetArgs) { if let segue::cli::container::TargetArgs { config: a0, server: a1 } = x { is!(a0, std::option::Option<std::path::PathBuf>); is!(a1, segue::cli::container::server::ServerArgs); } } }
 pin! { fn f(x: segue::cli::container::TargetArgs) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + clap::FromArgMatches + clap::Args { x } }
 pin! { use segue::cli::container::hand_over as _; }
 pin! { async fn f(a0: &segue::cli::container::HandOverArgs, a1: &[segue::config::KnownProtocol<'_>], a2: segue_family_redis::container::Environment<'_>) -> std::result::Result<(), segue::cli::Failure> { segue::cli::container::hand_over(a0, a1, a2).await } }
 pin! { use segue::cli::container::inject as _; }
 pin! { use segue::cli::container::inject::InjectArgs as _; }
-pin! { fn f(x: &segue::cli::container::inject::InjectArgs) { if let segue::cli::container::inject::InjectArgs { image: a0, mode: a1, api_version: a2, manifests: a3 } = x { let _: Is<std::string::String> = type_of(a0); let _: Is<segue::cli::container::inject::Mode> = type_of(a1); let _: Is<std::string::String> = type_of(a2); let _: Is<std::option::Option<std::path::PathBuf>> = type_of(a3); } } }
+pin! { fn f(x: &segue::cli::container::inject::InjectArgs) { if let segue::cli::container::inject::InjectArgs { image: a0, mode: a1, api_version: a2, manifests: a3 } = x { is!(a0, std::string::String); is!(a1, segue::cli::container::inject::Mode); is!(a2, std::string::String); is!(a3, std::option::Option<std::path::PathBuf>); } } }
 pin! { fn f(x: segue::cli::container::inject::InjectArgs) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + clap::FromArgMatches + clap::Args { x } }
 pin! { use segue::cli::container::inject::Mode as _; }
 pin! { fn f(x: &segue::cli::container::inject::Mode) { if let segue::cli::container::inject::Mode::Intercept = x { } } }
@@ -712,12 +714,12 @@ pin! { use segue::cli::container::ready as _; }
 pin! { async fn f(a0: &segue::cli::container::ReadyArgs, a1: &[segue::config::KnownProtocol<'_>], a2: segue_family_redis::container::Environment<'_>) -> std::result::Result<(), segue::cli::Failure> { segue::cli::container::ready(a0, a1, a2).await } }
 pin! { use segue::cli::container::server as _; }
 pin! { use segue::cli::container::server::PodArgs as _; }
-pin! { fn f(x: &segue::cli::container::server::PodArgs) { if let segue::cli::container::server::PodArgs { server: a0, state_dir: a1, front: a2, command: a3 } = x { let _: Is<segue::cli::container::server::ServerArgs> = type_of(a0); let _: Is<std::option::Option<std::path::PathBuf>> = type_of(a1); let _: Is<std::option::Option<std::net::IpAddr>> = type_of(a2); let _: Is<std::vec::Vec<std::ffi::OsString>> = type_of(a3); } } }
+pin! { fn f(x: &segue::cli::container::server::PodArgs) { if let segue::cli::container::server::PodArgs { server: a0, state_dir: a1, front: a2, command: a3 } = x { is!(a0, segue::cli::container::server::ServerArgs); is!(a1, std::option::Option<std::path::PathBuf>); is!(a2, std::option::Option<std::net::IpAddr>); is!(a3, std::vec::Vec<std::ffi::OsString>); } } }
 pin! { fn f<'this>(a0: &'this segue::cli::container::server::PodArgs, a1: segue_family_redis::container::Environment<'_>) -> std::result::Result<std::path::PathBuf, segue::cli::Failure> { <segue::cli::container::server::PodArgs>::write_config(a0, a1) } }
 pin! { fn f<'this>(a0: &'this segue::cli::container::server::PodArgs, a1: &segue::config::Config, a2: &std::path::Path) -> std::result::Result<(), segue::cli::Failure> { <segue::cli::container::server::PodArgs>::start_front(a0, a1, a2) } }
 pin! { fn f(x: segue::cli::container::server::PodArgs) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::default::Default + std::cmp::PartialEq + std::cmp::Eq + clap::FromArgMatches + clap::Args { x } }
 pin! { use segue::cli::container::server::ServerArgs as _; }
-pin! { fn f(x: &segue::cli::container::server::ServerArgs) { if let segue::cli::container::server::ServerArgs { store: a0, user: a1, password_file: a2 } = x { let _: Is<std::option::Option<segue::config::StoreAddress>> = type_of(a0); let _: Is<std::option::Option<std::string::String>> = type_of(a1); let _: Is<std::option::Option<std::path::PathBuf>> = type_of(a2); } } }
+pin! { fn f(x: &segue::cli::container::server::ServerArgs) { if let segue::cli::container::server::ServerArgs { store: a0, user: a1, password_file: a2 } = x { is!(a0, std::option::Option<segue::config::StoreAddress>); is!(a1, std::option::Option<std::string::String>); is!(a2, std::option::Option<std::path::PathBuf>); } } }
 pin! { fn f(x: segue::cli::container::server::ServerArgs) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::default::Default + std::cmp::PartialEq + std::cmp::Eq + clap::FromArgMatches + clap::Args { x } }
 pin! { use segue::cli::container::set_up_pod as _; }
 pin! { fn f(a0: &segue::cli::container::SetUpPodArgs, a1: &std::path::Path) -> std::result::Result<(), segue::cli::Failure> { segue::cli::container::set_up_pod(a0, a1) } }
@@ -726,13 +728,13 @@ pin! { use segue::cli::convert::run as _; }
 pin! { async fn f(a0: &segue::cli::ConvertArgs) -> std::result::Result<(), segue::cli::Failure> { segue::cli::convert::run(a0).await } }
 pin! { use segue::cli::deploy as _; }
 pin! { use segue::cli::deploy::DeployArgs as _; }
-pin! { fn f(x: &segue::cli::deploy::DeployArgs) { if let segue::cli::deploy::DeployArgs { store: a0, ssh: a1, cluster: a2, username: a3, password_file: a4, program: a5, witness: a6, binary: a7, dry_run: a8, yes: a9, json: a10 } = x { let _: Is<std::option::Option<std::string::String>> = type_of(a0); let _: Is<std::option::Option<std::string::String>> = type_of(a1); let _: Is<std::option::Option<std::string::String>> = type_of(a2); let _: Is<std::option::Option<std::string::String>> = type_of(a3); let _: Is<std::option::Option<std::path::PathBuf>> = type_of(a4); let _: Is<std::option::Option<std::string::String>> = type_of(a5); let _: Is<std::option::Option<std::string::String>> = type_of(a6); let _: Is<std::option::Option<std::path::PathBuf>> = type_of(a7); let _: Is<bool> = type_of(a8); let _: Is<bool> = type_of(a9); let _: Is<bool> = type_of(a10); } } }
+pin! { fn f(x: &segue::cli::deploy::DeployArgs) { if let segue::cli::deploy::DeployArgs { store: a0, ssh: a1, cluster: a2, username: a3, password_file: a4, program: a5, witness: a6, binary: a7, dry_run: a8, yes: a9, json: a10 } = x { is!(a0, std::option::Option<std::string::String>); is!(a1, std::option::Option<std::string::String>); is!(a2, std::option::Option<std::string::String>); is!(a3, std::option::Option<std::string::String>); is!(a4, std::option::Option<std::path::PathBuf>); is!(a5, std::option::Option<std::string::String>); is!(a6, std::option::Option<std::string::String>); is!(a7, std::option::Option<std::path::PathBuf>); is!(a8, bool); is!(a9, bool); is!(a10, bool); } } }
 pin! { fn f(x: segue::cli::deploy::DeployArgs) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + clap::FromArgMatches + clap::Args { x } }
 pin! { use segue::cli::deploy::RemoveArgs as _; }
-pin! { fn f(x: &segue::cli::deploy::RemoveArgs) { if let segue::cli::deploy::RemoveArgs { cluster: a0, full_sync: a1, yes: a2, json: a3 } = x { let _: Is<std::option::Option<std::string::String>> = type_of(a0); let _: Is<bool> = type_of(a1); let _: Is<bool> = type_of(a2); let _: Is<bool> = type_of(a3); } } }
+pin! { fn f(x: &segue::cli::deploy::RemoveArgs) { if let segue::cli::deploy::RemoveArgs { cluster: a0, full_sync: a1, yes: a2, json: a3 } = x { is!(a0, std::option::Option<std::string::String>); is!(a1, bool); is!(a2, bool); is!(a3, bool); } } }
 pin! { fn f(x: segue::cli::deploy::RemoveArgs) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + clap::FromArgMatches + clap::Args { x } }
 pin! { use segue::cli::deploy::UiArgs as _; }
-pin! { fn f(x: &segue::cli::deploy::UiArgs) { if let segue::cli::deploy::UiArgs { cluster: a0, node: a1, port: a2 } = x { let _: Is<std::option::Option<std::string::String>> = type_of(a0); let _: Is<std::option::Option<std::string::String>> = type_of(a1); let _: Is<std::option::Option<u16>> = type_of(a2); } } }
+pin! { fn f(x: &segue::cli::deploy::UiArgs) { if let segue::cli::deploy::UiArgs { cluster: a0, node: a1, port: a2 } = x { is!(a0, std::option::Option<std::string::String>); is!(a1, std::option::Option<std::string::String>); is!(a2, std::option::Option<u16>); } } }
 pin! { fn f(x: segue::cli::deploy::UiArgs) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + clap::FromArgMatches + clap::Args { x } }
 pin! { use segue::cli::deploy::answer as _; }
 pin! { async fn f() -> std::result::Result<(), segue::cli::Failure> { segue::cli::deploy::answer().await } }
@@ -744,7 +746,7 @@ pin! { use segue::cli::deploy::ui as _; }
 pin! { async fn f(a0: &segue::cli::deploy::UiArgs, a1: &segue::cli::laptop::Operator) -> std::result::Result<(), segue::cli::Failure> { segue::cli::deploy::ui(a0, a1).await } }
 pin! { use segue::cli::host as _; }
 pin! { use segue::cli::host::HookArgs as _; }
-pin! { fn f(x: &segue::cli::host::HookArgs) { if let segue::cli::host::HookArgs { words: a0 } = x { let _: Is<std::vec::Vec<std::string::String>> = type_of(a0); } } }
+pin! { fn f(x: &segue::cli::host::HookArgs) { if let segue::cli::host::HookArgs { words: a0 } = x { is!(a0, std::vec::Vec<std::string::String>); } } }
 pin! { fn f(x: segue::cli::host::HookArgs) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + clap::FromArgMatches + clap::Args { x } }
 pin! { use segue::cli::host::hook as _; }
 pin! { async fn f(a0: &segue::cli::host::HookArgs, a1: impl std::ops::Fn(&str) -> std::option::Option<std::string::String>) -> anyhow::Result<(), segue::cli::Failure> { segue::cli::host::hook(a0, a1).await } }
@@ -752,42 +754,42 @@ pin! { use segue::cli::host::run as _; }
 pin! { async fn f(a0: &segue::cli::ConfigArgs, a1: &[segue::config::KnownProtocol<'_>]) -> anyhow::Result<(), segue::cli::Failure> { segue::cli::host::run(a0, a1).await } }
 pin! { use segue::cli::init as _; }
 pin! { use segue::cli::init::InitArgs as _; }
-pin! { fn f(x: &segue::cli::init::InitArgs) { if let segue::cli::init::InitArgs { store: a0, username: a1, password_file: a2, sentinel_password_file: a3, tls: a4, out: a5, program: a6, systemd: a7, hooks: a8, store_user: a9, links: a10, witness: a11, ports: a12, renew: a13, json: a14 } = x { let _: Is<std::option::Option<segue::config::StoreAddress>> = type_of(a0); let _: Is<std::option::Option<std::string::String>> = type_of(a1); let _: Is<std::option::Option<std::path::PathBuf>> = type_of(a2); let _: Is<std::option::Option<std::path::PathBuf>> = type_of(a3); let _: Is<segue::cli::init::TlsArgs> = type_of(a4); let _: Is<std::path::PathBuf> = type_of(a5); let _: Is<std::option::Option<std::string::String>> = type_of(a6); let _: Is<bool> = type_of(a7); let _: Is<std::vec::Vec<segue_ops::init::hooks::Hook>> = type_of(a8); let _: Is<std::option::Option<std::string::String>> = type_of(a9); let _: Is<bool> = type_of(a10); let _: Is<std::option::Option<std::string::String>> = type_of(a11); let _: Is<std::option::Option<u16>> = type_of(a12); let _: Is<bool> = type_of(a13); let _: Is<bool> = type_of(a14); } } }
+pin! { fn f(x: &segue::cli::init::InitArgs) { if let segue::cli::init::InitArgs { store: a0, username: a1, password_file: a2, sentinel_password_file: a3, tls: a4, out: a5, program: a6, systemd: a7, hooks: a8, store_user: a9, links: a10, witness: a11, ports: a12, renew: a13, json: a14 } = x { is!(a0, std::option::Option<segue::config::StoreAddress>); is!(a1, std::option::Option<std::string::String>); is!(a2, std::option::Option<std::path::PathBuf>); is!(a3, std::option::Option<std::path::PathBuf>); is!(a4, segue::cli::init::TlsArgs); is!(a5, std::path::PathBuf); is!(a6, std::option::Option<std::string::String>); is!(a7, bool); is!(a8, std::vec::Vec<segue_ops::init::hooks::Hook>); is!(a9, std::option::Option<std::string::String>); is!(a10, bool); is!(a11, std::option::Option<std::string::String>); is!(a12, std::option::Option<u16>); is!(a13, bool); is!(a14, bool); } } }
 pin! { fn f(x: segue::cli::init::InitArgs) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + clap::FromArgMatches + clap::Args { x } }
 pin! { use segue::cli::init::TlsArgs as _; }
-pin! { fn f(x: &segue::cli::init::TlsArgs) { if let segue::cli::init::TlsArgs { tls_ca: a0, tls_certificate: a1, tls_key: a2 } = x { let _: Is<std::option::Option<std::path::PathBuf>> = type_of(a0); let _: Is<std::option::Option<std::path::PathBuf>> = type_of(a1); let _: Is<std::option::Option<std::path::PathBuf>> = type_of(a2); } } }
+pin! { fn f(x: &segue::cli::init::TlsArgs) { if let segue::cli::init::TlsArgs { tls_ca: a0, tls_certificate: a1, tls_key: a2 } = x { is!(a0, std::option::Option<std::path::PathBuf>); is!(a1, std::option::Option<std::path::PathBuf>); is!(a2, std::option::Option<std::path::PathBuf>); } } }
 pin! { fn f(x: segue::cli::init::TlsArgs) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + clap::FromArgMatches + clap::Args { x } }
 pin! { use segue::cli::init::run as _; }
 pin! { async fn f(a0: &segue::cli::init::InitArgs, a1: &[segue::config::KnownProtocol<'_>], a2: bool) -> std::result::Result<(), segue::cli::Failure> { segue::cli::init::run(a0, a1, a2).await } }
 pin! { use segue::cli::intercept as _; }
 pin! { use segue::cli::intercept::InstallArgs as _; }
-pin! { fn f(x: &segue::cli::intercept::InstallArgs) { if let segue::cli::intercept::InstallArgs { config: a0, json: a1 } = x { let _: Is<segue::cli::ConfigArgs> = type_of(a0); let _: Is<bool> = type_of(a1); } } }
+pin! { fn f(x: &segue::cli::intercept::InstallArgs) { if let segue::cli::intercept::InstallArgs { config: a0, json: a1 } = x { is!(a0, segue::cli::ConfigArgs); is!(a1, bool); } } }
 pin! { fn f(x: segue::cli::intercept::InstallArgs) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + clap::FromArgMatches + clap::Args { x } }
 pin! { use segue::cli::intercept::InterceptArgs as _; }
-pin! { fn f(x: &segue::cli::intercept::InterceptArgs) { if let segue::cli::intercept::InterceptArgs { command: a0 } = x { let _: Is<segue::cli::intercept::InterceptCommand> = type_of(a0); } } }
+pin! { fn f(x: &segue::cli::intercept::InterceptArgs) { if let segue::cli::intercept::InterceptArgs { command: a0 } = x { is!(a0, segue::cli::intercept::InterceptCommand); } } }
 pin! { fn f(x: segue::cli::intercept::InterceptArgs) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + clap::FromArgMatches + clap::Args { x } }
 pin! { use segue::cli::intercept::InterceptCommand as _; }
-pin! { fn f(x: &segue::cli::intercept::InterceptCommand) { if let segue::cli::intercept::InterceptCommand::Show(a0) = x { let _: Is<segue::cli::intercept::ShowArgs> = type_of(a0); } } }
-pin! { fn f(x: &segue::cli::intercept::InterceptCommand) { if let segue::cli::intercept::InterceptCommand::Install(a0) = x { let _: Is<segue::cli::intercept::InstallArgs> = type_of(a0); } } }
-pin! { fn f(x: &segue::cli::intercept::InterceptCommand) { if let segue::cli::intercept::InterceptCommand::Verify(a0) = x { let _: Is<segue::cli::intercept::VerifyArgs> = type_of(a0); } } }
-pin! { fn f(x: &segue::cli::intercept::InterceptCommand) { if let segue::cli::intercept::InterceptCommand::Remove(a0) = x { let _: Is<segue::cli::intercept::RemoveArgs> = type_of(a0); } } }
-pin! { fn f(x: &segue::cli::intercept::InterceptCommand) { if let segue::cli::intercept::InterceptCommand::Guard(a0) = x { let _: Is<segue::cli::ConfigArgs> = type_of(a0); } } }
+pin! { fn f(x: &segue::cli::intercept::InterceptCommand) { if let segue::cli::intercept::InterceptCommand::Show(a0) = x { is!(a0, segue::cli::intercept::ShowArgs); } } }
+pin! { fn f(x: &segue::cli::intercept::InterceptCommand) { if let segue::cli::intercept::InterceptCommand::Install(a0) = x { is!(a0, segue::cli::intercept::InstallArgs); } } }
+pin! { fn f(x: &segue::cli::intercept::InterceptCommand) { if let segue::cli::intercept::InterceptCommand::Verify(a0) = x { is!(a0, segue::cli::intercept::VerifyArgs); } } }
+pin! { fn f(x: &segue::cli::intercept::InterceptCommand) { if let segue::cli::intercept::InterceptCommand::Remove(a0) = x { is!(a0, segue::cli::intercept::RemoveArgs); } } }
+pin! { fn f(x: &segue::cli::intercept::InterceptCommand) { if let segue::cli::intercept::InterceptCommand::Guard(a0) = x { is!(a0, segue::cli::ConfigArgs); } } }
 pin! { fn f(x: &segue::cli::intercept::InterceptCommand) { match *x { segue::cli::intercept::InterceptCommand::Show { .. } => {} segue::cli::intercept::InterceptCommand::Install { .. } => {} segue::cli::intercept::InterceptCommand::Verify { .. } => {} segue::cli::intercept::InterceptCommand::Remove { .. } => {} segue::cli::intercept::InterceptCommand::Guard { .. } => {} } } }
 pin! { fn f(x: segue::cli::intercept::InterceptCommand) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + clap::FromArgMatches + clap::Subcommand { x } }
 pin! { use segue::cli::intercept::RemoveArgs as _; }
-pin! { fn f(x: &segue::cli::intercept::RemoveArgs) { if let segue::cli::intercept::RemoveArgs { config: a0, if_open: a1, json: a2 } = x { let _: Is<segue::cli::ConfigArgs> = type_of(a0); let _: Is<bool> = type_of(a1); let _: Is<bool> = type_of(a2); } } }
+pin! { fn f(x: &segue::cli::intercept::RemoveArgs) { if let segue::cli::intercept::RemoveArgs { config: a0, if_open: a1, json: a2 } = x { is!(a0, segue::cli::ConfigArgs); is!(a1, bool); is!(a2, bool); } } }
 pin! { fn f(x: segue::cli::intercept::RemoveArgs) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + clap::FromArgMatches + clap::Args { x } }
 pin! { use segue::cli::intercept::ShowArgs as _; }
-pin! { fn f(x: &segue::cli::intercept::ShowArgs) { if let segue::cli::intercept::ShowArgs { config: a0, json: a1 } = x { let _: Is<segue::cli::ConfigArgs> = type_of(a0); let _: Is<bool> = type_of(a1); } } }
+pin! { fn f(x: &segue::cli::intercept::ShowArgs) { if let segue::cli::intercept::ShowArgs { config: a0, json: a1 } = x { is!(a0, segue::cli::ConfigArgs); is!(a1, bool); } } }
 pin! { fn f(x: segue::cli::intercept::ShowArgs) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + clap::FromArgMatches + clap::Args { x } }
 pin! { use segue::cli::intercept::VerifyArgs as _; }
-pin! { fn f(x: &segue::cli::intercept::VerifyArgs) { if let segue::cli::intercept::VerifyArgs { config: a0, json: a1 } = x { let _: Is<segue::cli::ConfigArgs> = type_of(a0); let _: Is<bool> = type_of(a1); } } }
+pin! { fn f(x: &segue::cli::intercept::VerifyArgs) { if let segue::cli::intercept::VerifyArgs { config: a0, json: a1 } = x { is!(a0, segue::cli::ConfigArgs); is!(a1, bool); } } }
 pin! { fn f(x: segue::cli::intercept::VerifyArgs) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + clap::FromArgMatches + clap::Args { x } }
 pin! { use segue::cli::intercept::run as _; }
 pin! { fn f(a0: &segue::cli::intercept::InterceptArgs, a1: &[segue::config::KnownProtocol<'_>]) -> std::result::Result<(), segue::cli::Failure> { segue::cli::intercept::run(a0, a1) } }
 pin! { use segue::cli::laptop as _; }
 pin! { use segue::cli::laptop::Operator as _; }
-pin! { fn f(x: &segue::cli::laptop::Operator) { if let segue::cli::laptop::Operator { user: a0, home: a1, clusters: a2, asks: a3, has_display: a4, terminal: a5 } = x { let _: Is<std::option::Option<std::string::String>> = type_of(a0); let _: Is<std::option::Option<std::path::PathBuf>> = type_of(a1); let _: Is<std::path::PathBuf> = type_of(a2); let _: Is<bool> = type_of(a3); let _: Is<bool> = type_of(a4); let _: Is<segue::cli::Terminal> = type_of(a5); } } }
+pin! { fn f(x: &segue::cli::laptop::Operator) { if let segue::cli::laptop::Operator { user: a0, home: a1, clusters: a2, asks: a3, has_display: a4, terminal: a5 } = x { is!(a0, std::option::Option<std::string::String>); is!(a1, std::option::Option<std::path::PathBuf>); is!(a2, std::path::PathBuf); is!(a3, bool); is!(a4, bool); is!(a5, segue::cli::Terminal); } } }
 pin! { fn f(x: segue::cli::laptop::Operator) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug { x } }
 pin! { use segue::cli::laptop::Target as _; }
 pin! { fn f(x: &segue::cli::laptop::Target) { if let segue::cli::laptop::Target { .. } = x { } } }
@@ -798,7 +800,7 @@ pin! { use segue::cli::laptop::command as _; }
 pin! { fn f() -> clap::Command { segue::cli::laptop::command() } }
 pin! { use segue::cli::leave as _; }
 pin! { use segue::cli::leave::LeaveArgs as _; }
-pin! { fn f(x: &segue::cli::leave::LeaveArgs) { if let segue::cli::leave::LeaveArgs { config: a0, full_sync: a1, check: a2, json: a3 } = x { let _: Is<segue::cli::ConfigArgs> = type_of(a0); let _: Is<bool> = type_of(a1); let _: Is<bool> = type_of(a2); let _: Is<bool> = type_of(a3); } } }
+pin! { fn f(x: &segue::cli::leave::LeaveArgs) { if let segue::cli::leave::LeaveArgs { config: a0, full_sync: a1, check: a2, json: a3 } = x { is!(a0, segue::cli::ConfigArgs); is!(a1, bool); is!(a2, bool); is!(a3, bool); } } }
 pin! { fn f(x: segue::cli::leave::LeaveArgs) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + clap::FromArgMatches + clap::Args { x } }
 pin! { use segue::cli::leave::run as _; }
 pin! { async fn f(a0: &segue::cli::leave::LeaveArgs, a1: &[segue::config::KnownProtocol<'_>]) -> std::result::Result<(), segue::cli::Failure> { segue::cli::leave::run(a0, a1).await } }
@@ -812,10 +814,10 @@ pin! { use segue::cli::losses::run as _; }
 pin! { async fn f(a0: &segue::cli::LossesArgs) -> std::result::Result<(), segue::cli::Failure> { segue::cli::losses::run(a0).await } }
 pin! { use segue::cli::manual as _; }
 pin! { use segue::cli::manual::CompletionsArgs as _; }
-pin! { fn f(x: &segue::cli::manual::CompletionsArgs) { if let segue::cli::manual::CompletionsArgs { shell: a0 } = x { let _: Is<clap_complete::Shell> = type_of(a0); } } }
+pin! { fn f(x: &segue::cli::manual::CompletionsArgs) { if let segue::cli::manual::CompletionsArgs { shell: a0 } = x { is!(a0, clap_complete::Shell); } } }
 pin! { fn f(x: segue::cli::manual::CompletionsArgs) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + clap::FromArgMatches + clap::Args { x } }
 pin! { use segue::cli::manual::ManArgs as _; }
-pin! { fn f(x: &segue::cli::manual::ManArgs) { if let segue::cli::manual::ManArgs { folder: a0 } = x { let _: Is<std::path::PathBuf> = type_of(a0); } } }
+pin! { fn f(x: &segue::cli::manual::ManArgs) { if let segue::cli::manual::ManArgs { folder: a0 } = x { is!(a0, std::path::PathBuf); } } }
 pin! { fn f(x: segue::cli::manual::ManArgs) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + clap::FromArgMatches + clap::Args { x } }
 pin! { use segue::cli::manual::complete as _; }
 pin! { fn f(a0: &segue::cli::manual::CompletionsArgs) -> std::result::Result<(), segue::cli::Failure> { segue::cli::manual::complete(a0) } }
@@ -823,32 +825,32 @@ pin! { use segue::cli::manual::write as _; }
 pin! { fn f(a0: &segue::cli::manual::ManArgs) -> std::result::Result<(), segue::cli::Failure> { segue::cli::manual::write(a0) } }
 pin! { use segue::cli::protocol as _; }
 pin! { use segue::cli::protocol::CheckArgs as _; }
-pin! { fn f(x: &segue::cli::protocol::CheckArgs) { if let segue::cli::protocol::CheckArgs { file: a0, json: a1 } = x { let _: Is<std::string::String> = type_of(a0); let _: Is<bool> = type_of(a1); } } }
+pin! { fn f(x: &segue::cli::protocol::CheckArgs) { if let segue::cli::protocol::CheckArgs { file: a0, json: a1 } = x { is!(a0, std::string::String); is!(a1, bool); } } }
 pin! { fn f(x: segue::cli::protocol::CheckArgs) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + clap::FromArgMatches + clap::Args { x } }
 pin! { use segue::cli::protocol::DecodeArgs as _; }
-pin! { fn f(x: &segue::cli::protocol::DecodeArgs) { if let segue::cli::protocol::DecodeArgs { file: a0, capture: a1, release: a2, sender: a3, port: a4, json: a5 } = x { let _: Is<std::string::String> = type_of(a0); let _: Is<std::path::PathBuf> = type_of(a1); let _: Is<std::option::Option<segue_core::Release>> = type_of(a2); let _: Is<segue_core::Side> = type_of(a3); let _: Is<std::option::Option<u16>> = type_of(a4); let _: Is<bool> = type_of(a5); } } }
+pin! { fn f(x: &segue::cli::protocol::DecodeArgs) { if let segue::cli::protocol::DecodeArgs { file: a0, capture: a1, release: a2, sender: a3, port: a4, json: a5 } = x { is!(a0, std::string::String); is!(a1, std::path::PathBuf); is!(a2, std::option::Option<segue_core::Release>); is!(a3, segue_core::Side); is!(a4, std::option::Option<u16>); is!(a5, bool); } } }
 pin! { fn f(x: segue::cli::protocol::DecodeArgs) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + clap::FromArgMatches + clap::Args { x } }
 pin! { use segue::cli::protocol::DiffArgs as _; }
-pin! { fn f(x: &segue::cli::protocol::DiffArgs) { if let segue::cli::protocol::DiffArgs { old: a0, new: a1, json: a2 } = x { let _: Is<std::string::String> = type_of(a0); let _: Is<std::string::String> = type_of(a1); let _: Is<bool> = type_of(a2); } } }
+pin! { fn f(x: &segue::cli::protocol::DiffArgs) { if let segue::cli::protocol::DiffArgs { old: a0, new: a1, json: a2 } = x { is!(a0, std::string::String); is!(a1, std::string::String); is!(a2, bool); } } }
 pin! { fn f(x: segue::cli::protocol::DiffArgs) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + clap::FromArgMatches + clap::Args { x } }
 pin! { use segue::cli::protocol::ProtocolArgs as _; }
-pin! { fn f(x: &segue::cli::protocol::ProtocolArgs) { if let segue::cli::protocol::ProtocolArgs { command: a0 } = x { let _: Is<segue::cli::protocol::ProtocolCommand> = type_of(a0); } } }
+pin! { fn f(x: &segue::cli::protocol::ProtocolArgs) { if let segue::cli::protocol::ProtocolArgs { command: a0 } = x { is!(a0, segue::cli::protocol::ProtocolCommand); } } }
 pin! { fn f(x: segue::cli::protocol::ProtocolArgs) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + clap::FromArgMatches + clap::Args { x } }
 pin! { use segue::cli::protocol::ProtocolCommand as _; }
-pin! { fn f(x: &segue::cli::protocol::ProtocolCommand) { if let segue::cli::protocol::ProtocolCommand::Check(a0) = x { let _: Is<segue::cli::protocol::CheckArgs> = type_of(a0); } } }
-pin! { fn f(x: &segue::cli::protocol::ProtocolCommand) { if let segue::cli::protocol::ProtocolCommand::Show(a0) = x { let _: Is<segue::cli::protocol::ShowArgs> = type_of(a0); } } }
-pin! { fn f(x: &segue::cli::protocol::ProtocolCommand) { if let segue::cli::protocol::ProtocolCommand::Diff(a0) = x { let _: Is<segue::cli::protocol::DiffArgs> = type_of(a0); } } }
-pin! { fn f(x: &segue::cli::protocol::ProtocolCommand) { if let segue::cli::protocol::ProtocolCommand::Decode(a0) = x { let _: Is<segue::cli::protocol::DecodeArgs> = type_of(a0); } } }
+pin! { fn f(x: &segue::cli::protocol::ProtocolCommand) { if let segue::cli::protocol::ProtocolCommand::Check(a0) = x { is!(a0, segue::cli::protocol::CheckArgs); } } }
+pin! { fn f(x: &segue::cli::protocol::ProtocolCommand) { if let segue::cli::protocol::ProtocolCommand::Show(a0) = x { is!(a0, segue::cli::protocol::ShowArgs); } } }
+pin! { fn f(x: &segue::cli::protocol::ProtocolCommand) { if let segue::cli::protocol::ProtocolCommand::Diff(a0) = x { is!(a0, segue::cli::protocol::DiffArgs); } } }
+pin! { fn f(x: &segue::cli::protocol::ProtocolCommand) { if let segue::cli::protocol::ProtocolCommand::Decode(a0) = x { is!(a0, segue::cli::protocol::DecodeArgs); } } }
 pin! { fn f(x: &segue::cli::protocol::ProtocolCommand) { match *x { segue::cli::protocol::ProtocolCommand::Check { .. } => {} segue::cli::protocol::ProtocolCommand::Show { .. } => {} segue::cli::protocol::ProtocolCommand::Diff { .. } => {} segue::cli::protocol::ProtocolCommand::Decode { .. } => {} } } }
 pin! { fn f(x: segue::cli::protocol::ProtocolCommand) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + clap::FromArgMatches + clap::Subcommand { x } }
 pin! { use segue::cli::protocol::ShowArgs as _; }
-pin! { fn f(x: &segue::cli::protocol::ShowArgs) { if let segue::cli::protocol::ShowArgs { file: a0, from: a1, to: a2, json: a3 } = x { let _: Is<std::string::String> = type_of(a0); let _: Is<segue_core::Release> = type_of(a1); let _: Is<segue_core::Release> = type_of(a2); let _: Is<bool> = type_of(a3); } } }
+pin! { fn f(x: &segue::cli::protocol::ShowArgs) { if let segue::cli::protocol::ShowArgs { file: a0, from: a1, to: a2, json: a3 } = x { is!(a0, std::string::String); is!(a1, segue_core::Release); is!(a2, segue_core::Release); is!(a3, bool); } } }
 pin! { fn f(x: segue::cli::protocol::ShowArgs) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + clap::FromArgMatches + clap::Args { x } }
 pin! { use segue::cli::protocol::run as _; }
 pin! { fn f(a0: &segue::cli::protocol::ProtocolArgs) -> std::result::Result<(), segue::cli::Failure> { segue::cli::protocol::run(a0) } }
 pin! { use segue::cli::rehearse as _; }
 pin! { use segue::cli::rehearse::RehearseArgs as _; }
-pin! { fn f(x: &segue::cli::rehearse::RehearseArgs) { if let segue::cli::rehearse::RehearseArgs { config: a0, to: a1, scratch: a2, reference: a3, keys: a4, dir: a5, json: a6 } = x { let _: Is<segue::cli::ConfigArgs> = type_of(a0); let _: Is<segue_core::Release> = type_of(a1); let _: Is<segue_family_redis::rehearse::ScratchCommand> = type_of(a2); let _: Is<std::option::Option<segue_family_redis::rehearse::ScratchCommand>> = type_of(a3); let _: Is<u64> = type_of(a4); let _: Is<std::option::Option<std::path::PathBuf>> = type_of(a5); let _: Is<bool> = type_of(a6); } } }
+pin! { fn f(x: &segue::cli::rehearse::RehearseArgs) { if let segue::cli::rehearse::RehearseArgs { config: a0, to: a1, scratch: a2, reference: a3, keys: a4, dir: a5, json: a6 } = x { is!(a0, segue::cli::ConfigArgs); is!(a1, segue_core::Release); is!(a2, segue_family_redis::rehearse::ScratchCommand); is!(a3, std::option::Option<segue_family_redis::rehearse::ScratchCommand>); is!(a4, u64); is!(a5, std::option::Option<std::path::PathBuf>); is!(a6, bool); } } }
 pin! { fn f(x: segue::cli::rehearse::RehearseArgs) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + clap::FromArgMatches + clap::Args { x } }
 pin! { use segue::cli::rehearse::defaults as _; }
 pin! { async fn f(a0: &clap::ArgMatches, a1: &[segue::config::KnownProtocol<'_>]) -> std::result::Result<std::vec::Vec<std::string::String>, segue::cli::Failure> { segue::cli::rehearse::defaults(a0, a1).await } }
@@ -858,10 +860,10 @@ pin! { use segue::cli::sample as _; }
 pin! { use segue::cli::sample::SAMPLES as _; }
 pin! { const _: &[segue::cli::sample::Sample] = segue::cli::sample::SAMPLES; }
 pin! { use segue::cli::sample::Sample as _; }
-pin! { fn f(x: &segue::cli::sample::Sample) { if let segue::cli::sample::Sample { name: a0, text: a1 } = x { let _: Is<&'static str> = type_of(a0); let _: Is<&'static str> = type_of(a1); } } }
+pin! { fn f(x: &segue::cli::sample::Sample) { if let segue::cli::sample::Sample { name: a0, text: a1 } = x { is!(a0, &'static str); is!(a1, &'static str); } } }
 pin! { fn f(x: segue::cli::sample::Sample) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin { x } }
 pin! { use segue::cli::sample::SampleArgs as _; }
-pin! { fn f(x: &segue::cli::sample::SampleArgs) { if let segue::cli::sample::SampleArgs { name: a0, json: a1 } = x { let _: Is<std::option::Option<std::string::String>> = type_of(a0); let _: Is<bool> = type_of(a1); } } }
+pin! { fn f(x: &segue::cli::sample::SampleArgs) { if let segue::cli::sample::SampleArgs { name: a0, json: a1 } = x { is!(a0, std::option::Option<std::string::String>); is!(a1, bool); } } }
 pin! { fn f(x: segue::cli::sample::SampleArgs) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + clap::FromArgMatches + clap::Args { x } }
 pin! { use segue::cli::sample::run as _; }
 pin! { fn f(a0: &segue::cli::sample::SampleArgs) -> std::result::Result<(), segue::cli::Failure> { segue::cli::sample::run(a0) } }
@@ -875,7 +877,7 @@ pin! { use segue::cli::status::run as _; }
 pin! { async fn f(a0: &segue::cli::StatusArgs, a1: segue::cli::Terminal) -> std::result::Result<(), segue::cli::Failure> { segue::cli::status::run(a0, a1).await } }
 pin! { use segue::cli::tap as _; }
 pin! { use segue::cli::tap::TapArgs as _; }
-pin! { fn f(x: &segue::cli::tap::TapArgs) { if let segue::cli::tap::TapArgs { link: a0, peer: a1, rule: a2, limit: a3, show_values: a4, json: a5, admin: a6 } = x { let _: Is<std::option::Option<u64>> = type_of(a0); let _: Is<std::option::Option<std::string::String>> = type_of(a1); let _: Is<std::option::Option<std::string::String>> = type_of(a2); let _: Is<u64> = type_of(a3); let _: Is<bool> = type_of(a4); let _: Is<bool> = type_of(a5); let _: Is<segue::cli::AdminArgs> = type_of(a6); } } }
+pin! { fn f(x: &segue::cli::tap::TapArgs) { if let segue::cli::tap::TapArgs { link: a0, peer: a1, rule: a2, limit: a3, show_values: a4, json: a5, admin: a6 } = x { is!(a0, std::option::Option<u64>); is!(a1, std::option::Option<std::string::String>); is!(a2, std::option::Option<std::string::String>); is!(a3, u64); is!(a4, bool); is!(a5, bool); is!(a6, segue::cli::AdminArgs); } } }
 pin! { fn f(x: segue::cli::tap::TapArgs) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + clap::FromArgMatches + clap::Args + std::clone::Clone + std::fmt::Debug { x } }
 pin! { use segue::cli::tap::run as _; }
 pin! { async fn f(a0: &segue::cli::tap::TapArgs) -> std::result::Result<(), segue::cli::Failure> { segue::cli::tap::run(a0).await } }
@@ -886,42 +888,42 @@ pin! { use segue::cli::upgrade as _; }
 pin! { use segue::cli::upgrade::ActArgs as _; }
 pin! { fn f(x: Is<segue::cli::upgrade::ActArgs>) -> Is<segue::cli::upgrade::ActionArgs> { x } }
 pin! { use segue::cli::upgrade::ActionArgs as _; }
-pin! { fn f(x: &segue::cli::upgrade::ActionArgs) { if let segue::cli::upgrade::ActionArgs { json: a0, admin: a1 } = x { let _: Is<bool> = type_of(a0); let _: Is<segue::cli::AdminArgs> = type_of(a1); } } }
+pin! { fn f(x: &segue::cli::upgrade::ActionArgs) { if let segue::cli::upgrade::ActionArgs { json: a0, admin: a1 } = x { is!(a0, bool); is!(a1, segue::cli::AdminArgs); } } }
 pin! { fn f(x: segue::cli::upgrade::ActionArgs) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + clap::FromArgMatches + clap::Args { x } }
 pin! { use segue::cli::upgrade::LongActionArgs as _; }
-pin! { fn f(x: &segue::cli::upgrade::LongActionArgs) { if let segue::cli::upgrade::LongActionArgs { waiting: a0, action: a1 } = x { let _: Is<segue::cli::upgrade::WaitArgs> = type_of(a0); let _: Is<segue::cli::upgrade::ActionArgs> = type_of(a1); } } }
+pin! { fn f(x: &segue::cli::upgrade::LongActionArgs) { if let segue::cli::upgrade::LongActionArgs { waiting: a0, action: a1 } = x { is!(a0, segue::cli::upgrade::WaitArgs); is!(a1, segue::cli::upgrade::ActionArgs); } } }
 pin! { fn f(x: segue::cli::upgrade::LongActionArgs) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + clap::FromArgMatches + clap::Args { x } }
 pin! { use segue::cli::upgrade::RequestArgs as _; }
-pin! { fn f(x: &segue::cli::upgrade::RequestArgs) { if let segue::cli::upgrade::RequestArgs { to: a0, from: a1, order: a2, first: a3, batch: a4, canary: a5, canary_soak: a6, hold_before_master: a7, soak: a8, finalize: a9, on_failure: a10, attempts_max: a11, step_time_max: a12, gate_time_max: a13, return_master: a14, force: a15, watch: a16, details: a17, json: a18, admin: a19 } = x { let _: Is<segue_core::Release> = type_of(a0); let _: Is<std::option::Option<segue_core::Release>> = type_of(a1); let _: Is<std::option::Option</* private */ _>> = type_of(a2); let _: Is<std::option::Option<std::vec::Vec<std::string::String>>> = type_of(a3); let _: Is<std::option::Option<usize>> = type_of(a4); let _: Is<std::option::Option<usize>> = type_of(a5); let _: Is<std::option::Option<std::time::Duration>> = type_of(a6); let _: Is<std::option::Option<bool>> = type_of(a7); let _: Is<std::option::Option<std::time::Duration>> = type_of(a8); let _: Is<std::option::Option<segue::upgrade::request::FinalizeOverride>> = type_of(a9); let _: Is<std::option::Option</* private */ _>> = type_of(a10); let _: Is<std::option::Option<u32>> = type_of(a11); let _: Is<std::option::Option<std::time::Duration>> = type_of(a12); let _: Is<std::option::Option<std::time::Duration>> = type_of(a13); let _: Is<std::option::Option<bool>> = type_of(a14); let _: Is<bool> = type_of(a15); let _: Is<bool> = type_of(a16); let _: Is<bool> = type_of(a17); let _: Is<bool> = type_of(a18); let _: Is<segue::cli::AdminArgs> = type_of(a19); } } }
+pin! { fn f(x: &segue::cli::upgrade::RequestArgs) { if let segue::cli::upgrade::RequestArgs { to: a0, from: a1, order: a2, first: a3, batch: a4, canary: a5, canary_soak: a6, hold_before_master: a7, soak: a8, finalize: a9, on_failure: a10, attempts_max: a11, step_time_max: a12, gate_time_max: a13, return_master: a14, force: a15, watch: a16, details: a17, json: a18, admin: a19 } = x { is!(a0, segue_core::Release); is!(a1, std::option::Option<segue_core::Release>); is!(a2, std::option::Option</* private */ _>); is!(a3, std::option::Option<std::vec::Vec<std::string::String>>); is!(a4, std::option::Option<usize>); is!(a5, std::option::Option<usize>); is!(a6, std::option::Option<std::time::Duration>); is!(a7, std::option::Option<bool>); is!(a8, std::option::Option<std::time::Duration>); is!(a9, std::option::Option<segue::upgrade::request::FinalizeOverride>); is!(a10, std::option::Option</* private */ _>); is!(a11, std::option::Option<u32>); is!(a12, std::option::Option<std::time::Duration>); is!(a13, std::option::Option<std::time::Duration>); is!(a14, std::option::Option<bool>); is!(a15, bool); is!(a16, bool); is!(a17, bool); is!(a18, bool); is!(a19, segue::cli::AdminArgs); } } }
 pin! { fn f<'this>(a0: &'this segue::cli::upgrade::RequestArgs, a1: std::option::Option<std::string::String>) -> segue::upgrade::request::UpgradeRequest { <segue::cli::upgrade::RequestArgs>::request(a0, a1) } }
 pin! { fn f(x: segue::cli::upgrade::RequestArgs) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + clap::FromArgMatches + clap::Args { x } }
 pin! { use segue::cli::upgrade::RollbackArgs as _; }
-pin! { fn f(x: &segue::cli::upgrade::RollbackArgs) { if let segue::cli::upgrade::RollbackArgs { accept_losses: a0, waiting: a1, action: a2 } = x { let _: Is<bool> = type_of(a0); let _: Is<segue::cli::upgrade::WaitArgs> = type_of(a1); let _: Is<segue::cli::upgrade::ActionArgs> = type_of(a2); } } }
+pin! { fn f(x: &segue::cli::upgrade::RollbackArgs) { if let segue::cli::upgrade::RollbackArgs { accept_losses: a0, waiting: a1, action: a2 } = x { is!(a0, bool); is!(a1, segue::cli::upgrade::WaitArgs); is!(a2, segue::cli::upgrade::ActionArgs); } } }
 pin! { fn f(x: segue::cli::upgrade::RollbackArgs) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + clap::FromArgMatches + clap::Args { x } }
 pin! { use segue::cli::upgrade::ShowArgs as _; }
-pin! { fn f(x: &segue::cli::upgrade::ShowArgs) { if let segue::cli::upgrade::ShowArgs { json: a0, watch: a1, details: a2, admin: a3 } = x { let _: Is<bool> = type_of(a0); let _: Is<bool> = type_of(a1); let _: Is<bool> = type_of(a2); let _: Is<segue::cli::AdminArgs> = type_of(a3); } } }
+pin! { fn f(x: &segue::cli::upgrade::ShowArgs) { if let segue::cli::upgrade::ShowArgs { json: a0, watch: a1, details: a2, admin: a3 } = x { is!(a0, bool); is!(a1, bool); is!(a2, bool); is!(a3, segue::cli::AdminArgs); } } }
 pin! { fn f(x: segue::cli::upgrade::ShowArgs) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + clap::FromArgMatches + clap::Args { x } }
 pin! { use segue::cli::upgrade::StartArgs as _; }
-pin! { fn f(x: &segue::cli::upgrade::StartArgs) { if let segue::cli::upgrade::StartArgs { request: a0, waiting: a1 } = x { let _: Is<segue::cli::upgrade::RequestArgs> = type_of(a0); let _: Is<segue::cli::upgrade::WaitArgs> = type_of(a1); } } }
+pin! { fn f(x: &segue::cli::upgrade::StartArgs) { if let segue::cli::upgrade::StartArgs { request: a0, waiting: a1 } = x { is!(a0, segue::cli::upgrade::RequestArgs); is!(a1, segue::cli::upgrade::WaitArgs); } } }
 pin! { fn f(x: segue::cli::upgrade::StartArgs) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + clap::FromArgMatches + clap::Args { x } }
 pin! { use segue::cli::upgrade::UpgradeArgs as _; }
-pin! { fn f(x: &segue::cli::upgrade::UpgradeArgs) { if let segue::cli::upgrade::UpgradeArgs { reason: a0, command: a1 } = x { let _: Is<std::option::Option<std::string::String>> = type_of(a0); let _: Is<segue::cli::upgrade::UpgradeCommand> = type_of(a1); } } }
+pin! { fn f(x: &segue::cli::upgrade::UpgradeArgs) { if let segue::cli::upgrade::UpgradeArgs { reason: a0, command: a1 } = x { is!(a0, std::option::Option<std::string::String>); is!(a1, segue::cli::upgrade::UpgradeCommand); } } }
 pin! { fn f(x: segue::cli::upgrade::UpgradeArgs) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + clap::FromArgMatches + clap::Args { x } }
 pin! { use segue::cli::upgrade::UpgradeCommand as _; }
-pin! { fn f(x: &segue::cli::upgrade::UpgradeCommand) { if let segue::cli::upgrade::UpgradeCommand::Plan(a0) = x { let _: Is<segue::cli::upgrade::RequestArgs> = type_of(a0); } } }
-pin! { fn f(x: &segue::cli::upgrade::UpgradeCommand) { if let segue::cli::upgrade::UpgradeCommand::Start(a0) = x { let _: Is<segue::cli::upgrade::StartArgs> = type_of(a0); } } }
-pin! { fn f(x: &segue::cli::upgrade::UpgradeCommand) { if let segue::cli::upgrade::UpgradeCommand::Status(a0) = x { let _: Is<segue::cli::upgrade::ShowArgs> = type_of(a0); } } }
-pin! { fn f(x: &segue::cli::upgrade::UpgradeCommand) { if let segue::cli::upgrade::UpgradeCommand::Pause(a0) = x { let _: Is<segue::cli::upgrade::ActionArgs> = type_of(a0); } } }
-pin! { fn f(x: &segue::cli::upgrade::UpgradeCommand) { if let segue::cli::upgrade::UpgradeCommand::Resume(a0) = x { let _: Is<segue::cli::upgrade::LongActionArgs> = type_of(a0); } } }
-pin! { fn f(x: &segue::cli::upgrade::UpgradeCommand) { if let segue::cli::upgrade::UpgradeCommand::Abort(a0) = x { let _: Is<segue::cli::upgrade::ActionArgs> = type_of(a0); } } }
-pin! { fn f(x: &segue::cli::upgrade::UpgradeCommand) { if let segue::cli::upgrade::UpgradeCommand::Rollback(a0) = x { let _: Is<segue::cli::upgrade::RollbackArgs> = type_of(a0); } } }
-pin! { fn f(x: &segue::cli::upgrade::UpgradeCommand) { if let segue::cli::upgrade::UpgradeCommand::Finalize(a0) = x { let _: Is<segue::cli::upgrade::LongActionArgs> = type_of(a0); } } }
-pin! { fn f(x: &segue::cli::upgrade::UpgradeCommand) { if let segue::cli::upgrade::UpgradeCommand::Explain(a0) = x { let _: Is<segue::cli::upgrade::ShowArgs> = type_of(a0); } } }
-pin! { fn f(x: &segue::cli::upgrade::UpgradeCommand) { if let segue::cli::upgrade::UpgradeCommand::Report(a0) = x { let _: Is<segue::cli::upgrade::ActionArgs> = type_of(a0); } } }
+pin! { fn f(x: &segue::cli::upgrade::UpgradeCommand) { if let segue::cli::upgrade::UpgradeCommand::Plan(a0) = x { is!(a0, segue::cli::upgrade::RequestArgs); } } }
+pin! { fn f(x: &segue::cli::upgrade::UpgradeCommand) { if let segue::cli::upgrade::UpgradeCommand::Start(a0) = x { is!(a0, segue::cli::upgrade::StartArgs); } } }
+pin! { fn f(x: &segue::cli::upgrade::UpgradeCommand) { if let segue::cli::upgrade::UpgradeCommand::Status(a0) = x { is!(a0, segue::cli::upgrade::ShowArgs); } } }
+pin! { fn f(x: &segue::cli::upgrade::UpgradeCommand) { if let segue::cli::upgrade::UpgradeCommand::Pause(a0) = x { is!(a0, segue::cli::upgrade::ActionArgs); } } }
+pin! { fn f(x: &segue::cli::upgrade::UpgradeCommand) { if let segue::cli::upgrade::UpgradeCommand::Resume(a0) = x { is!(a0, segue::cli::upgrade::LongActionArgs); } } }
+pin! { fn f(x: &segue::cli::upgrade::UpgradeCommand) { if let segue::cli::upgrade::UpgradeCommand::Abort(a0) = x { is!(a0, segue::cli::upgrade::ActionArgs); } } }
+pin! { fn f(x: &segue::cli::upgrade::UpgradeCommand) { if let segue::cli::upgrade::UpgradeCommand::Rollback(a0) = x { is!(a0, segue::cli::upgrade::RollbackArgs); } } }
+pin! { fn f(x: &segue::cli::upgrade::UpgradeCommand) { if let segue::cli::upgrade::UpgradeCommand::Finalize(a0) = x { is!(a0, segue::cli::upgrade::LongActionArgs); } } }
+pin! { fn f(x: &segue::cli::upgrade::UpgradeCommand) { if let segue::cli::upgrade::UpgradeCommand::Explain(a0) = x { is!(a0, segue::cli::upgrade::ShowArgs); } } }
+pin! { fn f(x: &segue::cli::upgrade::UpgradeCommand) { if let segue::cli::upgrade::UpgradeCommand::Report(a0) = x { is!(a0, segue::cli::upgrade::ActionArgs); } } }
 pin! { fn f(x: &segue::cli::upgrade::UpgradeCommand) { match *x { segue::cli::upgrade::UpgradeCommand::Plan { .. } => {} segue::cli::upgrade::UpgradeCommand::Start { .. } => {} segue::cli::upgrade::UpgradeCommand::Status { .. } => {} segue::cli::upgrade::UpgradeCommand::Pause { .. } => {} segue::cli::upgrade::UpgradeCommand::Resume { .. } => {} segue::cli::upgrade::UpgradeCommand::Abort { .. } => {} segue::cli::upgrade::UpgradeCommand::Rollback { .. } => {} segue::cli::upgrade::UpgradeCommand::Finalize { .. } => {} segue::cli::upgrade::UpgradeCommand::Explain { .. } => {} segue::cli::upgrade::UpgradeCommand::Report { .. } => {} } } }
 pin! { fn f(x: segue::cli::upgrade::UpgradeCommand) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + clap::FromArgMatches + clap::Subcommand { x } }
 pin! { use segue::cli::upgrade::WaitArgs as _; }
-pin! { fn f(x: &segue::cli::upgrade::WaitArgs) { if let segue::cli::upgrade::WaitArgs { wait: a0, timeout: a1 } = x { let _: Is<bool> = type_of(a0); let _: Is<std::option::Option<std::time::Duration>> = type_of(a1); } } }
+pin! { fn f(x: &segue::cli::upgrade::WaitArgs) { if let segue::cli::upgrade::WaitArgs { wait: a0, timeout: a1 } = x { is!(a0, bool); is!(a1, std::option::Option<std::time::Duration>); } } }
 pin! { fn f(x: segue::cli::upgrade::WaitArgs) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::marker::Copy + std::fmt::Debug + std::default::Default + clap::FromArgMatches + clap::Args { x } }
 pin! { use segue::cli::upgrade::WishArgs as _; }
 pin! { fn f(x: Is<segue::cli::upgrade::WishArgs>) -> Is<segue::cli::upgrade::RequestArgs> { x } }
@@ -929,8 +931,8 @@ pin! { use segue::cli::upgrade::run as _; }
 pin! { async fn f(a0: &segue::cli::upgrade::UpgradeArgs, a1: std::option::Option<std::string::String>, a2: segue::cli::Terminal) -> std::result::Result<(), segue::cli::Failure> { segue::cli::upgrade::run(a0, a1, a2).await } }
 pin! { use segue::cli::verdicts as _; }
 pin! { use segue::cli::verdicts::Row as _; }
-pin! { fn f(x: &segue::cli::verdicts::Row) { if let segue::cli::verdicts::Row { from: a0, to: a1 } = x { let _: Is<segue_core::Release> = type_of(a0); let _: Is<[std::string::String; 4]> = type_of(a1); } } }
-pin! { fn f() { let _: Is<[&str; 5]> = type_of(&<segue::cli::verdicts::Row>::HEADERS); } }
+pin! { fn f(x: &segue::cli::verdicts::Row) { if let segue::cli::verdicts::Row { from: a0, to: a1 } = x { is!(a0, segue_core::Release); is!(a1, [std::string::String; 4]); } } }
+pin! { fn f() { is!(&<segue::cli::verdicts::Row>::HEADERS, [&str; 5]); } }
 pin! { fn f(x: segue::cli::verdicts::Row) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin { x } }
 pin! { use segue::cli::verdicts::rows as _; }
 pin! { fn f(a0: &dyn segue_core::Protocol, a1: std::option::Option<&segue_core::Release>, a2: std::option::Option<&segue_core::Release>) -> std::vec::Vec<segue::cli::verdicts::Row> { segue::cli::verdicts::rows(a0, a1, a2) } }
@@ -1006,12 +1008,12 @@ pin! { use segue::config as _; }
 pin! { use segue::config::ADMIN_DEFAULT as _; }
 pin! { const _: std::net::SocketAddr = segue::config::ADMIN_DEFAULT; }
 pin! { use segue::config::Admin as _; }
-pin! { fn f(x: &segue::config::Admin) { if let segue::config::Admin { listen: a0, socket: a1, group: a2, hosts: a3, token: a4, keys: a5 } = x { let _: Is<std::net::SocketAddr> = type_of(a0); let _: Is<std::path::PathBuf> = type_of(a1); let _: Is<std::option::Option<std::string::String>> = type_of(a2); let _: Is<std::vec::Vec<std::string::String>> = type_of(a3); let _: Is<std::option::Option<segue::config::Secret>> = type_of(a4); let _: Is<std::option::Option<segue::tls::Keys>> = type_of(a5); } } }
+pin! { fn f(x: &segue::config::Admin) { if let segue::config::Admin { listen: a0, socket: a1, group: a2, hosts: a3, token: a4, keys: a5 } = x { is!(a0, std::net::SocketAddr); is!(a1, std::path::PathBuf); is!(a2, std::option::Option<std::string::String>); is!(a3, std::vec::Vec<std::string::String>); is!(a4, std::option::Option<segue::config::Secret>); is!(a5, std::option::Option<segue::tls::Keys>); } } }
 pin! { const fn f<'this>(a0: &'this segue::config::Admin) -> bool { <segue::config::Admin>::restricts_changes(a0) } }
 pin! { fn f(x: segue::config::Admin) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq { x } }
 pin! { fn f(x: segue::config::AdminClient) -> impl std::convert::From<segue::config::Admin> { x } }
 pin! { use segue::config::AdminClient as _; }
-pin! { fn f(x: &segue::config::AdminClient) { if let segue::config::AdminClient { listen: a0, socket: a1, token: a2, keys: a3 } = x { let _: Is<std::net::SocketAddr> = type_of(a0); let _: Is<std::path::PathBuf> = type_of(a1); let _: Is<std::option::Option<segue::config::Secret>> = type_of(a2); let _: Is<std::option::Option<segue::tls::Keys>> = type_of(a3); } } }
+pin! { fn f(x: &segue::config::AdminClient) { if let segue::config::AdminClient { listen: a0, socket: a1, token: a2, keys: a3 } = x { is!(a0, std::net::SocketAddr); is!(a1, std::path::PathBuf); is!(a2, std::option::Option<segue::config::Secret>); is!(a3, std::option::Option<segue::tls::Keys>); } } }
 pin! { fn f(x: segue::config::AdminClient) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::convert::From<segue::config::Admin> { x } }
 pin! { use segue::config::Cidr as _; }
 pin! { fn f(x: &segue::config::Cidr) { if let segue::config::Cidr { .. } = x { } } }
@@ -1020,7 +1022,7 @@ pin! { const fn f<'this>(a0: &'this segue::config::Cidr) -> u8 { <segue::config:
 pin! { fn f<'this>(a0: &'this segue::config::Cidr, a1: std::net::IpAddr) -> bool { <segue::config::Cidr>::contains(a0, a1) } }
 pin! { fn f(x: segue::config::Cidr) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::marker::Copy + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq + std::cmp::PartialOrd + std::cmp::Ord + std::fmt::Display + std::str::FromStr<Err = std::string::String> { x } }
 pin! { use segue::config::Config as _; }
-pin! { fn f(x: &segue::config::Config) { if let segue::config::Config { node: a0, peers: a1, links: a2, carrying_links: a3, intercept: a4, mesh: a5, etcd: a6, tls: a7, translation: a8, upgrade: a9, admin: a10, metrics: a11, state: a12, limits: a13, log: a14, warnings: a15 } = x { let _: Is<segue::config::Node> = type_of(a0); let _: Is<std::vec::Vec<segue::config::Peer>> = type_of(a1); let _: Is<std::vec::Vec<segue::config::Link>> = type_of(a2); let _: Is<std::vec::Vec<std::net::SocketAddr>> = type_of(a3); let _: Is<std::option::Option<segue::config::Intercept>> = type_of(a4); let _: Is<std::option::Option<segue::config::Mesh>> = type_of(a5); let _: Is<std::option::Option<segue::config::Etcd>> = type_of(a6); let _: Is<std::option::Option<segue::tls::Keys>> = type_of(a7); let _: Is<segue::config::Translation> = type_of(a8); let _: Is<std::option::Option<segue::config::Upgrade>> = type_of(a9); let _: Is<segue::config::Admin> = type_of(a10); let _: Is<std::net::SocketAddr> = type_of(a11); let _: Is<segue::config::StateDir> = type_of(a12); let _: Is<segue::config::Limits> = type_of(a13); let _: Is<segue::config::Log> = type_of(a14); let _: Is<std::vec::Vec<segue::config::Problem>> = type_of(a15); } } }
+pin! { fn f(x: &segue::config::Config) { if let segue::config::Config { node: a0, peers: a1, links: a2, carrying_links: a3, intercept: a4, mesh: a5, etcd: a6, tls: a7, translation: a8, upgrade: a9, admin: a10, metrics: a11, state: a12, limits: a13, log: a14, warnings: a15 } = x { is!(a0, segue::config::Node); is!(a1, std::vec::Vec<segue::config::Peer>); is!(a2, std::vec::Vec<segue::config::Link>); is!(a3, std::vec::Vec<std::net::SocketAddr>); is!(a4, std::option::Option<segue::config::Intercept>); is!(a5, std::option::Option<segue::config::Mesh>); is!(a6, std::option::Option<segue::config::Etcd>); is!(a7, std::option::Option<segue::tls::Keys>); is!(a8, segue::config::Translation); is!(a9, std::option::Option<segue::config::Upgrade>); is!(a10, segue::config::Admin); is!(a11, std::net::SocketAddr); is!(a12, segue::config::StateDir); is!(a13, segue::config::Limits); is!(a14, segue::config::Log); is!(a15, std::vec::Vec<segue::config::Problem>); } } }
 pin! { fn f(a0: &std::path::Path) -> std::result::Result<std::net::SocketAddr, segue::config::ConfigError> { <segue::config::Config>::admin_of(a0) } }
 pin! { fn f(a0: &std::path::Path, a1: &[segue::config::KnownProtocol<'_>]) -> std::result::Result<segue::config::Config, segue::config::ConfigError> { <segue::config::Config>::load(a0, a1) } }
 pin! { fn f(a0: &std::path::Path) -> std::option::Option<std::string::String> { <segue::config::Config>::protocol_of(a0) } }
@@ -1036,10 +1038,10 @@ pin! { fn f<'this>(a0: &'this segue::config::Config) -> impl std::iter::Iterator
 pin! { fn f<'this>(a0: &'this segue::config::Config, a1: &str) -> std::option::Option<segue::config::StoreAddress> { <segue::config::Config>::dial(a0, a1) } }
 pin! { fn f(x: segue::config::Config) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq { x } }
 pin! { use segue::config::ConfigError as _; }
-pin! { fn f(x: &segue::config::ConfigError) { if let segue::config::ConfigError { file: a0, why: a1 } = x { let _: Is<std::path::PathBuf> = type_of(a0); let _: Is<segue::config::problem::ConfigErrorKind> = type_of(a1); } } }
+pin! { fn f(x: &segue::config::ConfigError) { if let segue::config::ConfigError { file: a0, why: a1 } = x { is!(a0, std::path::PathBuf); is!(a1, segue::config::problem::ConfigErrorKind); } } }
 pin! { fn f(x: segue::config::ConfigError) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq + std::error::Error + std::fmt::Display { x } }
 pin! { use segue::config::Credentials as _; }
-pin! { fn f(x: &segue::config::Credentials) { if let segue::config::Credentials { username: a0, password_file: a1, password: a2 } = x { let _: Is<std::option::Option<std::string::String>> = type_of(a0); let _: Is<std::path::PathBuf> = type_of(a1); let _: Is<segue::config::Secret> = type_of(a2); } } }
+pin! { fn f(x: &segue::config::Credentials) { if let segue::config::Credentials { username: a0, password_file: a1, password: a2 } = x { is!(a0, std::option::Option<std::string::String>); is!(a1, std::path::PathBuf); is!(a2, segue::config::Secret); } } }
 pin! { fn f(x: segue::config::Credentials) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq { x } }
 pin! { use segue::config::Direction as _; }
 pin! { fn f(x: &segue::config::Direction) { if let segue::config::Direction::Inbound = x { } } }
@@ -1047,10 +1049,10 @@ pin! { fn f(x: &segue::config::Direction) { if let segue::config::Direction::Out
 pin! { fn f(x: &segue::config::Direction) { match *x { segue::config::Direction::Inbound { .. } => {} segue::config::Direction::Outbound { .. } => {} } } }
 pin! { fn f(x: segue::config::Direction) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::marker::Copy + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq { x } }
 pin! { use segue::config::Endpoint as _; }
-pin! { fn f(x: &segue::config::Endpoint) { if let segue::config::Endpoint { tls: a0, address: a1 } = x { let _: Is<bool> = type_of(a0); let _: Is<segue::config::StoreAddress> = type_of(a1); } } }
+pin! { fn f(x: &segue::config::Endpoint) { if let segue::config::Endpoint { tls: a0, address: a1 } = x { is!(a0, bool); is!(a1, segue::config::StoreAddress); } } }
 pin! { fn f(x: segue::config::Endpoint) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq + std::fmt::Display + std::str::FromStr<Err = segue::config::etcd::ParseEndpointError> { x } }
 pin! { use segue::config::Etcd as _; }
-pin! { fn f(x: &segue::config::Etcd) { if let segue::config::Etcd { endpoints: a0, prefix: a1, cluster: a2, members: a3, login: a4, tls: a5, lease: a6, propose_timeout: a7 } = x { let _: Is<std::vec::Vec<segue::config::Endpoint>> = type_of(a0); let _: Is<std::string::String> = type_of(a1); let _: Is<std::string::String> = type_of(a2); let _: Is<std::vec::Vec<segue_core::PeerName>> = type_of(a3); let _: Is<std::option::Option<segue::config::Credentials>> = type_of(a4); let _: Is<std::option::Option<segue::tls::ClientFiles>> = type_of(a5); let _: Is<std::time::Duration> = type_of(a6); let _: Is<std::time::Duration> = type_of(a7); } } }
+pin! { fn f(x: &segue::config::Etcd) { if let segue::config::Etcd { endpoints: a0, prefix: a1, cluster: a2, members: a3, login: a4, tls: a5, lease: a6, propose_timeout: a7 } = x { is!(a0, std::vec::Vec<segue::config::Endpoint>); is!(a1, std::string::String); is!(a2, std::string::String); is!(a3, std::vec::Vec<segue_core::PeerName>); is!(a4, std::option::Option<segue::config::Credentials>); is!(a5, std::option::Option<segue::tls::ClientFiles>); is!(a6, std::time::Duration); is!(a7, std::time::Duration); } } }
 pin! { fn f(x: segue::config::Etcd) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq { x } }
 pin! { use segue::config::FILE_BYTES_MAX as _; }
 pin! { const _: u64 = segue::config::FILE_BYTES_MAX; }
@@ -1060,7 +1062,7 @@ pin! { fn f(x: &segue::config::FailMode) { if let segue::config::FailMode::Close
 pin! { fn f(x: &segue::config::FailMode) { match *x { segue::config::FailMode::Open { .. } => {} segue::config::FailMode::Closed { .. } => {} } } }
 pin! { fn f(x: segue::config::FailMode) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::marker::Copy + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq { x } }
 pin! { use segue::config::Intercept as _; }
-pin! { fn f(x: &segue::config::Intercept) { if let segue::config::Intercept { mode: a0, inbound_listen_port: a1, outbound_listen_port: a2, inbound_ports: a3, outbound_ports: a4, plain_ports: a5, inbound_bus_ports: a6, outbound_bus_ports: a7, store: a8, exclude: a9, include: a10, ipv4: a11, ipv6: a12, mark: a13, on_failure: a14 } = x { let _: Is<segue::config::InterceptMode> = type_of(a0); let _: Is<u16> = type_of(a1); let _: Is<u16> = type_of(a2); let _: Is<std::vec::Vec<u16>> = type_of(a3); let _: Is<std::vec::Vec<u16>> = type_of(a4); let _: Is<std::vec::Vec<u16>> = type_of(a5); let _: Is<std::vec::Vec<u16>> = type_of(a6); let _: Is<std::vec::Vec<u16>> = type_of(a7); let _: Is<std::option::Option<segue::config::StoreProcess>> = type_of(a8); let _: Is<std::vec::Vec<segue::config::Cidr>> = type_of(a9); let _: Is<std::vec::Vec<segue::config::Cidr>> = type_of(a10); let _: Is<bool> = type_of(a11); let _: Is<bool> = type_of(a12); let _: Is<u32> = type_of(a13); let _: Is<segue::config::FailMode> = type_of(a14); } } }
+pin! { fn f(x: &segue::config::Intercept) { if let segue::config::Intercept { mode: a0, inbound_listen_port: a1, outbound_listen_port: a2, inbound_ports: a3, outbound_ports: a4, plain_ports: a5, inbound_bus_ports: a6, outbound_bus_ports: a7, store: a8, exclude: a9, include: a10, ipv4: a11, ipv6: a12, mark: a13, on_failure: a14 } = x { is!(a0, segue::config::InterceptMode); is!(a1, u16); is!(a2, u16); is!(a3, std::vec::Vec<u16>); is!(a4, std::vec::Vec<u16>); is!(a5, std::vec::Vec<u16>); is!(a6, std::vec::Vec<u16>); is!(a7, std::vec::Vec<u16>); is!(a8, std::option::Option<segue::config::StoreProcess>); is!(a9, std::vec::Vec<segue::config::Cidr>); is!(a10, std::vec::Vec<segue::config::Cidr>); is!(a11, bool); is!(a12, bool); is!(a13, u32); is!(a14, segue::config::FailMode); } } }
 pin! { const fn f<'this>(a0: &'this segue::config::Intercept) -> std::option::Option<u32> { <segue::config::Intercept>::own_mark(a0) } }
 pin! { const fn f<'this>(a0: &'this segue::config::Intercept) -> u32 { <segue::config::Intercept>::delivery_mark(a0) } }
 pin! { fn f(x: segue::config::Intercept) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq { x } }
@@ -1070,22 +1072,22 @@ pin! { fn f(x: &segue::config::InterceptMode) { if let segue::config::InterceptM
 pin! { fn f(x: &segue::config::InterceptMode) { match *x { segue::config::InterceptMode::Redirect { .. } => {} segue::config::InterceptMode::Tproxy { .. } => {} } } }
 pin! { fn f(x: segue::config::InterceptMode) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::marker::Copy + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq { x } }
 pin! { use segue::config::KnownProtocol as _; }
-pin! { fn f<'a>(x: &segue::config::KnownProtocol<'a>) { if let segue::config::KnownProtocol { name: a0, releases: a1, bus_port_offset: a2 } = x { let _: Is<&'a str> = type_of(a0); let _: Is<&'a [segue_core::Release]> = type_of(a1); let _: Is<std::option::Option<u16>> = type_of(a2); } } }
+pin! { fn f<'a>(x: &segue::config::KnownProtocol<'a>) { if let segue::config::KnownProtocol { name: a0, releases: a1, bus_port_offset: a2 } = x { is!(a0, &'a str); is!(a1, &'a [segue_core::Release]); is!(a2, std::option::Option<u16>); } } }
 pin! { fn f<'a>(x: segue::config::KnownProtocol<'a>) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::marker::Copy + std::fmt::Debug + std::convert::From<&'a dyn segue_core::Protocol> { x } }
 pin! { use segue::config::Limits as _; }
-pin! { fn f(x: &segue::config::Limits) { if let segue::config::Limits { links_max: a0, undecided_links_max: a1, handshake_timeout: a2, held_bytes_total_max: a3, pipes_max: a4, dial_timeout: a5, probe_timeout: a6, tls_handshake_timeout: a7, pairing_timeout: a8, drain_time: a9, session: a10 } = x { let _: Is<usize> = type_of(a0); let _: Is<usize> = type_of(a1); let _: Is<std::time::Duration> = type_of(a2); let _: Is<usize> = type_of(a3); let _: Is<usize> = type_of(a4); let _: Is<std::time::Duration> = type_of(a5); let _: Is<std::time::Duration> = type_of(a6); let _: Is<std::time::Duration> = type_of(a7); let _: Is<std::time::Duration> = type_of(a8); let _: Is<std::time::Duration> = type_of(a9); let _: Is<segue_core::Limits> = type_of(a10); } } }
+pin! { fn f(x: &segue::config::Limits) { if let segue::config::Limits { links_max: a0, undecided_links_max: a1, handshake_timeout: a2, held_bytes_total_max: a3, pipes_max: a4, dial_timeout: a5, probe_timeout: a6, tls_handshake_timeout: a7, pairing_timeout: a8, drain_time: a9, session: a10 } = x { is!(a0, usize); is!(a1, usize); is!(a2, std::time::Duration); is!(a3, usize); is!(a4, usize); is!(a5, std::time::Duration); is!(a6, std::time::Duration); is!(a7, std::time::Duration); is!(a8, std::time::Duration); is!(a9, std::time::Duration); is!(a10, segue_core::Limits); } } }
 pin! { fn f(x: segue::config::Limits) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq + std::default::Default { x } }
 pin! { use segue::config::Link as _; }
-pin! { fn f(x: &segue::config::Link) { if let segue::config::Link { listen: a0, to: a1, peer: a2, tls: a3, bus: a4 } = x { let _: Is<std::net::SocketAddr> = type_of(a0); let _: Is<segue::config::LinkTarget> = type_of(a1); let _: Is<std::option::Option<segue_core::PeerName>> = type_of(a2); let _: Is<bool> = type_of(a3); let _: Is<bool> = type_of(a4); } } }
+pin! { fn f(x: &segue::config::Link) { if let segue::config::Link { listen: a0, to: a1, peer: a2, tls: a3, bus: a4 } = x { is!(a0, std::net::SocketAddr); is!(a1, segue::config::LinkTarget); is!(a2, std::option::Option<segue_core::PeerName>); is!(a3, bool); is!(a4, bool); } } }
 pin! { fn f(x: segue::config::Link) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq { x } }
 pin! { use segue::config::LinkTarget as _; }
 pin! { fn f(x: &segue::config::LinkTarget) { if let segue::config::LinkTarget::Store = x { } } }
-pin! { fn f(x: &segue::config::LinkTarget) { if let segue::config::LinkTarget::Peer(a0) = x { let _: Is<segue_core::PeerName> = type_of(a0); } } }
+pin! { fn f(x: &segue::config::LinkTarget) { if let segue::config::LinkTarget::Peer(a0) = x { is!(a0, segue_core::PeerName); } } }
 pin! { fn f(x: &segue::config::LinkTarget) { if let segue::config::LinkTarget::Master = x { } } }
 pin! { fn f(x: &segue::config::LinkTarget) { match *x { segue::config::LinkTarget::Store { .. } => {} segue::config::LinkTarget::Peer { .. } => {} segue::config::LinkTarget::Master { .. } => {} } } }
 pin! { fn f(x: segue::config::LinkTarget) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq { x } }
 pin! { use segue::config::Log as _; }
-pin! { fn f(x: &segue::config::Log) { if let segue::config::Log { format: a0, level: a1 } = x { let _: Is<segue::config::LogFormat> = type_of(a0); let _: Is<tracing::Level> = type_of(a1); } } }
+pin! { fn f(x: &segue::config::Log) { if let segue::config::Log { format: a0, level: a1 } = x { is!(a0, segue::config::LogFormat); is!(a1, tracing::Level); } } }
 pin! { fn f(x: segue::config::Log) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq { x } }
 pin! { use segue::config::LogFormat as _; }
 pin! { fn f(x: &segue::config::LogFormat) { if let segue::config::LogFormat::Text = x { } } }
@@ -1095,23 +1097,23 @@ pin! { fn f(x: segue::config::LogFormat) -> impl std::marker::Send + std::marker
 pin! { use segue::config::METRICS_DEFAULT as _; }
 pin! { const _: std::net::SocketAddr = segue::config::METRICS_DEFAULT; }
 pin! { use segue::config::Mesh as _; }
-pin! { fn f(x: &segue::config::Mesh) { if let segue::config::Mesh { listen: a0, keys: a1, verify_name: a2, members: a3, election_timeout: a4, propose_timeout: a5 } = x { let _: Is<std::net::SocketAddr> = type_of(a0); let _: Is<std::option::Option<segue::tls::Keys>> = type_of(a1); let _: Is<bool> = type_of(a2); let _: Is<std::vec::Vec<segue::config::MeshMember>> = type_of(a3); let _: Is<std::time::Duration> = type_of(a4); let _: Is<std::time::Duration> = type_of(a5); } } }
+pin! { fn f(x: &segue::config::Mesh) { if let segue::config::Mesh { listen: a0, keys: a1, verify_name: a2, members: a3, election_timeout: a4, propose_timeout: a5 } = x { is!(a0, std::net::SocketAddr); is!(a1, std::option::Option<segue::tls::Keys>); is!(a2, bool); is!(a3, std::vec::Vec<segue::config::MeshMember>); is!(a4, std::time::Duration); is!(a5, std::time::Duration); } } }
 pin! { fn f(x: segue::config::Mesh) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq { x } }
 pin! { use segue::config::MeshMember as _; }
-pin! { fn f(x: &segue::config::MeshMember) { if let segue::config::MeshMember { id: a0, address: a1, witness: a2 } = x { let _: Is<segue_core::PeerName> = type_of(a0); let _: Is<segue::config::StoreAddress> = type_of(a1); let _: Is<bool> = type_of(a2); } } }
+pin! { fn f(x: &segue::config::MeshMember) { if let segue::config::MeshMember { id: a0, address: a1, witness: a2 } = x { is!(a0, segue_core::PeerName); is!(a1, segue::config::StoreAddress); is!(a2, bool); } } }
 pin! { fn f(x: segue::config::MeshMember) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq { x } }
 pin! { use segue::config::Node as _; }
-pin! { fn f(x: &segue::config::Node) { if let segue::config::Node { id: a0, protocol: a1, store: a2, bus_port: a3, release: a4, credentials: a5, tls: a6, number: a7, sentinel_login: a8 } = x { let _: Is<segue_core::PeerName> = type_of(a0); let _: Is<std::string::String> = type_of(a1); let _: Is<std::option::Option<segue::config::StoreAddress>> = type_of(a2); let _: Is<std::option::Option<u16>> = type_of(a3); let _: Is<segue::config::ReleaseSetting> = type_of(a4); let _: Is<std::option::Option<segue::config::Credentials>> = type_of(a5); let _: Is<bool> = type_of(a6); let _: Is<std::option::Option<u32>> = type_of(a7); let _: Is<std::option::Option<segue::config::Credentials>> = type_of(a8); } } }
+pin! { fn f(x: &segue::config::Node) { if let segue::config::Node { id: a0, protocol: a1, store: a2, bus_port: a3, release: a4, credentials: a5, tls: a6, number: a7, sentinel_login: a8 } = x { is!(a0, segue_core::PeerName); is!(a1, std::string::String); is!(a2, std::option::Option<segue::config::StoreAddress>); is!(a3, std::option::Option<u16>); is!(a4, segue::config::ReleaseSetting); is!(a5, std::option::Option<segue::config::Credentials>); is!(a6, bool); is!(a7, std::option::Option<u32>); is!(a8, std::option::Option<segue::config::Credentials>); } } }
 pin! { fn f(x: segue::config::Node) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq { x } }
 pin! { use segue::config::Peer as _; }
-pin! { fn f(x: &segue::config::Peer) { if let segue::config::Peer { id: a0, store: a1, bus_port: a2, release: a3, credentials: a4, tls: a5, dial: a6 } = x { let _: Is<segue_core::PeerName> = type_of(a0); let _: Is<segue::config::StoreAddress> = type_of(a1); let _: Is<std::option::Option<u16>> = type_of(a2); let _: Is<segue::config::ReleaseSetting> = type_of(a3); let _: Is<std::option::Option<segue::config::Credentials>> = type_of(a4); let _: Is<bool> = type_of(a5); let _: Is<std::option::Option<segue::config::StoreAddress>> = type_of(a6); } } }
+pin! { fn f(x: &segue::config::Peer) { if let segue::config::Peer { id: a0, store: a1, bus_port: a2, release: a3, credentials: a4, tls: a5, dial: a6 } = x { is!(a0, segue_core::PeerName); is!(a1, segue::config::StoreAddress); is!(a2, std::option::Option<u16>); is!(a3, segue::config::ReleaseSetting); is!(a4, std::option::Option<segue::config::Credentials>); is!(a5, bool); is!(a6, std::option::Option<segue::config::StoreAddress>); } } }
 pin! { fn f(x: segue::config::Peer) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq { x } }
 pin! { use segue::config::Problem as _; }
-pin! { fn f(x: &segue::config::Problem) { if let segue::config::Problem { line: a0, place: a1, message: a2 } = x { let _: Is<usize> = type_of(a0); let _: Is<std::string::String> = type_of(a1); let _: Is<std::string::String> = type_of(a2); } } }
+pin! { fn f(x: &segue::config::Problem) { if let segue::config::Problem { line: a0, place: a1, message: a2 } = x { is!(a0, usize); is!(a1, std::string::String); is!(a2, std::string::String); } } }
 pin! { fn f(x: segue::config::Problem) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq + std::fmt::Display { x } }
 pin! { use segue::config::ReleaseSetting as _; }
 pin! { fn f(x: &segue::config::ReleaseSetting) { if let segue::config::ReleaseSetting::Auto = x { } } }
-pin! { fn f(x: &segue::config::ReleaseSetting) { if let segue::config::ReleaseSetting::Fixed(a0) = x { let _: Is<segue_core::Release> = type_of(a0); } } }
+pin! { fn f(x: &segue::config::ReleaseSetting) { if let segue::config::ReleaseSetting::Fixed(a0) = x { is!(a0, segue_core::Release); } } }
 pin! { fn f(x: &segue::config::ReleaseSetting) { match *x { segue::config::ReleaseSetting::Auto { .. } => {} segue::config::ReleaseSetting::Fixed { .. } => {} } } }
 pin! { fn f(x: segue::config::ReleaseSetting) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq { x } }
 pin! { use segue::config::STATE_FOLDER_DEFAULT as _; }
@@ -1125,7 +1127,7 @@ pin! { fn f(x: segue::config::Secret) -> impl std::marker::Send + std::marker::S
 pin! { use segue::config::State as _; }
 pin! { fn f(x: Is<segue::config::State>) -> Is<segue::config::StateDir> { x } }
 pin! { use segue::config::StateDir as _; }
-pin! { fn f(x: &segue::config::StateDir) { if let segue::config::StateDir { dir: a0 } = x { let _: Is<std::path::PathBuf> = type_of(a0); } } }
+pin! { fn f(x: &segue::config::StateDir) { if let segue::config::StateDir { dir: a0 } = x { is!(a0, std::path::PathBuf); } } }
 pin! { fn f(x: segue::config::StateDir) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq { x } }
 pin! { use segue::config::StoreAddress as _; }
 pin! { fn f(x: &segue::config::StoreAddress) { if let segue::config::StoreAddress { .. } = x { } } }
@@ -1137,15 +1139,15 @@ pin! { fn f<'this>(a0: &'this segue::config::StoreAddress) -> std::option::Optio
 pin! { fn f(x: segue::config::StoreAddress) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq + std::hash::Hash + std::cmp::PartialOrd + std::cmp::Ord + serde::Serialize + std::convert::From<std::net::SocketAddr> + std::fmt::Display + std::str::FromStr<Err = segue::config::address::ParseStoreAddressError> { x } }
 pin! { fn f<'de>(x: segue::config::StoreAddress) -> impl serde::de::Deserialize<'de> { x } }
 pin! { use segue::config::StoreProcess as _; }
-pin! { fn f(x: &segue::config::StoreProcess) { if let segue::config::StoreProcess::User(a0) = x { let _: Is<std::string::String> = type_of(a0); } } }
-pin! { fn f(x: &segue::config::StoreProcess) { if let segue::config::StoreProcess::Cgroup(a0) = x { let _: Is<std::string::String> = type_of(a0); } } }
+pin! { fn f(x: &segue::config::StoreProcess) { if let segue::config::StoreProcess::User(a0) = x { is!(a0, std::string::String); } } }
+pin! { fn f(x: &segue::config::StoreProcess) { if let segue::config::StoreProcess::Cgroup(a0) = x { is!(a0, std::string::String); } } }
 pin! { fn f(x: &segue::config::StoreProcess) { match *x { segue::config::StoreProcess::User { .. } => {} segue::config::StoreProcess::Cgroup { .. } => {} } } }
 pin! { fn f(x: segue::config::StoreProcess) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq { x } }
 pin! { use segue::config::Translation as _; }
-pin! { fn f(x: &segue::config::Translation) { if let segue::config::Translation { mode: a0, loss: a1, second_connection: a2 } = x { let _: Is<segue_core::Mode> = type_of(a0); let _: Is<segue_core::LossPolicy> = type_of(a1); let _: Is<segue_core::SecondConnection> = type_of(a2); } } }
+pin! { fn f(x: &segue::config::Translation) { if let segue::config::Translation { mode: a0, loss: a1, second_connection: a2 } = x { is!(a0, segue_core::Mode); is!(a1, segue_core::LossPolicy); is!(a2, segue_core::SecondConnection); } } }
 pin! { fn f(x: segue::config::Translation) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq { x } }
 pin! { use segue::config::Upgrade as _; }
-pin! { fn f(x: &segue::config::Upgrade) { if let segue::config::Upgrade { strategy: a0, driver: a1, hooks: a2, host: a3, ignore_settings: a4, return_master: a5, fixed_limits: a6, losses_max: a7, lag_bytes_max: a8, sample_keys: a9, disk_free_bytes_min: a10, data_dir: a11, pause_time_max: a12 } = x { let _: Is<segue::api::strategy::UpgradeStrategy> = type_of(a0); let _: Is<segue::config::upgrade::DriverKind> = type_of(a1); let _: Is<segue::config::upgrade::Hooks> = type_of(a2); let _: Is<std::option::Option<segue::config::host::Host>> = type_of(a3); let _: Is<std::vec::Vec<std::string::String>> = type_of(a4); let _: Is<bool> = type_of(a5); let _: Is<segue::config::upgrade::FixedLimits> = type_of(a6); let _: Is<u64> = type_of(a7); let _: Is<u64> = type_of(a8); let _: Is<usize> = type_of(a9); let _: Is<u64> = type_of(a10); let _: Is<std::option::Option<std::path::PathBuf>> = type_of(a11); let _: Is<std::time::Duration> = type_of(a12); } } }
+pin! { fn f(x: &segue::config::Upgrade) { if let segue::config::Upgrade { strategy: a0, driver: a1, hooks: a2, host: a3, ignore_settings: a4, return_master: a5, fixed_limits: a6, losses_max: a7, lag_bytes_max: a8, sample_keys: a9, disk_free_bytes_min: a10, data_dir: a11, pause_time_max: a12 } = x { is!(a0, segue::api::strategy::UpgradeStrategy); is!(a1, segue::config::upgrade::DriverKind); is!(a2, segue::config::upgrade::Hooks); is!(a3, std::option::Option<segue::config::host::Host>); is!(a4, std::vec::Vec<std::string::String>); is!(a5, bool); is!(a6, segue::config::upgrade::FixedLimits); is!(a7, u64); is!(a8, u64); is!(a9, usize); is!(a10, u64); is!(a11, std::option::Option<std::path::PathBuf>); is!(a12, std::time::Duration); } } }
 pin! { fn f(x: segue::config::Upgrade) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq { x } }
 pin! { use segue::config::address as _; }
 pin! { use segue::config::address::ParseStoreAddressError as _; }
@@ -1172,13 +1174,13 @@ pin! { use segue::config::exec as _; }
 pin! { use segue::config::exec::Commands as _; }
 pin! { fn f(x: Is<segue::config::exec::Commands>) -> Is<segue::config::exec::ExecCommands> { x } }
 pin! { use segue::config::exec::CommandsError as _; }
-pin! { fn f(x: &segue::config::exec::CommandsError) { if let segue::config::exec::CommandsError::Empty(a0) = x { let _: Is<&'static str> = type_of(a0); } } }
-pin! { fn f(x: &segue::config::exec::CommandsError) { if let segue::config::exec::CommandsError::Unknown(a0, a1, a2) = x { let _: Is<&'static str> = type_of(a0); let _: Is<std::string::String> = type_of(a1); let _: Is<std::string::String> = type_of(a2); } } }
+pin! { fn f(x: &segue::config::exec::CommandsError) { if let segue::config::exec::CommandsError::Empty(a0) = x { is!(a0, &'static str); } } }
+pin! { fn f(x: &segue::config::exec::CommandsError) { if let segue::config::exec::CommandsError::Unknown(a0, a1, a2) = x { is!(a0, &'static str); is!(a1, std::string::String); is!(a2, std::string::String); } } }
 pin! { fn f(x: &segue::config::exec::CommandsError) { match *x { segue::config::exec::CommandsError::Empty { .. } => {} segue::config::exec::CommandsError::Unknown { .. } => {} } } }
 pin! { const fn f<'this>(a0: &'this segue::config::exec::CommandsError) -> &'static str { <segue::config::exec::CommandsError>::key(a0) } }
 pin! { fn f(x: segue::config::exec::CommandsError) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq + std::error::Error + std::fmt::Display { x } }
 pin! { use segue::config::exec::ExecCommands as _; }
-pin! { fn f(x: &segue::config::exec::ExecCommands) { if let segue::config::exec::ExecCommands { see: a0, follow: a1, switch: a2, compare: a3, time_max: a4 } = x { let _: Is<std::vec::Vec<std::string::String>> = type_of(a0); let _: Is<std::vec::Vec<std::string::String>> = type_of(a1); let _: Is<std::vec::Vec<std::string::String>> = type_of(a2); let _: Is<std::vec::Vec<std::string::String>> = type_of(a3); let _: Is<std::time::Duration> = type_of(a4); } } }
+pin! { fn f(x: &segue::config::exec::ExecCommands) { if let segue::config::exec::ExecCommands { see: a0, follow: a1, switch: a2, compare: a3, time_max: a4 } = x { is!(a0, std::vec::Vec<std::string::String>); is!(a1, std::vec::Vec<std::string::String>); is!(a2, std::vec::Vec<std::string::String>); is!(a3, std::vec::Vec<std::string::String>); is!(a4, std::time::Duration); } } }
 pin! { fn f(a0: std::vec::Vec<std::string::String>, a1: std::vec::Vec<std::string::String>, a2: std::vec::Vec<std::string::String>, a3: std::vec::Vec<std::string::String>, a4: std::time::Duration) -> std::result::Result<segue::config::exec::ExecCommands, segue::config::exec::CommandsError> { <segue::config::exec::ExecCommands>::new(a0, a1, a2, a3, a4) } }
 pin! { fn f(x: segue::config::exec::ExecCommands) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq { x } }
 pin! { use segue::config::hook as _; }
@@ -1214,9 +1216,9 @@ pin! { fn f(x: &segue::config::hook::Placeholder) { if let segue::config::hook::
 pin! { fn f(x: &segue::config::hook::Placeholder) { if let segue::config::hook::Placeholder::NewMasterHost = x { } } }
 pin! { fn f(x: &segue::config::hook::Placeholder) { if let segue::config::hook::Placeholder::NewMasterPort = x { } } }
 pin! { fn f(x: &segue::config::hook::Placeholder) { match *x { segue::config::hook::Placeholder::Node { .. } => {} segue::config::hook::Placeholder::Release { .. } => {} segue::config::hook::Placeholder::From { .. } => {} segue::config::hook::Placeholder::To { .. } => {} segue::config::hook::Placeholder::Data { .. } => {} segue::config::hook::Placeholder::Store { .. } => {} segue::config::hook::Placeholder::StoreHost { .. } => {} segue::config::hook::Placeholder::StorePort { .. } => {} segue::config::hook::Placeholder::Master { .. } => {} segue::config::hook::Placeholder::MasterHost { .. } => {} segue::config::hook::Placeholder::MasterPort { .. } => {} segue::config::hook::Placeholder::OldMaster { .. } => {} segue::config::hook::Placeholder::OldMasterHost { .. } => {} segue::config::hook::Placeholder::OldMasterPort { .. } => {} segue::config::hook::Placeholder::NewMaster { .. } => {} segue::config::hook::Placeholder::NewMasterHost { .. } => {} segue::config::hook::Placeholder::NewMasterPort { .. } => {} } } }
-pin! { fn f() { let _: Is<&str> = type_of(&<segue::config::hook::Placeholder>::KEEP); } }
-pin! { fn f() { let _: Is<&str> = type_of(&<segue::config::hook::Placeholder>::MOVE); } }
-pin! { fn f() { let _: Is<[segue::config::hook::Placeholder; 17]> = type_of(&<segue::config::hook::Placeholder>::ALL); } }
+pin! { fn f() { is!(&<segue::config::hook::Placeholder>::KEEP, &str); } }
+pin! { fn f() { is!(&<segue::config::hook::Placeholder>::MOVE, &str); } }
+pin! { fn f() { is!(&<segue::config::hook::Placeholder>::ALL, [segue::config::hook::Placeholder; 17]); } }
 pin! { const fn f(a0: segue::config::hook::Placeholder) -> &'static str { <segue::config::hook::Placeholder>::name(a0) } }
 pin! { const fn f(a0: segue::config::hook::Placeholder) -> bool { <segue::config::hook::Placeholder>::is_of_move(a0) } }
 pin! { const fn f(a0: segue::config::hook::Placeholder) -> bool { <segue::config::hook::Placeholder>::is_of_master(a0) } }
@@ -1226,11 +1228,11 @@ pin! { use segue::config::hook::Word as _; }
 pin! { fn f(x: Is<segue::config::hook::Word>) -> Is<segue::config::hook::HookArg> { x } }
 pin! { use segue::config::host as _; }
 pin! { use segue::config::host::Host as _; }
-pin! { fn f(x: &segue::config::host::Host) { if let segue::config::host::Host { kind: a0, socket: a1, config_file: a2 } = x { let _: Is<segue::config::host::HostKind> = type_of(a0); let _: Is<std::option::Option<std::path::PathBuf>> = type_of(a1); let _: Is<std::path::PathBuf> = type_of(a2); } } }
+pin! { fn f(x: &segue::config::host::Host) { if let segue::config::host::Host { kind: a0, socket: a1, config_file: a2 } = x { is!(a0, segue::config::host::HostKind); is!(a1, std::option::Option<std::path::PathBuf>); is!(a2, std::path::PathBuf); } } }
 pin! { fn f(x: segue::config::host::Host) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq { x } }
 pin! { use segue::config::host::HostKind as _; }
 pin! { fn f(x: &segue::config::host::HostKind) { if let segue::config::host::HostKind::Packages = x { } } }
-pin! { fn f(x: &segue::config::host::HostKind) { if let segue::config::host::HostKind::Directory(a0) = x { let _: Is<std::string::String> = type_of(a0); } } }
+pin! { fn f(x: &segue::config::host::HostKind) { if let segue::config::host::HostKind::Directory(a0) = x { is!(a0, std::string::String); } } }
 pin! { fn f(x: &segue::config::host::HostKind) { match *x { segue::config::host::HostKind::Packages { .. } => {} segue::config::host::HostKind::Directory { .. } => {} } } }
 pin! { fn f(x: segue::config::host::HostKind) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq { x } }
 pin! { use segue::config::host::SOCKET as _; }
@@ -1271,8 +1273,8 @@ pin! { use segue::config::problem as _; }
 pin! { use segue::config::problem::ConfigError as _; }
 pin! { fn f(x: Is<segue::config::problem::ConfigError>) -> Is<segue::config::ConfigError> { x } }
 pin! { use segue::config::problem::ConfigErrorKind as _; }
-pin! { fn f(x: &segue::config::problem::ConfigErrorKind) { if let segue::config::problem::ConfigErrorKind::Unreadable(a0) = x { let _: Is<std::string::String> = type_of(a0); } } }
-pin! { fn f(x: &segue::config::problem::ConfigErrorKind) { if let segue::config::problem::ConfigErrorKind::Problems(a0) = x { let _: Is<std::vec::Vec<segue::config::Problem>> = type_of(a0); } } }
+pin! { fn f(x: &segue::config::problem::ConfigErrorKind) { if let segue::config::problem::ConfigErrorKind::Unreadable(a0) = x { is!(a0, std::string::String); } } }
+pin! { fn f(x: &segue::config::problem::ConfigErrorKind) { if let segue::config::problem::ConfigErrorKind::Problems(a0) = x { is!(a0, std::vec::Vec<segue::config::Problem>); } } }
 pin! { fn f(x: &segue::config::problem::ConfigErrorKind) { match *x { segue::config::problem::ConfigErrorKind::Unreadable { .. } => {} segue::config::problem::ConfigErrorKind::Problems { .. } => {} } } }
 pin! { fn f(x: segue::config::problem::ConfigErrorKind) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq { x } }
 pin! { use segue::config::problem::Problem as _; }
@@ -1328,15 +1330,15 @@ pin! { fn f(a0: &str) -> std::result::Result<std::time::Duration, std::string::S
 pin! { use segue::config::upgrade as _; }
 pin! { use segue::config::upgrade::DriverKind as _; }
 pin! { fn f(x: &segue::config::upgrade::DriverKind) { if let segue::config::upgrade::DriverKind::BuiltIn = x { } } }
-pin! { fn f(x: &segue::config::upgrade::DriverKind) { if let segue::config::upgrade::DriverKind::Exec(a0) = x { let _: Is<segue::config::exec::ExecCommands> = type_of(a0); } } }
+pin! { fn f(x: &segue::config::upgrade::DriverKind) { if let segue::config::upgrade::DriverKind::Exec(a0) = x { is!(a0, segue::config::exec::ExecCommands); } } }
 pin! { fn f(x: &segue::config::upgrade::DriverKind) { match *x { segue::config::upgrade::DriverKind::BuiltIn { .. } => {} segue::config::upgrade::DriverKind::Exec { .. } => {} } } }
-pin! { fn f() { let _: Is<segue::config::upgrade::DriverKind> = type_of(&<segue::config::upgrade::DriverKind>::Redis); } }
+pin! { fn f() { is!(&<segue::config::upgrade::DriverKind>::Redis, segue::config::upgrade::DriverKind); } }
 pin! { fn f(x: segue::config::upgrade::DriverKind) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq { x } }
 pin! { use segue::config::upgrade::FixedLimits as _; }
-pin! { fn f(x: &segue::config::upgrade::FixedLimits) { if let segue::config::upgrade::FixedLimits { step: a0, gate: a1, hook: a2 } = x { let _: Is<bool> = type_of(a0); let _: Is<bool> = type_of(a1); let _: Is<bool> = type_of(a2); } } }
+pin! { fn f(x: &segue::config::upgrade::FixedLimits) { if let segue::config::upgrade::FixedLimits { step: a0, gate: a1, hook: a2 } = x { is!(a0, bool); is!(a1, bool); is!(a2, bool); } } }
 pin! { fn f(x: segue::config::upgrade::FixedLimits) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::marker::Copy + std::fmt::Debug + std::default::Default + std::cmp::PartialEq + std::cmp::Eq { x } }
 pin! { use segue::config::upgrade::Hooks as _; }
-pin! { fn f(x: &segue::config::upgrade::Hooks) { if let segue::config::upgrade::Hooks { stop: a0, install: a1, start: a2, set_aside: a3, check_start: a4, save_snapshot: a5, master_moved: a6, event: a7, time_max: a8 } = x { let _: Is<segue::config::hook::Hook> = type_of(a0); let _: Is<segue::config::hook::Hook> = type_of(a1); let _: Is<segue::config::hook::Hook> = type_of(a2); let _: Is<segue::config::hook::Hook> = type_of(a3); let _: Is<std::option::Option<segue::config::hook::Hook>> = type_of(a4); let _: Is<std::option::Option<segue::config::hook::Hook>> = type_of(a5); let _: Is<std::option::Option<segue::config::hook::Hook>> = type_of(a6); let _: Is<std::option::Option<segue::config::hook::Hook>> = type_of(a7); let _: Is<std::time::Duration> = type_of(a8); } } }
+pin! { fn f(x: &segue::config::upgrade::Hooks) { if let segue::config::upgrade::Hooks { stop: a0, install: a1, start: a2, set_aside: a3, check_start: a4, save_snapshot: a5, master_moved: a6, event: a7, time_max: a8 } = x { is!(a0, segue::config::hook::Hook); is!(a1, segue::config::hook::Hook); is!(a2, segue::config::hook::Hook); is!(a3, segue::config::hook::Hook); is!(a4, std::option::Option<segue::config::hook::Hook>); is!(a5, std::option::Option<segue::config::hook::Hook>); is!(a6, std::option::Option<segue::config::hook::Hook>); is!(a7, std::option::Option<segue::config::hook::Hook>); is!(a8, std::time::Duration); } } }
 pin! { fn f<'this>(a0: &'this segue::config::upgrade::Hooks) -> impl std::iter::Iterator<Item = (&'static str, &'this segue::config::hook::Hook)> { <segue::config::upgrade::Hooks>::all(a0) } }
 pin! { fn f(x: segue::config::upgrade::Hooks) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq { x } }
 pin! { use segue::config::upgrade::Upgrade as _; }
@@ -1348,20 +1350,20 @@ pin! { fn f<M>(x: &dyn segue::consensus::Consensus<M>) where M: segue::consensus
 pin! { struct Own<T>(T); impl<M, Other> segue::consensus::Consensus<M> for Own<Other> where M: segue::consensus::StateMachine, Other: segue::consensus::Consensus<M>, Self: std::marker::Send + std::marker::Sync + 'static { fn propose<'life0, 'async_trait>(self: &'life0 Self, _: M::Entry) -> std::pin::Pin<std::boxed::Box<dyn std::future::Future<Output = std::result::Result<M::Response, segue::consensus::ProposeError>> + std::marker::Send + 'async_trait>> where Self: 'async_trait, 'life0: 'async_trait { loop {} } fn state(self: &Self) -> tokio::sync::watch::Receiver<std::sync::Arc<M>> { loop {} } fn status(self: &Self) -> tokio::sync::watch::Receiver<std::sync::Arc<segue::consensus::ConsensusStatus>> { loop {} } fn transfer_leadership<'life0, 'async_trait>(self: &'life0 Self) -> std::pin::Pin<std::boxed::Box<dyn std::future::Future<Output = std::result::Result<(), segue::consensus::ProposeError>> + std::marker::Send + 'async_trait>> where Self: 'async_trait, 'life0: 'async_trait { loop {} } fn publish_report(self: &Self, _: bytes::Bytes) { loop {} } fn reports(self: &Self) -> std::vec::Vec<segue::consensus::RawReport> { loop {} } fn stop<'life0, 'async_trait>(self: &'life0 Self) -> std::pin::Pin<std::boxed::Box<dyn std::future::Future<Output = ()> + std::marker::Send + 'async_trait>> where Self: 'async_trait, 'life0: 'async_trait { loop {} } } }
 pin! { struct Own<T>(T); impl<M, Other> segue::consensus::Consensus<M> for Own<Other> where M: segue::consensus::StateMachine, Other: segue::consensus::Consensus<M>, Self: std::marker::Send + std::marker::Sync + 'static { fn propose<'life0, 'async_trait>(self: &'life0 Self, _: M::Entry) -> std::pin::Pin<std::boxed::Box<dyn std::future::Future<Output = std::result::Result<M::Response, segue::consensus::ProposeError>> + std::marker::Send + 'async_trait>> where Self: 'async_trait, 'life0: 'async_trait { loop {} } fn state(self: &Self) -> tokio::sync::watch::Receiver<std::sync::Arc<M>> { loop {} } fn status(self: &Self) -> tokio::sync::watch::Receiver<std::sync::Arc<segue::consensus::ConsensusStatus>> { loop {} } fn transfer_leadership<'life0, 'async_trait>(self: &'life0 Self) -> std::pin::Pin<std::boxed::Box<dyn std::future::Future<Output = std::result::Result<(), segue::consensus::ProposeError>> + std::marker::Send + 'async_trait>> where Self: 'async_trait, 'life0: 'async_trait { loop {} } fn publish_report(self: &Self, _: bytes::Bytes) { loop {} } fn reports(self: &Self) -> std::vec::Vec<segue::consensus::RawReport> { loop {} } fn stop<'life0, 'async_trait>(self: &'life0 Self) -> std::pin::Pin<std::boxed::Box<dyn std::future::Future<Output = ()> + std::marker::Send + 'async_trait>> where Self: 'async_trait, 'life0: 'async_trait { loop {} } fn fetch_reports<'life0, 'life1, 'async_trait>(self: &'life0 Self, _: std::option::Option<&'life1 segue_core::PeerName>) -> std::pin::Pin<std::boxed::Box<dyn std::future::Future<Output = bool> + std::marker::Send + 'async_trait>> where Self: 'async_trait, 'life0: 'async_trait, 'life1: 'async_trait { loop {} } fn standing(self: &Self) -> tokio::sync::watch::Receiver<std::sync::Arc<segue::consensus::ConsensusStatus>> { loop {} } fn hand_over<'life0, 'async_trait>(self: &'life0 Self) -> std::pin::Pin<std::boxed::Box<dyn std::future::Future<Output = std::result::Result<(), segue::consensus::ProposeError>> + std::marker::Send + 'async_trait>> where Self: 'async_trait, 'life0: 'async_trait { loop {} } fn say(self: &Self, _: bytes::Bytes) { loop {} } fn words(self: &Self) -> std::vec::Vec<segue::consensus::RawReport> { loop {} } } }
 pin! { use segue::consensus::ConsensusStatus as _; }
-pin! { fn f(x: &segue::consensus::ConsensusStatus) { if let segue::consensus::ConsensusStatus { backend: a0, leads: a1, leader: a2, members: a3, failed: a4 } = x { let _: Is<&'static str> = type_of(a0); let _: Is<bool> = type_of(a1); let _: Is<std::option::Option<segue_core::PeerName>> = type_of(a2); let _: Is<std::vec::Vec<segue::consensus::MemberStatus>> = type_of(a3); let _: Is<std::option::Option<std::string::String>> = type_of(a4); } } }
+pin! { fn f(x: &segue::consensus::ConsensusStatus) { if let segue::consensus::ConsensusStatus { backend: a0, leads: a1, leader: a2, members: a3, failed: a4 } = x { is!(a0, &'static str); is!(a1, bool); is!(a2, std::option::Option<segue_core::PeerName>); is!(a3, std::vec::Vec<segue::consensus::MemberStatus>); is!(a4, std::option::Option<std::string::String>); } } }
 pin! { fn f(x: segue::consensus::ConsensusStatus) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::default::Default + std::cmp::PartialEq + std::cmp::Eq + serde::Serialize { x } }
 pin! { use segue::consensus::MemberStatus as _; }
-pin! { fn f(x: &segue::consensus::MemberStatus) { if let segue::consensus::MemberStatus { name: a0, votes: a1, reachable: a2 } = x { let _: Is<segue_core::PeerName> = type_of(a0); let _: Is<bool> = type_of(a1); let _: Is<bool> = type_of(a2); } } }
+pin! { fn f(x: &segue::consensus::MemberStatus) { if let segue::consensus::MemberStatus { name: a0, votes: a1, reachable: a2 } = x { is!(a0, segue_core::PeerName); is!(a1, bool); is!(a2, bool); } } }
 pin! { fn f(x: segue::consensus::MemberStatus) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq + serde::Serialize { x } }
 pin! { use segue::consensus::ProposeError as _; }
-pin! { fn f(x: &segue::consensus::ProposeError) { if let segue::consensus::ProposeError::NoMajority(a0) = x { let _: Is<std::string::String> = type_of(a0); } } }
-pin! { fn f(x: &segue::consensus::ProposeError) { if let segue::consensus::ProposeError::TimedOut(a0) = x { let _: Is<std::time::Duration> = type_of(a0); } } }
-pin! { fn f(x: &segue::consensus::ProposeError) { if let segue::consensus::ProposeError::Failed(a0) = x { let _: Is<std::string::String> = type_of(a0); } } }
+pin! { fn f(x: &segue::consensus::ProposeError) { if let segue::consensus::ProposeError::NoMajority(a0) = x { is!(a0, std::string::String); } } }
+pin! { fn f(x: &segue::consensus::ProposeError) { if let segue::consensus::ProposeError::TimedOut(a0) = x { is!(a0, std::time::Duration); } } }
+pin! { fn f(x: &segue::consensus::ProposeError) { if let segue::consensus::ProposeError::Failed(a0) = x { is!(a0, std::string::String); } } }
 pin! { fn f(x: &segue::consensus::ProposeError) { if let segue::consensus::ProposeError::Stopped = x { } } }
 pin! { fn f(x: &segue::consensus::ProposeError) { match *x { segue::consensus::ProposeError::NoMajority { .. } => {} segue::consensus::ProposeError::TimedOut { .. } => {} segue::consensus::ProposeError::Failed { .. } => {} segue::consensus::ProposeError::Stopped { .. } => {} } } }
 pin! { fn f(x: segue::consensus::ProposeError) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq + std::error::Error + std::fmt::Display { x } }
 pin! { use segue::consensus::RawReport as _; }
-pin! { fn f(x: &segue::consensus::RawReport) { if let segue::consensus::RawReport { node: a0, body: a1, age: a2 } = x { let _: Is<segue_core::PeerName> = type_of(a0); let _: Is<bytes::Bytes> = type_of(a1); let _: Is<std::time::Duration> = type_of(a2); } } }
+pin! { fn f(x: &segue::consensus::RawReport) { if let segue::consensus::RawReport { node: a0, body: a1, age: a2 } = x { is!(a0, segue_core::PeerName); is!(a1, bytes::Bytes); is!(a2, std::time::Duration); } } }
 pin! { fn f(x: segue::consensus::RawReport) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq { x } }
 pin! { use segue::consensus::StateMachine as _; }
 pin! { fn f<Other>(x: Other) -> impl std::clone::Clone + std::default::Default + serde::Serialize + serde::de::DeserializeOwned + std::fmt::Debug + std::marker::Send + std::marker::Sync + 'static where Other: segue::consensus::StateMachine { x } }
@@ -1371,11 +1373,11 @@ pin! { use segue::consensus::etcd as _; }
 pin! { use segue::consensus::etcd::BACKEND as _; }
 pin! { const _: &str = segue::consensus::etcd::BACKEND; }
 pin! { use segue::consensus::etcd::EtcdError as _; }
-pin! { fn f(x: &segue::consensus::etcd::EtcdError) { if let segue::consensus::etcd::EtcdError::Keys(a0) = x { let _: Is<segue::tls::KeysError> = type_of(a0); } } }
+pin! { fn f(x: &segue::consensus::etcd::EtcdError) { if let segue::consensus::etcd::EtcdError::Keys(a0) = x { is!(a0, segue::tls::KeysError); } } }
 pin! { fn f(x: &segue::consensus::etcd::EtcdError) { match *x { segue::consensus::etcd::EtcdError::Keys { .. } => {} } } }
 pin! { fn f(x: segue::consensus::etcd::EtcdError) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::fmt::Debug + std::error::Error + std::fmt::Display + std::convert::From<segue::tls::KeysError> { x } }
 pin! { use segue::consensus::etcd::EtcdOptions as _; }
-pin! { fn f(x: &segue::consensus::etcd::EtcdOptions) { if let segue::consensus::etcd::EtcdOptions { node: a0, etcd: a1, folder: a2, metrics: a3 } = x { let _: Is<segue_core::PeerName> = type_of(a0); let _: Is<segue::config::Etcd> = type_of(a1); let _: Is<std::path::PathBuf> = type_of(a2); let _: Is<segue::consensus::metrics::Metrics> = type_of(a3); } } }
+pin! { fn f(x: &segue::consensus::etcd::EtcdOptions) { if let segue::consensus::etcd::EtcdOptions { node: a0, etcd: a1, folder: a2, metrics: a3 } = x { is!(a0, segue_core::PeerName); is!(a1, segue::config::Etcd); is!(a2, std::path::PathBuf); is!(a3, segue::consensus::metrics::Metrics); } } }
 pin! { fn f(x: segue::consensus::etcd::EtcdOptions) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin { x } }
 pin! { use segue::consensus::etcd::REPORT_BYTES_MAX as _; }
 pin! { const _: usize = segue::consensus::etcd::REPORT_BYTES_MAX; }
@@ -1389,7 +1391,7 @@ pin! { use segue::consensus::etcd::start as _; }
 pin! { fn f<M>(a0: segue::consensus::etcd::EtcdOptions, a1: &tokio::runtime::Handle) -> std::result::Result<std::sync::Arc<dyn segue::consensus::Consensus<M>>, segue::consensus::etcd::EtcdError> where M: segue::consensus::StateMachine { segue::consensus::etcd::start::<M>(a0, a1) } }
 pin! { use segue::consensus::metrics as _; }
 pin! { use segue::consensus::metrics::Metrics as _; }
-pin! { fn f(x: &segue::consensus::metrics::Metrics) { if let segue::consensus::metrics::Metrics { member: a0, leader: a1, term: a2, applied: a3, log_entries: a4, members: a5, proposals: a6, messages: a7, message_bytes: a8, leader_changes: a9, refusals: a10, call_failures: a11, tls_renewals: a12, certificate_expiry: a13, .. } = x { let _: Is<prometheus::IntGauge> = type_of(a0); let _: Is<prometheus::IntGauge> = type_of(a1); let _: Is<prometheus::IntGauge> = type_of(a2); let _: Is<prometheus::IntGauge> = type_of(a3); let _: Is<prometheus::IntGauge> = type_of(a4); let _: Is<prometheus::IntGaugeVec> = type_of(a5); let _: Is<prometheus::IntCounterVec> = type_of(a6); let _: Is<prometheus::IntCounter> = type_of(a7); let _: Is<prometheus::IntCounter> = type_of(a8); let _: Is<prometheus::IntCounter> = type_of(a9); let _: Is<prometheus::IntCounterVec> = type_of(a10); let _: Is<prometheus::IntCounterVec> = type_of(a11); let _: Is<prometheus::IntCounterVec> = type_of(a12); let _: Is<prometheus::IntGaugeVec> = type_of(a13); } } }
+pin! { fn f(x: &segue::consensus::metrics::Metrics) { if let segue::consensus::metrics::Metrics { member: a0, leader: a1, term: a2, applied: a3, log_entries: a4, members: a5, proposals: a6, messages: a7, message_bytes: a8, leader_changes: a9, refusals: a10, call_failures: a11, tls_renewals: a12, certificate_expiry: a13, .. } = x { is!(a0, prometheus::IntGauge); is!(a1, prometheus::IntGauge); is!(a2, prometheus::IntGauge); is!(a3, prometheus::IntGauge); is!(a4, prometheus::IntGauge); is!(a5, prometheus::IntGaugeVec); is!(a6, prometheus::IntCounterVec); is!(a7, prometheus::IntCounter); is!(a8, prometheus::IntCounter); is!(a9, prometheus::IntCounter); is!(a10, prometheus::IntCounterVec); is!(a11, prometheus::IntCounterVec); is!(a12, prometheus::IntCounterVec); is!(a13, prometheus::IntGaugeVec); } } }
 pin! { fn f() -> std::result::Result<segue::consensus::metrics::Metrics, prometheus::Error> { <segue::consensus::metrics::Metrics>::new() } }
 pin! { fn f<'this>(a0: &'this segue::consensus::metrics::Metrics) -> std::vec::Vec<std::boxed::Box<dyn prometheus::core::Collector>> { <segue::consensus::metrics::Metrics>::collectors(a0) } }
 pin! { fn f<'this>(a0: &'this segue::consensus::metrics::Metrics) -> std::vec::Vec<(std::string::String, i64)> { <segue::consensus::metrics::Metrics>::certificate_ends(a0) } }
@@ -1410,21 +1412,21 @@ pin! { fn f(a0: &tracing::Metadata<'_>) -> bool { <segue::consensus::raft::Libra
 pin! { fn f(x: segue::consensus::raft::LibraryLog) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::fmt::Debug + std::default::Default { x } }
 pin! { fn f<S>(x: segue::consensus::raft::LibraryLog) -> impl tracing_subscriber::Layer<S> where S: tracing::Subscriber { x } }
 pin! { use segue::consensus::raft::LogStorageError as _; }
-pin! { fn f(x: &segue::consensus::raft::LogStorageError) { if let segue::consensus::raft::LogStorageError::File(a0, a1) = x { let _: Is<std::path::PathBuf> = type_of(a0); let _: Is<std::io::Error> = type_of(a1); } } }
-pin! { fn f(x: &segue::consensus::raft::LogStorageError) { if let segue::consensus::raft::LogStorageError::InUse(a0) = x { let _: Is<std::path::PathBuf> = type_of(a0); } } }
-pin! { fn f(x: &segue::consensus::raft::LogStorageError) { if let segue::consensus::raft::LogStorageError::OtherNode(a0, a1, a2) = x { let _: Is<std::path::PathBuf> = type_of(a0); let _: Is<segue_core::PeerName> = type_of(a1); let _: Is<segue_core::PeerName> = type_of(a2); } } }
-pin! { fn f(x: &segue::consensus::raft::LogStorageError) { if let segue::consensus::raft::LogStorageError::Damaged(a0, a1) = x { let _: Is<std::path::PathBuf> = type_of(a0); let _: Is<std::string::String> = type_of(a1); } } }
-pin! { fn f(x: &segue::consensus::raft::LogStorageError) { if let segue::consensus::raft::LogStorageError::Redb(a0) = x { let _: Is<std::boxed::Box<redb::Error>> = type_of(a0); } } }
-pin! { fn f(x: &segue::consensus::raft::LogStorageError) { if let segue::consensus::raft::LogStorageError::Json(a0) = x { let _: Is<serde_json::Error> = type_of(a0); } } }
-pin! { fn f(x: &segue::consensus::raft::LogStorageError) { if let segue::consensus::raft::LogStorageError::Unreadable(a0) = x { let _: Is<std::string::String> = type_of(a0); } } }
+pin! { fn f(x: &segue::consensus::raft::LogStorageError) { if let segue::consensus::raft::LogStorageError::File(a0, a1) = x { is!(a0, std::path::PathBuf); is!(a1, std::io::Error); } } }
+pin! { fn f(x: &segue::consensus::raft::LogStorageError) { if let segue::consensus::raft::LogStorageError::InUse(a0) = x { is!(a0, std::path::PathBuf); } } }
+pin! { fn f(x: &segue::consensus::raft::LogStorageError) { if let segue::consensus::raft::LogStorageError::OtherNode(a0, a1, a2) = x { is!(a0, std::path::PathBuf); is!(a1, segue_core::PeerName); is!(a2, segue_core::PeerName); } } }
+pin! { fn f(x: &segue::consensus::raft::LogStorageError) { if let segue::consensus::raft::LogStorageError::Damaged(a0, a1) = x { is!(a0, std::path::PathBuf); is!(a1, std::string::String); } } }
+pin! { fn f(x: &segue::consensus::raft::LogStorageError) { if let segue::consensus::raft::LogStorageError::Redb(a0) = x { is!(a0, std::boxed::Box<redb::Error>); } } }
+pin! { fn f(x: &segue::consensus::raft::LogStorageError) { if let segue::consensus::raft::LogStorageError::Json(a0) = x { is!(a0, serde_json::Error); } } }
+pin! { fn f(x: &segue::consensus::raft::LogStorageError) { if let segue::consensus::raft::LogStorageError::Unreadable(a0) = x { is!(a0, std::string::String); } } }
 pin! { fn f(x: &segue::consensus::raft::LogStorageError) { if let segue::consensus::raft::LogStorageError::Closed = x { } } }
 pin! { fn f(x: &segue::consensus::raft::LogStorageError) { if let segue::consensus::raft::LogStorageError::Panicked = x { } } }
 pin! { fn f(x: &segue::consensus::raft::LogStorageError) { match *x { segue::consensus::raft::LogStorageError::File { .. } => {} segue::consensus::raft::LogStorageError::InUse { .. } => {} segue::consensus::raft::LogStorageError::OtherNode { .. } => {} segue::consensus::raft::LogStorageError::Damaged { .. } => {} segue::consensus::raft::LogStorageError::Redb { .. } => {} segue::consensus::raft::LogStorageError::Json { .. } => {} segue::consensus::raft::LogStorageError::Unreadable { .. } => {} segue::consensus::raft::LogStorageError::Closed { .. } => {} segue::consensus::raft::LogStorageError::Panicked { .. } => {} } } }
 pin! { fn f(x: segue::consensus::raft::LogStorageError) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::fmt::Debug + std::error::Error + std::fmt::Display + std::convert::From<serde_json::Error> + std::convert::From<redb::CommitError> + std::convert::From<redb::DatabaseError> + std::convert::From<redb::SetDurabilityError> + std::convert::From<redb::StorageError> + std::convert::From<redb::TableError> + std::convert::From<redb::TransactionError> { x } }
 pin! { fn f(x: segue::consensus::raft::MeshError) -> impl std::convert::From<segue::consensus::raft::LogStorageError> { x } }
 pin! { use segue::consensus::raft::MeshError as _; }
-pin! { fn f(x: &segue::consensus::raft::MeshError) { if let segue::consensus::raft::MeshError::Start(a0) = x { let _: Is<std::string::String> = type_of(a0); } } }
-pin! { fn f(x: &segue::consensus::raft::MeshError) { if let segue::consensus::raft::MeshError::Storage(a0) = x { let _: Is<segue::consensus::raft::LogStorageError> = type_of(a0); } } }
+pin! { fn f(x: &segue::consensus::raft::MeshError) { if let segue::consensus::raft::MeshError::Start(a0) = x { is!(a0, std::string::String); } } }
+pin! { fn f(x: &segue::consensus::raft::MeshError) { if let segue::consensus::raft::MeshError::Storage(a0) = x { is!(a0, segue::consensus::raft::LogStorageError); } } }
 pin! { fn f(x: &segue::consensus::raft::MeshError) { match *x { segue::consensus::raft::MeshError::Start { .. } => {} segue::consensus::raft::MeshError::Storage { .. } => {} } } }
 pin! { fn f(x: segue::consensus::raft::MeshError) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::fmt::Debug + std::error::Error + std::fmt::Display + std::convert::From<segue::consensus::raft::LogStorageError> { x } }
 pin! { use segue::consensus::raft::Metrics as _; }
@@ -1432,7 +1434,7 @@ pin! { fn f(x: Is<segue::consensus::raft::Metrics>) -> Is<segue::consensus::metr
 pin! { use segue::consensus::raft::REPORT_BYTES_MAX as _; }
 pin! { const _: usize = segue::consensus::raft::REPORT_BYTES_MAX; }
 pin! { use segue::consensus::raft::RaftOptions as _; }
-pin! { fn f(x: &segue::consensus::raft::RaftOptions) { if let segue::consensus::raft::RaftOptions { node: a0, mesh: a1, listener: a2, folder: a3, metrics: a4 } = x { let _: Is<segue_core::PeerName> = type_of(a0); let _: Is<segue::config::Mesh> = type_of(a1); let _: Is<std::net::TcpListener> = type_of(a2); let _: Is<std::path::PathBuf> = type_of(a3); let _: Is<segue::consensus::metrics::Metrics> = type_of(a4); } } }
+pin! { fn f(x: &segue::consensus::raft::RaftOptions) { if let segue::consensus::raft::RaftOptions { node: a0, mesh: a1, listener: a2, folder: a3, metrics: a4 } = x { is!(a0, segue_core::PeerName); is!(a1, segue::config::Mesh); is!(a2, std::net::TcpListener); is!(a3, std::path::PathBuf); is!(a4, segue::consensus::metrics::Metrics); } } }
 pin! { fn f(a0: &segue::config::Config, a1: std::net::TcpListener, a2: segue::consensus::metrics::Metrics) -> std::option::Option<segue::consensus::raft::RaftOptions> { <segue::consensus::raft::RaftOptions>::of(a0, a1, a2) } }
 pin! { fn f(x: segue::consensus::raft::RaftOptions) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin { x } }
 pin! { use segue::consensus::raft::VOTERS_MAX as _; }
@@ -1501,15 +1503,15 @@ pin! { use segue::hands::losses::Losses as _; }
 pin! { fn f(x: Is<segue::hands::losses::Losses>) -> Is<segue::agent::loss_counter::LossCounter> { x } }
 pin! { use segue::intercept as _; }
 pin! { use segue::intercept::InterceptError as _; }
-pin! { fn f(x: &segue::intercept::InterceptError) { if let segue::intercept::InterceptError::Missing { program: a0, package: a1 } = x { let _: Is<&'static str> = type_of(a0); let _: Is<&'static str> = type_of(a1); } } }
-pin! { fn f(x: &segue::intercept::InterceptError) { if let segue::intercept::InterceptError::NotRun { program: a0, error: a1 } = x { let _: Is<&'static str> = type_of(a0); let _: Is<std::io::Error> = type_of(a1); } } }
-pin! { fn f(x: &segue::intercept::InterceptError) { if let segue::intercept::InterceptError::Failed { command: a0, message: a1 } = x { let _: Is<std::string::String> = type_of(a0); let _: Is<std::string::String> = type_of(a1); } } }
-pin! { fn f(x: &segue::intercept::InterceptError) { if let segue::intercept::InterceptError::StillGuarded { table: a0, pid: a1 } = x { let _: Is<std::string::String> = type_of(a0); let _: Is<u32> = type_of(a1); } } }
-pin! { fn f(x: &segue::intercept::InterceptError) { if let segue::intercept::InterceptError::Io(a0, a1) = x { let _: Is<std::string::String> = type_of(a0); let _: Is<std::io::Error> = type_of(a1); } } }
+pin! { fn f(x: &segue::intercept::InterceptError) { if let segue::intercept::InterceptError::Missing { program: a0, package: a1 } = x { is!(a0, &'static str); is!(a1, &'static str); } } }
+pin! { fn f(x: &segue::intercept::InterceptError) { if let segue::intercept::InterceptError::NotRun { program: a0, error: a1 } = x { is!(a0, &'static str); is!(a1, std::io::Error); } } }
+pin! { fn f(x: &segue::intercept::InterceptError) { if let segue::intercept::InterceptError::Failed { command: a0, message: a1 } = x { is!(a0, std::string::String); is!(a1, std::string::String); } } }
+pin! { fn f(x: &segue::intercept::InterceptError) { if let segue::intercept::InterceptError::StillGuarded { table: a0, pid: a1 } = x { is!(a0, std::string::String); is!(a1, u32); } } }
+pin! { fn f(x: &segue::intercept::InterceptError) { if let segue::intercept::InterceptError::Io(a0, a1) = x { is!(a0, std::string::String); is!(a1, std::io::Error); } } }
 pin! { fn f(x: &segue::intercept::InterceptError) { match *x { segue::intercept::InterceptError::Missing { .. } => {} segue::intercept::InterceptError::NotRun { .. } => {} segue::intercept::InterceptError::Failed { .. } => {} segue::intercept::InterceptError::StillGuarded { .. } => {} segue::intercept::InterceptError::Io { .. } => {} } } }
 pin! { fn f(x: segue::intercept::InterceptError) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::fmt::Debug + std::error::Error + std::fmt::Display { x } }
 pin! { use segue::intercept::Plan as _; }
-pin! { fn f(x: &segue::intercept::Plan) { if let segue::intercept::Plan { table: a0, mode: a1, families: a2, mark: a3, delivery_mark: a4, inbound: a5, outbound: a6 } = x { let _: Is<std::string::String> = type_of(a0); let _: Is<segue::config::InterceptMode> = type_of(a1); let _: Is<std::vec::Vec<segue::intercept::plan::Family>> = type_of(a2); let _: Is<u32> = type_of(a3); let _: Is<u32> = type_of(a4); let _: Is<std::vec::Vec<segue::intercept::plan::Rule>> = type_of(a5); let _: Is<std::vec::Vec<segue::intercept::plan::Rule>> = type_of(a6); } } }
+pin! { fn f(x: &segue::intercept::Plan) { if let segue::intercept::Plan { table: a0, mode: a1, families: a2, mark: a3, delivery_mark: a4, inbound: a5, outbound: a6 } = x { is!(a0, std::string::String); is!(a1, segue::config::InterceptMode); is!(a2, std::vec::Vec<segue::intercept::plan::Family>); is!(a3, u32); is!(a4, u32); is!(a5, std::vec::Vec<segue::intercept::plan::Rule>); is!(a6, std::vec::Vec<segue::intercept::plan::Rule>); } } }
 pin! { fn f<'this>(a0: &'this segue::intercept::Plan) -> std::string::String { <segue::intercept::Plan>::ruleset(a0) } }
 pin! { fn f<'this>(a0: &'this segue::intercept::Plan, a1: &str) -> std::string::String { <segue::intercept::Plan>::standby_ruleset(a0, a1) } }
 pin! { fn f<'this>(a0: &'this segue::intercept::Plan) -> std::string::String { <segue::intercept::Plan>::removal(a0) } }
@@ -1555,10 +1557,10 @@ pin! { fn f(a0: &segue::intercept::Plan) -> std::result::Result<(), segue::inter
 pin! { use segue::intercept::plan as _; }
 pin! { use segue::intercept::plan::Action as _; }
 pin! { fn f(x: &segue::intercept::plan::Action) { if let segue::intercept::plan::Action::Accept = x { } } }
-pin! { fn f(x: &segue::intercept::plan::Action) { if let segue::intercept::plan::Action::Capture(a0) = x { let _: Is<u16> = type_of(a0); } } }
+pin! { fn f(x: &segue::intercept::plan::Action) { if let segue::intercept::plan::Action::Capture(a0) = x { is!(a0, u16); } } }
 pin! { fn f(x: &segue::intercept::plan::Action) { if let segue::intercept::plan::Action::Refuse = x { } } }
 pin! { fn f(x: &segue::intercept::plan::Action) { match *x { segue::intercept::plan::Action::Accept { .. } => {} segue::intercept::plan::Action::Capture { .. } => {} segue::intercept::plan::Action::Refuse { .. } => {} } } }
-pin! { fn f() { let _: Is<segue::intercept::plan::Action> = type_of(&<segue::intercept::plan::Action>::Leave); } }
+pin! { fn f() { is!(&<segue::intercept::plan::Action>::Leave, segue::intercept::plan::Action); } }
 pin! { const fn f(a0: u16) -> segue::intercept::plan::Action { <segue::intercept::plan::Action>::HandOver(a0) } }
 pin! { fn f(x: segue::intercept::plan::Action) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::marker::Copy + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq { x } }
 pin! { use segue::intercept::plan::Family as _; }
@@ -1569,18 +1571,18 @@ pin! { fn f(x: segue::intercept::plan::Family) -> impl std::marker::Send + std::
 pin! { use segue::intercept::plan::Match as _; }
 pin! { fn f(x: &segue::intercept::plan::Match) { if let segue::intercept::plan::Match::Loopback = x { } } }
 pin! { fn f(x: &segue::intercept::plan::Match) { if let segue::intercept::plan::Match::Own = x { } } }
-pin! { fn f(x: &segue::intercept::plan::Match) { if let segue::intercept::plan::Match::Remote(a0) = x { let _: Is<segue::config::Cidr> = type_of(a0); } } }
-pin! { fn f(x: &segue::intercept::plan::Match) { if let segue::intercept::plan::Match::Outside(a0, a1) = x { let _: Is<segue::intercept::plan::Family> = type_of(a0); let _: Is<std::vec::Vec<segue::config::Cidr>> = type_of(a1); } } }
-pin! { fn f(x: &segue::intercept::plan::Match) { if let segue::intercept::plan::Match::ToStore(a0, a1) = x { let _: Is<segue::intercept::plan::Family> = type_of(a0); let _: Is<std::vec::Vec<u16>> = type_of(a1); } } }
-pin! { fn f(x: &segue::intercept::plan::Match) { if let segue::intercept::plan::Match::FromStore(a0, a1, a2) = x { let _: Is<segue::intercept::plan::Family> = type_of(a0); let _: Is<segue::config::StoreProcess> = type_of(a1); let _: Is<std::vec::Vec<u16>> = type_of(a2); } } }
+pin! { fn f(x: &segue::intercept::plan::Match) { if let segue::intercept::plan::Match::Remote(a0) = x { is!(a0, segue::config::Cidr); } } }
+pin! { fn f(x: &segue::intercept::plan::Match) { if let segue::intercept::plan::Match::Outside(a0, a1) = x { is!(a0, segue::intercept::plan::Family); is!(a1, std::vec::Vec<segue::config::Cidr>); } } }
+pin! { fn f(x: &segue::intercept::plan::Match) { if let segue::intercept::plan::Match::ToStore(a0, a1) = x { is!(a0, segue::intercept::plan::Family); is!(a1, std::vec::Vec<u16>); } } }
+pin! { fn f(x: &segue::intercept::plan::Match) { if let segue::intercept::plan::Match::FromStore(a0, a1, a2) = x { is!(a0, segue::intercept::plan::Family); is!(a1, segue::config::StoreProcess); is!(a2, std::vec::Vec<u16>); } } }
 pin! { fn f(x: &segue::intercept::plan::Match) { match *x { segue::intercept::plan::Match::Loopback { .. } => {} segue::intercept::plan::Match::Own { .. } => {} segue::intercept::plan::Match::Remote { .. } => {} segue::intercept::plan::Match::Outside { .. } => {} segue::intercept::plan::Match::ToStore { .. } => {} segue::intercept::plan::Match::FromStore { .. } => {} } } }
-pin! { fn f() { let _: Is<segue::intercept::plan::Match> = type_of(&<segue::intercept::plan::Match>::Ours); } }
+pin! { fn f() { is!(&<segue::intercept::plan::Match>::Ours, segue::intercept::plan::Match); } }
 pin! { const fn f(a0: segue::config::Cidr) -> segue::intercept::plan::Match { <segue::intercept::plan::Match>::Far(a0) } }
 pin! { fn f(x: segue::intercept::plan::Match) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq { x } }
 pin! { use segue::intercept::plan::Plan as _; }
 pin! { fn f(x: Is<segue::intercept::plan::Plan>) -> Is<segue::intercept::Plan> { x } }
 pin! { use segue::intercept::plan::Rule as _; }
-pin! { fn f(x: &segue::intercept::plan::Rule) { if let segue::intercept::plan::Rule { name: a0, action: a1, when: a2 } = x { let _: Is<std::string::String> = type_of(a0); let _: Is<segue::intercept::plan::Action> = type_of(a1); let _: Is<segue::intercept::plan::Match> = type_of(a2); } } }
+pin! { fn f(x: &segue::intercept::plan::Rule) { if let segue::intercept::plan::Rule { name: a0, action: a1, when: a2 } = x { is!(a0, std::string::String); is!(a1, segue::intercept::plan::Action); is!(a2, segue::intercept::plan::Match); } } }
 pin! { fn f(x: segue::intercept::plan::Rule) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq { x } }
 pin! { use segue::intercept::plan::When as _; }
 pin! { fn f(x: Is<segue::intercept::plan::When>) -> Is<segue::intercept::plan::Match> { x } }
@@ -1595,26 +1597,26 @@ pin! { use segue::intercept::verify as _; }
 pin! { use segue::intercept::verify::Outcome as _; }
 pin! { fn f(x: &segue::intercept::verify::Outcome) { if let segue::intercept::verify::Outcome::Proved = x { } } }
 pin! { fn f(x: &segue::intercept::verify::Outcome) { if let segue::intercept::verify::Outcome::StandsBy = x { } } }
-pin! { fn f(x: &segue::intercept::verify::Outcome) { if let segue::intercept::verify::Outcome::Unneeded(a0) = x { let _: Is<&'static str> = type_of(a0); } } }
-pin! { fn f(x: &segue::intercept::verify::Outcome) { if let segue::intercept::verify::Outcome::NotProved(a0) = x { let _: Is<std::string::String> = type_of(a0); } } }
+pin! { fn f(x: &segue::intercept::verify::Outcome) { if let segue::intercept::verify::Outcome::Unneeded(a0) = x { is!(a0, &'static str); } } }
+pin! { fn f(x: &segue::intercept::verify::Outcome) { if let segue::intercept::verify::Outcome::NotProved(a0) = x { is!(a0, std::string::String); } } }
 pin! { fn f(x: &segue::intercept::verify::Outcome) { match *x { segue::intercept::verify::Outcome::Proved { .. } => {} segue::intercept::verify::Outcome::StandsBy { .. } => {} segue::intercept::verify::Outcome::Unneeded { .. } => {} segue::intercept::verify::Outcome::NotProved { .. } => {} } } }
 pin! { fn f(x: segue::intercept::verify::Outcome) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq { x } }
 pin! { use segue::intercept::verify::Proof as _; }
-pin! { fn f(x: &segue::intercept::verify::Proof) { if let segue::intercept::verify::Proof { rule: a0, outcome: a1 } = x { let _: Is<std::string::String> = type_of(a0); let _: Is<segue::intercept::verify::Outcome> = type_of(a1); } } }
+pin! { fn f(x: &segue::intercept::verify::Proof) { if let segue::intercept::verify::Proof { rule: a0, outcome: a1 } = x { is!(a0, std::string::String); is!(a1, segue::intercept::verify::Outcome); } } }
 pin! { fn f(x: segue::intercept::verify::Proof) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq + std::fmt::Display { x } }
 pin! { use segue::intercept::verify::verify as _; }
 pin! { fn f(a0: &segue::intercept::Plan, a1: &segue::config::Config) -> std::result::Result<std::vec::Vec<segue::intercept::verify::Proof>, segue::intercept::InterceptError> { segue::intercept::verify::verify(a0, a1) } }
 pin! { use segue::intercept::watch as _; }
 pin! { use segue::intercept::watch::Event as _; }
 pin! { fn f(x: &segue::intercept::watch::Event) { if let segue::intercept::watch::Event::Changed = x { } } }
-pin! { fn f(x: &segue::intercept::watch::Event) { if let segue::intercept::watch::Event::Hung(a0) = x { let _: Is<bool> = type_of(a0); } } }
+pin! { fn f(x: &segue::intercept::watch::Event) { if let segue::intercept::watch::Event::Hung(a0) = x { is!(a0, bool); } } }
 pin! { fn f(x: &segue::intercept::watch::Event) { if let segue::intercept::watch::Event::SidecarEnded = x { } } }
 pin! { fn f(x: &segue::intercept::watch::Event) { match *x { segue::intercept::watch::Event::Changed { .. } => {} segue::intercept::watch::Event::Hung { .. } => {} segue::intercept::watch::Event::SidecarEnded { .. } => {} } } }
 pin! { fn f(x: segue::intercept::watch::Event) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::marker::Copy + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq { x } }
 pin! { use segue::intercept::watch::REPAIRED as _; }
 pin! { const _: &str = segue::intercept::watch::REPAIRED; }
 pin! { use segue::intercept::watch::Watch as _; }
-pin! { fn f<'a>(x: &segue::intercept::watch::Watch<'a>) { if let segue::intercept::watch::Watch { plan: a0, .. } = x { let _: Is<segue::intercept::Plan> = type_of(a0); } } }
+pin! { fn f<'a>(x: &segue::intercept::watch::Watch<'a>) { if let segue::intercept::watch::Watch { plan: a0, .. } = x { is!(a0, segue::intercept::Plan); } } }
 pin! { fn f<'a>(a0: segue::intercept::Plan, a1: &'a std::path::Path, a2: &'a dyn std::ops::Fn() -> std::option::Option<segue::intercept::Plan>, a3: &'a dyn std::ops::Fn(&str)) -> segue::intercept::watch::Watch<'a> { <segue::intercept::watch::Watch<'a>>::new(a0, a1, a2, a3) } }
 pin! { fn f<'a, 'this>(a0: &'this mut segue::intercept::watch::Watch<'a>, a1: &std::sync::mpsc::Sender<segue::intercept::watch::Event>, a2: &std::sync::mpsc::Receiver<segue::intercept::watch::Event>) { <segue::intercept::watch::Watch<'a>>::run(a0, a1, a2) } }
 pin! { fn f<'a, 'this>(a0: &'this mut segue::intercept::watch::Watch<'a>) { <segue::intercept::watch::Watch<'a>>::release_unwanted(a0) } }
@@ -1782,7 +1784,7 @@ pin! { use segue::peers::Peers as _; }
 pin! { fn f(x: Is<segue::peers::Peers>) -> Is<segue::stores::directory::NodeDirectory> { x } }
 pin! { use segue::process as _; }
 pin! { use segue::process::CommandResult as _; }
-pin! { fn f(x: &segue::process::CommandResult) { if let segue::process::CommandResult { ended: a0, output: a1, errors: a2 } = x { let _: Is<std::result::Result<(), std::string::String>> = type_of(a0); let _: Is<std::vec::Vec<std::string::String>> = type_of(a1); let _: Is<std::vec::Vec<std::string::String>> = type_of(a2); } } }
+pin! { fn f(x: &segue::process::CommandResult) { if let segue::process::CommandResult { ended: a0, output: a1, errors: a2 } = x { is!(a0, std::result::Result<(), std::string::String>); is!(a1, std::vec::Vec<std::string::String>); is!(a2, std::vec::Vec<std::string::String>); } } }
 pin! { fn f<'this>(a0: &'this segue::process::CommandResult) -> std::result::Result<(), std::string::String> { <segue::process::CommandResult>::explained(a0) } }
 pin! { fn f(x: segue::process::CommandResult) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq { x } }
 pin! { use segue::process::Fault as _; }
@@ -2022,14 +2024,14 @@ pin! { use segue::protocol::tap::TappedWord as _; }
 pin! { fn f(x: Is<segue::protocol::tap::TappedWord>) -> Is<segue_core::TappedWord> { x } }
 pin! { use segue::registry as _; }
 pin! { use segue::registry::DescriptionError as _; }
-pin! { fn f(x: &segue::registry::DescriptionError) { if let segue::registry::DescriptionError::Unreadable(a0, a1) = x { let _: Is<std::path::PathBuf> = type_of(a0); let _: Is<std::io::Error> = type_of(a1); } } }
-pin! { fn f(x: &segue::registry::DescriptionError) { if let segue::registry::DescriptionError::TooLarge(a0) = x { let _: Is<std::path::PathBuf> = type_of(a0); } } }
-pin! { fn f(x: &segue::registry::DescriptionError) { if let segue::registry::DescriptionError::Unknown(a0) = x { let _: Is<std::string::String> = type_of(a0); } } }
-pin! { fn f(x: &segue::registry::DescriptionError) { if let segue::registry::DescriptionError::Mistakes(a0) = x { let _: Is<std::vec::Vec<segue_described::Diagnostic>> = type_of(a0); } } }
+pin! { fn f(x: &segue::registry::DescriptionError) { if let segue::registry::DescriptionError::Unreadable(a0, a1) = x { is!(a0, std::path::PathBuf); is!(a1, std::io::Error); } } }
+pin! { fn f(x: &segue::registry::DescriptionError) { if let segue::registry::DescriptionError::TooLarge(a0) = x { is!(a0, std::path::PathBuf); } } }
+pin! { fn f(x: &segue::registry::DescriptionError) { if let segue::registry::DescriptionError::Unknown(a0) = x { is!(a0, std::string::String); } } }
+pin! { fn f(x: &segue::registry::DescriptionError) { if let segue::registry::DescriptionError::Mistakes(a0) = x { is!(a0, std::vec::Vec<segue_described::Diagnostic>); } } }
 pin! { fn f(x: &segue::registry::DescriptionError) { match *x { segue::registry::DescriptionError::Unreadable { .. } => {} segue::registry::DescriptionError::TooLarge { .. } => {} segue::registry::DescriptionError::Unknown { .. } => {} segue::registry::DescriptionError::Mistakes { .. } => {} } } }
 pin! { fn f(x: segue::registry::DescriptionError) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::fmt::Debug + std::fmt::Display { x } }
 pin! { use segue::registry::StoreFamily as _; }
-pin! { fn f(x: &segue::registry::StoreFamily) { if let segue::registry::StoreFamily { protocol: a0, probe: a1, driver: a2 } = x { let _: Is<std::sync::Arc<dyn segue_core::Protocol>> = type_of(a0); let _: Is<std::option::Option<std::sync::Arc<dyn segue::stores::driver::Probe>>> = type_of(a1); let _: Is<fn(segue::stores::directory::DriverOptions) -> std::sync::Arc<dyn segue::stores::driver::Driver>> = type_of(a2); } } }
+pin! { fn f(x: &segue::registry::StoreFamily) { if let segue::registry::StoreFamily { protocol: a0, probe: a1, driver: a2 } = x { is!(a0, std::sync::Arc<dyn segue_core::Protocol>); is!(a1, std::option::Option<std::sync::Arc<dyn segue::stores::driver::Probe>>); is!(a2, fn(segue::stores::directory::DriverOptions) -> std::sync::Arc<dyn segue::stores::driver::Driver>); } } }
 pin! { fn f(x: segue::registry::StoreFamily) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin { x } }
 pin! { use segue::registry::add as _; }
 pin! { fn f(a0: std::sync::Arc<dyn segue_core::Protocol>) { segue::registry::add(a0) } }
@@ -2057,14 +2059,14 @@ pin! { use segue::relay as _; }
 pin! { use segue::relay::COUNTS_MAX as _; }
 pin! { const _: usize = segue::relay::COUNTS_MAX; }
 pin! { use segue::relay::ChangeError as _; }
-pin! { fn f(x: &segue::relay::ChangeError) { if let segue::relay::ChangeError::Invalid(a0) = x { let _: Is<std::string::String> = type_of(a0); } } }
-pin! { fn f(x: &segue::relay::ChangeError) { if let segue::relay::ChangeError::WouldBreak(a0) = x { let _: Is<std::string::String> = type_of(a0); } } }
+pin! { fn f(x: &segue::relay::ChangeError) { if let segue::relay::ChangeError::Invalid(a0) = x { is!(a0, std::string::String); } } }
+pin! { fn f(x: &segue::relay::ChangeError) { if let segue::relay::ChangeError::WouldBreak(a0) = x { is!(a0, std::string::String); } } }
 pin! { fn f(x: &segue::relay::ChangeError) { match *x { segue::relay::ChangeError::Invalid { .. } => {} segue::relay::ChangeError::WouldBreak { .. } => {} } } }
 pin! { fn f(a0: &[segue_core::PeerName]) -> segue::relay::ChangeError { <segue::relay::ChangeError>::breaks_links_of(a0) } }
 pin! { fn f(a0: &[segue_core::PeerName]) -> segue::relay::ChangeError { <segue::relay::ChangeError>::refuses_links_of(a0) } }
 pin! { fn f(x: segue::relay::ChangeError) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq + std::error::Error + std::fmt::Display { x } }
 pin! { use segue::relay::DataLosses as _; }
-pin! { fn f(x: &segue::relay::DataLosses) { if let segue::relay::DataLosses { all: a0, rollback_only: a1 } = x { let _: Is<u64> = type_of(a0); let _: Is<u64> = type_of(a1); } } }
+pin! { fn f(x: &segue::relay::DataLosses) { if let segue::relay::DataLosses { all: a0, rollback_only: a1 } = x { is!(a0, u64); is!(a1, u64); } } }
 pin! { fn f(x: segue::relay::DataLosses) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::marker::Copy + std::fmt::Debug + std::default::Default + std::cmp::PartialEq + std::cmp::Eq { x } }
 pin! { use segue::relay::Glance as _; }
 pin! { fn f(x: Is<segue::relay::Glance>) -> Is<segue::relay::ReplicationStatus> { x } }
@@ -2073,7 +2075,7 @@ pin! { const _: &str = segue::relay::LOSSES_UNLISTED; }
 pin! { use segue::relay::LossReport as _; }
 pin! { fn f(x: Is<segue::relay::LossReport>) -> Is<segue::losses::LossReport> { x } }
 pin! { use segue::relay::Metrics as _; }
-pin! { fn f(x: &segue::relay::Metrics) { if let segue::relay::Metrics { links: a0, link_bytes: a1, messages_translated: a2, losses: a3, shadow_messages: a4, shadow_losses: a5, shadow_ends: a6, refusals: a7, limit_hits: a8, limits: a9, limits_used: a10, accept_failures: a11, faults: a12, dial_failures: a13, master_link_moves: a14, held_bytes: a15, offset_shift_bytes: a16, own_offsets: a17, state_failures: a18, translation_changes: a19, translation_spoken: a20, config_reloads: a21, tls_renewals: a22, tls_certificate_expiry: a23, .. } = x { let _: Is<prometheus::IntGaugeVec> = type_of(a0); let _: Is<prometheus::IntCounterVec> = type_of(a1); let _: Is<prometheus::IntCounterVec> = type_of(a2); let _: Is<prometheus::IntCounterVec> = type_of(a3); let _: Is<prometheus::IntCounterVec> = type_of(a4); let _: Is<prometheus::IntCounterVec> = type_of(a5); let _: Is<prometheus::IntCounterVec> = type_of(a6); let _: Is<prometheus::IntCounterVec> = type_of(a7); let _: Is<prometheus::IntCounterVec> = type_of(a8); let _: Is<prometheus::IntGaugeVec> = type_of(a9); let _: Is<prometheus::IntGaugeVec> = type_of(a10); let _: Is<prometheus::IntCounterVec> = type_of(a11); let _: Is<prometheus::IntCounterVec> = type_of(a12); let _: Is<prometheus::IntCounterVec> = type_of(a13); let _: Is<prometheus::IntCounterVec> = type_of(a14); let _: Is<prometheus::IntGauge> = type_of(a15); let _: Is<prometheus::IntGaugeVec> = type_of(a16); let _: Is<prometheus::IntGaugeVec> = type_of(a17); let _: Is<prometheus::IntCounterVec> = type_of(a18); let _: Is<prometheus::IntCounterVec> = type_of(a19); let _: Is<prometheus::IntGaugeVec> = type_of(a20); let _: Is<prometheus::IntCounterVec> = type_of(a21); let _: Is<prometheus::IntCounterVec> = type_of(a22); let _: Is<prometheus::IntGaugeVec> = type_of(a23); } } }
+pin! { fn f(x: &segue::relay::Metrics) { if let segue::relay::Metrics { links: a0, link_bytes: a1, messages_translated: a2, losses: a3, shadow_messages: a4, shadow_losses: a5, shadow_ends: a6, refusals: a7, limit_hits: a8, limits: a9, limits_used: a10, accept_failures: a11, faults: a12, dial_failures: a13, master_link_moves: a14, held_bytes: a15, offset_shift_bytes: a16, own_offsets: a17, state_failures: a18, translation_changes: a19, translation_spoken: a20, config_reloads: a21, tls_renewals: a22, tls_certificate_expiry: a23, .. } = x { is!(a0, prometheus::IntGaugeVec); is!(a1, prometheus::IntCounterVec); is!(a2, prometheus::IntCounterVec); is!(a3, prometheus::IntCounterVec); is!(a4, prometheus::IntCounterVec); is!(a5, prometheus::IntCounterVec); is!(a6, prometheus::IntCounterVec); is!(a7, prometheus::IntCounterVec); is!(a8, prometheus::IntCounterVec); is!(a9, prometheus::IntGaugeVec); is!(a10, prometheus::IntGaugeVec); is!(a11, prometheus::IntCounterVec); is!(a12, prometheus::IntCounterVec); is!(a13, prometheus::IntCounterVec); is!(a14, prometheus::IntCounterVec); is!(a15, prometheus::IntGauge); is!(a16, prometheus::IntGaugeVec); is!(a17, prometheus::IntGaugeVec); is!(a18, prometheus::IntCounterVec); is!(a19, prometheus::IntCounterVec); is!(a20, prometheus::IntGaugeVec); is!(a21, prometheus::IntCounterVec); is!(a22, prometheus::IntCounterVec); is!(a23, prometheus::IntGaugeVec); } } }
 pin! { fn f() -> std::result::Result<segue::relay::Metrics, prometheus::Error> { <segue::relay::Metrics>::new() } }
 pin! { fn f<'this>(a0: &'this segue::relay::Metrics) -> std::vec::Vec<std::boxed::Box<dyn prometheus::core::Collector>> { <segue::relay::Metrics>::collectors(a0) } }
 pin! { fn f<'a, 'this>(a0: &'this segue::relay::Metrics, a1: impl std::iter::Iterator<Item = &'a str>) { <segue::relay::Metrics>::count_links(a0, a1) } }
@@ -2133,25 +2135,25 @@ pin! { async fn f<'this>(a0: &'this segue::relay::RelayContext) { <segue::relay:
 pin! { fn f<'this>(a0: &'this segue::relay::RelayContext) { <segue::relay::RelayContext>::end_links(a0) } }
 pin! { fn f(x: segue::relay::RelayContext) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin { x } }
 pin! { use segue::relay::ReloadError as _; }
-pin! { fn f(x: &segue::relay::ReloadError) { if let segue::relay::ReloadError::NeedsRestart(a0) = x { let _: Is<std::vec::Vec<&'static str>> = type_of(a0); } } }
-pin! { fn f(x: &segue::relay::ReloadError) { if let segue::relay::ReloadError::Listen(a0) = x { let _: Is<std::io::Error> = type_of(a0); } } }
-pin! { fn f(x: &segue::relay::ReloadError) { if let segue::relay::ReloadError::Translation(a0) = x { let _: Is<std::string::String> = type_of(a0); } } }
+pin! { fn f(x: &segue::relay::ReloadError) { if let segue::relay::ReloadError::NeedsRestart(a0) = x { is!(a0, std::vec::Vec<&'static str>); } } }
+pin! { fn f(x: &segue::relay::ReloadError) { if let segue::relay::ReloadError::Listen(a0) = x { is!(a0, std::io::Error); } } }
+pin! { fn f(x: &segue::relay::ReloadError) { if let segue::relay::ReloadError::Translation(a0) = x { is!(a0, std::string::String); } } }
 pin! { fn f(x: &segue::relay::ReloadError) { match *x { segue::relay::ReloadError::NeedsRestart { .. } => {} segue::relay::ReloadError::Listen { .. } => {} segue::relay::ReloadError::Translation { .. } => {} } } }
 pin! { const fn f(a0: std::vec::Vec<&'static str>) -> segue::relay::ReloadError { <segue::relay::ReloadError>::Fixed(a0) } }
 pin! { fn f(x: segue::relay::ReloadError) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::fmt::Debug + std::error::Error + std::fmt::Display + std::convert::From<std::io::Error> { x } }
 pin! { use segue::relay::Replication as _; }
 pin! { fn f(x: Is<segue::relay::Replication>) -> Is<segue::relay::ReplicationLink> { x } }
 pin! { use segue::relay::ReplicationLink as _; }
-pin! { fn f(x: &segue::relay::ReplicationLink) { if let segue::relay::ReplicationLink { replica: a0, master: a1, verdict: a2, snapshot_under_way: a3, unspoken: a4, outdated: a5 } = x { let _: Is<std::option::Option<segue_core::PeerName>> = type_of(a0); let _: Is<std::option::Option<segue_core::PeerName>> = type_of(a1); let _: Is<segue_core::Verdict> = type_of(a2); let _: Is<bool> = type_of(a3); let _: Is<std::option::Option<segue_core::Release>> = type_of(a4); let _: Is<bool> = type_of(a5); } } }
+pin! { fn f(x: &segue::relay::ReplicationLink) { if let segue::relay::ReplicationLink { replica: a0, master: a1, verdict: a2, snapshot_under_way: a3, unspoken: a4, outdated: a5 } = x { is!(a0, std::option::Option<segue_core::PeerName>); is!(a1, std::option::Option<segue_core::PeerName>); is!(a2, segue_core::Verdict); is!(a3, bool); is!(a4, std::option::Option<segue_core::Release>); is!(a5, bool); } } }
 pin! { fn f(x: segue::relay::ReplicationLink) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq { x } }
 pin! { use segue::relay::ReplicationStatus as _; }
-pin! { fn f(x: &segue::relay::ReplicationStatus) { if let segue::relay::ReplicationStatus { release: a0, links: a1, outdated: a2 } = x { let _: Is<std::option::Option<segue_core::Release>> = type_of(a0); let _: Is<std::vec::Vec<segue::relay::ReplicationLink>> = type_of(a1); let _: Is<usize> = type_of(a2); } } }
+pin! { fn f(x: &segue::relay::ReplicationStatus) { if let segue::relay::ReplicationStatus { release: a0, links: a1, outdated: a2 } = x { is!(a0, std::option::Option<segue_core::Release>); is!(a1, std::vec::Vec<segue::relay::ReplicationLink>); is!(a2, usize); } } }
 pin! { fn f(x: segue::relay::ReplicationStatus) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq { x } }
 pin! { use segue::relay::Shared as _; }
 pin! { fn f(x: Is<segue::relay::Shared>) -> Is<segue::relay::RelayContext> { x } }
 pin! { use segue::relay::StartError as _; }
-pin! { fn f(x: &segue::relay::StartError) { if let segue::relay::StartError::Io(a0) = x { let _: Is<std::io::Error> = type_of(a0); } } }
-pin! { fn f(x: &segue::relay::StartError) { if let segue::relay::StartError::Metrics(a0) = x { let _: Is<prometheus::Error> = type_of(a0); } } }
+pin! { fn f(x: &segue::relay::StartError) { if let segue::relay::StartError::Io(a0) = x { is!(a0, std::io::Error); } } }
+pin! { fn f(x: &segue::relay::StartError) { if let segue::relay::StartError::Metrics(a0) = x { is!(a0, prometheus::Error); } } }
 pin! { fn f(x: &segue::relay::StartError) { match *x { segue::relay::StartError::Io { .. } => {} segue::relay::StartError::Metrics { .. } => {} } } }
 pin! { fn f(x: segue::relay::StartError) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::fmt::Debug + std::error::Error + std::fmt::Display + std::convert::From<std::io::Error> + std::convert::From<prometheus::Error> { x } }
 pin! { use segue::relay::Tap as _; }
@@ -2160,7 +2162,7 @@ pin! { fn f<'this>(a0: &'this mut segue::relay::Tap, a1: &mut std::task::Context
 pin! { fn f<'this>(a0: &'this segue::relay::Tap) -> bool { <segue::relay::Tap>::is_over(a0) } }
 pin! { fn f(x: segue::relay::Tap) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin { x } }
 pin! { use segue::relay::TapFilter as _; }
-pin! { fn f(x: &segue::relay::TapFilter) { if let segue::relay::TapFilter { link: a0, peer: a1, rule: a2 } = x { let _: Is<std::option::Option<u64>> = type_of(a0); let _: Is<std::option::Option<std::string::String>> = type_of(a1); let _: Is<std::option::Option<std::string::String>> = type_of(a2); } } }
+pin! { fn f(x: &segue::relay::TapFilter) { if let segue::relay::TapFilter { link: a0, peer: a1, rule: a2 } = x { is!(a0, std::option::Option<u64>); is!(a1, std::option::Option<std::string::String>); is!(a2, std::option::Option<std::string::String>); } } }
 pin! { fn f(x: segue::relay::TapFilter) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::default::Default + std::cmp::PartialEq + std::cmp::Eq { x } }
 pin! { use segue::relay::WHAT_BYTES_MAX as _; }
 pin! { const _: usize = segue::relay::WHAT_BYTES_MAX; }
@@ -2205,15 +2207,15 @@ pin! { fn f<'this>(a0: &'this segue::sidecar::Notifier) { <segue::sidecar::Notif
 pin! { fn f<'this>(a0: &'this segue::sidecar::Notifier, a1: i32) { <segue::sidecar::Notifier>::main_process(a0, a1) } }
 pin! { fn f(x: segue::sidecar::Notifier) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::default::Default { x } }
 pin! { use segue::sidecar::Program as _; }
-pin! { fn f(x: &segue::sidecar::Program) { if let segue::sidecar::Program { path: a0, arguments: a1 } = x { let _: Is<std::path::PathBuf> = type_of(a0); let _: Is<std::vec::Vec<std::ffi::OsString>> = type_of(a1); } } }
+pin! { fn f(x: &segue::sidecar::Program) { if let segue::sidecar::Program { path: a0, arguments: a1 } = x { is!(a0, std::path::PathBuf); is!(a1, std::vec::Vec<std::ffi::OsString>); } } }
 pin! { fn f(x: segue::sidecar::Program) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug { x } }
 pin! { use segue::sidecar::SetLogLevel as _; }
 pin! { fn f(x: Is<segue::sidecar::SetLogLevel>) -> Is<std::boxed::Box<dyn std::ops::Fn(tracing::Level) + std::marker::Send + std::marker::Sync>> { x } }
 pin! { use segue::sidecar::SidecarOptions as _; }
-pin! { fn f(x: &segue::sidecar::SidecarOptions) { if let segue::sidecar::SidecarOptions { config: a0, config_file: a1, family: a2, takeover: a3, passed: a4, notifier: a5, program: a6, search_path: a7, set_log_level: a8 } = x { let _: Is<segue::config::Config> = type_of(a0); let _: Is<std::path::PathBuf> = type_of(a1); let _: Is<segue::registry::StoreFamily> = type_of(a2); let _: Is<bool> = type_of(a3); let _: Is<std::vec::Vec<std::net::TcpListener>> = type_of(a4); let _: Is<segue::sidecar::Notifier> = type_of(a5); let _: Is<segue::sidecar::Program> = type_of(a6); let _: Is<std::option::Option<std::ffi::OsString>> = type_of(a7); let _: Is<segue::sidecar::SetLogLevel> = type_of(a8); } } }
+pin! { fn f(x: &segue::sidecar::SidecarOptions) { if let segue::sidecar::SidecarOptions { config: a0, config_file: a1, family: a2, takeover: a3, passed: a4, notifier: a5, program: a6, search_path: a7, set_log_level: a8 } = x { is!(a0, segue::config::Config); is!(a1, std::path::PathBuf); is!(a2, segue::registry::StoreFamily); is!(a3, bool); is!(a4, std::vec::Vec<std::net::TcpListener>); is!(a5, segue::sidecar::Notifier); is!(a6, segue::sidecar::Program); is!(a7, std::option::Option<std::ffi::OsString>); is!(a8, segue::sidecar::SetLogLevel); } } }
 pin! { fn f(x: segue::sidecar::SidecarOptions) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::convert::From<segue::sidecar::Start> { x } }
 pin! { use segue::sidecar::Start as _; }
-pin! { fn f(x: &segue::sidecar::Start) { if let segue::sidecar::Start { config: a0, config_file: a1, protocol: a2, takeover: a3, passed: a4, notifier: a5, program: a6, search_path: a7, set_log_level: a8 } = x { let _: Is<segue::config::Config> = type_of(a0); let _: Is<std::path::PathBuf> = type_of(a1); let _: Is<std::sync::Arc<dyn segue_core::Protocol>> = type_of(a2); let _: Is<bool> = type_of(a3); let _: Is<std::vec::Vec<std::net::TcpListener>> = type_of(a4); let _: Is<segue::sidecar::Notifier> = type_of(a5); let _: Is<segue::sidecar::Program> = type_of(a6); let _: Is<std::option::Option<std::ffi::OsString>> = type_of(a7); let _: Is<segue::sidecar::SetLogLevel> = type_of(a8); } } }
+pin! { fn f(x: &segue::sidecar::Start) { if let segue::sidecar::Start { config: a0, config_file: a1, protocol: a2, takeover: a3, passed: a4, notifier: a5, program: a6, search_path: a7, set_log_level: a8 } = x { is!(a0, segue::config::Config); is!(a1, std::path::PathBuf); is!(a2, std::sync::Arc<dyn segue_core::Protocol>); is!(a3, bool); is!(a4, std::vec::Vec<std::net::TcpListener>); is!(a5, segue::sidecar::Notifier); is!(a6, segue::sidecar::Program); is!(a7, std::option::Option<std::ffi::OsString>); is!(a8, segue::sidecar::SetLogLevel); } } }
 pin! { fn f(x: segue::sidecar::SidecarOptions) -> impl std::convert::From<segue::sidecar::Start> { x } }
 pin! { fn f(x: segue::sidecar::Start) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin { x } }
 pin! { use segue::sidecar::run as _; }
@@ -2382,7 +2384,7 @@ pin! { use segue::stores::config_file::read as _; }
 pin! { fn f(a0: &std::path::Path) -> std::io::Result<std::vec::Vec<u8>> { segue::stores::config_file::read(a0) } }
 pin! { use segue::stores::directory as _; }
 pin! { use segue::stores::directory::DriverOptions as _; }
-pin! { fn f(x: &segue::stores::directory::DriverOptions) { if let segue::stores::directory::DriverOptions { directory: a0, state_dir: a1, program: a2 } = x { let _: Is<std::sync::Arc<segue::stores::directory::NodeDirectory>> = type_of(a0); let _: Is<std::path::PathBuf> = type_of(a1); let _: Is<std::option::Option<std::path::PathBuf>> = type_of(a2); } } }
+pin! { fn f(x: &segue::stores::directory::DriverOptions) { if let segue::stores::directory::DriverOptions { directory: a0, state_dir: a1, program: a2 } = x { is!(a0, std::sync::Arc<segue::stores::directory::NodeDirectory>); is!(a1, std::path::PathBuf); is!(a2, std::option::Option<std::path::PathBuf>); } } }
 pin! { fn f(x: segue::stores::directory::DriverOptions) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin { x } }
 pin! { use segue::stores::directory::NodeDirectory as _; }
 pin! { fn f(x: &segue::stores::directory::NodeDirectory) { if let segue::stores::directory::NodeDirectory { .. } = x { } } }
@@ -2422,7 +2424,7 @@ pin! { fn f<'this>(a0: &'this segue::stores::directory::NodeDirectory, a1: &segu
 pin! { async fn f<'this>(a0: &'this segue::stores::directory::NodeDirectory, a1: &segue::config::StoreAddress) -> segue::stores::driver::ConnectOptions { <segue::stores::directory::NodeDirectory>::way_to(a0, a1).await } }
 pin! { fn f(x: segue::stores::directory::NodeDirectory) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin { x } }
 pin! { use segue::stores::directory::ResolvedRelease as _; }
-pin! { fn f(x: &segue::stores::directory::ResolvedRelease) { if let segue::stores::directory::ResolvedRelease { release: a0, source: a1, capabilities: a2, taken_for: a3, reported: a4 } = x { let _: Is<segue_core::Release> = type_of(a0); let _: Is<segue::api::ReleaseSource> = type_of(a1); let _: Is<segue_core::Capabilities> = type_of(a2); let _: Is<std::option::Option<segue_core::Release>> = type_of(a3); let _: Is<std::option::Option<segue_core::Release>> = type_of(a4); } } }
+pin! { fn f(x: &segue::stores::directory::ResolvedRelease) { if let segue::stores::directory::ResolvedRelease { release: a0, source: a1, capabilities: a2, taken_for: a3, reported: a4 } = x { is!(a0, segue_core::Release); is!(a1, segue::api::ReleaseSource); is!(a2, segue_core::Capabilities); is!(a3, std::option::Option<segue_core::Release>); is!(a4, std::option::Option<segue_core::Release>); } } }
 pin! { fn f(a0: &dyn segue_core::Protocol, a1: segue_core::Release, a2: segue::api::ReleaseSource, a3: segue_core::Capabilities) -> segue::stores::directory::ResolvedRelease { <segue::stores::directory::ResolvedRelease>::new(a0, a1, a2, a3) } }
 pin! { const fn f<'this>(a0: &'this segue::stores::directory::ResolvedRelease) -> bool { <segue::stores::directory::ResolvedRelease>::is_fixed(a0) } }
 pin! { fn f(x: segue::api::KnownRelease) -> impl std::convert::From<&'static segue::stores::directory::ResolvedRelease> { x } }
@@ -2434,33 +2436,33 @@ pin! { fn f(x: &dyn segue::stores::driver::ClusterDriver) {  } }
 pin! { struct Own<T>(T); impl<Other> segue::stores::driver::ClusterDriver for Own<Other> where Other: segue::stores::driver::ClusterDriver, Self: std::marker::Send + std::marker::Sync { fn shards<'life0, 'life1, 'async_trait>(self: &'life0 Self, _: &'life1 [segue::stores::driver::ClusterNode]) -> std::pin::Pin<std::boxed::Box<dyn std::future::Future<Output = std::result::Result<std::vec::Vec<segue::stores::driver::Shard>, segue::stores::driver::DriverError>> + std::marker::Send + 'async_trait>> where Self: 'async_trait, 'life0: 'async_trait, 'life1: 'async_trait { loop {} } fn check<'life0, 'life1, 'async_trait>(self: &'life0 Self, _: &'life1 [segue::stores::driver::ClusterNode], _: segue::stores::driver::ClusterLimits) -> std::pin::Pin<std::boxed::Box<dyn std::future::Future<Output = std::result::Result<(), segue::stores::driver::DriverError>> + std::marker::Send + 'async_trait>> where Self: 'async_trait, 'life0: 'async_trait, 'life1: 'async_trait { loop {} } fn replicate<'life0, 'life1, 'async_trait>(self: &'life0 Self, _: &'life1 segue::config::StoreAddress) -> std::pin::Pin<std::boxed::Box<dyn std::future::Future<Output = std::result::Result<(), segue::stores::driver::DriverError>> + std::marker::Send + 'async_trait>> where Self: 'async_trait, 'life0: 'async_trait, 'life1: 'async_trait { loop {} } fn fail_over<'life0, 'life1, 'life2, 'async_trait>(self: &'life0 Self, _: &'life1 segue::config::StoreAddress, _: &'life2 (dyn segue::stores::driver::SwitchoverControl + '_)) -> std::pin::Pin<std::boxed::Box<dyn std::future::Future<Output = std::result::Result<(), segue::stores::driver::DriverError>> + std::marker::Send + 'async_trait>> where Self: 'async_trait, 'life0: 'async_trait, 'life1: 'async_trait, 'life2: 'async_trait { loop {} } } }
 pin! { struct Own<T>(T); impl<Other> segue::stores::driver::ClusterDriver for Own<Other> where Other: segue::stores::driver::ClusterDriver, Self: std::marker::Send + std::marker::Sync { fn shards<'life0, 'life1, 'async_trait>(self: &'life0 Self, _: &'life1 [segue::stores::driver::ClusterNode]) -> std::pin::Pin<std::boxed::Box<dyn std::future::Future<Output = std::result::Result<std::vec::Vec<segue::stores::driver::Shard>, segue::stores::driver::DriverError>> + std::marker::Send + 'async_trait>> where Self: 'async_trait, 'life0: 'async_trait, 'life1: 'async_trait { loop {} } fn check<'life0, 'life1, 'async_trait>(self: &'life0 Self, _: &'life1 [segue::stores::driver::ClusterNode], _: segue::stores::driver::ClusterLimits) -> std::pin::Pin<std::boxed::Box<dyn std::future::Future<Output = std::result::Result<(), segue::stores::driver::DriverError>> + std::marker::Send + 'async_trait>> where Self: 'async_trait, 'life0: 'async_trait, 'life1: 'async_trait { loop {} } fn replicate<'life0, 'life1, 'async_trait>(self: &'life0 Self, _: &'life1 segue::config::StoreAddress) -> std::pin::Pin<std::boxed::Box<dyn std::future::Future<Output = std::result::Result<(), segue::stores::driver::DriverError>> + std::marker::Send + 'async_trait>> where Self: 'async_trait, 'life0: 'async_trait, 'life1: 'async_trait { loop {} } fn fail_over<'life0, 'life1, 'life2, 'async_trait>(self: &'life0 Self, _: &'life1 segue::config::StoreAddress, _: &'life2 (dyn segue::stores::driver::SwitchoverControl + '_)) -> std::pin::Pin<std::boxed::Box<dyn std::future::Future<Output = std::result::Result<(), segue::stores::driver::DriverError>> + std::marker::Send + 'async_trait>> where Self: 'async_trait, 'life0: 'async_trait, 'life1: 'async_trait, 'life2: 'async_trait { loop {} } fn check_health<'life0, 'life1, 'async_trait>(self: &'life0 Self, _: &'life1 [segue::stores::driver::ClusterNode], _: segue::stores::driver::ClusterLimits) -> std::pin::Pin<std::boxed::Box<dyn std::future::Future<Output = std::result::Result<(), segue_store::cause::StepError>> + std::marker::Send + 'async_trait>> where Self: 'async_trait, 'life0: 'async_trait, 'life1: 'async_trait { loop {} } fn empty_masters(self: &Self) -> std::vec::Vec<segue_core::PeerName> { loop {} } fn join_remedy(self: &Self) -> &'static str { loop {} } } }
 pin! { use segue::stores::driver::ClusterLimits as _; }
-pin! { fn f(x: &segue::stores::driver::ClusterLimits) { if let segue::stores::driver::ClusterLimits { nodes: a0, away: a1, lag_bytes_max: a2 } = x { let _: Is<usize> = type_of(a0); let _: Is<usize> = type_of(a1); let _: Is<u64> = type_of(a2); } } }
+pin! { fn f(x: &segue::stores::driver::ClusterLimits) { if let segue::stores::driver::ClusterLimits { nodes: a0, away: a1, lag_bytes_max: a2 } = x { is!(a0, usize); is!(a1, usize); is!(a2, u64); } } }
 pin! { fn f(x: segue::stores::driver::ClusterLimits) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::marker::Copy + std::fmt::Debug { x } }
 pin! { use segue::stores::driver::ClusterNode as _; }
 pin! { fn f(x: Is<segue::stores::driver::ClusterNode>) -> Is<(segue_core::PeerName, segue::config::StoreAddress)> { x } }
 pin! { use segue::stores::driver::ConnectOptions as _; }
-pin! { fn f(x: &segue::stores::driver::ConnectOptions) { if let segue::stores::driver::ConnectOptions { address: a0, credentials: a1, keys: a2, mark: a3, limit: a4, bytes_max: a5 } = x { let _: Is<segue::config::StoreAddress> = type_of(a0); let _: Is<std::option::Option<segue::config::Credentials>> = type_of(a1); let _: Is<std::option::Option<std::sync::Arc<segue::tls::Keys>>> = type_of(a2); let _: Is<std::option::Option<u32>> = type_of(a3); let _: Is<std::time::Duration> = type_of(a4); let _: Is<std::option::Option<u64>> = type_of(a5); } } }
+pin! { fn f(x: &segue::stores::driver::ConnectOptions) { if let segue::stores::driver::ConnectOptions { address: a0, credentials: a1, keys: a2, mark: a3, limit: a4, bytes_max: a5 } = x { is!(a0, segue::config::StoreAddress); is!(a1, std::option::Option<segue::config::Credentials>); is!(a2, std::option::Option<std::sync::Arc<segue::tls::Keys>>); is!(a3, std::option::Option<u32>); is!(a4, std::time::Duration); is!(a5, std::option::Option<u64>); } } }
 pin! { fn f(x: segue::stores::driver::ConnectOptions) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone { x } }
 pin! { use segue::stores::driver::Demoted as _; }
-pin! { fn f(x: &segue::stores::driver::Demoted) { if let segue::stores::driver::Demoted { writes: a0 } = x { let _: Is<std::option::Option<u64>> = type_of(a0); } } }
+pin! { fn f(x: &segue::stores::driver::Demoted) { if let segue::stores::driver::Demoted { writes: a0 } = x { is!(a0, std::option::Option<u64>); } } }
 pin! { fn f(x: segue::stores::driver::Demoted) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::marker::Copy + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq { x } }
 pin! { use segue::stores::driver::Driver as _; }
 pin! { fn f<Other>(x: Other) -> impl std::marker::Send + std::marker::Sync + 'static where Other: segue::stores::driver::Driver { x } }
 pin! { fn f(x: &dyn segue::stores::driver::Driver) {  } }
 pin! { use segue::stores::driver::DriverError as _; }
-pin! { fn f(x: &segue::stores::driver::DriverError) { if let segue::stores::driver::DriverError::NotYet(a0) = x { let _: Is<std::string::String> = type_of(a0); } } }
-pin! { fn f(x: &segue::stores::driver::DriverError) { if let segue::stores::driver::DriverError::Failed(a0) = x { let _: Is<std::string::String> = type_of(a0); } } }
-pin! { fn f(x: &segue::stores::driver::DriverError) { if let segue::stores::driver::DriverError::NoLogin(a0) = x { let _: Is<std::string::String> = type_of(a0); } } }
+pin! { fn f(x: &segue::stores::driver::DriverError) { if let segue::stores::driver::DriverError::NotYet(a0) = x { is!(a0, std::string::String); } } }
+pin! { fn f(x: &segue::stores::driver::DriverError) { if let segue::stores::driver::DriverError::Failed(a0) = x { is!(a0, std::string::String); } } }
+pin! { fn f(x: &segue::stores::driver::DriverError) { if let segue::stores::driver::DriverError::NoLogin(a0) = x { is!(a0, std::string::String); } } }
 pin! { fn f(x: &segue::stores::driver::DriverError) { match *x { segue::stores::driver::DriverError::NotYet { .. } => {} segue::stores::driver::DriverError::Failed { .. } => {} segue::stores::driver::DriverError::NoLogin { .. } => {} } } }
 pin! { fn f(x: segue::stores::driver::DriverError) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::convert::From<segue_store::cause::StepError> + std::clone::Clone + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq + std::error::Error + std::fmt::Display { x } }
 pin! { fn f(x: segue_store::cause::StepError) -> impl std::convert::From<segue::stores::driver::DriverError> { x } }
 pin! { use segue::stores::driver::JOIN_REMEDY as _; }
 pin! { const _: &str = segue::stores::driver::JOIN_REMEDY; }
 pin! { use segue::stores::driver::Manager as _; }
-pin! { fn f(x: &segue::stores::driver::Manager) { if let segue::stores::driver::Manager { group: a0, description: a1, master: a2, epoch: a3, names_own_store: a4 } = x { let _: Is<std::string::String> = type_of(a0); let _: Is<std::string::String> = type_of(a1); let _: Is<segue::config::StoreAddress> = type_of(a2); let _: Is<u64> = type_of(a3); let _: Is<bool> = type_of(a4); } } }
+pin! { fn f(x: &segue::stores::driver::Manager) { if let segue::stores::driver::Manager { group: a0, description: a1, master: a2, epoch: a3, names_own_store: a4 } = x { is!(a0, std::string::String); is!(a1, std::string::String); is!(a2, segue::config::StoreAddress); is!(a3, u64); is!(a4, bool); } } }
 pin! { fn f(x: segue::stores::driver::Manager) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq { x } }
 pin! { use segue::stores::driver::Moved as _; }
-pin! { fn f(x: &segue::stores::driver::Moved) { if let segue::stores::driver::Moved { notes: a0, had_moved: a1 } = x { let _: Is<std::vec::Vec<std::string::String>> = type_of(a0); let _: Is<bool> = type_of(a1); } } }
+pin! { fn f(x: &segue::stores::driver::Moved) { if let segue::stores::driver::Moved { notes: a0, had_moved: a1 } = x { is!(a0, std::vec::Vec<std::string::String>); is!(a1, bool); } } }
 pin! { fn f(x: segue::stores::driver::Moved) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::default::Default + std::cmp::PartialEq + std::cmp::Eq { x } }
 pin! { use segue::stores::driver::PROMOTED_TIME_MAX as _; }
 pin! { const _: std::time::Duration = segue::stores::driver::PROMOTED_TIME_MAX; }
@@ -2476,28 +2478,28 @@ pin! { struct Own<T>(T); impl<Other> segue::stores::driver::RoleListener for Own
 pin! { use segue::stores::driver::Seen as _; }
 pin! { fn f(x: Is<segue::stores::driver::Seen>) -> Is<segue::stores::driver::StoreStatus> { x } }
 pin! { use segue::stores::driver::ServerVersion as _; }
-pin! { fn f(x: &segue::stores::driver::ServerVersion) { if let segue::stores::driver::ServerVersion { store: a0, version: a1, is_borrowed: a2 } = x { let _: Is<std::string::String> = type_of(a0); let _: Is<std::string::String> = type_of(a1); let _: Is<bool> = type_of(a2); } } }
+pin! { fn f(x: &segue::stores::driver::ServerVersion) { if let segue::stores::driver::ServerVersion { store: a0, version: a1, is_borrowed: a2 } = x { is!(a0, std::string::String); is!(a1, std::string::String); is!(a2, bool); } } }
 pin! { fn f(x: segue::stores::driver::ServerVersion) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq + serde::Serialize { x } }
 pin! { fn f<'de>(x: segue::stores::driver::ServerVersion) -> impl serde::de::Deserialize<'de> { x } }
 pin! { use segue::stores::driver::Shard as _; }
-pin! { fn f(x: &segue::stores::driver::Shard) { if let segue::stores::driver::Shard { master: a0, replicas: a1 } = x { let _: Is<segue_core::PeerName> = type_of(a0); let _: Is<std::vec::Vec<segue_core::PeerName>> = type_of(a1); } } }
+pin! { fn f(x: &segue::stores::driver::Shard) { if let segue::stores::driver::Shard { master: a0, replicas: a1 } = x { is!(a0, segue_core::PeerName); is!(a1, std::vec::Vec<segue_core::PeerName>); } } }
 pin! { fn f(x: segue::stores::driver::Shard) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq { x } }
 pin! { use segue::stores::driver::StillWanted as _; }
 pin! { use segue::stores::driver::StoreDescription as _; }
-pin! { fn f(x: &segue::stores::driver::StoreDescription) { if let segue::stores::driver::StoreDescription { version: a0, run_id: a1, is_master: a2, has_shards: a3, neighbours: a4, port: a5, bus_port: a6, uses_tls: a7, sentinels: a8, modules: a9, program: a10, config_file: a11, data_dir: a12 } = x { let _: Is<segue::stores::driver::ServerVersion> = type_of(a0); let _: Is<std::string::String> = type_of(a1); let _: Is<bool> = type_of(a2); let _: Is<bool> = type_of(a3); let _: Is<std::vec::Vec<segue::config::StoreAddress>> = type_of(a4); let _: Is<std::option::Option<u16>> = type_of(a5); let _: Is<std::option::Option<u16>> = type_of(a6); let _: Is<std::option::Option<bool>> = type_of(a7); let _: Is<u64> = type_of(a8); let _: Is<std::vec::Vec<std::string::String>> = type_of(a9); let _: Is<std::option::Option<std::path::PathBuf>> = type_of(a10); let _: Is<std::option::Option<std::path::PathBuf>> = type_of(a11); let _: Is<std::option::Option<std::path::PathBuf>> = type_of(a12); } } }
+pin! { fn f(x: &segue::stores::driver::StoreDescription) { if let segue::stores::driver::StoreDescription { version: a0, run_id: a1, is_master: a2, has_shards: a3, neighbours: a4, port: a5, bus_port: a6, uses_tls: a7, sentinels: a8, modules: a9, program: a10, config_file: a11, data_dir: a12 } = x { is!(a0, segue::stores::driver::ServerVersion); is!(a1, std::string::String); is!(a2, bool); is!(a3, bool); is!(a4, std::vec::Vec<segue::config::StoreAddress>); is!(a5, std::option::Option<u16>); is!(a6, std::option::Option<u16>); is!(a7, std::option::Option<bool>); is!(a8, u64); is!(a9, std::vec::Vec<std::string::String>); is!(a10, std::option::Option<std::path::PathBuf>); is!(a11, std::option::Option<std::path::PathBuf>); is!(a12, std::option::Option<std::path::PathBuf>); } } }
 pin! { fn f(x: segue::stores::driver::StoreDescription) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq + serde::Serialize { x } }
 pin! { fn f<'de>(x: segue::stores::driver::StoreDescription) -> impl serde::de::Deserialize<'de> { x } }
 pin! { use segue::stores::driver::StoreStatus as _; }
-pin! { fn f(x: &segue::stores::driver::StoreStatus) { if let segue::stores::driver::StoreStatus { store: a0, version: a1, is_master: a2, link_up: a3, follows: a4, offset: a5, replication_id: a6, loading: a7, is_saving: a8, run_id: a9, is_reserve: a10, followers: a11 } = x { let _: Is<std::string::String> = type_of(a0); let _: Is<std::string::String> = type_of(a1); let _: Is<bool> = type_of(a2); let _: Is<bool> = type_of(a3); let _: Is<std::option::Option<segue::config::StoreAddress>> = type_of(a4); let _: Is<u64> = type_of(a5); let _: Is<std::string::String> = type_of(a6); let _: Is<bool> = type_of(a7); let _: Is<bool> = type_of(a8); let _: Is<std::option::Option<std::string::String>> = type_of(a9); let _: Is<bool> = type_of(a10); let _: Is<std::option::Option<usize>> = type_of(a11); } } }
+pin! { fn f(x: &segue::stores::driver::StoreStatus) { if let segue::stores::driver::StoreStatus { store: a0, version: a1, is_master: a2, link_up: a3, follows: a4, offset: a5, replication_id: a6, loading: a7, is_saving: a8, run_id: a9, is_reserve: a10, followers: a11 } = x { is!(a0, std::string::String); is!(a1, std::string::String); is!(a2, bool); is!(a3, bool); is!(a4, std::option::Option<segue::config::StoreAddress>); is!(a5, u64); is!(a6, std::string::String); is!(a7, bool); is!(a8, bool); is!(a9, std::option::Option<std::string::String>); is!(a10, bool); is!(a11, std::option::Option<usize>); } } }
 pin! { fn f<'this>(a0: &'this segue::stores::driver::StoreStatus) -> segue_store::position::Position<'this> { <segue::stores::driver::StoreStatus>::position(a0) } }
 pin! { fn f(x: segue::stores::driver::StoreStatus) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq { x } }
 pin! { use segue::stores::driver::Survey as _; }
-pin! { fn f(x: &segue::stores::driver::Survey) { if let segue::stores::driver::Survey { missing_rights: a0, grant: a1, sentinels: a2, clock_ahead_ms: a3 } = x { let _: Is<std::vec::Vec<std::string::String>> = type_of(a0); let _: Is<std::string::String> = type_of(a1); let _: Is<std::option::Option<u64>> = type_of(a2); let _: Is<std::option::Option<i64>> = type_of(a3); } } }
+pin! { fn f(x: &segue::stores::driver::Survey) { if let segue::stores::driver::Survey { missing_rights: a0, grant: a1, sentinels: a2, clock_ahead_ms: a3 } = x { is!(a0, std::vec::Vec<std::string::String>); is!(a1, std::string::String); is!(a2, std::option::Option<u64>); is!(a3, std::option::Option<i64>); } } }
 pin! { fn f(x: segue::stores::driver::Survey) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::default::Default + std::cmp::PartialEq + std::cmp::Eq { x } }
 pin! { use segue::stores::driver::Switch as _; }
 pin! { fn f(x: Is<segue::stores::driver::Switch>) -> Is<segue::stores::driver::Switchover> { x } }
 pin! { use segue::stores::driver::Switchover as _; }
-pin! { fn f(x: &segue::stores::driver::Switchover) { if let segue::stores::driver::Switchover { to: a0, dial: a1, pause_time_max: a2 } = x { let _: Is<segue::config::StoreAddress> = type_of(a0); let _: Is<segue::config::StoreAddress> = type_of(a1); let _: Is<std::time::Duration> = type_of(a2); } } }
+pin! { fn f(x: &segue::stores::driver::Switchover) { if let segue::stores::driver::Switchover { to: a0, dial: a1, pause_time_max: a2 } = x { is!(a0, segue::config::StoreAddress); is!(a1, segue::config::StoreAddress); is!(a2, std::time::Duration); } } }
 pin! { fn f(x: segue::stores::driver::Switchover) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq { x } }
 pin! { use segue::stores::driver::SwitchoverControl as _; }
 pin! { fn f<Other>(x: Other) -> impl std::marker::Send + std::marker::Sync where Other: segue::stores::driver::SwitchoverControl { x } }
@@ -2510,7 +2512,7 @@ pin! { fn f(x: &segue::stores::exec::ExecDriver) { if let segue::stores::exec::E
 pin! { fn f(a0: std::sync::Arc<segue::stores::directory::NodeDirectory>, a1: segue::config::exec::ExecCommands, a2: std::option::Option<std::path::PathBuf>) -> segue::stores::exec::ExecDriver { <segue::stores::exec::ExecDriver>::new(a0, a1, a2) } }
 pin! { fn f(x: segue::stores::exec::ExecDriver) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin { x } }
 pin! { use segue::stores::exec::ExecProbe as _; }
-pin! { fn f(x: &segue::stores::exec::ExecProbe) { if let segue::stores::exec::ExecProbe(a0) = x { let _: Is<segue::config::exec::ExecCommands> = type_of(a0); } } }
+pin! { fn f(x: &segue::stores::exec::ExecProbe) { if let segue::stores::exec::ExecProbe(a0) = x { is!(a0, segue::config::exec::ExecCommands); } } }
 pin! { fn f(x: segue::stores::exec::ExecProbe) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + segue::stores::driver::Probe { x } }
 pin! { use segue::stores::exec::fuzz_answer as _; }
 pin! { fn f(a0: &str) { segue::stores::exec::fuzz_answer(a0) } }
@@ -2527,11 +2529,11 @@ pin! { fn f(x: &segue::stores::no_driver::NoDriver) { if let segue::stores::no_d
 pin! { fn f(x: segue::stores::no_driver::NoDriver) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin { x } }
 pin! { use segue::stores::redis as _; }
 pin! { use segue::stores::redis::Failed as _; }
-pin! { fn f(x: &segue::stores::redis::Failed) { if let segue::stores::redis::Failed::Dial(a0) = x { let _: Is<std::io::Error> = type_of(a0); } } }
-pin! { fn f(x: &segue::stores::redis::Failed) { if let segue::stores::redis::Failed::Tls(a0) = x { let _: Is<segue::tls::TlsError> = type_of(a0); } } }
-pin! { fn f(x: &segue::stores::redis::Failed) { if let segue::stores::redis::Failed::Redis(a0) = x { let _: Is<redis::RedisError> = type_of(a0); } } }
-pin! { fn f(x: &segue::stores::redis::Failed) { if let segue::stores::redis::Failed::Login(a0) = x { let _: Is<std::string::String> = type_of(a0); } } }
-pin! { fn f(x: &segue::stores::redis::Failed) { if let segue::stores::redis::Failed::TimedOut(a0) = x { let _: Is<std::time::Duration> = type_of(a0); } } }
+pin! { fn f(x: &segue::stores::redis::Failed) { if let segue::stores::redis::Failed::Dial(a0) = x { is!(a0, std::io::Error); } } }
+pin! { fn f(x: &segue::stores::redis::Failed) { if let segue::stores::redis::Failed::Tls(a0) = x { is!(a0, segue::tls::TlsError); } } }
+pin! { fn f(x: &segue::stores::redis::Failed) { if let segue::stores::redis::Failed::Redis(a0) = x { is!(a0, redis::RedisError); } } }
+pin! { fn f(x: &segue::stores::redis::Failed) { if let segue::stores::redis::Failed::Login(a0) = x { is!(a0, std::string::String); } } }
+pin! { fn f(x: &segue::stores::redis::Failed) { if let segue::stores::redis::Failed::TimedOut(a0) = x { is!(a0, std::time::Duration); } } }
 pin! { fn f(x: &segue::stores::redis::Failed) { if let segue::stores::redis::Failed::Unnamed = x { } } }
 pin! { fn f(x: &segue::stores::redis::Failed) { match *x { segue::stores::redis::Failed::Dial { .. } => {} segue::stores::redis::Failed::Tls { .. } => {} segue::stores::redis::Failed::Redis { .. } => {} segue::stores::redis::Failed::Login { .. } => {} segue::stores::redis::Failed::TimedOut { .. } => {} segue::stores::redis::Failed::Unnamed { .. } => {} } } }
 pin! { fn f<'this>(a0: &'this segue::stores::redis::Failed) -> bool { <segue::stores::redis::Failed>::is_no_login(a0) } }
@@ -2540,9 +2542,9 @@ pin! { fn f(x: segue::stores::redis::Failed) -> impl std::marker::Send + std::ma
 pin! { use segue::stores::redis::Identity as _; }
 pin! { fn f(x: Is<segue::stores::redis::Identity>) -> Is<segue::stores::driver::ServerVersion> { x } }
 pin! { use segue::stores::redis::ProbeError as _; }
-pin! { fn f(x: &segue::stores::redis::ProbeError) { if let segue::stores::redis::ProbeError::TimedOut(a0, a1) = x { let _: Is<std::string::String> = type_of(a0); let _: Is<std::time::Duration> = type_of(a1); } } }
-pin! { fn f(x: &segue::stores::redis::ProbeError) { if let segue::stores::redis::ProbeError::Failed(a0, a1) = x { let _: Is<std::string::String> = type_of(a0); let _: Is<segue::stores::redis::Failed> = type_of(a1); } } }
-pin! { fn f(x: &segue::stores::redis::ProbeError) { if let segue::stores::redis::ProbeError::NoVersion(a0) = x { let _: Is<std::string::String> = type_of(a0); } } }
+pin! { fn f(x: &segue::stores::redis::ProbeError) { if let segue::stores::redis::ProbeError::TimedOut(a0, a1) = x { is!(a0, std::string::String); is!(a1, std::time::Duration); } } }
+pin! { fn f(x: &segue::stores::redis::ProbeError) { if let segue::stores::redis::ProbeError::Failed(a0, a1) = x { is!(a0, std::string::String); is!(a1, segue::stores::redis::Failed); } } }
+pin! { fn f(x: &segue::stores::redis::ProbeError) { if let segue::stores::redis::ProbeError::NoVersion(a0) = x { is!(a0, std::string::String); } } }
 pin! { fn f(x: &segue::stores::redis::ProbeError) { match *x { segue::stores::redis::ProbeError::TimedOut { .. } => {} segue::stores::redis::ProbeError::Failed { .. } => {} segue::stores::redis::ProbeError::NoVersion { .. } => {} } } }
 pin! { fn f(x: segue::stores::redis::ProbeError) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::fmt::Debug + std::error::Error + std::fmt::Display { x } }
 pin! { use segue::stores::redis::RedisDriver as _; }
@@ -2550,7 +2552,7 @@ pin! { fn f(x: &segue::stores::redis::RedisDriver) { if let segue::stores::redis
 pin! { fn f(a0: segue::stores::directory::DriverOptions) -> segue::stores::redis::RedisDriver { <segue::stores::redis::RedisDriver>::new(a0) } }
 pin! { fn f(x: segue::stores::redis::RedisDriver) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin { x } }
 pin! { use segue::stores::redis::RedisProbe as _; }
-pin! { fn f(x: &segue::stores::redis::RedisProbe) { if let segue::stores::redis::RedisProbe(a0) = x { let _: Is<std::vec::Vec<&'static segue_core::Capability>> = type_of(a0); } } }
+pin! { fn f(x: &segue::stores::redis::RedisProbe) { if let segue::stores::redis::RedisProbe(a0) = x { is!(a0, std::vec::Vec<&'static segue_core::Capability>); } } }
 pin! { fn f(x: segue::stores::redis::RedisProbe) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + segue::stores::driver::Probe { x } }
 pin! { use segue::stores::redis::Way as _; }
 pin! { fn f(x: Is<segue::stores::redis::Way>) -> Is<segue::stores::driver::ConnectOptions> { x } }
@@ -2560,11 +2562,11 @@ pin! { use segue::stores::redis::probe as _; }
 pin! { async fn f(a0: &segue::stores::driver::ConnectOptions) -> std::result::Result<segue::stores::driver::ServerVersion, segue::stores::redis::ProbeError> { segue::stores::redis::probe(a0).await } }
 pin! { use segue::stores::redis::rehearsal as _; }
 pin! { use segue::stores::redis::rehearsal::Comparison as _; }
-pin! { fn f(x: &segue::stores::redis::rehearsal::Comparison) { if let segue::stores::redis::rehearsal::Comparison { keys: a0, expected: a1, differing: a2 } = x { let _: Is<usize> = type_of(a0); let _: Is<usize> = type_of(a1); let _: Is<std::vec::Vec<segue::stores::redis::rehearsal::Key>> = type_of(a2); } } }
+pin! { fn f(x: &segue::stores::redis::rehearsal::Comparison) { if let segue::stores::redis::rehearsal::Comparison { keys: a0, expected: a1, differing: a2 } = x { is!(a0, usize); is!(a1, usize); is!(a2, std::vec::Vec<segue::stores::redis::rehearsal::Key>); } } }
 pin! { fn f(x: segue::stores::redis::rehearsal::Comparison) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::default::Default + std::cmp::PartialEq + std::cmp::Eq { x } }
 pin! { use segue::stores::redis::rehearsal::Dumped as _; }
 pin! { fn f(x: &segue::stores::redis::rehearsal::Dumped) { if let segue::stores::redis::rehearsal::Dumped::Plain = x { } } }
-pin! { fn f(x: &segue::stores::redis::rehearsal::Dumped) { if let segue::stores::redis::rehearsal::Dumped::Value(a0) = x { let _: Is<std::vec::Vec<u8>> = type_of(a0); } } }
+pin! { fn f(x: &segue::stores::redis::rehearsal::Dumped) { if let segue::stores::redis::rehearsal::Dumped::Value(a0) = x { is!(a0, std::vec::Vec<u8>); } } }
 pin! { fn f(x: &segue::stores::redis::rehearsal::Dumped) { if let segue::stores::redis::rehearsal::Dumped::TooLarge = x { } } }
 pin! { fn f(x: &segue::stores::redis::rehearsal::Dumped) { match *x { segue::stores::redis::rehearsal::Dumped::Plain { .. } => {} segue::stores::redis::rehearsal::Dumped::Value { .. } => {} segue::stores::redis::rehearsal::Dumped::TooLarge { .. } => {} } } }
 pin! { fn f(x: segue::stores::redis::rehearsal::Dumped) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq { x } }
@@ -2573,17 +2575,17 @@ pin! { fn f<'a>(x: Is<segue::stores::redis::rehearsal::IsExpected<'a>>) -> Is<&'
 pin! { use segue::stores::redis::rehearsal::KEYS_MAX as _; }
 pin! { const _: usize = segue::stores::redis::rehearsal::KEYS_MAX; }
 pin! { use segue::stores::redis::rehearsal::Key as _; }
-pin! { fn f(x: &segue::stores::redis::rehearsal::Key) { if let segue::stores::redis::rehearsal::Key { db: a0, name: a1 } = x { let _: Is<u64> = type_of(a0); let _: Is<std::vec::Vec<u8>> = type_of(a1); } } }
+pin! { fn f(x: &segue::stores::redis::rehearsal::Key) { if let segue::stores::redis::rehearsal::Key { db: a0, name: a1 } = x { is!(a0, u64); is!(a1, std::vec::Vec<u8>); } } }
 pin! { fn f<'this>(a0: &'this segue::stores::redis::rehearsal::Key) -> std::string::String { <segue::stores::redis::rehearsal::Key>::display_name(a0) } }
 pin! { fn f(x: segue::stores::redis::rehearsal::Key) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq { x } }
 pin! { use segue::stores::redis::rehearsal::Load as _; }
-pin! { fn f(x: &segue::stores::redis::rehearsal::Load) { if let segue::stores::redis::rehearsal::Load { data_bytes: a0, process_bytes: a1, fork: a2, copied_bytes: a3, is_saving: a4 } = x { let _: Is<u64> = type_of(a0); let _: Is<u64> = type_of(a1); let _: Is<std::time::Duration> = type_of(a2); let _: Is<u64> = type_of(a3); let _: Is<bool> = type_of(a4); } } }
+pin! { fn f(x: &segue::stores::redis::rehearsal::Load) { if let segue::stores::redis::rehearsal::Load { data_bytes: a0, process_bytes: a1, fork: a2, copied_bytes: a3, is_saving: a4 } = x { is!(a0, u64); is!(a1, u64); is!(a2, std::time::Duration); is!(a3, u64); is!(a4, bool); } } }
 pin! { fn f(x: segue::stores::redis::rehearsal::Load) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::marker::Copy + std::fmt::Debug + std::default::Default + std::cmp::PartialEq + std::cmp::Eq { x } }
 pin! { use segue::stores::redis::rehearsal::Position as _; }
-pin! { fn f(x: &segue::stores::redis::rehearsal::Position) { if let segue::stores::redis::rehearsal::Position { offset: a0, is_acknowledged: a1 } = x { let _: Is<u64> = type_of(a0); let _: Is<bool> = type_of(a1); } } }
+pin! { fn f(x: &segue::stores::redis::rehearsal::Position) { if let segue::stores::redis::rehearsal::Position { offset: a0, is_acknowledged: a1 } = x { is!(a0, u64); is!(a1, bool); } } }
 pin! { fn f(x: segue::stores::redis::rehearsal::Position) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::marker::Copy + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq { x } }
 pin! { use segue::stores::redis::rehearsal::Program as _; }
-pin! { fn f(x: &segue::stores::redis::rehearsal::Program) { if let segue::stores::redis::rehearsal::Program { path: a0, databases: a1 } = x { let _: Is<std::option::Option<std::string::String>> = type_of(a0); let _: Is<std::option::Option<u64>> = type_of(a1); } } }
+pin! { fn f(x: &segue::stores::redis::rehearsal::Program) { if let segue::stores::redis::rehearsal::Program { path: a0, databases: a1 } = x { is!(a0, std::option::Option<std::string::String>); is!(a1, std::option::Option<u64>); } } }
 pin! { fn f(x: segue::stores::redis::rehearsal::Program) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::default::Default + std::cmp::PartialEq + std::cmp::Eq { x } }
 pin! { use segue::stores::redis::rehearsal::Reader as _; }
 pin! { fn f(x: &segue::stores::redis::rehearsal::Reader) { if let segue::stores::redis::rehearsal::Reader { .. } = x { } } }
@@ -2592,7 +2594,7 @@ pin! { async fn f<'this>(a0: &'this mut segue::stores::redis::rehearsal::Reader)
 pin! { async fn f<'this>(a0: &'this mut segue::stores::redis::rehearsal::Reader, a1: u64, a2: &[std::vec::Vec<u8>]) -> std::result::Result<std::vec::Vec<segue::stores::redis::rehearsal::Dumped>, segue::stores::driver::DriverError> { <segue::stores::redis::rehearsal::Reader>::dump(a0, a1, a2).await } }
 pin! { fn f(x: segue::stores::redis::rehearsal::Reader) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin { x } }
 pin! { use segue::stores::redis::rehearsal::Sync as _; }
-pin! { fn f(x: &segue::stores::redis::rehearsal::Sync) { if let segue::stores::redis::rehearsal::Sync { is_complete: a0, loaded_bytes: a1 } = x { let _: Is<bool> = type_of(a0); let _: Is<u64> = type_of(a1); } } }
+pin! { fn f(x: &segue::stores::redis::rehearsal::Sync) { if let segue::stores::redis::rehearsal::Sync { is_complete: a0, loaded_bytes: a1 } = x { is!(a0, bool); is!(a1, u64); } } }
 pin! { fn f(x: segue::stores::redis::rehearsal::Sync) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::marker::Copy + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq { x } }
 pin! { use segue::stores::redis::rehearsal::compare_unless as _; }
 pin! { async fn f(a0: &segue::stores::driver::ConnectOptions, a1: &segue::stores::driver::ConnectOptions, a2: usize, a3: std::option::Option<segue::stores::redis::rehearsal::IsExpected<'_>>) -> std::result::Result<segue::stores::redis::rehearsal::Comparison, segue::stores::driver::DriverError> { segue::stores::redis::rehearsal::compare_unless(a0, a1, a2, a3).await } }
@@ -2647,14 +2649,14 @@ pin! { fn f(x: &segue::tls::AuthClients) { if let segue::tls::AuthClients::Optio
 pin! { fn f(x: &segue::tls::AuthClients) { match *x { segue::tls::AuthClients::Yes { .. } => {} segue::tls::AuthClients::No { .. } => {} segue::tls::AuthClients::Optional { .. } => {} } } }
 pin! { fn f(x: segue::tls::AuthClients) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::marker::Copy + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq { x } }
 pin! { use segue::tls::ClientFiles as _; }
-pin! { fn f(x: &segue::tls::ClientFiles) { if let segue::tls::ClientFiles { ca: a0, certificate: a1 } = x { let _: Is<std::path::PathBuf> = type_of(a0); let _: Is<std::option::Option<(std::path::PathBuf, std::path::PathBuf)>> = type_of(a1); } } }
+pin! { fn f(x: &segue::tls::ClientFiles) { if let segue::tls::ClientFiles { ca: a0, certificate: a1 } = x { is!(a0, std::path::PathBuf); is!(a1, std::option::Option<(std::path::PathBuf, std::path::PathBuf)>); } } }
 pin! { fn f<'this>(a0: &'this segue::tls::ClientFiles) -> std::result::Result<std::sync::Arc<tokio_rustls::rustls::ClientConfig>, segue::tls::KeysError> { <segue::tls::ClientFiles>::read(a0) } }
 pin! { fn f(x: segue::tls::ClientFiles) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq { x } }
 pin! { use segue::tls::Duplex as _; }
 pin! { fn f<Other>(x: Other) -> impl tokio::io::AsyncRead + tokio::io::AsyncWrite + std::marker::Unpin + std::marker::Send where Other: segue::tls::Duplex { x } }
 pin! { fn f(x: &dyn segue::tls::Duplex) {  } }
 pin! { use segue::tls::Files as _; }
-pin! { fn f(x: &segue::tls::Files) { if let segue::tls::Files { certificate: a0, key: a1, ca: a2 } = x { let _: Is<std::path::PathBuf> = type_of(a0); let _: Is<std::path::PathBuf> = type_of(a1); let _: Is<std::path::PathBuf> = type_of(a2); } } }
+pin! { fn f(x: &segue::tls::Files) { if let segue::tls::Files { certificate: a0, key: a1, ca: a2 } = x { is!(a0, std::path::PathBuf); is!(a1, std::path::PathBuf); is!(a2, std::path::PathBuf); } } }
 pin! { fn f(x: segue::tls::Files) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq { x } }
 pin! { use segue::tls::Keys as _; }
 pin! { fn f(x: &segue::tls::Keys) { if let segue::tls::Keys { .. } = x { } } }
@@ -2664,9 +2666,9 @@ pin! { const fn f<'this>(a0: &'this segue::tls::Keys) -> &'this segue::tls::TlsO
 pin! { fn f<'this>(a0: &'this segue::tls::Keys) -> impl std::iter::Iterator<Item = (&'static str, segue::tls::Validity)> { <segue::tls::Keys>::validities(a0) } }
 pin! { fn f(x: segue::tls::Keys) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::cmp::PartialEq + std::cmp::Eq + std::fmt::Debug { x } }
 pin! { use segue::tls::KeysError as _; }
-pin! { fn f(x: &segue::tls::KeysError) { if let segue::tls::KeysError::Certificate(a0, a1) = x { let _: Is<std::path::PathBuf> = type_of(a0); let _: Is<std::string::String> = type_of(a1); } } }
-pin! { fn f(x: &segue::tls::KeysError) { if let segue::tls::KeysError::Key(a0, a1) = x { let _: Is<std::path::PathBuf> = type_of(a0); let _: Is<std::string::String> = type_of(a1); } } }
-pin! { fn f(x: &segue::tls::KeysError) { if let segue::tls::KeysError::Ca(a0, a1) = x { let _: Is<std::path::PathBuf> = type_of(a0); let _: Is<std::string::String> = type_of(a1); } } }
+pin! { fn f(x: &segue::tls::KeysError) { if let segue::tls::KeysError::Certificate(a0, a1) = x { is!(a0, std::path::PathBuf); is!(a1, std::string::String); } } }
+pin! { fn f(x: &segue::tls::KeysError) { if let segue::tls::KeysError::Key(a0, a1) = x { is!(a0, std::path::PathBuf); is!(a1, std::string::String); } } }
+pin! { fn f(x: &segue::tls::KeysError) { if let segue::tls::KeysError::Ca(a0, a1) = x { is!(a0, std::path::PathBuf); is!(a1, std::string::String); } } }
 pin! { fn f(x: &segue::tls::KeysError) { match *x { segue::tls::KeysError::Certificate { .. } => {} segue::tls::KeysError::Key { .. } => {} segue::tls::KeysError::Ca { .. } => {} } } }
 pin! { fn f(x: segue::tls::KeysError) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq + std::error::Error + std::fmt::Display { x } }
 pin! { use segue::tls::ReloadingKeys as _; }
@@ -2677,8 +2679,8 @@ pin! { async fn f<'this>(a0: &'this std::sync::Arc<segue::tls::ReloadingKeys>) -
 pin! { fn f<'this>(a0: &'this segue::tls::ReloadingKeys) -> std::option::Option<std::sync::Arc<segue::tls::Keys>> { <segue::tls::ReloadingKeys>::in_use(a0) } }
 pin! { fn f(x: segue::tls::ReloadingKeys) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin { x } }
 pin! { use segue::tls::Stream as _; }
-pin! { fn f(x: &segue::tls::Stream) { if let segue::tls::Stream::Plain(a0) = x { let _: Is<tokio::net::TcpStream> = type_of(a0); } } }
-pin! { fn f(x: &segue::tls::Stream) { if let segue::tls::Stream::Tls(a0) = x { let _: Is<std::boxed::Box<segue::tls::stream::Tls>> = type_of(a0); } } }
+pin! { fn f(x: &segue::tls::Stream) { if let segue::tls::Stream::Plain(a0) = x { is!(a0, tokio::net::TcpStream); } } }
+pin! { fn f(x: &segue::tls::Stream) { if let segue::tls::Stream::Tls(a0) = x { is!(a0, std::boxed::Box<segue::tls::stream::Tls>); } } }
 pin! { fn f(x: &segue::tls::Stream) { match *x { segue::tls::Stream::Plain { .. } => {} segue::tls::Stream::Tls { .. } => {} } } }
 pin! { fn f<'this>(a0: &'this segue::tls::Stream) -> std::option::Option<segue::tls::stream::Version> { <segue::tls::Stream>::version(a0) } }
 pin! { fn f<'this>(a0: &'this segue::tls::Stream) -> std::option::Option<tokio_rustls::rustls::pki_types::CertificateDer<'static>> { <segue::tls::Stream>::certificate(a0) } }
@@ -2686,22 +2688,22 @@ pin! { fn f<'this>(a0: &'this mut segue::tls::Stream) -> (segue::tls::stream::Re
 pin! { fn f(a0: segue::tls::Stream) -> (std::boxed::Box<dyn segue::tls::Duplex>, std::sync::Arc<tokio::net::TcpStream>) { <segue::tls::Stream>::into_parts(a0) } }
 pin! { fn f(x: segue::tls::Stream) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin { x } }
 pin! { use segue::tls::TlsError as _; }
-pin! { fn f(x: &segue::tls::TlsError) { if let segue::tls::TlsError::TimedOut(a0) = x { let _: Is<std::time::Duration> = type_of(a0); } } }
+pin! { fn f(x: &segue::tls::TlsError) { if let segue::tls::TlsError::TimedOut(a0) = x { is!(a0, std::time::Duration); } } }
 pin! { fn f(x: &segue::tls::TlsError) { if let segue::tls::TlsError::Plain = x { } } }
 pin! { fn f(x: &segue::tls::TlsError) { if let segue::tls::TlsError::NotPlain = x { } } }
 pin! { fn f(x: &segue::tls::TlsError) { if let segue::tls::TlsError::NoCertificate = x { } } }
-pin! { fn f(x: &segue::tls::TlsError) { if let segue::tls::TlsError::Certificate(a0) = x { let _: Is<tokio_rustls::rustls::CertificateError> = type_of(a0); } } }
-pin! { fn f(x: &segue::tls::TlsError) { if let segue::tls::TlsError::Alert(a0) = x { let _: Is<tokio_rustls::rustls::AlertDescription> = type_of(a0); } } }
-pin! { fn f(x: &segue::tls::TlsError) { if let segue::tls::TlsError::Other(a0) = x { let _: Is<tokio_rustls::rustls::Error> = type_of(a0); } } }
+pin! { fn f(x: &segue::tls::TlsError) { if let segue::tls::TlsError::Certificate(a0) = x { is!(a0, tokio_rustls::rustls::CertificateError); } } }
+pin! { fn f(x: &segue::tls::TlsError) { if let segue::tls::TlsError::Alert(a0) = x { is!(a0, tokio_rustls::rustls::AlertDescription); } } }
+pin! { fn f(x: &segue::tls::TlsError) { if let segue::tls::TlsError::Other(a0) = x { is!(a0, tokio_rustls::rustls::Error); } } }
 pin! { fn f(x: &segue::tls::TlsError) { if let segue::tls::TlsError::NoKeys = x { } } }
-pin! { fn f(x: &segue::tls::TlsError) { if let segue::tls::TlsError::Io(a0) = x { let _: Is<std::io::Error> = type_of(a0); } } }
+pin! { fn f(x: &segue::tls::TlsError) { if let segue::tls::TlsError::Io(a0) = x { is!(a0, std::io::Error); } } }
 pin! { fn f(x: &segue::tls::TlsError) { match *x { segue::tls::TlsError::TimedOut { .. } => {} segue::tls::TlsError::Plain { .. } => {} segue::tls::TlsError::NotPlain { .. } => {} segue::tls::TlsError::NoCertificate { .. } => {} segue::tls::TlsError::Certificate { .. } => {} segue::tls::TlsError::Alert { .. } => {} segue::tls::TlsError::Other { .. } => {} segue::tls::TlsError::NoKeys { .. } => {} segue::tls::TlsError::Io { .. } => {} } } }
 pin! { const fn f<'this>(a0: &'this segue::tls::TlsError) -> std::option::Option<&'static str> { <segue::tls::TlsError>::label(a0) } }
 pin! { fn f(a0: &std::io::Error) -> std::option::Option<segue::tls::TlsError> { <segue::tls::TlsError>::in_error(a0) } }
-pin! { fn f() { let _: Is<[&str; 11]> = type_of(&<segue::tls::TlsError>::LABELS); } }
+pin! { fn f() { is!(&<segue::tls::TlsError>::LABELS, [&str; 11]); } }
 pin! { fn f(x: segue::tls::TlsError) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::fmt::Debug + std::error::Error + std::fmt::Display + std::convert::From<tokio_rustls::rustls::Error> + std::convert::From<std::io::Error> { x } }
 pin! { use segue::tls::TlsOptions as _; }
-pin! { fn f(x: &segue::tls::TlsOptions) { if let segue::tls::TlsOptions { files: a0, auth_clients: a1, verify_name: a2 } = x { let _: Is<segue::tls::Files> = type_of(a0); let _: Is<segue::tls::AuthClients> = type_of(a1); let _: Is<bool> = type_of(a2); } } }
+pin! { fn f(x: &segue::tls::TlsOptions) { if let segue::tls::TlsOptions { files: a0, auth_clients: a1, verify_name: a2 } = x { is!(a0, segue::tls::Files); is!(a1, segue::tls::AuthClients); is!(a2, bool); } } }
 pin! { fn f(x: segue::tls::TlsOptions) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq { x } }
 pin! { use segue::tls::Validity as _; }
 pin! { fn f(x: &segue::tls::Validity) { if let segue::tls::Validity { .. } = x { } } }
@@ -2750,8 +2752,8 @@ pin! { use segue::tls::stream::Duplex as _; }
 pin! { use segue::tls::stream::RECORD_BYTES_MAX as _; }
 pin! { const _: usize = segue::tls::stream::RECORD_BYTES_MAX; }
 pin! { use segue::tls::stream::ReadHalf as _; }
-pin! { fn f<'s>(x: &segue::tls::stream::ReadHalf<'s>) { if let segue::tls::stream::ReadHalf::Plain(a0) = x { let _: Is<tokio::net::tcp::ReadHalf<'s>> = type_of(a0); } } }
-pin! { fn f<'s>(x: &segue::tls::stream::ReadHalf<'s>) { if let segue::tls::stream::ReadHalf::Tls(a0) = x { let _: Is<tokio::io::ReadHalf<&'s mut tokio_rustls::TlsStream<segue::tls::stream::SharedTcp>>> = type_of(a0); } } }
+pin! { fn f<'s>(x: &segue::tls::stream::ReadHalf<'s>) { if let segue::tls::stream::ReadHalf::Plain(a0) = x { is!(a0, tokio::net::tcp::ReadHalf<'s>); } } }
+pin! { fn f<'s>(x: &segue::tls::stream::ReadHalf<'s>) { if let segue::tls::stream::ReadHalf::Tls(a0) = x { is!(a0, tokio::io::ReadHalf<&'s mut tokio_rustls::TlsStream<segue::tls::stream::SharedTcp>>); } } }
 pin! { fn f<'s>(x: &segue::tls::stream::ReadHalf<'s>) { match *x { segue::tls::stream::ReadHalf::Plain { .. } => {} segue::tls::stream::ReadHalf::Tls { .. } => {} } } }
 pin! { fn f<'this>(a0: &'this mut segue::tls::stream::ReadHalf<'static>, a1: &mut std::task::Context<'_>, a2: &mut bytes::BytesMut, a3: &impl std::ops::Fn() -> usize) -> std::task::Poll<std::io::Result<usize>> { <segue::tls::stream::ReadHalf<'static>>::poll_read_into(a0, a1, a2, a3) } }
 pin! { fn f<'s>(x: segue::tls::stream::ReadHalf<'s>) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin { x } }
@@ -2772,8 +2774,8 @@ pin! { fn f(x: segue::tls::stream::Version) -> impl std::marker::Send + std::mar
 pin! { use segue::tls::stream::Wire as _; }
 pin! { fn f(x: Is<segue::tls::stream::Wire>) -> Is<segue::tls::stream::SharedTcp> { x } }
 pin! { use segue::tls::stream::WriteHalf as _; }
-pin! { fn f<'s>(x: &segue::tls::stream::WriteHalf<'s>) { if let segue::tls::stream::WriteHalf::Plain(a0) = x { let _: Is<tokio::net::tcp::WriteHalf<'s>> = type_of(a0); } } }
-pin! { fn f<'s>(x: &segue::tls::stream::WriteHalf<'s>) { if let segue::tls::stream::WriteHalf::Tls { write: a0, tcp: a1, unflushed: a2 } = x { let _: Is<tokio::io::WriteHalf<&'s mut tokio_rustls::TlsStream<segue::tls::stream::SharedTcp>>> = type_of(a0); let _: Is<&'s tokio::net::TcpStream> = type_of(a1); let _: Is<bool> = type_of(a2); } } }
+pin! { fn f<'s>(x: &segue::tls::stream::WriteHalf<'s>) { if let segue::tls::stream::WriteHalf::Plain(a0) = x { is!(a0, tokio::net::tcp::WriteHalf<'s>); } } }
+pin! { fn f<'s>(x: &segue::tls::stream::WriteHalf<'s>) { if let segue::tls::stream::WriteHalf::Tls { write: a0, tcp: a1, unflushed: a2 } = x { is!(a0, tokio::io::WriteHalf<&'s mut tokio_rustls::TlsStream<segue::tls::stream::SharedTcp>>); is!(a1, &'s tokio::net::TcpStream); is!(a2, bool); } } }
 pin! { fn f<'s>(x: &segue::tls::stream::WriteHalf<'s>) { match *x { segue::tls::stream::WriteHalf::Plain { .. } => {} segue::tls::stream::WriteHalf::Tls { .. } => {} } } }
 pin! { fn f<'this>(a0: &'this segue::tls::stream::WriteHalf<'static>) -> &'this tokio::net::TcpStream { <segue::tls::stream::WriteHalf<'static>>::tcp(a0) } }
 pin! { const fn f<'this>(a0: &'this segue::tls::stream::WriteHalf<'static>) -> bool { <segue::tls::stream::WriteHalf<'static>>::is_unflushed(a0) } }
@@ -2792,14 +2794,14 @@ pin! { use segue::upgrade::action::ActionId as _; }
 pin! { fn f(x: Is<segue::upgrade::action::ActionId>) -> Is<segue::upgrade::steps::ActionId> { x } }
 pin! { use segue::upgrade::action::Do as _; }
 pin! { fn f(x: &segue::upgrade::action::Do) { if let segue::upgrade::action::Do::Preflight = x { } } }
-pin! { fn f(x: &segue::upgrade::action::Do) { if let segue::upgrade::action::Do::PassGate(a0) = x { let _: Is<segue::upgrade::action::Gate> = type_of(a0); } } }
-pin! { fn f(x: &segue::upgrade::action::Do) { if let segue::upgrade::action::Do::MoveMaster { to: a0 } = x { let _: Is<segue_core::PeerName> = type_of(a0); } } }
+pin! { fn f(x: &segue::upgrade::action::Do) { if let segue::upgrade::action::Do::PassGate(a0) = x { is!(a0, segue::upgrade::action::Gate); } } }
+pin! { fn f(x: &segue::upgrade::action::Do) { if let segue::upgrade::action::Do::MoveMaster { to: a0 } = x { is!(a0, segue_core::PeerName); } } }
 pin! { fn f(x: &segue::upgrade::action::Do) { if let segue::upgrade::action::Do::Stop = x { } } }
-pin! { fn f(x: &segue::upgrade::action::Do) { if let segue::upgrade::action::Do::SetAside(a0) = x { let _: Is<segue::upgrade::steps::Generation> = type_of(a0); } } }
-pin! { fn f(x: &segue::upgrade::action::Do) { if let segue::upgrade::action::Do::Install(a0) = x { let _: Is<segue::upgrade::steps::Generation> = type_of(a0); } } }
+pin! { fn f(x: &segue::upgrade::action::Do) { if let segue::upgrade::action::Do::SetAside(a0) = x { is!(a0, segue::upgrade::steps::Generation); } } }
+pin! { fn f(x: &segue::upgrade::action::Do) { if let segue::upgrade::action::Do::Install(a0) = x { is!(a0, segue::upgrade::steps::Generation); } } }
 pin! { fn f(x: &segue::upgrade::action::Do) { if let segue::upgrade::action::Do::Start = x { } } }
 pin! { fn f(x: &segue::upgrade::action::Do) { if let segue::upgrade::action::Do::CatchUp = x { } } }
-pin! { fn f(x: &segue::upgrade::action::Do) { if let segue::upgrade::action::Do::Notify(a0) = x { let _: Is<segue::upgrade::steps::Generation> = type_of(a0); } } }
+pin! { fn f(x: &segue::upgrade::action::Do) { if let segue::upgrade::action::Do::Notify(a0) = x { is!(a0, segue::upgrade::steps::Generation); } } }
 pin! { fn f(x: &segue::upgrade::action::Do) { if let segue::upgrade::action::Do::Finalize = x { } } }
 pin! { fn f(x: &segue::upgrade::action::Do) { match *x { segue::upgrade::action::Do::Preflight { .. } => {} segue::upgrade::action::Do::PassGate { .. } => {} segue::upgrade::action::Do::MoveMaster { .. } => {} segue::upgrade::action::Do::Stop { .. } => {} segue::upgrade::action::Do::SetAside { .. } => {} segue::upgrade::action::Do::Install { .. } => {} segue::upgrade::action::Do::Start { .. } => {} segue::upgrade::action::Do::CatchUp { .. } => {} segue::upgrade::action::Do::Notify { .. } => {} segue::upgrade::action::Do::Finalize { .. } => {} } } }
 pin! { fn f<'this>(a0: &'this segue::upgrade::action::Do) -> bool { <segue::upgrade::action::Do>::is_gate(a0) } }
@@ -2837,13 +2839,13 @@ pin! { use segue::upgrade::ahead::ahead as _; }
 pin! { fn f(a0: &segue::upgrade::transaction::Transaction, a1: segue::upgrade::steps::Timestamp, a2: impl std::ops::Fn(segue::upgrade::steps::Step) -> std::time::Duration) -> std::vec::Vec<segue::upgrade::forecast::ForecastItem> { segue::upgrade::ahead::ahead(a0, a1, a2) } }
 pin! { use segue::upgrade::authority as _; }
 pin! { use segue::upgrade::authority::Authority as _; }
-pin! { fn f(x: &segue::upgrade::authority::Authority) { if let segue::upgrade::authority::Authority { term: a0, switchover: a1, held: a2, manager_epoch: a3, .. } = x { let _: Is<u64> = type_of(a0); let _: Is<std::option::Option<segue::upgrade::steps::ActionId>> = type_of(a1); let _: Is<std::collections::BTreeMap<segue_core::PeerName, std::option::Option<std::string::String>>> = type_of(a2); let _: Is<std::option::Option<u64>> = type_of(a3); } } }
+pin! { fn f(x: &segue::upgrade::authority::Authority) { if let segue::upgrade::authority::Authority { term: a0, switchover: a1, held: a2, manager_epoch: a3, .. } = x { is!(a0, u64); is!(a1, std::option::Option<segue::upgrade::steps::ActionId>); is!(a2, std::collections::BTreeMap<segue_core::PeerName, std::option::Option<std::string::String>>); is!(a3, std::option::Option<u64>); } } }
 pin! { fn f(x: segue::upgrade::authority::Authority) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::default::Default + std::cmp::PartialEq + std::cmp::Eq + serde::Serialize { x } }
 pin! { fn f<'de>(x: segue::upgrade::authority::Authority) -> impl serde::de::Deserialize<'de> { x } }
 pin! { use segue::upgrade::authority::RoleChange as _; }
-pin! { fn f(x: &segue::upgrade::authority::RoleChange) { if let segue::upgrade::authority::RoleChange::Begin { action: a0, run: a1, manager_epoch: a2 } = x { let _: Is<segue::upgrade::steps::ActionId> = type_of(a0); let _: Is<std::option::Option<std::string::String>> = type_of(a1); let _: Is<std::option::Option<u64>> = type_of(a2); } } }
-pin! { fn f(x: &segue::upgrade::authority::RoleChange) { if let segue::upgrade::authority::RoleChange::Appoint(a0) = x { let _: Is<segue_core::PeerName> = type_of(a0); } } }
-pin! { fn f(x: &segue::upgrade::authority::RoleChange) { if let segue::upgrade::authority::RoleChange::Release(a0) = x { let _: Is<segue_core::PeerName> = type_of(a0); } } }
+pin! { fn f(x: &segue::upgrade::authority::RoleChange) { if let segue::upgrade::authority::RoleChange::Begin { action: a0, run: a1, manager_epoch: a2 } = x { is!(a0, segue::upgrade::steps::ActionId); is!(a1, std::option::Option<std::string::String>); is!(a2, std::option::Option<u64>); } } }
+pin! { fn f(x: &segue::upgrade::authority::RoleChange) { if let segue::upgrade::authority::RoleChange::Appoint(a0) = x { is!(a0, segue_core::PeerName); } } }
+pin! { fn f(x: &segue::upgrade::authority::RoleChange) { if let segue::upgrade::authority::RoleChange::Release(a0) = x { is!(a0, segue_core::PeerName); } } }
 pin! { fn f(x: &segue::upgrade::authority::RoleChange) { match *x { segue::upgrade::authority::RoleChange::Begin { .. } => {} segue::upgrade::authority::RoleChange::Appoint { .. } => {} segue::upgrade::authority::RoleChange::Release { .. } => {} } } }
 pin! { fn f(x: segue::upgrade::authority::RoleChange) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq + serde::Serialize { x } }
 pin! { fn f<'de>(x: segue::upgrade::authority::RoleChange) -> impl serde::de::Deserialize<'de> { x } }
@@ -2858,16 +2860,16 @@ pin! { use segue::upgrade::fleet::Role as _; }
 pin! { fn f(x: Is<segue::upgrade::fleet::Role>) -> Is<segue::upgrade::topology::Role> { x } }
 pin! { use segue::upgrade::forecast as _; }
 pin! { use segue::upgrade::forecast::ForecastEvent as _; }
-pin! { fn f(x: &segue::upgrade::forecast::ForecastEvent) { if let segue::upgrade::forecast::ForecastEvent::Step(a0) = x { let _: Is<segue::upgrade::steps::Action> = type_of(a0); } } }
-pin! { fn f(x: &segue::upgrade::forecast::ForecastEvent) { if let segue::upgrade::forecast::ForecastEvent::Rest(a0) = x { let _: Is<std::time::Duration> = type_of(a0); } } }
-pin! { fn f(x: &segue::upgrade::forecast::ForecastEvent) { if let segue::upgrade::forecast::ForecastEvent::Soak(a0) = x { let _: Is<std::time::Duration> = type_of(a0); } } }
+pin! { fn f(x: &segue::upgrade::forecast::ForecastEvent) { if let segue::upgrade::forecast::ForecastEvent::Step(a0) = x { is!(a0, segue::upgrade::steps::Action); } } }
+pin! { fn f(x: &segue::upgrade::forecast::ForecastEvent) { if let segue::upgrade::forecast::ForecastEvent::Rest(a0) = x { is!(a0, std::time::Duration); } } }
+pin! { fn f(x: &segue::upgrade::forecast::ForecastEvent) { if let segue::upgrade::forecast::ForecastEvent::Soak(a0) = x { is!(a0, std::time::Duration); } } }
 pin! { fn f(x: &segue::upgrade::forecast::ForecastEvent) { if let segue::upgrade::forecast::ForecastEvent::Hold = x { } } }
-pin! { fn f(x: &segue::upgrade::forecast::ForecastEvent) { if let segue::upgrade::forecast::ForecastEvent::Decide(a0) = x { let _: Is<std::option::Option<std::time::Duration>> = type_of(a0); } } }
-pin! { fn f(x: &segue::upgrade::forecast::ForecastEvent) { if let segue::upgrade::forecast::ForecastEvent::End(a0) = x { let _: Is<segue::upgrade::transaction::Phase> = type_of(a0); } } }
+pin! { fn f(x: &segue::upgrade::forecast::ForecastEvent) { if let segue::upgrade::forecast::ForecastEvent::Decide(a0) = x { is!(a0, std::option::Option<std::time::Duration>); } } }
+pin! { fn f(x: &segue::upgrade::forecast::ForecastEvent) { if let segue::upgrade::forecast::ForecastEvent::End(a0) = x { is!(a0, segue::upgrade::transaction::Phase); } } }
 pin! { fn f(x: &segue::upgrade::forecast::ForecastEvent) { match *x { segue::upgrade::forecast::ForecastEvent::Step { .. } => {} segue::upgrade::forecast::ForecastEvent::Rest { .. } => {} segue::upgrade::forecast::ForecastEvent::Soak { .. } => {} segue::upgrade::forecast::ForecastEvent::Hold { .. } => {} segue::upgrade::forecast::ForecastEvent::Decide { .. } => {} segue::upgrade::forecast::ForecastEvent::End { .. } => {} } } }
 pin! { fn f(x: segue::upgrade::forecast::ForecastEvent) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq { x } }
 pin! { use segue::upgrade::forecast::ForecastItem as _; }
-pin! { fn f(x: &segue::upgrade::forecast::ForecastItem) { if let segue::upgrade::forecast::ForecastItem { at: a0, event: a1 } = x { let _: Is<segue::upgrade::steps::Timestamp> = type_of(a0); let _: Is<segue::upgrade::forecast::ForecastEvent> = type_of(a1); } } }
+pin! { fn f(x: &segue::upgrade::forecast::ForecastItem) { if let segue::upgrade::forecast::ForecastItem { at: a0, event: a1 } = x { is!(a0, segue::upgrade::steps::Timestamp); is!(a1, segue::upgrade::forecast::ForecastEvent); } } }
 pin! { fn f(x: segue::upgrade::forecast::ForecastItem) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq { x } }
 pin! { use segue::upgrade::forecast::ITEMS_MAX as _; }
 pin! { const _: usize = segue::upgrade::forecast::ITEMS_MAX; }
@@ -2922,7 +2924,7 @@ pin! { use segue::upgrade::format::split_version as _; }
 pin! { fn f(a0: &str) -> (&str, u32) { segue::upgrade::format::split_version(a0) } }
 pin! { use segue::upgrade::options as _; }
 pin! { use segue::upgrade::options::Options as _; }
-pin! { fn f(x: &segue::upgrade::options::Options) { if let segue::upgrade::options::Options { steps_follow_progress: a0, gates_follow_progress: a1, return_to: a2, empty_masters: a3, sources: a4, absences_ms: a5, returning: a6, turned_after: a7 } = x { let _: Is<bool> = type_of(a0); let _: Is<bool> = type_of(a1); let _: Is<std::collections::BTreeSet<segue_core::PeerName>> = type_of(a2); let _: Is<std::collections::BTreeSet<segue_core::PeerName>> = type_of(a3); let _: Is<std::collections::BTreeMap<segue_core::PeerName, segue_core::PeerName>> = type_of(a4); let _: Is<std::collections::BTreeMap<segue_core::PeerName, u64>> = type_of(a5); let _: Is<std::option::Option<segue::upgrade::options::Returning>> = type_of(a6); let _: Is<u64> = type_of(a7); } } }
+pin! { fn f(x: &segue::upgrade::options::Options) { if let segue::upgrade::options::Options { steps_follow_progress: a0, gates_follow_progress: a1, return_to: a2, empty_masters: a3, sources: a4, absences_ms: a5, returning: a6, turned_after: a7 } = x { is!(a0, bool); is!(a1, bool); is!(a2, std::collections::BTreeSet<segue_core::PeerName>); is!(a3, std::collections::BTreeSet<segue_core::PeerName>); is!(a4, std::collections::BTreeMap<segue_core::PeerName, segue_core::PeerName>); is!(a5, std::collections::BTreeMap<segue_core::PeerName, u64>); is!(a6, std::option::Option<segue::upgrade::options::Returning>); is!(a7, u64); } } }
 pin! { fn f(x: segue::upgrade::options::Options) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::default::Default + std::cmp::PartialEq + std::cmp::Eq + serde::Serialize { x } }
 pin! { fn f<'de>(x: segue::upgrade::options::Options) -> impl serde::de::Deserialize<'de> where segue::upgrade::options::Options: std::default::Default { x } }
 pin! { use segue::upgrade::options::Returning as _; }
@@ -2943,35 +2945,35 @@ pin! { use segue::upgrade::plan::Command as _; }
 pin! { fn f(x: &segue::upgrade::plan::Command) { if let segue::upgrade::plan::Command::Pause = x { } } }
 pin! { fn f(x: &segue::upgrade::plan::Command) { if let segue::upgrade::plan::Command::Resume = x { } } }
 pin! { fn f(x: &segue::upgrade::plan::Command) { if let segue::upgrade::plan::Command::Abort = x { } } }
-pin! { fn f(x: &segue::upgrade::plan::Command) { if let segue::upgrade::plan::Command::Rollback { accept_losses: a0 } = x { let _: Is<bool> = type_of(a0); } } }
+pin! { fn f(x: &segue::upgrade::plan::Command) { if let segue::upgrade::plan::Command::Rollback { accept_losses: a0 } = x { is!(a0, bool); } } }
 pin! { fn f(x: &segue::upgrade::plan::Command) { if let segue::upgrade::plan::Command::Finalize = x { } } }
 pin! { fn f(x: &segue::upgrade::plan::Command) { match *x { segue::upgrade::plan::Command::Pause { .. } => {} segue::upgrade::plan::Command::Resume { .. } => {} segue::upgrade::plan::Command::Abort { .. } => {} segue::upgrade::plan::Command::Rollback { .. } => {} segue::upgrade::plan::Command::Finalize { .. } => {} } } }
-pin! { fn f() { let _: Is<[&'static str; 6]> = type_of(&<segue::upgrade::plan::Command>::LABELS); } }
+pin! { fn f() { is!(&<segue::upgrade::plan::Command>::LABELS, [&'static str; 6]); } }
 pin! { const fn f<'this>(a0: &'this segue::upgrade::plan::Command) -> &'static str { <segue::upgrade::plan::Command>::label(a0) } }
 pin! { fn f(x: segue::upgrade::plan::Command) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq + serde::Serialize { x } }
 pin! { fn f<'de>(x: segue::upgrade::plan::Command) -> impl serde::de::Deserialize<'de> { x } }
 pin! { use segue::upgrade::plan::Event as _; }
-pin! { fn f(x: &segue::upgrade::plan::Event) { if let segue::upgrade::plan::Event::Ended(a0, a1) = x { let _: Is<segue::upgrade::steps::ActionId> = type_of(a0); let _: Is<segue::upgrade::steps::Outcome> = type_of(a1); } } }
-pin! { fn f(x: &segue::upgrade::plan::Event) { if let segue::upgrade::plan::Event::Seen(a0) = x { let _: Is<segue::upgrade::topology::Topology> = type_of(a0); } } }
+pin! { fn f(x: &segue::upgrade::plan::Event) { if let segue::upgrade::plan::Event::Ended(a0, a1) = x { is!(a0, segue::upgrade::steps::ActionId); is!(a1, segue::upgrade::steps::Outcome); } } }
+pin! { fn f(x: &segue::upgrade::plan::Event) { if let segue::upgrade::plan::Event::Seen(a0) = x { is!(a0, segue::upgrade::topology::Topology); } } }
 pin! { fn f(x: &segue::upgrade::plan::Event) { if let segue::upgrade::plan::Event::Tick = x { } } }
 pin! { fn f(x: &segue::upgrade::plan::Event) { match *x { segue::upgrade::plan::Event::Ended { .. } => {} segue::upgrade::plan::Event::Seen { .. } => {} segue::upgrade::plan::Event::Tick { .. } => {} } } }
 pin! { fn f(x: segue::upgrade::plan::Event) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq + serde::Serialize { x } }
 pin! { fn f<'de>(x: segue::upgrade::plan::Event) -> impl serde::de::Deserialize<'de> { x } }
 pin! { use segue::upgrade::plan::Rejected as _; }
 pin! { fn f(x: &segue::upgrade::plan::Rejected) { if let segue::upgrade::plan::Rejected::Touched = x { } } }
-pin! { fn f(x: &segue::upgrade::plan::Rejected) { if let segue::upgrade::plan::Rejected::Over(a0) = x { let _: Is<&'static str> = type_of(a0); } } }
-pin! { fn f(x: &segue::upgrade::plan::Rejected) { if let segue::upgrade::plan::Rejected::NotUpgraded(a0) = x { let _: Is<&'static str> = type_of(a0); } } }
+pin! { fn f(x: &segue::upgrade::plan::Rejected) { if let segue::upgrade::plan::Rejected::Over(a0) = x { is!(a0, &'static str); } } }
+pin! { fn f(x: &segue::upgrade::plan::Rejected) { if let segue::upgrade::plan::Rejected::NotUpgraded(a0) = x { is!(a0, &'static str); } } }
 pin! { fn f(x: &segue::upgrade::plan::Rejected) { if let segue::upgrade::plan::Rejected::Finalizing = x { } } }
-pin! { fn f(x: &segue::upgrade::plan::Rejected) { if let segue::upgrade::plan::Rejected::Losses(a0) = x { let _: Is<u64> = type_of(a0); } } }
-pin! { fn f(x: &segue::upgrade::plan::Rejected) { if let segue::upgrade::plan::Rejected::RollbackLosses { losses: a0, rollback_only: a1 } = x { let _: Is<u64> = type_of(a0); let _: Is<u64> = type_of(a1); } } }
+pin! { fn f(x: &segue::upgrade::plan::Rejected) { if let segue::upgrade::plan::Rejected::Losses(a0) = x { is!(a0, u64); } } }
+pin! { fn f(x: &segue::upgrade::plan::Rejected) { if let segue::upgrade::plan::Rejected::RollbackLosses { losses: a0, rollback_only: a1 } = x { is!(a0, u64); is!(a1, u64); } } }
 pin! { fn f(x: &segue::upgrade::plan::Rejected) { if let segue::upgrade::plan::Rejected::NotPaused = x { } } }
-pin! { fn f(x: &segue::upgrade::plan::Rejected) { if let segue::upgrade::plan::Rejected::NoReturn { master: a0, from: a1, to: a2 } = x { let _: Is<segue_core::PeerName> = type_of(a0); let _: Is<segue_core::Release> = type_of(a1); let _: Is<segue_core::Release> = type_of(a2); } } }
-pin! { fn f(x: &segue::upgrade::plan::Rejected) { if let segue::upgrade::plan::Rejected::Starting { master: a0, from: a1, to: a2 } = x { let _: Is<segue_core::PeerName> = type_of(a0); let _: Is<segue_core::Release> = type_of(a1); let _: Is<segue_core::Release> = type_of(a2); } } }
+pin! { fn f(x: &segue::upgrade::plan::Rejected) { if let segue::upgrade::plan::Rejected::NoReturn { master: a0, from: a1, to: a2 } = x { is!(a0, segue_core::PeerName); is!(a1, segue_core::Release); is!(a2, segue_core::Release); } } }
+pin! { fn f(x: &segue::upgrade::plan::Rejected) { if let segue::upgrade::plan::Rejected::Starting { master: a0, from: a1, to: a2 } = x { is!(a0, segue_core::PeerName); is!(a1, segue_core::Release); is!(a2, segue_core::Release); } } }
 pin! { fn f(x: &segue::upgrade::plan::Rejected) { if let segue::upgrade::plan::Rejected::NoRestart = x { } } }
 pin! { fn f(x: &segue::upgrade::plan::Rejected) { if let segue::upgrade::plan::Rejected::NoMaster = x { } } }
-pin! { fn f(x: &segue::upgrade::plan::Rejected) { if let segue::upgrade::plan::Rejected::NoSecondary(a0) = x { let _: Is<std::string::String> = type_of(a0); } } }
-pin! { fn f(x: &segue::upgrade::plan::Rejected) { if let segue::upgrade::plan::Rejected::NoShardMaster(a0) = x { let _: Is<u32> = type_of(a0); } } }
-pin! { fn f(x: &segue::upgrade::plan::Rejected) { if let segue::upgrade::plan::Rejected::NoReplica { shard: a0, master: a1 } = x { let _: Is<u32> = type_of(a0); let _: Is<segue_core::PeerName> = type_of(a1); } } }
+pin! { fn f(x: &segue::upgrade::plan::Rejected) { if let segue::upgrade::plan::Rejected::NoSecondary(a0) = x { is!(a0, std::string::String); } } }
+pin! { fn f(x: &segue::upgrade::plan::Rejected) { if let segue::upgrade::plan::Rejected::NoShardMaster(a0) = x { is!(a0, u32); } } }
+pin! { fn f(x: &segue::upgrade::plan::Rejected) { if let segue::upgrade::plan::Rejected::NoReplica { shard: a0, master: a1 } = x { is!(a0, u32); is!(a1, segue_core::PeerName); } } }
 pin! { fn f(x: &segue::upgrade::plan::Rejected) { match *x { segue::upgrade::plan::Rejected::Touched { .. } => {} segue::upgrade::plan::Rejected::Over { .. } => {} segue::upgrade::plan::Rejected::NotUpgraded { .. } => {} segue::upgrade::plan::Rejected::Finalizing { .. } => {} segue::upgrade::plan::Rejected::Losses { .. } => {} segue::upgrade::plan::Rejected::RollbackLosses { .. } => {} segue::upgrade::plan::Rejected::NotPaused { .. } => {} segue::upgrade::plan::Rejected::NoReturn { .. } => {} segue::upgrade::plan::Rejected::Starting { .. } => {} segue::upgrade::plan::Rejected::NoRestart { .. } => {} segue::upgrade::plan::Rejected::NoMaster { .. } => {} segue::upgrade::plan::Rejected::NoSecondary { .. } => {} segue::upgrade::plan::Rejected::NoShardMaster { .. } => {} segue::upgrade::plan::Rejected::NoReplica { .. } => {} } } }
 pin! { fn f(x: segue::upgrade::plan::Rejected) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq + std::error::Error + std::fmt::Display { x } }
 pin! { fn f(x: segue::upgrade::request::RequestError) -> impl std::convert::From<segue::upgrade::plan::Rejected> { x } }
@@ -2985,45 +2987,45 @@ pin! { fn f(a0: &segue::upgrade::state::State, a1: &std::collections::BTreeMap<s
 pin! { use segue::upgrade::request as _; }
 pin! { use segue::upgrade::request::FinalizeOverride as _; }
 pin! { fn f(x: &segue::upgrade::request::FinalizeOverride) { if let segue::upgrade::request::FinalizeOverride::Manual = x { } } }
-pin! { fn f(x: &segue::upgrade::request::FinalizeOverride) { if let segue::upgrade::request::FinalizeOverride::AfterMs(a0) = x { let _: Is<u64> = type_of(a0); } } }
+pin! { fn f(x: &segue::upgrade::request::FinalizeOverride) { if let segue::upgrade::request::FinalizeOverride::AfterMs(a0) = x { is!(a0, u64); } } }
 pin! { fn f(x: &segue::upgrade::request::FinalizeOverride) { match *x { segue::upgrade::request::FinalizeOverride::Manual { .. } => {} segue::upgrade::request::FinalizeOverride::AfterMs { .. } => {} } } }
 pin! { fn f(x: segue::upgrade::request::FinalizeOverride) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::marker::Copy + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq + serde::Serialize { x } }
 pin! { fn f<'de>(x: segue::upgrade::request::FinalizeOverride) -> impl serde::de::Deserialize<'de> { x } }
 pin! { use segue::upgrade::request::RequestError as _; }
-pin! { fn f(x: &segue::upgrade::request::RequestError) { if let segue::upgrade::request::RequestError::NoRelease(a0) = x { let _: Is<std::string::String> = type_of(a0); } } }
-pin! { fn f(x: &segue::upgrade::request::RequestError) { if let segue::upgrade::request::RequestError::ManyReleases(a0) = x { let _: Is<std::string::String> = type_of(a0); } } }
+pin! { fn f(x: &segue::upgrade::request::RequestError) { if let segue::upgrade::request::RequestError::NoRelease(a0) = x { is!(a0, std::string::String); } } }
+pin! { fn f(x: &segue::upgrade::request::RequestError) { if let segue::upgrade::request::RequestError::ManyReleases(a0) = x { is!(a0, std::string::String); } } }
 pin! { fn f(x: &segue::upgrade::request::RequestError) { if let segue::upgrade::request::RequestError::NoneKnown = x { } } }
-pin! { fn f(x: &segue::upgrade::request::RequestError) { if let segue::upgrade::request::RequestError::Already(a0) = x { let _: Is<segue_core::Release> = type_of(a0); } } }
-pin! { fn f(x: &segue::upgrade::request::RequestError) { if let segue::upgrade::request::RequestError::Rule(a0) = x { let _: Is<std::string::String> = type_of(a0); } } }
-pin! { fn f(x: &segue::upgrade::request::RequestError) { if let segue::upgrade::request::RequestError::Runs(a0) = x { let _: Is<std::string::String> = type_of(a0); } } }
-pin! { fn f(x: &segue::upgrade::request::RequestError) { if let segue::upgrade::request::RequestError::Rejected(a0) = x { let _: Is<segue::upgrade::plan::Rejected> = type_of(a0); } } }
+pin! { fn f(x: &segue::upgrade::request::RequestError) { if let segue::upgrade::request::RequestError::Already(a0) = x { is!(a0, segue_core::Release); } } }
+pin! { fn f(x: &segue::upgrade::request::RequestError) { if let segue::upgrade::request::RequestError::Rule(a0) = x { is!(a0, std::string::String); } } }
+pin! { fn f(x: &segue::upgrade::request::RequestError) { if let segue::upgrade::request::RequestError::Runs(a0) = x { is!(a0, std::string::String); } } }
+pin! { fn f(x: &segue::upgrade::request::RequestError) { if let segue::upgrade::request::RequestError::Rejected(a0) = x { is!(a0, segue::upgrade::plan::Rejected); } } }
 pin! { fn f(x: &segue::upgrade::request::RequestError) { match *x { segue::upgrade::request::RequestError::NoRelease { .. } => {} segue::upgrade::request::RequestError::ManyReleases { .. } => {} segue::upgrade::request::RequestError::NoneKnown { .. } => {} segue::upgrade::request::RequestError::Already { .. } => {} segue::upgrade::request::RequestError::Rule { .. } => {} segue::upgrade::request::RequestError::Runs { .. } => {} segue::upgrade::request::RequestError::Rejected { .. } => {} } } }
 pin! { fn f(x: segue::upgrade::request::RequestError) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq + std::error::Error + std::fmt::Display + std::convert::From<segue::upgrade::plan::Rejected> { x } }
 pin! { use segue::upgrade::request::StrategyOverride as _; }
-pin! { fn f(x: &segue::upgrade::request::StrategyOverride) { if let segue::upgrade::request::StrategyOverride { order: a0, first: a1, batch: a2, canary: a3, canary_soak_ms: a4, hold_before_master: a5, soak_ms: a6, finalize: a7, on_failure: a8, attempts_max: a9, step_time_max_ms: a10, gate_time_max_ms: a11, return_master: a12 } = x { let _: Is<std::option::Option<segue::api::strategy::Order>> = type_of(a0); let _: Is<std::option::Option<std::vec::Vec<segue_core::PeerName>>> = type_of(a1); let _: Is<std::option::Option<usize>> = type_of(a2); let _: Is<std::option::Option<usize>> = type_of(a3); let _: Is<std::option::Option<u64>> = type_of(a4); let _: Is<std::option::Option<bool>> = type_of(a5); let _: Is<std::option::Option<u64>> = type_of(a6); let _: Is<std::option::Option<segue::upgrade::request::FinalizeOverride>> = type_of(a7); let _: Is<std::option::Option<segue::api::strategy::OnFailure>> = type_of(a8); let _: Is<std::option::Option<u32>> = type_of(a9); let _: Is<std::option::Option<u64>> = type_of(a10); let _: Is<std::option::Option<u64>> = type_of(a11); let _: Is<std::option::Option<bool>> = type_of(a12); } } }
+pin! { fn f(x: &segue::upgrade::request::StrategyOverride) { if let segue::upgrade::request::StrategyOverride { order: a0, first: a1, batch: a2, canary: a3, canary_soak_ms: a4, hold_before_master: a5, soak_ms: a6, finalize: a7, on_failure: a8, attempts_max: a9, step_time_max_ms: a10, gate_time_max_ms: a11, return_master: a12 } = x { is!(a0, std::option::Option<segue::api::strategy::Order>); is!(a1, std::option::Option<std::vec::Vec<segue_core::PeerName>>); is!(a2, std::option::Option<usize>); is!(a3, std::option::Option<usize>); is!(a4, std::option::Option<u64>); is!(a5, std::option::Option<bool>); is!(a6, std::option::Option<u64>); is!(a7, std::option::Option<segue::upgrade::request::FinalizeOverride>); is!(a8, std::option::Option<segue::api::strategy::OnFailure>); is!(a9, std::option::Option<u32>); is!(a10, std::option::Option<u64>); is!(a11, std::option::Option<u64>); is!(a12, std::option::Option<bool>); } } }
 pin! { fn f(x: segue::upgrade::request::StrategyOverride) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::default::Default + std::cmp::PartialEq + std::cmp::Eq + serde::Serialize { x } }
 pin! { fn f<'de>(x: segue::upgrade::request::StrategyOverride) -> impl serde::de::Deserialize<'de> where segue::upgrade::request::StrategyOverride: std::default::Default { x } }
 pin! { use segue::upgrade::request::UpgradeRequest as _; }
-pin! { fn f(x: &segue::upgrade::request::UpgradeRequest) { if let segue::upgrade::request::UpgradeRequest { to: a0, from: a1, who: a2, force: a3, rules: a4 } = x { let _: Is<std::string::String> = type_of(a0); let _: Is<std::option::Option<std::string::String>> = type_of(a1); let _: Is<std::option::Option<std::string::String>> = type_of(a2); let _: Is<bool> = type_of(a3); let _: Is<segue::upgrade::request::StrategyOverride> = type_of(a4); } } }
+pin! { fn f(x: &segue::upgrade::request::UpgradeRequest) { if let segue::upgrade::request::UpgradeRequest { to: a0, from: a1, who: a2, force: a3, rules: a4 } = x { is!(a0, std::string::String); is!(a1, std::option::Option<std::string::String>); is!(a2, std::option::Option<std::string::String>); is!(a3, bool); is!(a4, segue::upgrade::request::StrategyOverride); } } }
 pin! { fn f<'this>(a0: &'this segue::upgrade::request::UpgradeRequest, a1: &segue::upgrade::state::State, a2: segue::api::strategy::UpgradeStrategy, a3: segue::upgrade::topology::Topology) -> std::result::Result<segue::upgrade::request::ValidatedRequest, segue::upgrade::request::RequestError> { <segue::upgrade::request::UpgradeRequest>::fit(a0, a1, a2, a3) } }
 pin! { fn f<'this>(a0: &'this segue::upgrade::request::UpgradeRequest, a1: &segue::upgrade::state::State, a2: segue::api::strategy::UpgradeStrategy, a3: segue::upgrade::topology::Topology) -> std::result::Result<segue::upgrade::request::ValidatedRequest, segue::upgrade::request::RequestError> { <segue::upgrade::request::UpgradeRequest>::validate(a0, a1, a2, a3) } }
 pin! { fn f(x: segue::upgrade::request::UpgradeRequest) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::default::Default + std::cmp::PartialEq + std::cmp::Eq + serde::Serialize { x } }
 pin! { fn f<'de>(x: segue::upgrade::request::UpgradeRequest) -> impl serde::de::Deserialize<'de> { x } }
 pin! { use segue::upgrade::request::ValidatedRequest as _; }
-pin! { fn f(x: &segue::upgrade::request::ValidatedRequest) { if let segue::upgrade::request::ValidatedRequest { from: a0, to: a1, strategy: a2, topology: a3 } = x { let _: Is<segue_core::Release> = type_of(a0); let _: Is<segue_core::Release> = type_of(a1); let _: Is<segue::api::strategy::UpgradeStrategy> = type_of(a2); let _: Is<segue::upgrade::topology::Topology> = type_of(a3); } } }
+pin! { fn f(x: &segue::upgrade::request::ValidatedRequest) { if let segue::upgrade::request::ValidatedRequest { from: a0, to: a1, strategy: a2, topology: a3 } = x { is!(a0, segue_core::Release); is!(a1, segue_core::Release); is!(a2, segue::api::strategy::UpgradeStrategy); is!(a3, segue::upgrade::topology::Topology); } } }
 pin! { fn f<'this>(a0: &'this segue::upgrade::request::ValidatedRequest, a1: segue::upgrade::steps::Timestamp) -> std::result::Result<segue::upgrade::transaction::Transaction, segue::upgrade::request::RequestError> { <segue::upgrade::request::ValidatedRequest>::begin(a0, a1) } }
 pin! { fn f<'this>(a0: &'this segue::upgrade::request::ValidatedRequest, a1: std::option::Option<std::boxed::Box<segue::upgrade::options::Options>>, a2: segue::upgrade::steps::Timestamp) -> std::result::Result<segue::upgrade::transaction::Transaction, segue::upgrade::request::RequestError> { <segue::upgrade::request::ValidatedRequest>::begin_with(a0, a1, a2) } }
 pin! { fn f(a0: segue::upgrade::request::ValidatedRequest, a1: std::string::String, a2: segue::upgrade::steps::Timestamp) -> segue::upgrade::state::Entry { <segue::upgrade::request::ValidatedRequest>::entry(a0, a1, a2) } }
 pin! { fn f(x: segue::upgrade::request::ValidatedRequest) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq { x } }
 pin! { use segue::upgrade::roles as _; }
 pin! { use segue::upgrade::roles::Action as _; }
-pin! { fn f(x: &segue::upgrade::roles::Action) { if let segue::upgrade::roles::Action::Follow(a0) = x { let _: Is<segue_core::PeerName> = type_of(a0); } } }
-pin! { fn f(x: &segue::upgrade::roles::Action) { if let segue::upgrade::roles::Action::Appoint(a0) = x { let _: Is<segue_core::PeerName> = type_of(a0); } } }
-pin! { fn f(x: &segue::upgrade::roles::Action) { if let segue::upgrade::roles::Action::Promote(a0) = x { let _: Is<segue_core::PeerName> = type_of(a0); } } }
+pin! { fn f(x: &segue::upgrade::roles::Action) { if let segue::upgrade::roles::Action::Follow(a0) = x { is!(a0, segue_core::PeerName); } } }
+pin! { fn f(x: &segue::upgrade::roles::Action) { if let segue::upgrade::roles::Action::Appoint(a0) = x { is!(a0, segue_core::PeerName); } } }
+pin! { fn f(x: &segue::upgrade::roles::Action) { if let segue::upgrade::roles::Action::Promote(a0) = x { is!(a0, segue_core::PeerName); } } }
 pin! { fn f(x: &segue::upgrade::roles::Action) { match *x { segue::upgrade::roles::Action::Follow { .. } => {} segue::upgrade::roles::Action::Appoint { .. } => {} segue::upgrade::roles::Action::Promote { .. } => {} } } }
 pin! { fn f(x: segue::upgrade::roles::Action) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq { x } }
 pin! { use segue::upgrade::roles::Manager as _; }
-pin! { fn f(x: &segue::upgrade::roles::Manager) { if let segue::upgrade::roles::Manager { master: a0, epoch: a1, is_busy: a2 } = x { let _: Is<std::option::Option<segue_core::PeerName>> = type_of(a0); let _: Is<u64> = type_of(a1); let _: Is<bool> = type_of(a2); } } }
+pin! { fn f(x: &segue::upgrade::roles::Manager) { if let segue::upgrade::roles::Manager { master: a0, epoch: a1, is_busy: a2 } = x { is!(a0, std::option::Option<segue_core::PeerName>); is!(a1, u64); is!(a2, bool); } } }
 pin! { fn f(x: segue::upgrade::roles::Manager) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::default::Default { x } }
 pin! { use segue::upgrade::roles::Memory as _; }
 pin! { fn f(x: &segue::upgrade::roles::Memory) { if let segue::upgrade::roles::Memory { .. } = x { } } }
@@ -3031,7 +3033,7 @@ pin! { fn f<'this>(a0: &'this segue::upgrade::roles::Memory, a1: std::time::Dura
 pin! { fn f<'this>(a0: &'this segue::upgrade::roles::Memory, a1: std::time::Duration) -> bool { <segue::upgrade::roles::Memory>::is_in_aftercare(a0, a1) } }
 pin! { fn f(x: segue::upgrade::roles::Memory) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::default::Default { x } }
 pin! { use segue::upgrade::roles::Server as _; }
-pin! { fn f(x: &segue::upgrade::roles::Server) { if let segue::upgrade::roles::Server { is_master: a0, is_parked: a1, is_linked: a2, is_loading: a3, follows: a4, history: a5, offset: a6, branch_offset: a7, run: a8 } = x { let _: Is<bool> = type_of(a0); let _: Is<bool> = type_of(a1); let _: Is<bool> = type_of(a2); let _: Is<bool> = type_of(a3); let _: Is<std::option::Option<segue_core::PeerName>> = type_of(a4); let _: Is<std::string::String> = type_of(a5); let _: Is<u64> = type_of(a6); let _: Is<std::option::Option<u64>> = type_of(a7); let _: Is<std::option::Option<std::string::String>> = type_of(a8); } } }
+pin! { fn f(x: &segue::upgrade::roles::Server) { if let segue::upgrade::roles::Server { is_master: a0, is_parked: a1, is_linked: a2, is_loading: a3, follows: a4, history: a5, offset: a6, branch_offset: a7, run: a8 } = x { is!(a0, bool); is!(a1, bool); is!(a2, bool); is!(a3, bool); is!(a4, std::option::Option<segue_core::PeerName>); is!(a5, std::string::String); is!(a6, u64); is!(a7, std::option::Option<u64>); is!(a8, std::option::Option<std::string::String>); } } }
 pin! { fn f(x: segue::upgrade::roles::Server) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::default::Default { x } }
 pin! { use segue::upgrade::roles::Situation as _; }
 pin! { fn f(x: &segue::upgrade::roles::Situation) { if let segue::upgrade::roles::Situation::Steady = x { } } }
@@ -3046,17 +3048,17 @@ pin! { fn f(x: &segue::upgrade::roles::Situation) { if let segue::upgrade::roles
 pin! { fn f(x: &segue::upgrade::roles::Situation) { if let segue::upgrade::roles::Situation::ManagerBusy = x { } } }
 pin! { fn f(x: &segue::upgrade::roles::Situation) { if let segue::upgrade::roles::Situation::ManagerBehind = x { } } }
 pin! { fn f(x: &segue::upgrade::roles::Situation) { if let segue::upgrade::roles::Situation::MasterSilent = x { } } }
-pin! { fn f(x: &segue::upgrade::roles::Situation) { if let segue::upgrade::roles::Situation::NoMaster(a0) = x { let _: Is<std::option::Option<segue_core::PeerName>> = type_of(a0); } } }
-pin! { fn f(x: &segue::upgrade::roles::Situation) { if let segue::upgrade::roles::Situation::Ring(a0) = x { let _: Is<std::option::Option<segue_core::PeerName>> = type_of(a0); } } }
+pin! { fn f(x: &segue::upgrade::roles::Situation) { if let segue::upgrade::roles::Situation::NoMaster(a0) = x { is!(a0, std::option::Option<segue_core::PeerName>); } } }
+pin! { fn f(x: &segue::upgrade::roles::Situation) { if let segue::upgrade::roles::Situation::Ring(a0) = x { is!(a0, std::option::Option<segue_core::PeerName>); } } }
 pin! { fn f(x: &segue::upgrade::roles::Situation) { match *x { segue::upgrade::roles::Situation::Steady { .. } => {} segue::upgrade::roles::Situation::Unclear { .. } => {} segue::upgrade::roles::Situation::Switching { .. } => {} segue::upgrade::roles::Situation::Abandoned { .. } => {} segue::upgrade::roles::Situation::Unfinished { .. } => {} segue::upgrade::roles::Situation::Misdirected { .. } => {} segue::upgrade::roles::Situation::TwoMasters { .. } => {} segue::upgrade::roles::Situation::Replaced { .. } => {} segue::upgrade::roles::Situation::ManagerDecided { .. } => {} segue::upgrade::roles::Situation::ManagerBusy { .. } => {} segue::upgrade::roles::Situation::ManagerBehind { .. } => {} segue::upgrade::roles::Situation::MasterSilent { .. } => {} segue::upgrade::roles::Situation::NoMaster { .. } => {} segue::upgrade::roles::Situation::Ring { .. } => {} } } }
 pin! { fn f(x: segue::upgrade::roles::Situation) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq { x } }
 pin! { use segue::upgrade::roles::TIMERS as _; }
 pin! { const _: segue::upgrade::roles::Timers = segue::upgrade::roles::TIMERS; }
 pin! { use segue::upgrade::roles::Timers as _; }
-pin! { fn f(x: &segue::upgrade::roles::Timers) { if let segue::upgrade::roles::Timers { poll: a0, probe: a1, lease: a2, takeover: a3, grace: a4, adoption: a5, aftercare: a6 } = x { let _: Is<std::time::Duration> = type_of(a0); let _: Is<std::time::Duration> = type_of(a1); let _: Is<std::time::Duration> = type_of(a2); let _: Is<std::time::Duration> = type_of(a3); let _: Is<std::time::Duration> = type_of(a4); let _: Is<std::time::Duration> = type_of(a5); let _: Is<std::time::Duration> = type_of(a6); } } }
+pin! { fn f(x: &segue::upgrade::roles::Timers) { if let segue::upgrade::roles::Timers { poll: a0, probe: a1, lease: a2, takeover: a3, grace: a4, adoption: a5, aftercare: a6 } = x { is!(a0, std::time::Duration); is!(a1, std::time::Duration); is!(a2, std::time::Duration); is!(a3, std::time::Duration); is!(a4, std::time::Duration); is!(a5, std::time::Duration); is!(a6, std::time::Duration); } } }
 pin! { fn f(x: segue::upgrade::roles::Timers) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin { x } }
 pin! { use segue::upgrade::roles::View as _; }
-pin! { fn f(x: &segue::upgrade::roles::View) { if let segue::upgrade::roles::View { node: a0, transaction: a1, servers: a2, is_complete: a3, manager: a4, is_fenced: a5, is_routed: a6, possible_successor: a7, pause_time_max: a8, at: a9 } = x { let _: Is<segue_core::PeerName> = type_of(a0); let _: Is<segue::upgrade::transaction::Transaction> = type_of(a1); let _: Is<std::collections::BTreeMap<segue_core::PeerName, std::option::Option<segue::upgrade::roles::Server>>> = type_of(a2); let _: Is<bool> = type_of(a3); let _: Is<std::option::Option<segue::upgrade::roles::Manager>> = type_of(a4); let _: Is<bool> = type_of(a5); let _: Is<bool> = type_of(a6); let _: Is<std::option::Option<segue_core::PeerName>> = type_of(a7); let _: Is<std::time::Duration> = type_of(a8); let _: Is<std::time::Duration> = type_of(a9); } } }
+pin! { fn f(x: &segue::upgrade::roles::View) { if let segue::upgrade::roles::View { node: a0, transaction: a1, servers: a2, is_complete: a3, manager: a4, is_fenced: a5, is_routed: a6, possible_successor: a7, pause_time_max: a8, at: a9 } = x { is!(a0, segue_core::PeerName); is!(a1, segue::upgrade::transaction::Transaction); is!(a2, std::collections::BTreeMap<segue_core::PeerName, std::option::Option<segue::upgrade::roles::Server>>); is!(a3, bool); is!(a4, std::option::Option<segue::upgrade::roles::Manager>); is!(a5, bool); is!(a6, bool); is!(a7, std::option::Option<segue_core::PeerName>); is!(a8, std::time::Duration); is!(a9, std::time::Duration); } } }
 pin! { fn f<'this>(a0: &'this segue::upgrade::roles::View) -> bool { <segue::upgrade::roles::View>::is_involved(a0) } }
 pin! { fn f<'this>(a0: &'this segue::upgrade::roles::View, a1: &segue_core::PeerName) -> std::option::Option<&'this segue::upgrade::roles::Server> { <segue::upgrade::roles::View>::server(a0, a1) } }
 pin! { fn f<'this>(a0: &'this segue::upgrade::roles::View) -> impl std::iter::Iterator<Item = &'this segue_core::PeerName> { <segue::upgrade::roles::View>::masters(a0) } }
@@ -3078,31 +3080,31 @@ pin! { const _: usize = segue::upgrade::state::COMMANDS_KEPT_MAX; }
 pin! { use segue::upgrade::state::Ended as _; }
 pin! { fn f(x: Is<segue::upgrade::state::Ended>) -> Is<segue::upgrade::state::PastTransaction> { x } }
 pin! { use segue::upgrade::state::Entry as _; }
-pin! { fn f(x: &segue::upgrade::state::Entry) { if let segue::upgrade::state::Entry::Register(a0) = x { let _: Is<segue::upgrade::state::NodeRecord> = type_of(a0); } } }
-pin! { fn f(x: &segue::upgrade::state::Entry) { if let segue::upgrade::state::Entry::Start { at: a0, who: a1, from: a2, to: a3, strategy: a4, topology: a5 } = x { let _: Is<segue::upgrade::steps::Timestamp> = type_of(a0); let _: Is<std::string::String> = type_of(a1); let _: Is<segue_core::Release> = type_of(a2); let _: Is<segue_core::Release> = type_of(a3); let _: Is<segue::api::strategy::UpgradeStrategy> = type_of(a4); let _: Is<segue::upgrade::topology::Topology> = type_of(a5); } } }
-pin! { fn f(x: &segue::upgrade::state::Entry) { if let segue::upgrade::state::Entry::Seen { at: a0, topology: a1 } = x { let _: Is<segue::upgrade::steps::Timestamp> = type_of(a0); let _: Is<segue::upgrade::topology::Topology> = type_of(a1); } } }
-pin! { fn f(x: &segue::upgrade::state::Entry) { if let segue::upgrade::state::Entry::Tick { at: a0 } = x { let _: Is<segue::upgrade::steps::Timestamp> = type_of(a0); } } }
-pin! { fn f(x: &segue::upgrade::state::Entry) { if let segue::upgrade::state::Entry::Claim { at: a0, id: a1 } = x { let _: Is<segue::upgrade::steps::Timestamp> = type_of(a0); let _: Is<segue::upgrade::steps::ActionId> = type_of(a1); } } }
-pin! { fn f(x: &segue::upgrade::state::Entry) { if let segue::upgrade::state::Entry::Ended { at: a0, id: a1, outcome: a2, output: a3 } = x { let _: Is<segue::upgrade::steps::Timestamp> = type_of(a0); let _: Is<segue::upgrade::steps::ActionId> = type_of(a1); let _: Is<segue::upgrade::steps::Outcome> = type_of(a2); let _: Is<std::vec::Vec<std::string::String>> = type_of(a3); } } }
-pin! { fn f(x: &segue::upgrade::state::Entry) { if let segue::upgrade::state::Entry::Command { at: a0, who: a1, command: a2 } = x { let _: Is<segue::upgrade::steps::Timestamp> = type_of(a0); let _: Is<std::string::String> = type_of(a1); let _: Is<segue::upgrade::plan::Command> = type_of(a2); } } }
-pin! { fn f(x: &segue::upgrade::state::Entry) { if let segue::upgrade::state::Entry::RaiseFormat { at: a0, format: a1, members: a2 } = x { let _: Is<segue::upgrade::steps::Timestamp> = type_of(a0); let _: Is<u32> = type_of(a1); let _: Is<std::collections::BTreeSet<segue_core::PeerName>> = type_of(a2); } } }
-pin! { fn f(x: &segue::upgrade::state::Entry) { if let segue::upgrade::state::Entry::Observe { at: a0, changes: a1 } = x { let _: Is<segue::upgrade::steps::Timestamp> = type_of(a0); let _: Is<segue::upgrade::topology::TopologyChanges> = type_of(a1); } } }
-pin! { fn f(x: &segue::upgrade::state::Entry) { if let segue::upgrade::state::Entry::Paused { at: a0, pause_ms: a1 } = x { let _: Is<segue::upgrade::steps::Timestamp> = type_of(a0); let _: Is<u64> = type_of(a1); } } }
-pin! { fn f(x: &segue::upgrade::state::Entry) { if let segue::upgrade::state::Entry::Saved { at: a0, snapshot: a1 } = x { let _: Is<segue::upgrade::steps::Timestamp> = type_of(a0); let _: Is<segue::upgrade::transaction::SavedSnapshot> = type_of(a1); } } }
-pin! { fn f(x: &segue::upgrade::state::Entry) { if let segue::upgrade::state::Entry::Translate { at: a0, who: a1, change: a2 } = x { let _: Is<segue::upgrade::steps::Timestamp> = type_of(a0); let _: Is<std::string::String> = type_of(a1); let _: Is<segue::api::TranslationChange> = type_of(a2); } } }
-pin! { fn f(x: &segue::upgrade::state::Entry) { if let segue::upgrade::state::Entry::EndTranslation { begun_at_unix_s: a0 } = x { let _: Is<u64> = type_of(a0); } } }
-pin! { fn f(x: &segue::upgrade::state::Entry) { if let segue::upgrade::state::Entry::Obstructed { at: a0, id: a1, outcome: a2, output: a3, code: a4 } = x { let _: Is<segue::upgrade::steps::Timestamp> = type_of(a0); let _: Is<segue::upgrade::steps::ActionId> = type_of(a1); let _: Is<segue::upgrade::steps::Outcome> = type_of(a2); let _: Is<std::vec::Vec<std::string::String>> = type_of(a3); let _: Is<segue::api::code::Code> = type_of(a4); } } }
-pin! { fn f(x: &segue::upgrade::state::Entry) { if let segue::upgrade::state::Entry::Role { at: a0, transaction: a1, term: a2, change: a3 } = x { let _: Is<segue::upgrade::steps::Timestamp> = type_of(a0); let _: Is<u64> = type_of(a1); let _: Is<u64> = type_of(a2); let _: Is<segue::upgrade::authority::RoleChange> = type_of(a3); } } }
-pin! { fn f(x: &segue::upgrade::state::Entry) { if let segue::upgrade::state::Entry::StartWith { start: a0, options: a1 } = x { let _: Is<std::boxed::Box<segue::upgrade::state::Entry>> = type_of(a0); let _: Is<std::boxed::Box<segue::upgrade::options::Options>> = type_of(a1); } } }
-pin! { fn f(x: &segue::upgrade::state::Entry) { if let segue::upgrade::state::Entry::Progressed { at: a0, id: a1, text: a2 } = x { let _: Is<segue::upgrade::steps::Timestamp> = type_of(a0); let _: Is<segue::upgrade::steps::ActionId> = type_of(a1); let _: Is<std::string::String> = type_of(a2); } } }
-pin! { fn f(x: &segue::upgrade::state::Entry) { if let segue::upgrade::state::Entry::RequireFormat { at: a0, format: a1, members: a2 } = x { let _: Is<segue::upgrade::steps::Timestamp> = type_of(a0); let _: Is<u32> = type_of(a1); let _: Is<std::collections::BTreeSet<segue_core::PeerName>> = type_of(a2); } } }
+pin! { fn f(x: &segue::upgrade::state::Entry) { if let segue::upgrade::state::Entry::Register(a0) = x { is!(a0, segue::upgrade::state::NodeRecord); } } }
+pin! { fn f(x: &segue::upgrade::state::Entry) { if let segue::upgrade::state::Entry::Start { at: a0, who: a1, from: a2, to: a3, strategy: a4, topology: a5 } = x { is!(a0, segue::upgrade::steps::Timestamp); is!(a1, std::string::String); is!(a2, segue_core::Release); is!(a3, segue_core::Release); is!(a4, segue::api::strategy::UpgradeStrategy); is!(a5, segue::upgrade::topology::Topology); } } }
+pin! { fn f(x: &segue::upgrade::state::Entry) { if let segue::upgrade::state::Entry::Seen { at: a0, topology: a1 } = x { is!(a0, segue::upgrade::steps::Timestamp); is!(a1, segue::upgrade::topology::Topology); } } }
+pin! { fn f(x: &segue::upgrade::state::Entry) { if let segue::upgrade::state::Entry::Tick { at: a0 } = x { is!(a0, segue::upgrade::steps::Timestamp); } } }
+pin! { fn f(x: &segue::upgrade::state::Entry) { if let segue::upgrade::state::Entry::Claim { at: a0, id: a1 } = x { is!(a0, segue::upgrade::steps::Timestamp); is!(a1, segue::upgrade::steps::ActionId); } } }
+pin! { fn f(x: &segue::upgrade::state::Entry) { if let segue::upgrade::state::Entry::Ended { at: a0, id: a1, outcome: a2, output: a3 } = x { is!(a0, segue::upgrade::steps::Timestamp); is!(a1, segue::upgrade::steps::ActionId); is!(a2, segue::upgrade::steps::Outcome); is!(a3, std::vec::Vec<std::string::String>); } } }
+pin! { fn f(x: &segue::upgrade::state::Entry) { if let segue::upgrade::state::Entry::Command { at: a0, who: a1, command: a2 } = x { is!(a0, segue::upgrade::steps::Timestamp); is!(a1, std::string::String); is!(a2, segue::upgrade::plan::Command); } } }
+pin! { fn f(x: &segue::upgrade::state::Entry) { if let segue::upgrade::state::Entry::RaiseFormat { at: a0, format: a1, members: a2 } = x { is!(a0, segue::upgrade::steps::Timestamp); is!(a1, u32); is!(a2, std::collections::BTreeSet<segue_core::PeerName>); } } }
+pin! { fn f(x: &segue::upgrade::state::Entry) { if let segue::upgrade::state::Entry::Observe { at: a0, changes: a1 } = x { is!(a0, segue::upgrade::steps::Timestamp); is!(a1, segue::upgrade::topology::TopologyChanges); } } }
+pin! { fn f(x: &segue::upgrade::state::Entry) { if let segue::upgrade::state::Entry::Paused { at: a0, pause_ms: a1 } = x { is!(a0, segue::upgrade::steps::Timestamp); is!(a1, u64); } } }
+pin! { fn f(x: &segue::upgrade::state::Entry) { if let segue::upgrade::state::Entry::Saved { at: a0, snapshot: a1 } = x { is!(a0, segue::upgrade::steps::Timestamp); is!(a1, segue::upgrade::transaction::SavedSnapshot); } } }
+pin! { fn f(x: &segue::upgrade::state::Entry) { if let segue::upgrade::state::Entry::Translate { at: a0, who: a1, change: a2 } = x { is!(a0, segue::upgrade::steps::Timestamp); is!(a1, std::string::String); is!(a2, segue::api::TranslationChange); } } }
+pin! { fn f(x: &segue::upgrade::state::Entry) { if let segue::upgrade::state::Entry::EndTranslation { begun_at_unix_s: a0 } = x { is!(a0, u64); } } }
+pin! { fn f(x: &segue::upgrade::state::Entry) { if let segue::upgrade::state::Entry::Obstructed { at: a0, id: a1, outcome: a2, output: a3, code: a4 } = x { is!(a0, segue::upgrade::steps::Timestamp); is!(a1, segue::upgrade::steps::ActionId); is!(a2, segue::upgrade::steps::Outcome); is!(a3, std::vec::Vec<std::string::String>); is!(a4, segue::api::code::Code); } } }
+pin! { fn f(x: &segue::upgrade::state::Entry) { if let segue::upgrade::state::Entry::Role { at: a0, transaction: a1, term: a2, change: a3 } = x { is!(a0, segue::upgrade::steps::Timestamp); is!(a1, u64); is!(a2, u64); is!(a3, segue::upgrade::authority::RoleChange); } } }
+pin! { fn f(x: &segue::upgrade::state::Entry) { if let segue::upgrade::state::Entry::StartWith { start: a0, options: a1 } = x { is!(a0, std::boxed::Box<segue::upgrade::state::Entry>); is!(a1, std::boxed::Box<segue::upgrade::options::Options>); } } }
+pin! { fn f(x: &segue::upgrade::state::Entry) { if let segue::upgrade::state::Entry::Progressed { at: a0, id: a1, text: a2 } = x { is!(a0, segue::upgrade::steps::Timestamp); is!(a1, segue::upgrade::steps::ActionId); is!(a2, std::string::String); } } }
+pin! { fn f(x: &segue::upgrade::state::Entry) { if let segue::upgrade::state::Entry::RequireFormat { at: a0, format: a1, members: a2 } = x { is!(a0, segue::upgrade::steps::Timestamp); is!(a1, u32); is!(a2, std::collections::BTreeSet<segue_core::PeerName>); } } }
 pin! { fn f(x: &segue::upgrade::state::Entry) { match *x { segue::upgrade::state::Entry::Register { .. } => {} segue::upgrade::state::Entry::Start { .. } => {} segue::upgrade::state::Entry::Seen { .. } => {} segue::upgrade::state::Entry::Tick { .. } => {} segue::upgrade::state::Entry::Claim { .. } => {} segue::upgrade::state::Entry::Ended { .. } => {} segue::upgrade::state::Entry::Command { .. } => {} segue::upgrade::state::Entry::RaiseFormat { .. } => {} segue::upgrade::state::Entry::Observe { .. } => {} segue::upgrade::state::Entry::Paused { .. } => {} segue::upgrade::state::Entry::Saved { .. } => {} segue::upgrade::state::Entry::Translate { .. } => {} segue::upgrade::state::Entry::EndTranslation { .. } => {} segue::upgrade::state::Entry::Obstructed { .. } => {} segue::upgrade::state::Entry::Role { .. } => {} segue::upgrade::state::Entry::StartWith { .. } => {} segue::upgrade::state::Entry::Progressed { .. } => {} segue::upgrade::state::Entry::RequireFormat { .. } => {} } } }
 pin! { fn f(x: segue::upgrade::state::Entry) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq + serde::Serialize { x } }
 pin! { fn f<'de>(x: segue::upgrade::state::Entry) -> impl serde::de::Deserialize<'de> { x } }
 pin! { use segue::upgrade::state::EntryResponse as _; }
 pin! { fn f(x: &segue::upgrade::state::EntryResponse) { if let segue::upgrade::state::EntryResponse::Done = x { } } }
 pin! { fn f(x: &segue::upgrade::state::EntryResponse) { if let segue::upgrade::state::EntryResponse::Stale = x { } } }
-pin! { fn f(x: &segue::upgrade::state::EntryResponse) { if let segue::upgrade::state::EntryResponse::Rejected(a0) = x { let _: Is<std::string::String> = type_of(a0); } } }
+pin! { fn f(x: &segue::upgrade::state::EntryResponse) { if let segue::upgrade::state::EntryResponse::Rejected(a0) = x { is!(a0, std::string::String); } } }
 pin! { fn f(x: &segue::upgrade::state::EntryResponse) { match *x { segue::upgrade::state::EntryResponse::Done { .. } => {} segue::upgrade::state::EntryResponse::Stale { .. } => {} segue::upgrade::state::EntryResponse::Rejected { .. } => {} } } }
 pin! { fn f(x: segue::upgrade::state::EntryResponse) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq + serde::Serialize { x } }
 pin! { fn f<'de>(x: segue::upgrade::state::EntryResponse) -> impl serde::de::Deserialize<'de> { x } }
@@ -3115,18 +3117,18 @@ pin! { const _: usize = segue::upgrade::state::JOURNAL_LINES_MAX; }
 pin! { use segue::upgrade::state::JOURNAL_LINE_BYTES_MAX as _; }
 pin! { const _: usize = segue::upgrade::state::JOURNAL_LINE_BYTES_MAX; }
 pin! { use segue::upgrade::state::JournalEntry as _; }
-pin! { fn f(x: &segue::upgrade::state::JournalEntry) { if let segue::upgrade::state::JournalEntry { at: a0, transaction: a1, node: a2, action: a3, text: a4 } = x { let _: Is<segue::upgrade::steps::Timestamp> = type_of(a0); let _: Is<u64> = type_of(a1); let _: Is<std::option::Option<segue_core::PeerName>> = type_of(a2); let _: Is<std::option::Option<segue::upgrade::steps::ActionId>> = type_of(a3); let _: Is<std::string::String> = type_of(a4); } } }
+pin! { fn f(x: &segue::upgrade::state::JournalEntry) { if let segue::upgrade::state::JournalEntry { at: a0, transaction: a1, node: a2, action: a3, text: a4 } = x { is!(a0, segue::upgrade::steps::Timestamp); is!(a1, u64); is!(a2, std::option::Option<segue_core::PeerName>); is!(a3, std::option::Option<segue::upgrade::steps::ActionId>); is!(a4, std::string::String); } } }
 pin! { fn f<'this>(a0: &'this segue::upgrade::state::JournalEntry) -> std::option::Option<(&'this str, &'this str)> { <segue::upgrade::state::JournalEntry>::command(a0) } }
 pin! { fn f(x: segue::upgrade::state::JournalEntry) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq + serde::Serialize { x } }
 pin! { fn f<'de>(x: segue::upgrade::state::JournalEntry) -> impl serde::de::Deserialize<'de> { x } }
 pin! { use segue::upgrade::state::Line as _; }
 pin! { fn f(x: Is<segue::upgrade::state::Line>) -> Is<segue::upgrade::state::JournalEntry> { x } }
 pin! { use segue::upgrade::state::NodeRecord as _; }
-pin! { fn f(x: &segue::upgrade::state::NodeRecord) { if let segue::upgrade::state::NodeRecord { node: a0, store: a1, release: a2, master: a3, in_sync: a4, number: a5, sidecar: a6 } = x { let _: Is<segue_core::PeerName> = type_of(a0); let _: Is<std::option::Option<std::string::String>> = type_of(a1); let _: Is<std::option::Option<std::string::String>> = type_of(a2); let _: Is<std::option::Option<bool>> = type_of(a3); let _: Is<bool> = type_of(a4); let _: Is<std::option::Option<u32>> = type_of(a5); let _: Is<std::string::String> = type_of(a6); } } }
+pin! { fn f(x: &segue::upgrade::state::NodeRecord) { if let segue::upgrade::state::NodeRecord { node: a0, store: a1, release: a2, master: a3, in_sync: a4, number: a5, sidecar: a6 } = x { is!(a0, segue_core::PeerName); is!(a1, std::option::Option<std::string::String>); is!(a2, std::option::Option<std::string::String>); is!(a3, std::option::Option<bool>); is!(a4, bool); is!(a5, std::option::Option<u32>); is!(a6, std::string::String); } } }
 pin! { fn f(x: segue::upgrade::state::NodeRecord) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq + serde::Serialize { x } }
 pin! { fn f<'de>(x: segue::upgrade::state::NodeRecord) -> impl serde::de::Deserialize<'de> { x } }
 pin! { use segue::upgrade::state::PastTransaction as _; }
-pin! { fn f(x: &segue::upgrade::state::PastTransaction) { if let segue::upgrade::state::PastTransaction { id: a0, from: a1, to: a2, phase: a3, at: a4 } = x { let _: Is<u64> = type_of(a0); let _: Is<segue_core::Release> = type_of(a1); let _: Is<segue_core::Release> = type_of(a2); let _: Is<segue::upgrade::transaction::Phase> = type_of(a3); let _: Is<segue::upgrade::steps::Timestamp> = type_of(a4); } } }
+pin! { fn f(x: &segue::upgrade::state::PastTransaction) { if let segue::upgrade::state::PastTransaction { id: a0, from: a1, to: a2, phase: a3, at: a4 } = x { is!(a0, u64); is!(a1, segue_core::Release); is!(a2, segue_core::Release); is!(a3, segue::upgrade::transaction::Phase); is!(a4, segue::upgrade::steps::Timestamp); } } }
 pin! { fn f(x: segue::upgrade::state::PastTransaction) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq + serde::Serialize { x } }
 pin! { fn f<'de>(x: segue::upgrade::state::PastTransaction) -> impl serde::de::Deserialize<'de> { x } }
 pin! { use segue::upgrade::state::Registered as _; }
@@ -3134,7 +3136,7 @@ pin! { fn f(x: Is<segue::upgrade::state::Registered>) -> Is<segue::upgrade::stat
 pin! { use segue::upgrade::state::STEPS_MAX as _; }
 pin! { const _: usize = segue::upgrade::state::STEPS_MAX; }
 pin! { use segue::upgrade::state::State as _; }
-pin! { fn f(x: &segue::upgrade::state::State) { if let segue::upgrade::state::State { format: a0, nodes: a1, transaction: a2, history: a3, journal: a4, steps: a5, translations: a6, claimed: a7, .. } = x { let _: Is<u32> = type_of(a0); let _: Is<std::collections::BTreeMap<segue_core::PeerName, segue::upgrade::state::NodeRecord>> = type_of(a1); let _: Is<std::option::Option<segue::upgrade::transaction::Transaction>> = type_of(a2); let _: Is<std::collections::VecDeque<segue::upgrade::state::PastTransaction>> = type_of(a3); let _: Is<std::collections::VecDeque<segue::upgrade::state::JournalEntry>> = type_of(a4); let _: Is<std::collections::VecDeque<segue::upgrade::state::StepTiming>> = type_of(a5); let _: Is<std::collections::VecDeque<segue::api::TranslationAuditEntry>> = type_of(a6); let _: Is<std::collections::BTreeMap<segue_core::PeerName, segue::upgrade::steps::ActionId>> = type_of(a7); } } }
+pin! { fn f(x: &segue::upgrade::state::State) { if let segue::upgrade::state::State { format: a0, nodes: a1, transaction: a2, history: a3, journal: a4, steps: a5, translations: a6, claimed: a7, .. } = x { is!(a0, u32); is!(a1, std::collections::BTreeMap<segue_core::PeerName, segue::upgrade::state::NodeRecord>); is!(a2, std::option::Option<segue::upgrade::transaction::Transaction>); is!(a3, std::collections::VecDeque<segue::upgrade::state::PastTransaction>); is!(a4, std::collections::VecDeque<segue::upgrade::state::JournalEntry>); is!(a5, std::collections::VecDeque<segue::upgrade::state::StepTiming>); is!(a6, std::collections::VecDeque<segue::api::TranslationAuditEntry>); is!(a7, std::collections::BTreeMap<segue_core::PeerName, segue::upgrade::steps::ActionId>); } } }
 pin! { fn f<'this>(a0: &'this segue::upgrade::state::State, a1: &segue_core::PeerName) -> std::option::Option<&'this segue_core::Release> { <segue::upgrade::state::State>::spoken(a0, a1) } }
 pin! { fn f<__S>(a0: &segue::upgrade::state::State, a1: __S) -> std::result::Result<__S::Ok, __S::Error> where __S: serde::Serializer { <segue::upgrade::state::State>::serialize::<__S>(a0, a1) } }
 pin! { fn f<'de, __D>(a0: __D) -> std::result::Result<segue::upgrade::state::State, __D::Error> where __D: serde::de::Deserializer<'de> { <segue::upgrade::state::State>::deserialize::<__D>(a0) } }
@@ -3147,7 +3149,7 @@ pin! { fn f<'de>(x: segue::upgrade::state::State) -> impl serde::de::Deserialize
 pin! { use segue::upgrade::state::Step as _; }
 pin! { fn f(x: Is<segue::upgrade::state::Step>) -> Is<segue::upgrade::state::StepTiming> { x } }
 pin! { use segue::upgrade::state::StepTiming as _; }
-pin! { fn f(x: &segue::upgrade::state::StepTiming) { if let segue::upgrade::state::StepTiming { number: a0, transaction: a1, node: a2, label: a3, took_ms: a4 } = x { let _: Is<u64> = type_of(a0); let _: Is<u64> = type_of(a1); let _: Is<segue_core::PeerName> = type_of(a2); let _: Is<std::string::String> = type_of(a3); let _: Is<u64> = type_of(a4); } } }
+pin! { fn f(x: &segue::upgrade::state::StepTiming) { if let segue::upgrade::state::StepTiming { number: a0, transaction: a1, node: a2, label: a3, took_ms: a4 } = x { is!(a0, u64); is!(a1, u64); is!(a2, segue_core::PeerName); is!(a3, std::string::String); is!(a4, u64); } } }
 pin! { fn f(x: segue::upgrade::state::StepTiming) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq + serde::Serialize { x } }
 pin! { fn f<'de>(x: segue::upgrade::state::StepTiming) -> impl serde::de::Deserialize<'de> { x } }
 pin! { use segue::upgrade::status as _; }
@@ -3159,12 +3161,12 @@ pin! { use segue::upgrade::status::status as _; }
 pin! { fn f(a0: &segue_core::PeerName, a1: &segue::upgrade::state::State, a2: &segue::consensus::ConsensusStatus, a3: segue::upgrade::steps::Timestamp) -> segue::api::upgrade::UpgradeStatus { segue::upgrade::status::status(a0, a1, a2, a3) } }
 pin! { use segue::upgrade::steps as _; }
 pin! { use segue::upgrade::steps::Action as _; }
-pin! { fn f(x: &segue::upgrade::steps::Action) { if let segue::upgrade::steps::Action { id: a0, node: a1, step: a2, generation: a3, new_master: a4, deadline: a5 } = x { let _: Is<segue::upgrade::steps::ActionId> = type_of(a0); let _: Is<segue_core::PeerName> = type_of(a1); let _: Is<segue::upgrade::steps::Step> = type_of(a2); let _: Is<std::option::Option<segue::upgrade::steps::Generation>> = type_of(a3); let _: Is<std::option::Option<segue_core::PeerName>> = type_of(a4); let _: Is<segue::upgrade::steps::Timestamp> = type_of(a5); } } }
+pin! { fn f(x: &segue::upgrade::steps::Action) { if let segue::upgrade::steps::Action { id: a0, node: a1, step: a2, generation: a3, new_master: a4, deadline: a5 } = x { is!(a0, segue::upgrade::steps::ActionId); is!(a1, segue_core::PeerName); is!(a2, segue::upgrade::steps::Step); is!(a3, std::option::Option<segue::upgrade::steps::Generation>); is!(a4, std::option::Option<segue_core::PeerName>); is!(a5, segue::upgrade::steps::Timestamp); } } }
 pin! { fn f<'this>(a0: &'this segue::upgrade::steps::Action, a1: &segue_core::Release, a2: &segue_core::Release) -> std::string::String { <segue::upgrade::steps::Action>::describe(a0, a1, a2) } }
 pin! { fn f(x: segue::upgrade::steps::Action) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq + serde::Serialize { x } }
 pin! { fn f<'de>(x: segue::upgrade::steps::Action) -> impl serde::de::Deserialize<'de> { x } }
 pin! { use segue::upgrade::steps::ActionId as _; }
-pin! { fn f(x: &segue::upgrade::steps::ActionId) { if let segue::upgrade::steps::ActionId { transaction: a0, step: a1, attempt: a2 } = x { let _: Is<u64> = type_of(a0); let _: Is<u64> = type_of(a1); let _: Is<u32> = type_of(a2); } } }
+pin! { fn f(x: &segue::upgrade::steps::ActionId) { if let segue::upgrade::steps::ActionId { transaction: a0, step: a1, attempt: a2 } = x { is!(a0, u64); is!(a1, u64); is!(a2, u32); } } }
 pin! { fn f(x: segue::upgrade::steps::ActionId) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::marker::Copy + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq + std::cmp::PartialOrd + std::cmp::Ord + std::hash::Hash + serde::Serialize + std::fmt::Display { x } }
 pin! { fn f<'de>(x: segue::upgrade::steps::ActionId) -> impl serde::de::Deserialize<'de> { x } }
 pin! { use segue::upgrade::steps::Generation as _; }
@@ -3176,8 +3178,8 @@ pin! { fn f(x: segue::upgrade::steps::Generation) -> impl std::marker::Send + st
 pin! { fn f<'de>(x: segue::upgrade::steps::Generation) -> impl serde::de::Deserialize<'de> { x } }
 pin! { use segue::upgrade::steps::Outcome as _; }
 pin! { fn f(x: &segue::upgrade::steps::Outcome) { if let segue::upgrade::steps::Outcome::Done = x { } } }
-pin! { fn f(x: &segue::upgrade::steps::Outcome) { if let segue::upgrade::steps::Outcome::NotYet(a0) = x { let _: Is<std::string::String> = type_of(a0); } } }
-pin! { fn f(x: &segue::upgrade::steps::Outcome) { if let segue::upgrade::steps::Outcome::Failed(a0) = x { let _: Is<std::string::String> = type_of(a0); } } }
+pin! { fn f(x: &segue::upgrade::steps::Outcome) { if let segue::upgrade::steps::Outcome::NotYet(a0) = x { is!(a0, std::string::String); } } }
+pin! { fn f(x: &segue::upgrade::steps::Outcome) { if let segue::upgrade::steps::Outcome::Failed(a0) = x { is!(a0, std::string::String); } } }
 pin! { fn f(x: &segue::upgrade::steps::Outcome) { match *x { segue::upgrade::steps::Outcome::Done { .. } => {} segue::upgrade::steps::Outcome::NotYet { .. } => {} segue::upgrade::steps::Outcome::Failed { .. } => {} } } }
 pin! { fn f(x: segue::upgrade::steps::Outcome) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq + serde::Serialize { x } }
 pin! { fn f<'de>(x: segue::upgrade::steps::Outcome) -> impl serde::de::Deserialize<'de> { x } }
@@ -3203,7 +3205,7 @@ pin! { fn f(x: Is<segue::upgrade::steps::StoredGate>) -> Is<segue::upgrade::acti
 pin! { use segue::upgrade::steps::StoredStep as _; }
 pin! { fn f(x: Is<segue::upgrade::steps::StoredStep>) -> Is<segue::upgrade::action::Do> { x } }
 pin! { use segue::upgrade::steps::Timestamp as _; }
-pin! { fn f(x: &segue::upgrade::steps::Timestamp) { if let segue::upgrade::steps::Timestamp(a0) = x { let _: Is<u64> = type_of(a0); } } }
+pin! { fn f(x: &segue::upgrade::steps::Timestamp) { if let segue::upgrade::steps::Timestamp(a0) = x { is!(a0, u64); } } }
 pin! { fn f(a0: segue::upgrade::steps::Timestamp, a1: std::time::Duration) -> segue::upgrade::steps::Timestamp { <segue::upgrade::steps::Timestamp>::after(a0, a1) } }
 pin! { fn f(x: segue::upgrade::steps::Timestamp) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::marker::Copy + std::fmt::Debug + std::default::Default + std::cmp::PartialEq + std::cmp::Eq + std::cmp::PartialOrd + std::cmp::Ord + serde::Serialize { x } }
 pin! { fn f<'de>(x: segue::upgrade::steps::Timestamp) -> impl serde::de::Deserialize<'de> { x } }
@@ -3224,7 +3226,7 @@ pin! { use segue::upgrade::strategy::UpgradeStrategy as _; }
 pin! { fn f(x: Is<segue::upgrade::strategy::UpgradeStrategy>) -> Is<segue::api::strategy::UpgradeStrategy> { x } }
 pin! { use segue::upgrade::topology as _; }
 pin! { use segue::upgrade::topology::NodeView as _; }
-pin! { fn f(x: &segue::upgrade::topology::NodeView) { if let segue::upgrade::topology::NodeView { number: a0, role: a1, reachable: a2, in_sync: a3, offset: a4, shard: a5, hosts_manager: a6 } = x { let _: Is<u32> = type_of(a0); let _: Is<segue::upgrade::topology::Role> = type_of(a1); let _: Is<bool> = type_of(a2); let _: Is<bool> = type_of(a3); let _: Is<u64> = type_of(a4); let _: Is<std::option::Option<u32>> = type_of(a5); let _: Is<bool> = type_of(a6); } } }
+pin! { fn f(x: &segue::upgrade::topology::NodeView) { if let segue::upgrade::topology::NodeView { number: a0, role: a1, reachable: a2, in_sync: a3, offset: a4, shard: a5, hosts_manager: a6 } = x { is!(a0, u32); is!(a1, segue::upgrade::topology::Role); is!(a2, bool); is!(a3, bool); is!(a4, u64); is!(a5, std::option::Option<u32>); is!(a6, bool); } } }
 pin! { fn f(x: segue::upgrade::topology::NodeView) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq + serde::Serialize { x } }
 pin! { fn f<'de>(x: segue::upgrade::topology::NodeView) -> impl serde::de::Deserialize<'de> { x } }
 pin! { use segue::upgrade::topology::Role as _; }
@@ -3236,7 +3238,7 @@ pin! { fn f<'de>(x: segue::upgrade::topology::Role) -> impl serde::de::Deseriali
 pin! { use segue::upgrade::topology::SMALL_NODES_MAX as _; }
 pin! { const _: usize = segue::upgrade::topology::SMALL_NODES_MAX; }
 pin! { use segue::upgrade::topology::Topology as _; }
-pin! { fn f(x: &segue::upgrade::topology::Topology) { if let segue::upgrade::topology::Topology { members: a0, losses: a1, rollback_only: a2, seen_at: a3, master_moves: a4 } = x { let _: Is<std::collections::BTreeMap<segue_core::PeerName, segue::upgrade::topology::NodeView>> = type_of(a0); let _: Is<std::collections::BTreeMap<segue_core::PeerName, u64>> = type_of(a1); let _: Is<std::collections::BTreeMap<segue_core::PeerName, u64>> = type_of(a2); let _: Is<segue::upgrade::steps::Timestamp> = type_of(a3); let _: Is<u64> = type_of(a4); } } }
+pin! { fn f(x: &segue::upgrade::topology::Topology) { if let segue::upgrade::topology::Topology { members: a0, losses: a1, rollback_only: a2, seen_at: a3, master_moves: a4 } = x { is!(a0, std::collections::BTreeMap<segue_core::PeerName, segue::upgrade::topology::NodeView>); is!(a1, std::collections::BTreeMap<segue_core::PeerName, u64>); is!(a2, std::collections::BTreeMap<segue_core::PeerName, u64>); is!(a3, segue::upgrade::steps::Timestamp); is!(a4, u64); } } }
 pin! { fn f<'this>(a0: &'this mut segue::upgrade::topology::Topology, a1: &segue::upgrade::topology::Topology) { <segue::upgrade::topology::Topology>::count_losses_of(a0, a1) } }
 pin! { fn f<'this>(a0: &'this segue::upgrade::topology::Topology) -> std::option::Option<&'this segue_core::PeerName> { <segue::upgrade::topology::Topology>::master(a0) } }
 pin! { fn f<'this>(a0: &'this segue::upgrade::topology::Topology) -> std::collections::BTreeMap<std::option::Option<u32>, std::option::Option<&'this segue_core::PeerName>> { <segue::upgrade::topology::Topology>::masters(a0) } }
@@ -3259,7 +3261,7 @@ pin! { fn f<'this>(a0: &'this segue::upgrade::topology::Topology, a1: &[segue_co
 pin! { fn f(x: segue::upgrade::topology::Topology) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::default::Default + std::cmp::PartialEq + std::cmp::Eq + serde::Serialize { x } }
 pin! { fn f<'de>(x: segue::upgrade::topology::Topology) -> impl serde::de::Deserialize<'de> { x } }
 pin! { use segue::upgrade::topology::TopologyChanges as _; }
-pin! { fn f(x: &segue::upgrade::topology::TopologyChanges) { if let segue::upgrade::topology::TopologyChanges { members: a0, losses: a1, rollback_only: a2, master_moves: a3 } = x { let _: Is<std::collections::BTreeMap<segue_core::PeerName, segue::upgrade::topology::NodeView>> = type_of(a0); let _: Is<std::collections::BTreeMap<segue_core::PeerName, u64>> = type_of(a1); let _: Is<std::collections::BTreeMap<segue_core::PeerName, u64>> = type_of(a2); let _: Is<u64> = type_of(a3); } } }
+pin! { fn f(x: &segue::upgrade::topology::TopologyChanges) { if let segue::upgrade::topology::TopologyChanges { members: a0, losses: a1, rollback_only: a2, master_moves: a3 } = x { is!(a0, std::collections::BTreeMap<segue_core::PeerName, segue::upgrade::topology::NodeView>); is!(a1, std::collections::BTreeMap<segue_core::PeerName, u64>); is!(a2, std::collections::BTreeMap<segue_core::PeerName, u64>); is!(a3, u64); } } }
 pin! { fn f(x: segue::upgrade::topology::TopologyChanges) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::default::Default + std::cmp::PartialEq + std::cmp::Eq + serde::Serialize { x } }
 pin! { fn f<'de>(x: segue::upgrade::topology::TopologyChanges) -> impl serde::de::Deserialize<'de> { x } }
 pin! { use segue::upgrade::transaction as _; }
@@ -3270,15 +3272,15 @@ pin! { fn f(x: Is<segue::upgrade::transaction::Course>) -> Is<segue::upgrade::tr
 pin! { use segue::upgrade::transaction::Node as _; }
 pin! { fn f(x: Is<segue::upgrade::transaction::Node>) -> Is<segue::upgrade::transaction::NodeState> { x } }
 pin! { use segue::upgrade::transaction::NodeProgress as _; }
-pin! { fn f(x: &segue::upgrade::transaction::NodeProgress) { if let segue::upgrade::transaction::NodeProgress { to: a0, done: a1, attempts: a2, waits_since: a3, away_since: a4 } = x { let _: Is<segue::upgrade::steps::Generation> = type_of(a0); let _: Is<usize> = type_of(a1); let _: Is<u32> = type_of(a2); let _: Is<std::option::Option<segue::upgrade::steps::Timestamp>> = type_of(a3); let _: Is<std::option::Option<segue::upgrade::steps::Timestamp>> = type_of(a4); } } }
+pin! { fn f(x: &segue::upgrade::transaction::NodeProgress) { if let segue::upgrade::transaction::NodeProgress { to: a0, done: a1, attempts: a2, waits_since: a3, away_since: a4 } = x { is!(a0, segue::upgrade::steps::Generation); is!(a1, usize); is!(a2, u32); is!(a3, std::option::Option<segue::upgrade::steps::Timestamp>); is!(a4, std::option::Option<segue::upgrade::steps::Timestamp>); } } }
 pin! { fn f(x: segue::upgrade::transaction::NodeProgress) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::marker::Copy + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq + serde::Serialize { x } }
 pin! { fn f<'de>(x: segue::upgrade::transaction::NodeProgress) -> impl serde::de::Deserialize<'de> { x } }
 pin! { use segue::upgrade::transaction::NodeState as _; }
-pin! { fn f(x: &segue::upgrade::transaction::NodeState) { if let segue::upgrade::transaction::NodeState { generation: a0, progress: a1, blocked: a2, touched: a3, finalized: a4 } = x { let _: Is<segue::upgrade::steps::Generation> = type_of(a0); let _: Is<std::option::Option<segue::upgrade::transaction::NodeProgress>> = type_of(a1); let _: Is<std::option::Option<std::string::String>> = type_of(a2); let _: Is<bool> = type_of(a3); let _: Is<bool> = type_of(a4); } } }
+pin! { fn f(x: &segue::upgrade::transaction::NodeState) { if let segue::upgrade::transaction::NodeState { generation: a0, progress: a1, blocked: a2, touched: a3, finalized: a4 } = x { is!(a0, segue::upgrade::steps::Generation); is!(a1, std::option::Option<segue::upgrade::transaction::NodeProgress>); is!(a2, std::option::Option<std::string::String>); is!(a3, bool); is!(a4, bool); } } }
 pin! { fn f(x: segue::upgrade::transaction::NodeState) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::default::Default + std::cmp::PartialEq + std::cmp::Eq + serde::Serialize { x } }
 pin! { fn f<'de>(x: segue::upgrade::transaction::NodeState) -> impl serde::de::Deserialize<'de> { x } }
 pin! { use segue::upgrade::transaction::Pause as _; }
-pin! { fn f(x: &segue::upgrade::transaction::Pause) { if let segue::upgrade::transaction::Pause { node: a0, cause: a1, why: a2 } = x { let _: Is<std::option::Option<segue_core::PeerName>> = type_of(a0); let _: Is<segue::upgrade::transaction::PauseCause> = type_of(a1); let _: Is<std::string::String> = type_of(a2); } } }
+pin! { fn f(x: &segue::upgrade::transaction::Pause) { if let segue::upgrade::transaction::Pause { node: a0, cause: a1, why: a2 } = x { is!(a0, std::option::Option<segue_core::PeerName>); is!(a1, segue::upgrade::transaction::PauseCause); is!(a2, std::string::String); } } }
 pin! { fn f(x: segue::upgrade::transaction::Pause) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq + serde::Serialize { x } }
 pin! { fn f<'de>(x: segue::upgrade::transaction::Pause) -> impl serde::de::Deserialize<'de> { x } }
 pin! { use segue::upgrade::transaction::PauseCause as _; }
@@ -3288,39 +3290,39 @@ pin! { fn f(x: &segue::upgrade::transaction::PauseCause) { if let segue::upgrade
 pin! { fn f(x: &segue::upgrade::transaction::PauseCause) { if let segue::upgrade::transaction::PauseCause::Failed = x { } } }
 pin! { fn f(x: &segue::upgrade::transaction::PauseCause) { if let segue::upgrade::transaction::PauseCause::TakenBack = x { } } }
 pin! { fn f(x: &segue::upgrade::transaction::PauseCause) { match *x { segue::upgrade::transaction::PauseCause::Operator { .. } => {} segue::upgrade::transaction::PauseCause::Barrier { .. } => {} segue::upgrade::transaction::PauseCause::Gate { .. } => {} segue::upgrade::transaction::PauseCause::Failed { .. } => {} segue::upgrade::transaction::PauseCause::TakenBack { .. } => {} } } }
-pin! { fn f() { let _: Is<[segue::upgrade::transaction::PauseCause; 5]> = type_of(&<segue::upgrade::transaction::PauseCause>::ALL); } }
+pin! { fn f() { is!(&<segue::upgrade::transaction::PauseCause>::ALL, [segue::upgrade::transaction::PauseCause; 5]); } }
 pin! { const fn f(a0: segue::upgrade::transaction::PauseCause) -> &'static str { <segue::upgrade::transaction::PauseCause>::label(a0) } }
 pin! { const fn f(a0: segue::upgrade::transaction::PauseCause) -> &'static str { <segue::upgrade::transaction::PauseCause>::advice(a0) } }
 pin! { fn f(x: segue::upgrade::transaction::PauseCause) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::marker::Copy + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq + serde::Serialize { x } }
 pin! { fn f<'de>(x: segue::upgrade::transaction::PauseCause) -> impl serde::de::Deserialize<'de> { x } }
 pin! { use segue::upgrade::transaction::Pending as _; }
-pin! { fn f(x: &segue::upgrade::transaction::Pending) { if let segue::upgrade::transaction::Pending { action: a0, asked_at: a1, waits_for: a2 } = x { let _: Is<segue::upgrade::steps::Action> = type_of(a0); let _: Is<segue::upgrade::steps::Timestamp> = type_of(a1); let _: Is<std::option::Option<std::string::String>> = type_of(a2); } } }
+pin! { fn f(x: &segue::upgrade::transaction::Pending) { if let segue::upgrade::transaction::Pending { action: a0, asked_at: a1, waits_for: a2 } = x { is!(a0, segue::upgrade::steps::Action); is!(a1, segue::upgrade::steps::Timestamp); is!(a2, std::option::Option<std::string::String>); } } }
 pin! { fn f(x: segue::upgrade::transaction::Pending) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq + serde::Serialize { x } }
 pin! { fn f<'de>(x: segue::upgrade::transaction::Pending) -> impl serde::de::Deserialize<'de> { x } }
 pin! { use segue::upgrade::transaction::Phase as _; }
 pin! { fn f(x: &segue::upgrade::transaction::Phase) { if let segue::upgrade::transaction::Phase::Preflight = x { } } }
-pin! { fn f(x: &segue::upgrade::transaction::Phase) { if let segue::upgrade::transaction::Phase::Rolling { batch: a0 } = x { let _: Is<usize> = type_of(a0); } } }
-pin! { fn f(x: &segue::upgrade::transaction::Phase) { if let segue::upgrade::transaction::Phase::Resting { until: a0, batch: a1 } = x { let _: Is<segue::upgrade::steps::Timestamp> = type_of(a0); let _: Is<usize> = type_of(a1); } } }
-pin! { fn f(x: &segue::upgrade::transaction::Phase) { if let segue::upgrade::transaction::Phase::Soaking { until: a0 } = x { let _: Is<segue::upgrade::steps::Timestamp> = type_of(a0); } } }
-pin! { fn f(x: &segue::upgrade::transaction::Phase) { if let segue::upgrade::transaction::Phase::Upgraded { finalize_at: a0 } = x { let _: Is<std::option::Option<segue::upgrade::steps::Timestamp>> = type_of(a0); } } }
+pin! { fn f(x: &segue::upgrade::transaction::Phase) { if let segue::upgrade::transaction::Phase::Rolling { batch: a0 } = x { is!(a0, usize); } } }
+pin! { fn f(x: &segue::upgrade::transaction::Phase) { if let segue::upgrade::transaction::Phase::Resting { until: a0, batch: a1 } = x { is!(a0, segue::upgrade::steps::Timestamp); is!(a1, usize); } } }
+pin! { fn f(x: &segue::upgrade::transaction::Phase) { if let segue::upgrade::transaction::Phase::Soaking { until: a0 } = x { is!(a0, segue::upgrade::steps::Timestamp); } } }
+pin! { fn f(x: &segue::upgrade::transaction::Phase) { if let segue::upgrade::transaction::Phase::Upgraded { finalize_at: a0 } = x { is!(a0, std::option::Option<segue::upgrade::steps::Timestamp>); } } }
 pin! { fn f(x: &segue::upgrade::transaction::Phase) { if let segue::upgrade::transaction::Phase::Finalizing = x { } } }
 pin! { fn f(x: &segue::upgrade::transaction::Phase) { if let segue::upgrade::transaction::Phase::Done = x { } } }
-pin! { fn f(x: &segue::upgrade::transaction::Phase) { if let segue::upgrade::transaction::Phase::RollingBack { reason: a0 } = x { let _: Is<std::string::String> = type_of(a0); } } }
-pin! { fn f(x: &segue::upgrade::transaction::Phase) { if let segue::upgrade::transaction::Phase::RolledBack { reason: a0 } = x { let _: Is<std::string::String> = type_of(a0); } } }
-pin! { fn f(x: &segue::upgrade::transaction::Phase) { if let segue::upgrade::transaction::Phase::Failed { reason: a0 } = x { let _: Is<std::string::String> = type_of(a0); } } }
+pin! { fn f(x: &segue::upgrade::transaction::Phase) { if let segue::upgrade::transaction::Phase::RollingBack { reason: a0 } = x { is!(a0, std::string::String); } } }
+pin! { fn f(x: &segue::upgrade::transaction::Phase) { if let segue::upgrade::transaction::Phase::RolledBack { reason: a0 } = x { is!(a0, std::string::String); } } }
+pin! { fn f(x: &segue::upgrade::transaction::Phase) { if let segue::upgrade::transaction::Phase::Failed { reason: a0 } = x { is!(a0, std::string::String); } } }
 pin! { fn f(x: &segue::upgrade::transaction::Phase) { match *x { segue::upgrade::transaction::Phase::Preflight { .. } => {} segue::upgrade::transaction::Phase::Rolling { .. } => {} segue::upgrade::transaction::Phase::Resting { .. } => {} segue::upgrade::transaction::Phase::Soaking { .. } => {} segue::upgrade::transaction::Phase::Upgraded { .. } => {} segue::upgrade::transaction::Phase::Finalizing { .. } => {} segue::upgrade::transaction::Phase::Done { .. } => {} segue::upgrade::transaction::Phase::RollingBack { .. } => {} segue::upgrade::transaction::Phase::RolledBack { .. } => {} segue::upgrade::transaction::Phase::Failed { .. } => {} } } }
-pin! { fn f() { let _: Is<[&str; 10]> = type_of(&<segue::upgrade::transaction::Phase>::LABELS); } }
+pin! { fn f() { is!(&<segue::upgrade::transaction::Phase>::LABELS, [&str; 10]); } }
 pin! { const fn f<'this>(a0: &'this segue::upgrade::transaction::Phase) -> bool { <segue::upgrade::transaction::Phase>::is_over(a0) } }
 pin! { fn f<'this>(a0: &'this segue::upgrade::transaction::Phase) -> std::option::Option<&'this str> { <segue::upgrade::transaction::Phase>::reason(a0) } }
 pin! { const fn f<'this>(a0: &'this segue::upgrade::transaction::Phase) -> &'static str { <segue::upgrade::transaction::Phase>::label(a0) } }
 pin! { fn f(x: segue::upgrade::transaction::Phase) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq + serde::Serialize { x } }
 pin! { fn f<'de>(x: segue::upgrade::transaction::Phase) -> impl serde::de::Deserialize<'de> { x } }
 pin! { use segue::upgrade::transaction::SavedSnapshot as _; }
-pin! { fn f(x: &segue::upgrade::transaction::SavedSnapshot) { if let segue::upgrade::transaction::SavedSnapshot { node: a0, place: a1 } = x { let _: Is<segue_core::PeerName> = type_of(a0); let _: Is<std::string::String> = type_of(a1); } } }
+pin! { fn f(x: &segue::upgrade::transaction::SavedSnapshot) { if let segue::upgrade::transaction::SavedSnapshot { node: a0, place: a1 } = x { is!(a0, segue_core::PeerName); is!(a1, std::string::String); } } }
 pin! { fn f(x: segue::upgrade::transaction::SavedSnapshot) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq + serde::Serialize { x } }
 pin! { fn f<'de>(x: segue::upgrade::transaction::SavedSnapshot) -> impl serde::de::Deserialize<'de> { x } }
 pin! { use segue::upgrade::transaction::Transaction as _; }
-pin! { fn f(x: &segue::upgrade::transaction::Transaction) { if let segue::upgrade::transaction::Transaction { id: a0, from: a1, to: a2, ran: a3, longest_pause_ms: a4, snapshot: a5, snapshots: a6, strategy: a7, batches: a8, nodes: a9, phase: a10, paused: a11, pending: a12, topology: a13, started_at: a14, .. } = x { let _: Is<u64> = type_of(a0); let _: Is<segue_core::Release> = type_of(a1); let _: Is<segue_core::Release> = type_of(a2); let _: Is<std::option::Option<segue_core::Release>> = type_of(a3); let _: Is<std::option::Option<u64>> = type_of(a4); let _: Is<std::option::Option<segue::upgrade::transaction::SavedSnapshot>> = type_of(a5); let _: Is<std::collections::BTreeMap<segue_core::PeerName, std::string::String>> = type_of(a6); let _: Is<segue::api::strategy::UpgradeStrategy> = type_of(a7); let _: Is<std::vec::Vec<std::vec::Vec<segue_core::PeerName>>> = type_of(a8); let _: Is<std::collections::BTreeMap<segue_core::PeerName, segue::upgrade::transaction::NodeState>> = type_of(a9); let _: Is<segue::upgrade::transaction::Phase> = type_of(a10); let _: Is<std::option::Option<segue::upgrade::transaction::Pause>> = type_of(a11); let _: Is<std::vec::Vec<segue::upgrade::transaction::Pending>> = type_of(a12); let _: Is<segue::upgrade::topology::Topology> = type_of(a13); let _: Is<segue::upgrade::steps::Timestamp> = type_of(a14); } } }
+pin! { fn f(x: &segue::upgrade::transaction::Transaction) { if let segue::upgrade::transaction::Transaction { id: a0, from: a1, to: a2, ran: a3, longest_pause_ms: a4, snapshot: a5, snapshots: a6, strategy: a7, batches: a8, nodes: a9, phase: a10, paused: a11, pending: a12, topology: a13, started_at: a14, .. } = x { is!(a0, u64); is!(a1, segue_core::Release); is!(a2, segue_core::Release); is!(a3, std::option::Option<segue_core::Release>); is!(a4, std::option::Option<u64>); is!(a5, std::option::Option<segue::upgrade::transaction::SavedSnapshot>); is!(a6, std::collections::BTreeMap<segue_core::PeerName, std::string::String>); is!(a7, segue::api::strategy::UpgradeStrategy); is!(a8, std::vec::Vec<std::vec::Vec<segue_core::PeerName>>); is!(a9, std::collections::BTreeMap<segue_core::PeerName, segue::upgrade::transaction::NodeState>); is!(a10, segue::upgrade::transaction::Phase); is!(a11, std::option::Option<segue::upgrade::transaction::Pause>); is!(a12, std::vec::Vec<segue::upgrade::transaction::Pending>); is!(a13, segue::upgrade::topology::Topology); is!(a14, segue::upgrade::steps::Timestamp); } } }
 pin! { const fn f<'this>(a0: &'this segue::upgrade::transaction::Transaction) -> std::option::Option<&'this segue::upgrade::authority::Authority> { <segue::upgrade::transaction::Transaction>::authority(a0) } }
 pin! { fn f<'this>(a0: &'this segue::upgrade::transaction::Transaction, a1: &segue_core::PeerName) -> bool { <segue::upgrade::transaction::Transaction>::is_held(a0, a1) } }
 pin! { fn f<'this>(a0: &'this segue::upgrade::transaction::Transaction) -> std::option::Option<&'this segue::upgrade::steps::Action> { <segue::upgrade::transaction::Transaction>::move_action(a0) } }
@@ -3358,15 +3360,15 @@ pin! { fn f(x: Is<segue::upgrade::wish::Unfit>) -> Is<segue::upgrade::request::R
 pin! { use segue::upgrade::wish::Wish as _; }
 pin! { fn f(x: Is<segue::upgrade::wish::Wish>) -> Is<segue::upgrade::request::UpgradeRequest> { x } }
 pin! { use segue_core::Answer as _; }
-pin! { fn f(x: &segue_core::Answer) { if let segue_core::Answer::Ends { dialer: a0, listener: a1, refuse_early: a2, refused_before: a3, joined: a4, settings: a5 } = x { let _: Is<segue_core::End> = type_of(a0); let _: Is<segue_core::End> = type_of(a1); let _: Is<std::option::Option<std::boxed::Box<segue_core::Refusal>>> = type_of(a2); let _: Is<std::option::Option<std::boxed::Box<segue_core::Refusal>>> = type_of(a3); let _: Is<std::option::Option<bytes::Bytes>> = type_of(a4); let _: Is<std::option::Option<std::boxed::Box<segue_core::PeerSettings>>> = type_of(a5); } } }
-pin! { fn f(x: &segue_core::Answer) { if let segue_core::Answer::Paired(a0) = x { let _: Is<std::option::Option<bytes::Bytes>> = type_of(a0); } } }
-pin! { fn f(x: &segue_core::Answer) { if let segue_core::Answer::Stores { dialer: a0, listener: a1, capabilities: a2, hidden: a3 } = x { let _: Is<std::option::Option<segue_core::Release>> = type_of(a0); let _: Is<std::option::Option<segue_core::Release>> = type_of(a1); let _: Is<[segue_core::Capabilities; 2]> = type_of(a2); let _: Is<std::option::Option<std::string::String>> = type_of(a3); } } }
+pin! { fn f(x: &segue_core::Answer) { if let segue_core::Answer::Ends { dialer: a0, listener: a1, refuse_early: a2, refused_before: a3, joined: a4, settings: a5 } = x { is!(a0, segue_core::End); is!(a1, segue_core::End); is!(a2, std::option::Option<std::boxed::Box<segue_core::Refusal>>); is!(a3, std::option::Option<std::boxed::Box<segue_core::Refusal>>); is!(a4, std::option::Option<bytes::Bytes>); is!(a5, std::option::Option<std::boxed::Box<segue_core::PeerSettings>>); } } }
+pin! { fn f(x: &segue_core::Answer) { if let segue_core::Answer::Paired(a0) = x { is!(a0, std::option::Option<bytes::Bytes>); } } }
+pin! { fn f(x: &segue_core::Answer) { if let segue_core::Answer::Stores { dialer: a0, listener: a1, capabilities: a2, hidden: a3 } = x { is!(a0, std::option::Option<segue_core::Release>); is!(a1, std::option::Option<segue_core::Release>); is!(a2, [segue_core::Capabilities; 2]); is!(a3, std::option::Option<std::string::String>); } } }
 pin! { fn f(x: &segue_core::Answer) { if let segue_core::Answer::NoStore = x { } } }
-pin! { fn f(x: &segue_core::Answer) { if let segue_core::Answer::Stream { dialer: a0, listener: a1 } = x { let _: Is<std::option::Option<bytes::Bytes>> = type_of(a0); let _: Is<std::option::Option<bytes::Bytes>> = type_of(a1); } } }
-pin! { fn f(x: &segue_core::Answer) { if let segue_core::Answer::CanHandOver(a0) = x { let _: Is<bool> = type_of(a0); } } }
-pin! { fn f(x: &segue_core::Answer) { if let segue_core::Answer::ReplicaOffset { master: a0, offset: a1 } = x { let _: Is<segue_core::Side> = type_of(a0); let _: Is<std::option::Option<u64>> = type_of(a1); } } }
-pin! { fn f(x: &segue_core::Answer) { if let segue_core::Answer::CommandNames { dialer: a0, listener: a1, script_refusal: a2 } = x { let _: Is<segue_core::effect::CommandNames> = type_of(a0); let _: Is<segue_core::effect::CommandNames> = type_of(a1); let _: Is<std::option::Option<std::string::String>> = type_of(a2); } } }
-pin! { fn f(x: &segue_core::Answer) { if let segue_core::Answer::Content(a0) = x { let _: Is<segue_core::Held> = type_of(a0); } } }
+pin! { fn f(x: &segue_core::Answer) { if let segue_core::Answer::Stream { dialer: a0, listener: a1 } = x { is!(a0, std::option::Option<bytes::Bytes>); is!(a1, std::option::Option<bytes::Bytes>); } } }
+pin! { fn f(x: &segue_core::Answer) { if let segue_core::Answer::CanHandOver(a0) = x { is!(a0, bool); } } }
+pin! { fn f(x: &segue_core::Answer) { if let segue_core::Answer::ReplicaOffset { master: a0, offset: a1 } = x { is!(a0, segue_core::Side); is!(a1, std::option::Option<u64>); } } }
+pin! { fn f(x: &segue_core::Answer) { if let segue_core::Answer::CommandNames { dialer: a0, listener: a1, script_refusal: a2 } = x { is!(a0, segue_core::effect::CommandNames); is!(a1, segue_core::effect::CommandNames); is!(a2, std::option::Option<std::string::String>); } } }
+pin! { fn f(x: &segue_core::Answer) { if let segue_core::Answer::Content(a0) = x { is!(a0, segue_core::Held); } } }
 pin! { fn f(x: &segue_core::Answer) { match *x { segue_core::Answer::Ends { .. } => {} segue_core::Answer::Paired { .. } => {} segue_core::Answer::Stores { .. } => {} segue_core::Answer::NoStore { .. } => {} segue_core::Answer::Stream { .. } => {} segue_core::Answer::CanHandOver { .. } => {} segue_core::Answer::ReplicaOffset { .. } => {} segue_core::Answer::CommandNames { .. } => {} segue_core::Answer::Content { .. } => {} } } }
 pin! { fn f(a0: std::option::Option<bytes::Bytes>) -> segue_core::Answer { <segue_core::Answer>::Told(a0) } }
 pin! { fn f(x: segue_core::Answer) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq { x } }
@@ -3380,26 +3382,26 @@ pin! { fn f<'this>(a0: &'this segue_core::Capabilities, a1: &[&segue_core::Capab
 pin! { fn f<'this>(a0: &'this segue_core::Capabilities, a1: &segue_core::Capabilities, a2: &[&segue_core::Capability]) -> std::vec::Vec<std::string::String> { <segue_core::Capabilities>::lacking(a0, a1, a2) } }
 pin! { fn f(x: segue_core::Capabilities) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::default::Default + std::cmp::PartialEq + std::cmp::Eq { x } }
 pin! { use segue_core::Capability as _; }
-pin! { fn f(x: &segue_core::Capability) { if let segue_core::Capability { name: a0, questions: a1, read: a2, untold: a3, lacking: a4 } = x { let _: Is<&'static str> = type_of(a0); let _: Is<&'static [&'static [&'static str]]> = type_of(a1); let _: Is<fn(&[std::option::Option<segue_core::Reply>]) -> std::option::Option<segue_core::Fact>> = type_of(a2); let _: Is<std::option::Option<segue_core::Untold>> = type_of(a3); let _: Is<std::option::Option<fn(&segue_core::Fact, &segue_core::Fact) -> std::vec::Vec<std::string::String>>> = type_of(a4); } } }
+pin! { fn f(x: &segue_core::Capability) { if let segue_core::Capability { name: a0, questions: a1, read: a2, untold: a3, lacking: a4 } = x { is!(a0, &'static str); is!(a1, &'static [&'static [&'static str]]); is!(a2, fn(&[std::option::Option<segue_core::Reply>]) -> std::option::Option<segue_core::Fact>); is!(a3, std::option::Option<segue_core::Untold>); is!(a4, std::option::Option<fn(&segue_core::Fact, &segue_core::Fact) -> std::vec::Vec<std::string::String>>); } } }
 pin! { fn f(x: segue_core::Capability) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::fmt::Debug { x } }
 pin! { use segue_core::Change as _; }
-pin! { fn f(x: &segue_core::Change) { if let segue_core::Change { part: a0, form: a1, instead: a2, losses: a3 } = x { let _: Is<segue_core::Part> = type_of(a0); let _: Is<std::string::String> = type_of(a1); let _: Is<std::string::String> = type_of(a2); let _: Is<std::vec::Vec<segue_core::LossKind>> = type_of(a3); } } }
+pin! { fn f(x: &segue_core::Change) { if let segue_core::Change { part: a0, form: a1, instead: a2, losses: a3 } = x { is!(a0, segue_core::Part); is!(a1, std::string::String); is!(a2, std::string::String); is!(a3, std::vec::Vec<segue_core::LossKind>); } } }
 pin! { fn f(x: segue_core::Change) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq { x } }
 pin! { use segue_core::Content as _; }
-pin! { fn f(x: &segue_core::Content) { if let segue_core::Content::Key { db: a0, key: a1 } = x { let _: Is<u64> = type_of(a0); let _: Is<bytes::Bytes> = type_of(a1); } } }
-pin! { fn f(x: &segue_core::Content) { if let segue_core::Content::Database(a0) = x { let _: Is<u64> = type_of(a0); } } }
+pin! { fn f(x: &segue_core::Content) { if let segue_core::Content::Key { db: a0, key: a1 } = x { is!(a0, u64); is!(a1, bytes::Bytes); } } }
+pin! { fn f(x: &segue_core::Content) { if let segue_core::Content::Database(a0) = x { is!(a0, u64); } } }
 pin! { fn f(x: &segue_core::Content) { if let segue_core::Content::Functions = x { } } }
 pin! { fn f(x: &segue_core::Content) { match *x { segue_core::Content::Key { .. } => {} segue_core::Content::Database { .. } => {} segue_core::Content::Functions { .. } => {} } } }
 pin! { fn f(x: segue_core::Content) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq { x } }
 pin! { use segue_core::Effect as _; }
-pin! { fn f(x: &segue_core::Effect) { if let segue_core::Effect::Send(a0, a1) = x { let _: Is<segue_core::Side> = type_of(a0); let _: Is<bytes::Bytes> = type_of(a1); } } }
-pin! { fn f(x: &segue_core::Effect) { if let segue_core::Effect::SendRole(a0, a1) = x { let _: Is<segue_core::Side> = type_of(a0); let _: Is<segue_core::RoleMessage> = type_of(a1); } } }
-pin! { fn f(x: &segue_core::Effect) { if let segue_core::Effect::Ask(a0) = x { let _: Is<segue_core::Question> = type_of(a0); } } }
-pin! { fn f(x: &segue_core::Effect) { if let segue_core::Effect::OfferPairing(a0, a1) = x { let _: Is<std::string::String> = type_of(a0); let _: Is<bytes::Bytes> = type_of(a1); } } }
-pin! { fn f(x: &segue_core::Effect) { if let segue_core::Effect::SendToPaired(a0) = x { let _: Is<bytes::Bytes> = type_of(a0); } } }
-pin! { fn f(x: &segue_core::Effect) { if let segue_core::Effect::Save(a0, a1) = x { let _: Is<segue_core::StreamKey> = type_of(a0); let _: Is<bytes::Bytes> = type_of(a1); } } }
-pin! { fn f(x: &segue_core::Effect) { if let segue_core::Effect::Append(a0, a1) = x { let _: Is<segue_core::StreamKey> = type_of(a0); let _: Is<bytes::Bytes> = type_of(a1); } } }
-pin! { fn f(x: &segue_core::Effect) { if let segue_core::Effect::Forget(a0) = x { let _: Is<segue_core::StreamKey> = type_of(a0); } } }
+pin! { fn f(x: &segue_core::Effect) { if let segue_core::Effect::Send(a0, a1) = x { is!(a0, segue_core::Side); is!(a1, bytes::Bytes); } } }
+pin! { fn f(x: &segue_core::Effect) { if let segue_core::Effect::SendRole(a0, a1) = x { is!(a0, segue_core::Side); is!(a1, segue_core::RoleMessage); } } }
+pin! { fn f(x: &segue_core::Effect) { if let segue_core::Effect::Ask(a0) = x { is!(a0, segue_core::Question); } } }
+pin! { fn f(x: &segue_core::Effect) { if let segue_core::Effect::OfferPairing(a0, a1) = x { is!(a0, std::string::String); is!(a1, bytes::Bytes); } } }
+pin! { fn f(x: &segue_core::Effect) { if let segue_core::Effect::SendToPaired(a0) = x { is!(a0, bytes::Bytes); } } }
+pin! { fn f(x: &segue_core::Effect) { if let segue_core::Effect::Save(a0, a1) = x { is!(a0, segue_core::StreamKey); is!(a1, bytes::Bytes); } } }
+pin! { fn f(x: &segue_core::Effect) { if let segue_core::Effect::Append(a0, a1) = x { is!(a0, segue_core::StreamKey); is!(a1, bytes::Bytes); } } }
+pin! { fn f(x: &segue_core::Effect) { if let segue_core::Effect::Forget(a0) = x { is!(a0, segue_core::StreamKey); } } }
 pin! { fn f(x: &segue_core::Effect) { if let segue_core::Effect::Splice = x { } } }
 pin! { fn f(x: &segue_core::Effect) { if let segue_core::Effect::Close = x { } } }
 pin! { fn f(x: &segue_core::Effect) { match *x { segue_core::Effect::Send { .. } => {} segue_core::Effect::SendRole { .. } => {} segue_core::Effect::Ask { .. } => {} segue_core::Effect::OfferPairing { .. } => {} segue_core::Effect::SendToPaired { .. } => {} segue_core::Effect::Save { .. } => {} segue_core::Effect::Append { .. } => {} segue_core::Effect::Forget { .. } => {} segue_core::Effect::Splice { .. } => {} segue_core::Effect::Close { .. } => {} } } }
@@ -3421,24 +3423,24 @@ pin! { fn f<'this>(a0: &'this mut segue_core::Effects) -> std::vec::Drain<'this,
 pin! { fn f<'this>(a0: &'this mut segue_core::Effects) -> std::vec::Drain<'this, segue_core::Note> { <segue_core::Effects>::drain_notes(a0) } }
 pin! { fn f(x: segue_core::Effects) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::fmt::Debug + std::default::Default { x } }
 pin! { use segue_core::End as _; }
-pin! { fn f(x: &segue_core::End) { if let segue_core::End { name: a0, release: a1, is_fixed: a2, capabilities: a3 } = x { let _: Is<segue_core::PeerName> = type_of(a0); let _: Is<std::option::Option<segue_core::Release>> = type_of(a1); let _: Is<bool> = type_of(a2); let _: Is<segue_core::Capabilities> = type_of(a3); } } }
+pin! { fn f(x: &segue_core::End) { if let segue_core::End { name: a0, release: a1, is_fixed: a2, capabilities: a3 } = x { is!(a0, segue_core::PeerName); is!(a1, std::option::Option<segue_core::Release>); is!(a2, bool); is!(a3, segue_core::Capabilities); } } }
 pin! { fn f(x: segue_core::End) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq { x } }
 pin! { use segue_core::Fact as _; }
 pin! { fn f(x: &segue_core::Fact) { if let segue_core::Fact::Yes = x { } } }
-pin! { fn f(x: &segue_core::Fact) { if let segue_core::Fact::Number(a0) = x { let _: Is<u64> = type_of(a0); } } }
-pin! { fn f(x: &segue_core::Fact) { if let segue_core::Fact::Modules(a0) = x { let _: Is<std::vec::Vec<segue_core::Module>> = type_of(a0); } } }
+pin! { fn f(x: &segue_core::Fact) { if let segue_core::Fact::Number(a0) = x { is!(a0, u64); } } }
+pin! { fn f(x: &segue_core::Fact) { if let segue_core::Fact::Modules(a0) = x { is!(a0, std::vec::Vec<segue_core::Module>); } } }
 pin! { fn f(x: &segue_core::Fact) { match *x { segue_core::Fact::Yes { .. } => {} segue_core::Fact::Number { .. } => {} segue_core::Fact::Modules { .. } => {} } } }
 pin! { fn f(x: segue_core::Fact) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq { x } }
 pin! { use segue_core::Fault as _; }
-pin! { fn f(x: &segue_core::Fault) { if let segue_core::Fault { kind: a0, side: a1, position: a2 } = x { let _: Is<segue_core::FaultKind> = type_of(a0); let _: Is<segue_core::Side> = type_of(a1); let _: Is<u64> = type_of(a2); } } }
+pin! { fn f(x: &segue_core::Fault) { if let segue_core::Fault { kind: a0, side: a1, position: a2 } = x { is!(a0, segue_core::FaultKind); is!(a1, segue_core::Side); is!(a2, u64); } } }
 pin! { fn f(x: segue_core::Fault) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq + std::error::Error + std::fmt::Display { x } }
 pin! { use segue_core::FaultKind as _; }
-pin! { fn f(x: &segue_core::FaultKind) { if let segue_core::FaultKind::Refused(a0) = x { let _: Is<segue_core::Refusal> = type_of(a0); } } }
-pin! { fn f(x: &segue_core::FaultKind) { if let segue_core::FaultKind::ExceedsPin(a0) = x { let _: Is<std::boxed::Box<segue_core::Loss>> = type_of(a0); } } }
-pin! { fn f(x: &segue_core::FaultKind) { if let segue_core::FaultKind::Malformed { what: a0, detail: a1 } = x { let _: Is<&'static str> = type_of(a0); let _: Is<std::string::String> = type_of(a1); } } }
-pin! { fn f(x: &segue_core::FaultKind) { if let segue_core::FaultKind::TooLarge { what: a0, limit: a1, max: a2 } = x { let _: Is<&'static str> = type_of(a0); let _: Is<&'static str> = type_of(a1); let _: Is<usize> = type_of(a2); } } }
-pin! { fn f(x: &segue_core::FaultKind) { if let segue_core::FaultKind::Truncated { what: a0 } = x { let _: Is<&'static str> = type_of(a0); } } }
-pin! { fn f(x: &segue_core::FaultKind) { if let segue_core::FaultKind::Checksum { computed: a0, sent: a1 } = x { let _: Is<u64> = type_of(a0); let _: Is<u64> = type_of(a1); } } }
+pin! { fn f(x: &segue_core::FaultKind) { if let segue_core::FaultKind::Refused(a0) = x { is!(a0, segue_core::Refusal); } } }
+pin! { fn f(x: &segue_core::FaultKind) { if let segue_core::FaultKind::ExceedsPin(a0) = x { is!(a0, std::boxed::Box<segue_core::Loss>); } } }
+pin! { fn f(x: &segue_core::FaultKind) { if let segue_core::FaultKind::Malformed { what: a0, detail: a1 } = x { is!(a0, &'static str); is!(a1, std::string::String); } } }
+pin! { fn f(x: &segue_core::FaultKind) { if let segue_core::FaultKind::TooLarge { what: a0, limit: a1, max: a2 } = x { is!(a0, &'static str); is!(a1, &'static str); is!(a2, usize); } } }
+pin! { fn f(x: &segue_core::FaultKind) { if let segue_core::FaultKind::Truncated { what: a0 } = x { is!(a0, &'static str); } } }
+pin! { fn f(x: &segue_core::FaultKind) { if let segue_core::FaultKind::Checksum { computed: a0, sent: a1 } = x { is!(a0, u64); is!(a1, u64); } } }
 pin! { fn f(x: &segue_core::FaultKind) { match *x { segue_core::FaultKind::Refused { .. } => {} segue_core::FaultKind::ExceedsPin { .. } => {} segue_core::FaultKind::Malformed { .. } => {} segue_core::FaultKind::TooLarge { .. } => {} segue_core::FaultKind::Truncated { .. } => {} segue_core::FaultKind::Checksum { .. } => {} } } }
 pin! { const fn f<'this>(a0: &'this segue_core::FaultKind) -> &'static str { <segue_core::FaultKind>::label(a0) } }
 pin! { fn f(x: segue_core::FaultKind) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq + std::error::Error + std::fmt::Display { x } }
@@ -3455,59 +3457,59 @@ pin! { const fn f(a0: segue_core::Grade) -> &'static str { <segue_core::Grade>::
 pin! { fn f(x: segue_core::Grade) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::marker::Copy + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq + std::hash::Hash { x } }
 pin! { use segue_core::Held as _; }
 pin! { fn f(x: &segue_core::Held) { if let segue_core::Held::No = x { } } }
-pin! { fn f(x: &segue_core::Held) { if let segue_core::Held::Yes(a0) = x { let _: Is<bytes::Bytes> = type_of(a0); } } }
-pin! { fn f(x: &segue_core::Held) { if let segue_core::Held::Large(a0) = x { let _: Is<std::string::String> = type_of(a0); } } }
+pin! { fn f(x: &segue_core::Held) { if let segue_core::Held::Yes(a0) = x { is!(a0, bytes::Bytes); } } }
+pin! { fn f(x: &segue_core::Held) { if let segue_core::Held::Large(a0) = x { is!(a0, std::string::String); } } }
 pin! { fn f(x: &segue_core::Held) { if let segue_core::Held::Unknown = x { } } }
 pin! { fn f(x: &segue_core::Held) { match *x { segue_core::Held::No { .. } => {} segue_core::Held::Yes { .. } => {} segue_core::Held::Large { .. } => {} segue_core::Held::Unknown { .. } => {} } } }
 pin! { fn f(x: segue_core::Held) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq { x } }
 pin! { use segue_core::Hints as _; }
-pin! { fn f(x: &segue_core::Hints) { if let segue_core::Hints { near: a0, mode: a1, on_loss: a2, second_connection: a3, nonce: a4 } = x { let _: Is<segue_core::Side> = type_of(a0); let _: Is<segue_core::Mode> = type_of(a1); let _: Is<segue_core::LossPolicy> = type_of(a2); let _: Is<segue_core::SecondConnection> = type_of(a3); let _: Is<[u8; 20]> = type_of(a4); } } }
+pin! { fn f(x: &segue_core::Hints) { if let segue_core::Hints { near: a0, mode: a1, on_loss: a2, second_connection: a3, nonce: a4 } = x { is!(a0, segue_core::Side); is!(a1, segue_core::Mode); is!(a2, segue_core::LossPolicy); is!(a3, segue_core::SecondConnection); is!(a4, [u8; 20]); } } }
 pin! { fn f(x: segue_core::Hints) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug { x } }
 pin! { use segue_core::Limits as _; }
-pin! { fn f(x: &segue_core::Limits) { if let segue_core::Limits { held_bytes_max: a0, handshake_bytes_max: a1, offset_marks_max: a2 } = x { let _: Is<usize> = type_of(a0); let _: Is<usize> = type_of(a1); let _: Is<usize> = type_of(a2); } } }
+pin! { fn f(x: &segue_core::Limits) { if let segue_core::Limits { held_bytes_max: a0, handshake_bytes_max: a1, offset_marks_max: a2 } = x { is!(a0, usize); is!(a1, usize); is!(a2, usize); } } }
 pin! { fn f(x: segue_core::Limits) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::marker::Copy + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq + std::default::Default { x } }
 pin! { use segue_core::Loss as _; }
-pin! { fn f(x: &segue_core::Loss) { if let segue_core::Loss { kind: a0, grade: a1, what: a2, key: a3, db: a4 } = x { let _: Is<&'static str> = type_of(a0); let _: Is<segue_core::Grade> = type_of(a1); let _: Is<std::string::String> = type_of(a2); let _: Is<std::option::Option<std::vec::Vec<u8>>> = type_of(a3); let _: Is<u64> = type_of(a4); } } }
-pin! { fn f() { let _: Is<usize> = type_of(&<segue_core::Loss>::KEY_BYTES_MAX); } }
+pin! { fn f(x: &segue_core::Loss) { if let segue_core::Loss { kind: a0, grade: a1, what: a2, key: a3, db: a4 } = x { is!(a0, &'static str); is!(a1, segue_core::Grade); is!(a2, std::string::String); is!(a3, std::option::Option<std::vec::Vec<u8>>); is!(a4, u64); } } }
+pin! { fn f() { is!(&<segue_core::Loss>::KEY_BYTES_MAX, usize); } }
 pin! { fn f<'this>(a0: &'this segue_core::Loss) -> std::option::Option<std::string::String> { <segue_core::Loss>::key_text(a0) } }
 pin! { fn f<'this>(a0: &'this segue_core::Loss) -> std::option::Option<segue_core::Content> { <segue_core::Loss>::content(a0) } }
 pin! { fn f(x: segue_core::Loss) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq + std::fmt::Display { x } }
 pin! { use segue_core::LossKind as _; }
-pin! { fn f(x: &segue_core::LossKind) { if let segue_core::LossKind { name: a0, grade: a1 } = x { let _: Is<&'static str> = type_of(a0); let _: Is<segue_core::Grade> = type_of(a1); } } }
+pin! { fn f(x: &segue_core::LossKind) { if let segue_core::LossKind { name: a0, grade: a1 } = x { is!(a0, &'static str); is!(a1, segue_core::Grade); } } }
 pin! { fn f(x: segue_core::LossKind) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::marker::Copy + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq { x } }
 pin! { use segue_core::LossPolicy as _; }
 pin! { fn f(x: &segue_core::LossPolicy) { if let segue_core::LossPolicy::Refuse = x { } } }
 pin! { fn f(x: &segue_core::LossPolicy) { if let segue_core::LossPolicy::Degrade = x { } } }
 pin! { fn f(x: &segue_core::LossPolicy) { match *x { segue_core::LossPolicy::Refuse { .. } => {} segue_core::LossPolicy::Degrade { .. } => {} } } }
-pin! { fn f() { let _: Is<[segue_core::LossPolicy; 2]> = type_of(&<segue_core::LossPolicy>::ALL); } }
+pin! { fn f() { is!(&<segue_core::LossPolicy>::ALL, [segue_core::LossPolicy; 2]); } }
 pin! { fn f(a0: &str) -> std::option::Option<segue_core::LossPolicy> { <segue_core::LossPolicy>::named(a0) } }
 pin! { const fn f(a0: segue_core::LossPolicy) -> &'static str { <segue_core::LossPolicy>::label(a0) } }
 pin! { fn f(x: segue_core::LossPolicy) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::marker::Copy + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq + std::hash::Hash { x } }
 pin! { use segue_core::Mode as _; }
 pin! { fn f(x: &segue_core::Mode) { if let segue_core::Mode::Auto = x { } } }
 pin! { fn f(x: &segue_core::Mode) { if let segue_core::Mode::Off = x { } } }
-pin! { fn f(x: &segue_core::Mode) { if let segue_core::Mode::Pin(a0) = x { let _: Is<segue_core::Release> = type_of(a0); } } }
-pin! { fn f(x: &segue_core::Mode) { if let segue_core::Mode::Shadow(a0) = x { let _: Is<segue_core::Release> = type_of(a0); } } }
-pin! { fn f(x: &segue_core::Mode) { if let segue_core::Mode::Upgrade(a0) = x { let _: Is<segue_core::Release> = type_of(a0); } } }
+pin! { fn f(x: &segue_core::Mode) { if let segue_core::Mode::Pin(a0) = x { is!(a0, segue_core::Release); } } }
+pin! { fn f(x: &segue_core::Mode) { if let segue_core::Mode::Shadow(a0) = x { is!(a0, segue_core::Release); } } }
+pin! { fn f(x: &segue_core::Mode) { if let segue_core::Mode::Upgrade(a0) = x { is!(a0, segue_core::Release); } } }
 pin! { fn f(x: &segue_core::Mode) { match *x { segue_core::Mode::Auto { .. } => {} segue_core::Mode::Off { .. } => {} segue_core::Mode::Pin { .. } => {} segue_core::Mode::Shadow { .. } => {} segue_core::Mode::Upgrade { .. } => {} } } }
 pin! { fn f(x: segue_core::Mode) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq + std::str::FromStr<Err = segue_core::ParseReleaseError> + std::fmt::Display { x } }
 pin! { use segue_core::Module as _; }
-pin! { fn f(x: &segue_core::Module) { if let segue_core::Module { name: a0, version: a1 } = x { let _: Is<std::string::String> = type_of(a0); let _: Is<u64> = type_of(a1); } } }
+pin! { fn f(x: &segue_core::Module) { if let segue_core::Module { name: a0, version: a1 } = x { is!(a0, std::string::String); is!(a1, u64); } } }
 pin! { fn f<'this>(a0: &'this segue_core::Module, a1: &[segue_core::Module]) -> bool { <segue_core::Module>::is_in(a0, a1) } }
 pin! { fn f(x: segue_core::Module) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq { x } }
 pin! { use segue_core::Note as _; }
-pin! { fn f(x: &segue_core::Note) { if let segue_core::Note::Learned(a0, a1) = x { let _: Is<segue_core::Side> = type_of(a0); let _: Is<segue_core::Release> = type_of(a1); } } }
-pin! { fn f(x: &segue_core::Note) { if let segue_core::Note::Decided { verdict: a0, target: a1 } = x { let _: Is<segue_core::Verdict> = type_of(a0); let _: Is<std::option::Option<segue_core::Release>> = type_of(a1); } } }
-pin! { fn f(x: &segue_core::Note) { if let segue_core::Note::Translated(a0) = x { let _: Is<&'static str> = type_of(a0); } } }
-pin! { fn f(x: &segue_core::Note) { if let segue_core::Note::Tapped(a0) = x { let _: Is<std::boxed::Box<segue_core::TappedMessage>> = type_of(a0); } } }
+pin! { fn f(x: &segue_core::Note) { if let segue_core::Note::Learned(a0, a1) = x { is!(a0, segue_core::Side); is!(a1, segue_core::Release); } } }
+pin! { fn f(x: &segue_core::Note) { if let segue_core::Note::Decided { verdict: a0, target: a1 } = x { is!(a0, segue_core::Verdict); is!(a1, std::option::Option<segue_core::Release>); } } }
+pin! { fn f(x: &segue_core::Note) { if let segue_core::Note::Translated(a0) = x { is!(a0, &'static str); } } }
+pin! { fn f(x: &segue_core::Note) { if let segue_core::Note::Tapped(a0) = x { is!(a0, std::boxed::Box<segue_core::TappedMessage>); } } }
 pin! { fn f(x: &segue_core::Note) { if let segue_core::Note::SnapshotAccepted = x { } } }
 pin! { fn f(x: &segue_core::Note) { if let segue_core::Note::PlainReader = x { } } }
-pin! { fn f(x: &segue_core::Note) { if let segue_core::Note::Lost(a0) = x { let _: Is<segue_core::Loss> = type_of(a0); } } }
-pin! { fn f(x: &segue_core::Note) { if let segue_core::Note::Shift(a0) = x { let _: Is<i64> = type_of(a0); } } }
+pin! { fn f(x: &segue_core::Note) { if let segue_core::Note::Lost(a0) = x { is!(a0, segue_core::Loss); } } }
+pin! { fn f(x: &segue_core::Note) { if let segue_core::Note::Shift(a0) = x { is!(a0, i64); } } }
 pin! { fn f(x: &segue_core::Note) { if let segue_core::Note::OwnOffsets = x { } } }
-pin! { fn f(x: &segue_core::Note) { if let segue_core::Note::Refused(a0) = x { let _: Is<segue_core::Refusal> = type_of(a0); } } }
+pin! { fn f(x: &segue_core::Note) { if let segue_core::Note::Refused(a0) = x { is!(a0, segue_core::Refusal); } } }
 pin! { fn f(x: &segue_core::Note) { if let segue_core::Note::Synced = x { } } }
-pin! { fn f(x: &segue_core::Note) { if let segue_core::Note::Shadowed(a0) = x { let _: Is<segue_core::Shadowed> = type_of(a0); } } }
+pin! { fn f(x: &segue_core::Note) { if let segue_core::Note::Shadowed(a0) = x { is!(a0, segue_core::Shadowed); } } }
 pin! { fn f(x: &segue_core::Note) { match *x { segue_core::Note::Learned { .. } => {} segue_core::Note::Decided { .. } => {} segue_core::Note::Translated { .. } => {} segue_core::Note::Tapped { .. } => {} segue_core::Note::SnapshotAccepted { .. } => {} segue_core::Note::PlainReader { .. } => {} segue_core::Note::Lost { .. } => {} segue_core::Note::Shift { .. } => {} segue_core::Note::OwnOffsets { .. } => {} segue_core::Note::Refused { .. } => {} segue_core::Note::Synced { .. } => {} segue_core::Note::Shadowed { .. } => {} } } }
 pin! { fn f(x: segue_core::Note) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq { x } }
 pin! { use segue_core::ParseReleaseError as _; }
@@ -3522,7 +3524,7 @@ pin! { fn f(x: segue_core::Part) -> impl std::marker::Send + std::marker::Sync +
 pin! { use segue_core::PeerName as _; }
 pin! { fn f(x: Is<segue_core::PeerName>) -> Is<std::sync::Arc<str>> { x } }
 pin! { use segue_core::PeerSettings as _; }
-pin! { fn f(x: &segue_core::PeerSettings) { if let segue_core::PeerSettings { mode: a0, on_loss: a1, without_rules: a2 } = x { let _: Is<segue_core::Mode> = type_of(a0); let _: Is<segue_core::LossPolicy> = type_of(a1); let _: Is<std::vec::Vec<std::string::String>> = type_of(a2); } } }
+pin! { fn f(x: &segue_core::PeerSettings) { if let segue_core::PeerSettings { mode: a0, on_loss: a1, without_rules: a2 } = x { is!(a0, segue_core::Mode); is!(a1, segue_core::LossPolicy); is!(a2, std::vec::Vec<std::string::String>); } } }
 pin! { fn f(x: segue_core::PeerSettings) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq { x } }
 pin! { use segue_core::Protocol as _; }
 pin! { fn f<Other>(x: Other) -> impl std::marker::Send + std::marker::Sync where Other: segue_core::Protocol { x } }
@@ -3530,31 +3532,31 @@ pin! { fn f(x: &dyn segue_core::Protocol) {  } }
 pin! { struct Own<T>(T); impl<Other> segue_core::Protocol for Own<Other> where Other: segue_core::Protocol, Self: std::marker::Send + std::marker::Sync { fn name(self: &Self) -> &'static str { loop {} } fn releases(self: &Self) -> &[segue_core::Release] { loop {} } fn recognize(self: &Self, _: &str, _: &str) -> std::option::Option<segue_core::Release> { loop {} } fn verdict(self: &Self, _: &segue_core::Release, _: &segue_core::Release) -> segue_core::Verdict { loop {} } fn open(self: &Self, _: segue_core::Hints, _: segue_core::Limits) -> std::boxed::Box<dyn segue_core::Session> { loop {} } } }
 pin! { struct Own<T>(T); impl<Other> segue_core::Protocol for Own<Other> where Other: segue_core::Protocol, Self: std::marker::Send + std::marker::Sync { fn name(self: &Self) -> &'static str { loop {} } fn releases(self: &Self) -> &[segue_core::Release] { loop {} } fn recognize(self: &Self, _: &str, _: &str) -> std::option::Option<segue_core::Release> { loop {} } fn verdict(self: &Self, _: &segue_core::Release, _: &segue_core::Release) -> segue_core::Verdict { loop {} } fn open(self: &Self, _: segue_core::Hints, _: segue_core::Limits) -> std::boxed::Box<dyn segue_core::Session> { loop {} } fn stand_in(self: &Self, _: &segue_core::Release) -> std::option::Option<segue_core::Release> { loop {} } fn changes(self: &Self, _: &segue_core::Release, _: &segue_core::Release) -> std::vec::Vec<segue_core::Change> { loop {} } fn common_release(self: &Self, _: &segue_core::Release, _: &segue_core::Release) -> std::option::Option<segue_core::Release> { loop {} } fn held_to(self: &Self, _: &segue_core::Release, _: &segue_core::Release) -> std::option::Option<segue_core::Release> { loop {} } fn unknown_setting(self: &Self, _: &str, _: &segue_core::Release) -> std::option::Option<segue_core::UnknownSetting> { loop {} } fn capabilities(self: &Self) -> std::vec::Vec<&'static segue_core::Capability> { loop {} } fn brings_module(self: &Self, _: &str, _: &segue_core::Release) -> bool { loop {} } fn open_carrier(self: &Self) -> std::option::Option<std::boxed::Box<dyn segue_core::carry::Carrier>> { loop {} } fn waits_for_listener(self: &Self) -> bool { loop {} } fn rules(self: &Self) -> std::vec::Vec<&'static str> { loop {} } fn needs_rule(self: &Self, _: &str, _: &segue_core::Release, _: &segue_core::Release) -> bool { loop {} } fn bus_port_offset(self: &Self) -> std::option::Option<u16> { loop {} } fn open_bus(self: &Self, _: segue_core::Hints, _: segue_core::Limits) -> std::option::Option<std::boxed::Box<dyn segue_core::Session>> { loop {} } } }
 pin! { use segue_core::Question as _; }
-pin! { fn f(x: &segue_core::Question) { if let segue_core::Question::Ends { listening_port: a0, address: a1, is_accepted: a2, joins: a3 } = x { let _: Is<std::option::Option<u16>> = type_of(a0); let _: Is<std::option::Option<std::string::String>> = type_of(a1); let _: Is<bool> = type_of(a2); let _: Is<std::option::Option<std::string::String>> = type_of(a3); } } }
+pin! { fn f(x: &segue_core::Question) { if let segue_core::Question::Ends { listening_port: a0, address: a1, is_accepted: a2, joins: a3 } = x { is!(a0, std::option::Option<u16>); is!(a1, std::option::Option<std::string::String>); is!(a2, bool); is!(a3, std::option::Option<std::string::String>); } } }
 pin! { fn f(x: &segue_core::Question) { if let segue_core::Question::AwaitPaired = x { } } }
-pin! { fn f(x: &segue_core::Question) { if let segue_core::Question::Bus { listening_port: a0, address: a1 } = x { let _: Is<std::option::Option<u16>> = type_of(a0); let _: Is<std::option::Option<std::string::String>> = type_of(a1); } } }
+pin! { fn f(x: &segue_core::Question) { if let segue_core::Question::Bus { listening_port: a0, address: a1 } = x { is!(a0, std::option::Option<u16>); is!(a1, std::option::Option<std::string::String>); } } }
 pin! { fn f(x: &segue_core::Question) { if let segue_core::Question::Client = x { } } }
-pin! { fn f(x: &segue_core::Question) { if let segue_core::Question::Stream(a0) = x { let _: Is<std::string::String> = type_of(a0); } } }
+pin! { fn f(x: &segue_core::Question) { if let segue_core::Question::Stream(a0) = x { is!(a0, std::string::String); } } }
 pin! { fn f(x: &segue_core::Question) { if let segue_core::Question::CanHandOver = x { } } }
-pin! { fn f(x: &segue_core::Question) { if let segue_core::Question::ReplicaOffset { master: a0, offset: a1 } = x { let _: Is<segue_core::Side> = type_of(a0); let _: Is<u64> = type_of(a1); } } }
-pin! { fn f(x: &segue_core::Question) { if let segue_core::Question::CommandNames(a0) = x { let _: Is<std::vec::Vec<bytes::Bytes>> = type_of(a0); } } }
-pin! { fn f(x: &segue_core::Question) { if let segue_core::Question::Content(a0) = x { let _: Is<segue_core::Content> = type_of(a0); } } }
+pin! { fn f(x: &segue_core::Question) { if let segue_core::Question::ReplicaOffset { master: a0, offset: a1 } = x { is!(a0, segue_core::Side); is!(a1, u64); } } }
+pin! { fn f(x: &segue_core::Question) { if let segue_core::Question::CommandNames(a0) = x { is!(a0, std::vec::Vec<bytes::Bytes>); } } }
+pin! { fn f(x: &segue_core::Question) { if let segue_core::Question::Content(a0) = x { is!(a0, segue_core::Content); } } }
 pin! { fn f(x: &segue_core::Question) { match *x { segue_core::Question::Ends { .. } => {} segue_core::Question::AwaitPaired { .. } => {} segue_core::Question::Bus { .. } => {} segue_core::Question::Client { .. } => {} segue_core::Question::Stream { .. } => {} segue_core::Question::CanHandOver { .. } => {} segue_core::Question::ReplicaOffset { .. } => {} segue_core::Question::CommandNames { .. } => {} segue_core::Question::Content { .. } => {} } } }
-pin! { fn f() { let _: Is<segue_core::Question> = type_of(&<segue_core::Question>::Told); } }
+pin! { fn f() { is!(&<segue_core::Question>::Told, segue_core::Question); } }
 pin! { fn f(x: segue_core::Question) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq { x } }
 pin! { use segue_core::Refusal as _; }
-pin! { fn f(x: &segue_core::Refusal) { if let segue_core::Refusal::UnknownRelease { side: a0 } = x { let _: Is<segue_core::Side> = type_of(a0); } } }
-pin! { fn f(x: &segue_core::Refusal) { if let segue_core::Refusal::UnsupportedPair { from: a0, to: a1 } = x { let _: Is<segue_core::Release> = type_of(a0); let _: Is<segue_core::Release> = type_of(a1); } } }
-pin! { fn f(x: &segue_core::Refusal) { if let segue_core::Refusal::Loss { to: a0, loss: a1 } = x { let _: Is<segue_core::Release> = type_of(a0); let _: Is<std::boxed::Box<segue_core::Loss>> = type_of(a1); } } }
-pin! { fn f(x: &segue_core::Refusal) { if let segue_core::Refusal::MissingCapability { capability: a0 } = x { let _: Is<&'static str> = type_of(a0); } } }
+pin! { fn f(x: &segue_core::Refusal) { if let segue_core::Refusal::UnknownRelease { side: a0 } = x { is!(a0, segue_core::Side); } } }
+pin! { fn f(x: &segue_core::Refusal) { if let segue_core::Refusal::UnsupportedPair { from: a0, to: a1 } = x { is!(a0, segue_core::Release); is!(a1, segue_core::Release); } } }
+pin! { fn f(x: &segue_core::Refusal) { if let segue_core::Refusal::Loss { to: a0, loss: a1 } = x { is!(a0, segue_core::Release); is!(a1, std::boxed::Box<segue_core::Loss>); } } }
+pin! { fn f(x: &segue_core::Refusal) { if let segue_core::Refusal::MissingCapability { capability: a0 } = x { is!(a0, &'static str); } } }
 pin! { fn f(x: &segue_core::Refusal) { if let segue_core::Refusal::ShiftedOffsets = x { } } }
-pin! { fn f(x: &segue_core::Refusal) { if let segue_core::Refusal::SlotMigration { from: a0, to: a1 } = x { let _: Is<segue_core::Release> = type_of(a0); let _: Is<segue_core::Release> = type_of(a1); } } }
+pin! { fn f(x: &segue_core::Refusal) { if let segue_core::Refusal::SlotMigration { from: a0, to: a1 } = x { is!(a0, segue_core::Release); is!(a1, segue_core::Release); } } }
 pin! { fn f(x: &segue_core::Refusal) { if let segue_core::Refusal::MissingConnection = x { } } }
 pin! { fn f(x: &segue_core::Refusal) { if let segue_core::Refusal::MissingPsync = x { } } }
-pin! { fn f(x: &segue_core::Refusal) { if let segue_core::Refusal::NewerSnapshot { from: a0, detail: a1 } = x { let _: Is<segue_core::Release> = type_of(a0); let _: Is<std::string::String> = type_of(a1); } } }
-pin! { fn f(x: &segue_core::Refusal) { if let segue_core::Refusal::Undescribed { to: a0, what: a1, mend: a2 } = x { let _: Is<segue_core::Release> = type_of(a0); let _: Is<std::string::String> = type_of(a1); let _: Is<&'static str> = type_of(a2); } } }
+pin! { fn f(x: &segue_core::Refusal) { if let segue_core::Refusal::NewerSnapshot { from: a0, detail: a1 } = x { is!(a0, segue_core::Release); is!(a1, std::string::String); } } }
+pin! { fn f(x: &segue_core::Refusal) { if let segue_core::Refusal::Undescribed { to: a0, what: a1, mend: a2 } = x { is!(a0, segue_core::Release); is!(a1, std::string::String); is!(a2, &'static str); } } }
 pin! { fn f(x: &segue_core::Refusal) { match *x { segue_core::Refusal::UnknownRelease { .. } => {} segue_core::Refusal::UnsupportedPair { .. } => {} segue_core::Refusal::Loss { .. } => {} segue_core::Refusal::MissingCapability { .. } => {} segue_core::Refusal::ShiftedOffsets { .. } => {} segue_core::Refusal::SlotMigration { .. } => {} segue_core::Refusal::MissingConnection { .. } => {} segue_core::Refusal::MissingPsync { .. } => {} segue_core::Refusal::NewerSnapshot { .. } => {} segue_core::Refusal::Undescribed { .. } => {} } } }
-pin! { fn f() { let _: Is<[&str; 10]> = type_of(&<segue_core::Refusal>::LABELS); } }
+pin! { fn f() { is!(&<segue_core::Refusal>::LABELS, [&str; 10]); } }
 pin! { const fn f<'this>(a0: &'this segue_core::Refusal) -> &'static str { <segue_core::Refusal>::label(a0) } }
 pin! { fn f(x: segue_core::Refusal) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq + std::error::Error + std::fmt::Display { x } }
 pin! { use segue_core::Release as _; }
@@ -3567,9 +3569,9 @@ pin! { const fn f<'this>(a0: &'this segue_core::Release) -> std::option::Option<
 pin! { fn f<'this>(a0: &'this segue_core::Release) -> segue_core::Release { <segue_core::Release>::short(a0) } }
 pin! { fn f(x: segue_core::Release) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq + std::hash::Hash + std::cmp::PartialOrd + std::cmp::Ord + std::fmt::Display + std::str::FromStr<Err = segue_core::ParseReleaseError> { x } }
 pin! { use segue_core::Reply as _; }
-pin! { fn f(x: &segue_core::Reply) { if let segue_core::Reply::Text(a0) = x { let _: Is<std::string::String> = type_of(a0); } } }
-pin! { fn f(x: &segue_core::Reply) { if let segue_core::Reply::Number(a0) = x { let _: Is<u64> = type_of(a0); } } }
-pin! { fn f(x: &segue_core::Reply) { if let segue_core::Reply::List(a0) = x { let _: Is<std::vec::Vec<segue_core::Reply>> = type_of(a0); } } }
+pin! { fn f(x: &segue_core::Reply) { if let segue_core::Reply::Text(a0) = x { is!(a0, std::string::String); } } }
+pin! { fn f(x: &segue_core::Reply) { if let segue_core::Reply::Number(a0) = x { is!(a0, u64); } } }
+pin! { fn f(x: &segue_core::Reply) { if let segue_core::Reply::List(a0) = x { is!(a0, std::vec::Vec<segue_core::Reply>); } } }
 pin! { fn f(x: &segue_core::Reply) { match *x { segue_core::Reply::Text { .. } => {} segue_core::Reply::Number { .. } => {} segue_core::Reply::List { .. } => {} } } }
 pin! { fn f<'this>(a0: &'this segue_core::Reply) -> std::option::Option<&'this str> { <segue_core::Reply>::text(a0) } }
 pin! { fn f<'this>(a0: &'this segue_core::Reply) -> std::option::Option<u64> { <segue_core::Reply>::number(a0) } }
@@ -3577,13 +3579,13 @@ pin! { fn f<'this>(a0: &'this segue_core::Reply) -> std::option::Option<&'this [
 pin! { fn f<'this>(a0: &'this segue_core::Reply, a1: &str) -> std::option::Option<&'this segue_core::Reply> { <segue_core::Reply>::field(a0, a1) } }
 pin! { fn f(x: segue_core::Reply) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq { x } }
 pin! { use segue_core::RoleMessage as _; }
-pin! { fn f(x: &segue_core::RoleMessage) { if let segue_core::RoleMessage { bytes: a0, sender: a1, role: a2, is_master: a3, epoch: a4 } = x { let _: Is<bytes::Bytes> = type_of(a0); let _: Is<std::ops::Range<usize>> = type_of(a1); let _: Is<std::ops::Range<usize>> = type_of(a2); let _: Is<bool> = type_of(a3); let _: Is<u64> = type_of(a4); } } }
+pin! { fn f(x: &segue_core::RoleMessage) { if let segue_core::RoleMessage { bytes: a0, sender: a1, role: a2, is_master: a3, epoch: a4 } = x { is!(a0, bytes::Bytes); is!(a1, std::ops::Range<usize>); is!(a2, std::ops::Range<usize>); is!(a3, bool); is!(a4, u64); } } }
 pin! { fn f(x: segue_core::RoleMessage) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq { x } }
 pin! { use segue_core::SecondConnection as _; }
 pin! { fn f(x: &segue_core::SecondConnection) { if let segue_core::SecondConnection::Strip = x { } } }
 pin! { fn f(x: &segue_core::SecondConnection) { if let segue_core::SecondConnection::Translate = x { } } }
 pin! { fn f(x: &segue_core::SecondConnection) { match *x { segue_core::SecondConnection::Strip { .. } => {} segue_core::SecondConnection::Translate { .. } => {} } } }
-pin! { fn f() { let _: Is<[segue_core::SecondConnection; 2]> = type_of(&<segue_core::SecondConnection>::ALL); } }
+pin! { fn f() { is!(&<segue_core::SecondConnection>::ALL, [segue_core::SecondConnection; 2]); } }
 pin! { fn f(a0: &str) -> std::option::Option<segue_core::SecondConnection> { <segue_core::SecondConnection>::named(a0) } }
 pin! { const fn f(a0: segue_core::SecondConnection) -> &'static str { <segue_core::SecondConnection>::label(a0) } }
 pin! { fn f(x: segue_core::SecondConnection) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::marker::Copy + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq { x } }
@@ -3593,49 +3595,49 @@ pin! { fn f(x: &dyn segue_core::Session) {  } }
 pin! { struct Own<T>(T); impl<Other> segue_core::Session for Own<Other> where Other: segue_core::Session, Self: std::marker::Send { fn feed(self: &mut Self, _: segue_core::Side, _: &mut bytes::BytesMut, _: &mut segue_core::Effects) -> std::result::Result<segue_core::Flow, segue_core::Fault> { loop {} } fn answer(self: &mut Self, _: segue_core::Answer, _: &mut segue_core::Effects) -> std::result::Result<(), segue_core::Fault> { loop {} } fn finish(self: &mut Self, _: &mut segue_core::Effects) { loop {} } fn held_bytes(self: &Self) -> usize { loop {} } } }
 pin! { struct Own<T>(T); impl<Other> segue_core::Session for Own<Other> where Other: segue_core::Session, Self: std::marker::Send { fn feed(self: &mut Self, _: segue_core::Side, _: &mut bytes::BytesMut, _: &mut segue_core::Effects) -> std::result::Result<segue_core::Flow, segue_core::Fault> { loop {} } fn answer(self: &mut Self, _: segue_core::Answer, _: &mut segue_core::Effects) -> std::result::Result<(), segue_core::Fault> { loop {} } fn finish(self: &mut Self, _: &mut segue_core::Effects) { loop {} } fn held_bytes(self: &Self) -> usize { loop {} } fn examined_bytes(self: &Self) -> usize { loop {} } fn position(self: &Self) -> std::option::Option<segue_core::StreamPosition> { loop {} } } }
 pin! { use segue_core::Shadowed as _; }
-pin! { fn f(x: &segue_core::Shadowed) { if let segue_core::Shadowed::Translated(a0) = x { let _: Is<&'static str> = type_of(a0); } } }
-pin! { fn f(x: &segue_core::Shadowed) { if let segue_core::Shadowed::Lost(a0) = x { let _: Is<segue_core::Loss> = type_of(a0); } } }
-pin! { fn f(x: &segue_core::Shadowed) { if let segue_core::Shadowed::Ended(a0) = x { let _: Is<segue_core::FaultKind> = type_of(a0); } } }
+pin! { fn f(x: &segue_core::Shadowed) { if let segue_core::Shadowed::Translated(a0) = x { is!(a0, &'static str); } } }
+pin! { fn f(x: &segue_core::Shadowed) { if let segue_core::Shadowed::Lost(a0) = x { is!(a0, segue_core::Loss); } } }
+pin! { fn f(x: &segue_core::Shadowed) { if let segue_core::Shadowed::Ended(a0) = x { is!(a0, segue_core::FaultKind); } } }
 pin! { fn f(x: &segue_core::Shadowed) { match *x { segue_core::Shadowed::Translated { .. } => {} segue_core::Shadowed::Lost { .. } => {} segue_core::Shadowed::Ended { .. } => {} } } }
 pin! { fn f(x: segue_core::Shadowed) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq { x } }
 pin! { use segue_core::Side as _; }
 pin! { fn f(x: &segue_core::Side) { if let segue_core::Side::Dialer = x { } } }
 pin! { fn f(x: &segue_core::Side) { if let segue_core::Side::Listener = x { } } }
 pin! { fn f(x: &segue_core::Side) { match *x { segue_core::Side::Dialer { .. } => {} segue_core::Side::Listener { .. } => {} } } }
-pin! { fn f() { let _: Is<[segue_core::Side; 2]> = type_of(&<segue_core::Side>::BOTH); } }
+pin! { fn f() { is!(&<segue_core::Side>::BOTH, [segue_core::Side; 2]); } }
 pin! { const fn f(a0: segue_core::Side) -> segue_core::Side { <segue_core::Side>::other(a0) } }
 pin! { const fn f(a0: segue_core::Side) -> &'static str { <segue_core::Side>::label(a0) } }
 pin! { fn f(x: segue_core::Side) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::marker::Copy + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq + std::hash::Hash + std::cmp::PartialOrd + std::cmp::Ord + std::fmt::Display { x } }
 pin! { use segue_core::StreamKey as _; }
-pin! { fn f(x: &segue_core::StreamKey) { if let segue_core::StreamKey { stream: a0, follower: a1 } = x { let _: Is<std::string::String> = type_of(a0); let _: Is<std::string::String> = type_of(a1); } } }
+pin! { fn f(x: &segue_core::StreamKey) { if let segue_core::StreamKey { stream: a0, follower: a1 } = x { is!(a0, std::string::String); is!(a1, std::string::String); } } }
 pin! { fn f(x: segue_core::StreamKey) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq + std::hash::Hash + std::cmp::PartialOrd + std::cmp::Ord { x } }
 pin! { use segue_core::StreamPosition as _; }
-pin! { fn f(x: &segue_core::StreamPosition) { if let segue_core::StreamPosition { master: a0, replica: a1 } = x { let _: Is<u64> = type_of(a0); let _: Is<u64> = type_of(a1); } } }
+pin! { fn f(x: &segue_core::StreamPosition) { if let segue_core::StreamPosition { master: a0, replica: a1 } = x { is!(a0, u64); is!(a1, u64); } } }
 pin! { fn f(x: segue_core::StreamPosition) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::marker::Copy + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq { x } }
 pin! { use segue_core::TappedMessage as _; }
-pin! { fn f(x: &segue_core::TappedMessage) { if let segue_core::TappedMessage { rules: a0, original: a1, sent: a2, losses: a3 } = x { let _: Is<std::vec::Vec<&'static str>> = type_of(a0); let _: Is<std::vec::Vec<segue_core::TappedWord>> = type_of(a1); let _: Is<std::vec::Vec<std::vec::Vec<segue_core::TappedWord>>> = type_of(a2); let _: Is<std::vec::Vec<segue_core::Loss>> = type_of(a3); } } }
+pin! { fn f(x: &segue_core::TappedMessage) { if let segue_core::TappedMessage { rules: a0, original: a1, sent: a2, losses: a3 } = x { is!(a0, std::vec::Vec<&'static str>); is!(a1, std::vec::Vec<segue_core::TappedWord>); is!(a2, std::vec::Vec<std::vec::Vec<segue_core::TappedWord>>); is!(a3, std::vec::Vec<segue_core::Loss>); } } }
 pin! { fn f(x: segue_core::TappedMessage) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq { x } }
 pin! { use segue_core::TappedWord as _; }
-pin! { fn f(x: &segue_core::TappedWord) { if let segue_core::TappedWord::Plain(a0) = x { let _: Is<segue_core::tap::Excerpt> = type_of(a0); } } }
-pin! { fn f(x: &segue_core::TappedWord) { if let segue_core::TappedWord::Value(a0) = x { let _: Is<segue_core::tap::Excerpt> = type_of(a0); } } }
+pin! { fn f(x: &segue_core::TappedWord) { if let segue_core::TappedWord::Plain(a0) = x { is!(a0, segue_core::tap::Excerpt); } } }
+pin! { fn f(x: &segue_core::TappedWord) { if let segue_core::TappedWord::Value(a0) = x { is!(a0, segue_core::tap::Excerpt); } } }
 pin! { fn f(x: &segue_core::TappedWord) { if let segue_core::TappedWord::Secret = x { } } }
-pin! { fn f(x: &segue_core::TappedWord) { if let segue_core::TappedWord::Omitted(a0) = x { let _: Is<usize> = type_of(a0); } } }
+pin! { fn f(x: &segue_core::TappedWord) { if let segue_core::TappedWord::Omitted(a0) = x { is!(a0, usize); } } }
 pin! { fn f(x: &segue_core::TappedWord) { match *x { segue_core::TappedWord::Plain { .. } => {} segue_core::TappedWord::Value { .. } => {} segue_core::TappedWord::Secret { .. } => {} segue_core::TappedWord::Omitted { .. } => {} } } }
-pin! { fn f() { let _: Is<usize> = type_of(&<segue_core::TappedWord>::COUNT_MAX); } }
+pin! { fn f() { is!(&<segue_core::TappedWord>::COUNT_MAX, usize); } }
 pin! { fn f<'this>(a0: &'this segue_core::TappedWord, a1: bool) -> std::string::String { <segue_core::TappedWord>::text(a0, a1) } }
 pin! { fn f(x: segue_core::TappedWord) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq { x } }
 pin! { use segue_core::UnknownSetting as _; }
-pin! { fn f(x: &segue_core::UnknownSetting) { if let segue_core::UnknownSetting { line: a0, name: a1 } = x { let _: Is<usize> = type_of(a0); let _: Is<std::string::String> = type_of(a1); } } }
+pin! { fn f(x: &segue_core::UnknownSetting) { if let segue_core::UnknownSetting { line: a0, name: a1 } = x { is!(a0, usize); is!(a1, std::string::String); } } }
 pin! { fn f(x: segue_core::UnknownSetting) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq { x } }
 pin! { use segue_core::Untold as _; }
-pin! { fn f(x: &segue_core::Untold) { if let segue_core::Untold::Counted { by: a0, otherwise: a1 } = x { let _: Is<&'static str> = type_of(a0); let _: Is<fn(&segue_core::Capabilities) -> std::option::Option<segue_core::Fact>> = type_of(a1); } } }
-pin! { fn f(x: &segue_core::Untold) { if let segue_core::Untold::Asked { question: a0, read: a1 } = x { let _: Is<&'static [&'static str]> = type_of(a0); let _: Is<fn(&segue_core::Reply) -> std::option::Option<segue_core::Fact>> = type_of(a1); } } }
+pin! { fn f(x: &segue_core::Untold) { if let segue_core::Untold::Counted { by: a0, otherwise: a1 } = x { is!(a0, &'static str); is!(a1, fn(&segue_core::Capabilities) -> std::option::Option<segue_core::Fact>); } } }
+pin! { fn f(x: &segue_core::Untold) { if let segue_core::Untold::Asked { question: a0, read: a1 } = x { is!(a0, &'static [&'static str]); is!(a1, fn(&segue_core::Reply) -> std::option::Option<segue_core::Fact>); } } }
 pin! { fn f(x: &segue_core::Untold) { match *x { segue_core::Untold::Counted { .. } => {} segue_core::Untold::Asked { .. } => {} } } }
 pin! { fn f(x: segue_core::Untold) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::fmt::Debug { x } }
 pin! { use segue_core::Verdict as _; }
 pin! { fn f(x: &segue_core::Verdict) { if let segue_core::Verdict::Same = x { } } }
 pin! { fn f(x: &segue_core::Verdict) { if let segue_core::Verdict::Rewrite = x { } } }
-pin! { fn f(x: &segue_core::Verdict) { if let segue_core::Verdict::Refuse(a0) = x { let _: Is<segue_core::Refusal> = type_of(a0); } } }
+pin! { fn f(x: &segue_core::Verdict) { if let segue_core::Verdict::Refuse(a0) = x { is!(a0, segue_core::Refusal); } } }
 pin! { fn f(x: &segue_core::Verdict) { match *x { segue_core::Verdict::Same { .. } => {} segue_core::Verdict::Rewrite { .. } => {} segue_core::Verdict::Refuse { .. } => {} } } }
 pin! { const fn f<'this>(a0: &'this segue_core::Verdict) -> &'static str { <segue_core::Verdict>::label(a0) } }
 pin! { fn f(x: segue_core::Verdict) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq { x } }
@@ -3669,7 +3671,7 @@ pin! { fn f<Other>(x: Other) -> impl std::marker::Send where Other: segue_core::
 pin! { fn f(x: &dyn segue_core::carry::Carrier) {  } }
 pin! { struct Own<T>(T); impl<Other> segue_core::carry::Carrier for Own<Other> where Other: segue_core::carry::Carrier, Self: std::marker::Send { fn feed(self: &mut Self, _: segue_core::Side, _: &[u8], _: std::time::Duration, _: &mut segue_core::carry::Output) -> usize { loop {} } fn set_pace(self: &mut Self, _: segue_core::carry::Pace) { loop {} } fn standing(self: &Self) -> segue_core::carry::Standing { loop {} } fn is_listening(self: &Self) -> bool { loop {} } fn flush(self: &mut Self, _: &mut segue_core::carry::Output) { loop {} } fn detach(self: &mut Self) { loop {} } fn attach(self: &mut Self, _: std::option::Option<&segue_core::Release>, _: std::time::Duration, _: &mut segue_core::carry::Output) { loop {} } fn held_bytes(self: &Self) -> usize { loop {} } } }
 pin! { use segue_core::carry::Output as _; }
-pin! { fn f(x: &segue_core::carry::Output) { if let segue_core::carry::Output { to_client: a0, to_server: a1, scripts: a2 } = x { let _: Is<std::vec::Vec<u8>> = type_of(a0); let _: Is<std::vec::Vec<u8>> = type_of(a1); let _: Is<std::vec::Vec<segue_core::carry::Script>> = type_of(a2); } } }
+pin! { fn f(x: &segue_core::carry::Output) { if let segue_core::carry::Output { to_client: a0, to_server: a1, scripts: a2 } = x { is!(a0, std::vec::Vec<u8>); is!(a1, std::vec::Vec<u8>); is!(a2, std::vec::Vec<segue_core::carry::Script>); } } }
 pin! { fn f(x: segue_core::carry::Output) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::fmt::Debug + std::default::Default { x } }
 pin! { use segue_core::carry::Pace as _; }
 pin! { fn f(x: &segue_core::carry::Pace) { if let segue_core::carry::Pace::Normal = x { } } }
@@ -3678,8 +3680,8 @@ pin! { fn f(x: &segue_core::carry::Pace) { if let segue_core::carry::Pace::Held 
 pin! { fn f(x: &segue_core::carry::Pace) { match *x { segue_core::carry::Pace::Normal { .. } => {} segue_core::carry::Pace::Urgent { .. } => {} segue_core::carry::Pace::Held { .. } => {} } } }
 pin! { fn f(x: segue_core::carry::Pace) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::marker::Copy + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq { x } }
 pin! { use segue_core::carry::Script as _; }
-pin! { fn f(x: &segue_core::carry::Script) { if let segue_core::carry::Script::Loaded(a0) = x { let _: Is<bytes::Bytes> = type_of(a0); } } }
-pin! { fn f(x: &segue_core::carry::Script) { if let segue_core::carry::Script::Evaluated(a0) = x { let _: Is<bytes::Bytes> = type_of(a0); } } }
+pin! { fn f(x: &segue_core::carry::Script) { if let segue_core::carry::Script::Loaded(a0) = x { is!(a0, bytes::Bytes); } } }
+pin! { fn f(x: &segue_core::carry::Script) { if let segue_core::carry::Script::Evaluated(a0) = x { is!(a0, bytes::Bytes); } } }
 pin! { fn f(x: &segue_core::carry::Script) { if let segue_core::carry::Script::Flushed = x { } } }
 pin! { fn f(x: &segue_core::carry::Script) { match *x { segue_core::carry::Script::Loaded { .. } => {} segue_core::carry::Script::Evaluated { .. } => {} segue_core::carry::Script::Flushed { .. } => {} } } }
 pin! { fn f(x: segue_core::carry::Script) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq { x } }
@@ -3690,7 +3692,7 @@ pin! { fn f(x: &segue_core::carry::Standing) { if let segue_core::carry::Standin
 pin! { fn f(x: &segue_core::carry::Standing) { if let segue_core::carry::Standing::Detached = x { } } }
 pin! { fn f(x: &segue_core::carry::Standing) { if let segue_core::carry::Standing::Bound = x { } } }
 pin! { fn f(x: &segue_core::carry::Standing) { if let segue_core::carry::Standing::Foreign = x { } } }
-pin! { fn f(x: &segue_core::carry::Standing) { if let segue_core::carry::Standing::Broken(a0) = x { let _: Is<&'static str> = type_of(a0); } } }
+pin! { fn f(x: &segue_core::carry::Standing) { if let segue_core::carry::Standing::Broken(a0) = x { is!(a0, &'static str); } } }
 pin! { fn f(x: &segue_core::carry::Standing) { match *x { segue_core::carry::Standing::Busy { .. } => {} segue_core::carry::Standing::Blocked { .. } => {} segue_core::carry::Standing::Idle { .. } => {} segue_core::carry::Standing::Detached { .. } => {} segue_core::carry::Standing::Bound { .. } => {} segue_core::carry::Standing::Foreign { .. } => {} segue_core::carry::Standing::Broken { .. } => {} } } }
 pin! { fn f(x: segue_core::carry::Standing) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::marker::Copy + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq { x } }
 pin! { use segue_core::change as _; }
@@ -3771,7 +3773,7 @@ pin! { fn f(x: Is<segue_core::release::Verdict>) -> Is<segue_core::Verdict> { x 
 pin! { use segue_core::tap as _; }
 pin! { use segue_core::tap::Excerpt as _; }
 pin! { fn f(x: &segue_core::tap::Excerpt) { if let segue_core::tap::Excerpt { .. } = x { } } }
-pin! { fn f() { let _: Is<usize> = type_of(&<segue_core::tap::Excerpt>::BYTES_MAX); } }
+pin! { fn f() { is!(&<segue_core::tap::Excerpt>::BYTES_MAX, usize); } }
 pin! { fn f(a0: &[u8]) -> segue_core::tap::Excerpt { <segue_core::tap::Excerpt>::new(a0) } }
 pin! { fn f(x: segue_core::tap::Excerpt) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq { x } }
 pin! { use segue_core::tap::TappedMessage as _; }
@@ -3779,7 +3781,7 @@ pin! { fn f(x: Is<segue_core::tap::TappedMessage>) -> Is<segue_core::TappedMessa
 pin! { use segue_core::tap::TappedWord as _; }
 pin! { fn f(x: Is<segue_core::tap::TappedWord>) -> Is<segue_core::TappedWord> { x } }
 pin! { use segue_described::Decoded as _; }
-pin! { fn f(x: &segue_described::Decoded) { if let segue_described::Decoded { from: a0, position: a1, bytes: a2, release: a3, release_number: a4, request: a5, name: a6, part: a7, value: a8, remarks: a9, raw: a10 } = x { let _: Is<segue_core::Side> = type_of(a0); let _: Is<u64> = type_of(a1); let _: Is<usize> = type_of(a2); let _: Is<segue_core::Release> = type_of(a3); let _: Is<i128> = type_of(a4); let _: Is<i128> = type_of(a5); let _: Is<&'static str> = type_of(a6); let _: Is<std::option::Option<std::string::String>> = type_of(a7); let _: Is<segue_described::Value> = type_of(a8); let _: Is<std::vec::Vec<segue_described::Remark>> = type_of(a9); let _: Is<std::vec::Vec<u8>> = type_of(a10); } } }
+pin! { fn f(x: &segue_described::Decoded) { if let segue_described::Decoded { from: a0, position: a1, bytes: a2, release: a3, release_number: a4, request: a5, name: a6, part: a7, value: a8, remarks: a9, raw: a10 } = x { is!(a0, segue_core::Side); is!(a1, u64); is!(a2, usize); is!(a3, segue_core::Release); is!(a4, i128); is!(a5, i128); is!(a6, &'static str); is!(a7, std::option::Option<std::string::String>); is!(a8, segue_described::Value); is!(a9, std::vec::Vec<segue_described::Remark>); is!(a10, std::vec::Vec<u8>); } } }
 pin! { fn f(x: segue_described::Decoded) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::cmp::PartialEq { x } }
 pin! { use segue_described::Decoder as _; }
 pin! { fn f<'a>(x: &segue_described::Decoder<'a>) { if let segue_described::Decoder { .. } = x { } } }
@@ -3796,40 +3798,40 @@ pin! { fn f(a0: segue_described::Described) -> segue_described::Described { <seg
 pin! { fn f(a0: &str, a1: &str) -> std::result::Result<segue_described::Described, std::vec::Vec<segue_described::Diagnostic>> { <segue_described::Described>::read(a0, a1) } }
 pin! { fn f(x: segue_described::Described) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + segue_core::Protocol { x } }
 pin! { use segue_described::Diagnostic as _; }
-pin! { fn f(x: &segue_described::Diagnostic) { if let segue_described::Diagnostic { place: a0, message: a1, mend: a2, file: a3, source: a4 } = x { let _: Is<segue_described::Place> = type_of(a0); let _: Is<std::string::String> = type_of(a1); let _: Is<std::string::String> = type_of(a2); let _: Is<std::string::String> = type_of(a3); let _: Is<std::string::String> = type_of(a4); } } }
+pin! { fn f(x: &segue_described::Diagnostic) { if let segue_described::Diagnostic { place: a0, message: a1, mend: a2, file: a3, source: a4 } = x { is!(a0, segue_described::Place); is!(a1, std::string::String); is!(a2, std::string::String); is!(a3, std::string::String); is!(a4, std::string::String); } } }
 pin! { fn f(x: segue_described::Diagnostic) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq + std::cmp::PartialOrd + std::cmp::Ord + std::fmt::Display { x } }
 pin! { use segue_described::Difference as _; }
-pin! { fn f(x: &segue_described::Difference) { if let segue_described::Difference::Missing(a0) = x { let _: Is<segue_core::Release> = type_of(a0); } } }
-pin! { fn f(x: &segue_described::Difference) { if let segue_described::Difference::Form { release: a0, what: a1 } = x { let _: Is<segue_core::Release> = type_of(a0); let _: Is<std::string::String> = type_of(a1); } } }
-pin! { fn f(x: &segue_described::Difference) { if let segue_described::Difference::Translation { from: a0, to: a1, message: a2, before: a3, now: a4 } = x { let _: Is<segue_core::Release> = type_of(a0); let _: Is<segue_core::Release> = type_of(a1); let _: Is<std::string::String> = type_of(a2); let _: Is<std::string::String> = type_of(a3); let _: Is<std::string::String> = type_of(a4); } } }
+pin! { fn f(x: &segue_described::Difference) { if let segue_described::Difference::Missing(a0) = x { is!(a0, segue_core::Release); } } }
+pin! { fn f(x: &segue_described::Difference) { if let segue_described::Difference::Form { release: a0, what: a1 } = x { is!(a0, segue_core::Release); is!(a1, std::string::String); } } }
+pin! { fn f(x: &segue_described::Difference) { if let segue_described::Difference::Translation { from: a0, to: a1, message: a2, before: a3, now: a4 } = x { is!(a0, segue_core::Release); is!(a1, segue_core::Release); is!(a2, std::string::String); is!(a3, std::string::String); is!(a4, std::string::String); } } }
 pin! { fn f(x: &segue_described::Difference) { match *x { segue_described::Difference::Missing { .. } => {} segue_described::Difference::Form { .. } => {} segue_described::Difference::Translation { .. } => {} } } }
 pin! { fn f(x: segue_described::Difference) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq + std::fmt::Display { x } }
 pin! { use segue_described::KeySeed as _; }
-pin! { fn f(x: &segue_described::KeySeed) { if let segue_described::KeySeed(a0) = x { let _: Is<u64> = type_of(a0); } } }
+pin! { fn f(x: &segue_described::KeySeed) { if let segue_described::KeySeed(a0) = x { is!(a0, u64); } } }
 pin! { fn f(x: segue_described::KeySeed) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::marker::Copy + std::fmt::Debug + std::default::Default + std::hash::BuildHasher { x } }
 pin! { use segue_described::Place as _; }
-pin! { fn f(x: &segue_described::Place) { if let segue_described::Place { line: a0, column: a1 } = x { let _: Is<usize> = type_of(a0); let _: Is<usize> = type_of(a1); } } }
+pin! { fn f(x: &segue_described::Place) { if let segue_described::Place { line: a0, column: a1 } = x { is!(a0, usize); is!(a1, usize); } } }
 pin! { fn f(x: segue_described::Place) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::marker::Copy + std::fmt::Debug + std::default::Default + std::cmp::PartialEq + std::cmp::Eq + std::cmp::PartialOrd + std::cmp::Ord { x } }
 pin! { use segue_described::Remark as _; }
-pin! { fn f(x: &segue_described::Remark) { if let segue_described::Remark::WrongChecksum { field: a0, sent: a1, computed: a2 } = x { let _: Is<std::string::String> = type_of(a0); let _: Is<u64> = type_of(a1); let _: Is<u64> = type_of(a2); } } }
-pin! { fn f(x: &segue_described::Remark) { if let segue_described::Remark::Undescribed { field: a0, bytes: a1 } = x { let _: Is<std::string::String> = type_of(a0); let _: Is<std::vec::Vec<u8>> = type_of(a1); } } }
+pin! { fn f(x: &segue_described::Remark) { if let segue_described::Remark::WrongChecksum { field: a0, sent: a1, computed: a2 } = x { is!(a0, std::string::String); is!(a1, u64); is!(a2, u64); } } }
+pin! { fn f(x: &segue_described::Remark) { if let segue_described::Remark::Undescribed { field: a0, bytes: a1 } = x { is!(a0, std::string::String); is!(a1, std::vec::Vec<u8>); } } }
 pin! { fn f(x: &segue_described::Remark) { match *x { segue_described::Remark::WrongChecksum { .. } => {} segue_described::Remark::Undescribed { .. } => {} } } }
 pin! { fn f(x: segue_described::Remark) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq + std::fmt::Display { x } }
 pin! { use segue_described::ShownChange as _; }
-pin! { fn f(x: &segue_described::ShownChange) { if let segue_described::ShownChange { what: a0, loss: a1, is_refused: a2 } = x { let _: Is<std::string::String> = type_of(a0); let _: Is<std::option::Option<(&'static str, segue_core::Grade)>> = type_of(a1); let _: Is<bool> = type_of(a2); } } }
+pin! { fn f(x: &segue_described::ShownChange) { if let segue_described::ShownChange { what: a0, loss: a1, is_refused: a2 } = x { is!(a0, std::string::String); is!(a1, std::option::Option<(&'static str, segue_core::Grade)>); is!(a2, bool); } } }
 pin! { fn f(x: segue_described::ShownChange) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq + std::fmt::Display { x } }
 pin! { use segue_described::ShownMessage as _; }
-pin! { fn f(x: &segue_described::ShownMessage) { if let segue_described::ShownMessage { name: a0, from: a1, changes: a2 } = x { let _: Is<std::string::String> = type_of(a0); let _: Is<std::vec::Vec<segue_core::Side>> = type_of(a1); let _: Is<std::vec::Vec<segue_described::ShownChange>> = type_of(a2); } } }
+pin! { fn f(x: &segue_described::ShownMessage) { if let segue_described::ShownMessage { name: a0, from: a1, changes: a2 } = x { is!(a0, std::string::String); is!(a1, std::vec::Vec<segue_core::Side>); is!(a2, std::vec::Vec<segue_described::ShownChange>); } } }
 pin! { fn f(x: segue_described::ShownMessage) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq { x } }
 pin! { use segue_described::Value as _; }
-pin! { fn f(x: &segue_described::Value) { if let segue_described::Value::Number(a0) = x { let _: Is<i128> = type_of(a0); } } }
-pin! { fn f(x: &segue_described::Value) { if let segue_described::Value::Named(a0, a1) = x { let _: Is<i128> = type_of(a0); let _: Is<&'static str> = type_of(a1); } } }
-pin! { fn f(x: &segue_described::Value) { if let segue_described::Value::Fraction(a0) = x { let _: Is<f64> = type_of(a0); } } }
-pin! { fn f(x: &segue_described::Value) { if let segue_described::Value::Text(a0) = x { let _: Is<std::string::String> = type_of(a0); } } }
-pin! { fn f(x: &segue_described::Value) { if let segue_described::Value::Bytes(a0) = x { let _: Is<std::vec::Vec<u8>> = type_of(a0); } } }
-pin! { fn f(x: &segue_described::Value) { if let segue_described::Value::List(a0) = x { let _: Is<std::vec::Vec<segue_described::Value>> = type_of(a0); } } }
-pin! { fn f(x: &segue_described::Value) { if let segue_described::Value::Secret(a0) = x { let _: Is<std::boxed::Box<segue_described::Value>> = type_of(a0); } } }
-pin! { fn f(x: &segue_described::Value) { if let segue_described::Value::Part(a0) = x { let _: Is<std::vec::Vec<(std::string::String, segue_described::Value)>> = type_of(a0); } } }
+pin! { fn f(x: &segue_described::Value) { if let segue_described::Value::Number(a0) = x { is!(a0, i128); } } }
+pin! { fn f(x: &segue_described::Value) { if let segue_described::Value::Named(a0, a1) = x { is!(a0, i128); is!(a1, &'static str); } } }
+pin! { fn f(x: &segue_described::Value) { if let segue_described::Value::Fraction(a0) = x { is!(a0, f64); } } }
+pin! { fn f(x: &segue_described::Value) { if let segue_described::Value::Text(a0) = x { is!(a0, std::string::String); } } }
+pin! { fn f(x: &segue_described::Value) { if let segue_described::Value::Bytes(a0) = x { is!(a0, std::vec::Vec<u8>); } } }
+pin! { fn f(x: &segue_described::Value) { if let segue_described::Value::List(a0) = x { is!(a0, std::vec::Vec<segue_described::Value>); } } }
+pin! { fn f(x: &segue_described::Value) { if let segue_described::Value::Secret(a0) = x { is!(a0, std::boxed::Box<segue_described::Value>); } } }
+pin! { fn f(x: &segue_described::Value) { if let segue_described::Value::Part(a0) = x { is!(a0, std::vec::Vec<(std::string::String, segue_described::Value)>); } } }
 pin! { fn f(x: &segue_described::Value) { match *x { segue_described::Value::Number { .. } => {} segue_described::Value::Named { .. } => {} segue_described::Value::Fraction { .. } => {} segue_described::Value::Text { .. } => {} segue_described::Value::Bytes { .. } => {} segue_described::Value::List { .. } => {} segue_described::Value::Secret { .. } => {} segue_described::Value::Part { .. } => {} } } }
 pin! { fn f<'this>(a0: &'this segue_described::Value, a1: &str) -> std::option::Option<&'this segue_described::Value> { <segue_described::Value>::get(a0, a1) } }
 pin! { fn f<'this>(a0: &'this segue_described::Value) -> std::string::String { <segue_described::Value>::to_json(a0) } }
@@ -3848,21 +3850,21 @@ pin! { fn f(x: &segue_redis::Redis) { if let segue_redis::Redis = x { } } }
 pin! { fn f(x: segue_redis::Redis) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::fmt::Debug + std::default::Default + segue_core::Protocol { x } }
 pin! { use segue_redis::SharedModules as _; }
 pin! { fn f(x: &segue_redis::SharedModules) { if let segue_redis::SharedModules::All = x { } } }
-pin! { fn f(x: &segue_redis::SharedModules) { if let segue_redis::SharedModules::Named(a0) = x { let _: Is<std::vec::Vec<std::string::String>> = type_of(a0); } } }
+pin! { fn f(x: &segue_redis::SharedModules) { if let segue_redis::SharedModules::Named(a0) = x { is!(a0, std::vec::Vec<std::string::String>); } } }
 pin! { fn f(x: &segue_redis::SharedModules) { match *x { segue_redis::SharedModules::All { .. } => {} segue_redis::SharedModules::Named { .. } => {} } } }
 pin! { fn f(x: segue_redis::SharedModules) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq + std::default::Default { x } }
 pin! { use segue_redis::TargetStore as _; }
-pin! { fn f(x: &segue_redis::TargetStore) { if let segue_redis::TargetStore { modules: a0, databases: a1, renamed: a2 } = x { let _: Is<segue_redis::SharedModules> = type_of(a0); let _: Is<std::option::Option<u64>> = type_of(a1); let _: Is<std::vec::Vec<(std::string::String, std::string::String)>> = type_of(a2); } } }
+pin! { fn f(x: &segue_redis::TargetStore) { if let segue_redis::TargetStore { modules: a0, databases: a1, renamed: a2 } = x { is!(a0, segue_redis::SharedModules); is!(a1, std::option::Option<u64>); is!(a2, std::vec::Vec<(std::string::String, std::string::String)>); } } }
 pin! { fn f<'this>(a0: &'this segue_redis::TargetStore, a1: &mut segue_redis::rdb::Target) { <segue_redis::TargetStore>::add_to(a0, a1) } }
 pin! { fn f(x: segue_redis::TargetStore) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::default::Default + std::cmp::PartialEq + std::cmp::Eq { x } }
 pin! { use segue_redis::aof as _; }
 pin! { use segue_redis::aof::Ending as _; }
 pin! { fn f(x: &segue_redis::aof::Ending) { if let segue_redis::aof::Ending::Whole = x { } } }
-pin! { fn f(x: &segue_redis::aof::Ending) { if let segue_redis::aof::Ending::CutOff(a0) = x { let _: Is<segue_redis::aof::Kept> = type_of(a0); } } }
+pin! { fn f(x: &segue_redis::aof::Ending) { if let segue_redis::aof::Ending::CutOff(a0) = x { is!(a0, segue_redis::aof::Kept); } } }
 pin! { fn f(x: &segue_redis::aof::Ending) { match *x { segue_redis::aof::Ending::Whole { .. } => {} segue_redis::aof::Ending::CutOff { .. } => {} } } }
 pin! { fn f(x: segue_redis::aof::Ending) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::marker::Copy + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq { x } }
 pin! { use segue_redis::aof::File as _; }
-pin! { fn f(x: &segue_redis::aof::File) { if let segue_redis::aof::File { name: a0, sequence: a1, kind: a2 } = x { let _: Is<std::vec::Vec<u8>> = type_of(a0); let _: Is<i64> = type_of(a1); let _: Is<segue_redis::aof::FileKind> = type_of(a2); } } }
+pin! { fn f(x: &segue_redis::aof::File) { if let segue_redis::aof::File { name: a0, sequence: a1, kind: a2 } = x { is!(a0, std::vec::Vec<u8>); is!(a1, i64); is!(a2, segue_redis::aof::FileKind); } } }
 pin! { fn f(x: segue_redis::aof::File) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq { x } }
 pin! { use segue_redis::aof::FileKind as _; }
 pin! { fn f(x: &segue_redis::aof::FileKind) { if let segue_redis::aof::FileKind::Base = x { } } }
@@ -3871,7 +3873,7 @@ pin! { fn f(x: &segue_redis::aof::FileKind) { if let segue_redis::aof::FileKind:
 pin! { fn f(x: &segue_redis::aof::FileKind) { match *x { segue_redis::aof::FileKind::Base { .. } => {} segue_redis::aof::FileKind::Increment { .. } => {} segue_redis::aof::FileKind::History { .. } => {} } } }
 pin! { fn f(x: segue_redis::aof::FileKind) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::marker::Copy + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq { x } }
 pin! { use segue_redis::aof::Kept as _; }
-pin! { fn f(x: &segue_redis::aof::Kept) { if let segue_redis::aof::Kept { read_bytes: a0, written_bytes: a1 } = x { let _: Is<u64> = type_of(a0); let _: Is<u64> = type_of(a1); } } }
+pin! { fn f(x: &segue_redis::aof::Kept) { if let segue_redis::aof::Kept { read_bytes: a0, written_bytes: a1 } = x { is!(a0, u64); is!(a1, u64); } } }
 pin! { fn f(x: segue_redis::aof::Kept) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::marker::Copy + std::fmt::Debug + std::default::Default + std::cmp::PartialEq + std::cmp::Eq { x } }
 pin! { use segue_redis::aof::Layout as _; }
 pin! { fn f(x: &segue_redis::aof::Layout) { if let segue_redis::aof::Layout::File = x { } } }
@@ -3880,8 +3882,8 @@ pin! { fn f(x: &segue_redis::aof::Layout) { match *x { segue_redis::aof::Layout:
 pin! { fn f(x: segue_redis::aof::Layout) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::marker::Copy + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq { x } }
 pin! { use segue_redis::aof::Manifest as _; }
 pin! { fn f(x: &segue_redis::aof::Manifest) { if let segue_redis::aof::Manifest { .. } = x { } } }
-pin! { fn f() { let _: Is<usize> = type_of(&<segue_redis::aof::Manifest>::FILES_MAX); } }
-pin! { fn f() { let _: Is<usize> = type_of(&<segue_redis::aof::Manifest>::BYTES_MAX); } }
+pin! { fn f() { is!(&<segue_redis::aof::Manifest>::FILES_MAX, usize); } }
+pin! { fn f() { is!(&<segue_redis::aof::Manifest>::BYTES_MAX, usize); } }
 pin! { fn f(a0: &[u8]) -> std::result::Result<segue_redis::aof::Manifest, segue_core::FaultKind> { <segue_redis::aof::Manifest>::parse(a0) } }
 pin! { fn f<'this>(a0: &'this segue_redis::aof::Manifest) -> impl std::iter::Iterator<Item = &'this segue_redis::aof::File> { <segue_redis::aof::Manifest>::loaded(a0) } }
 pin! { fn f<'this>(a0: &'this segue_redis::aof::Manifest) -> std::string::String { <segue_redis::aof::Manifest>::text(a0) } }
@@ -3905,13 +3907,13 @@ pin! { use segue_redis::aof::layout as _; }
 pin! { fn f(a0: &segue_core::Release) -> std::option::Option<segue_redis::aof::Layout> { segue_redis::aof::layout(a0) } }
 pin! { use segue_redis::capabilities as _; }
 pin! { use segue_redis::capabilities::CAPABILITIES as _; }
-pin! { fn f() -> Is<[segue_redis::capabilities::Entry; 3]> { type_of(&segue_redis::capabilities::CAPABILITIES) } }
+pin! { fn f() { is!(&segue_redis::capabilities::CAPABILITIES, [segue_redis::capabilities::Entry; 3]); } }
 pin! { use segue_redis::capabilities::CLUSTER as _; }
 pin! { const _: &str = segue_redis::capabilities::CLUSTER; }
 pin! { use segue_redis::capabilities::DATABASES as _; }
 pin! { const _: &str = segue_redis::capabilities::DATABASES; }
 pin! { use segue_redis::capabilities::Entry as _; }
-pin! { fn f(x: &segue_redis::capabilities::Entry) { if let segue_redis::capabilities::Entry { asked: a0, .. } = x { let _: Is<segue_core::Capability> = type_of(a0); } } }
+pin! { fn f(x: &segue_redis::capabilities::Entry) { if let segue_redis::capabilities::Entry { asked: a0, .. } = x { is!(a0, segue_core::Capability); } } }
 pin! { fn f(x: segue_redis::capabilities::Entry) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin { x } }
 pin! { use segue_redis::capabilities::MODULES as _; }
 pin! { const _: &str = segue_redis::capabilities::MODULES; }
@@ -3941,8 +3943,8 @@ pin! { fn f(a0: segue_redis::rdb::Headers, a1: u16) -> bool { <segue_redis::rdb:
 pin! { fn f(x: segue_redis::rdb::Headers) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::marker::Copy + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq { x } }
 pin! { use segue_redis::rdb::Payload as _; }
 pin! { fn f(x: &segue_redis::rdb::Payload) { if let segue_redis::rdb::Payload::Same = x { } } }
-pin! { fn f(x: &segue_redis::rdb::Payload) { if let segue_redis::rdb::Payload::Rewritten(a0, a1) = x { let _: Is<std::vec::Vec<u8>> = type_of(a0); let _: Is<std::vec::Vec<segue_core::Loss>> = type_of(a1); } } }
-pin! { fn f(x: &segue_redis::rdb::Payload) { if let segue_redis::rdb::Payload::None(a0) = x { let _: Is<segue_core::Loss> = type_of(a0); } } }
+pin! { fn f(x: &segue_redis::rdb::Payload) { if let segue_redis::rdb::Payload::Rewritten(a0, a1) = x { is!(a0, std::vec::Vec<u8>); is!(a1, std::vec::Vec<segue_core::Loss>); } } }
+pin! { fn f(x: &segue_redis::rdb::Payload) { if let segue_redis::rdb::Payload::None(a0) = x { is!(a0, segue_core::Loss); } } }
 pin! { fn f(x: &segue_redis::rdb::Payload) { match *x { segue_redis::rdb::Payload::Same { .. } => {} segue_redis::rdb::Payload::Rewritten { .. } => {} segue_redis::rdb::Payload::None { .. } => {} } } }
 pin! { fn f(x: segue_redis::rdb::Payload) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq { x } }
 pin! { use segue_redis::rdb::Progress as _; }
@@ -3966,7 +3968,7 @@ pin! { const _: usize = segue_redis::rdb::TOKEN_BYTES_MAX; }
 pin! { use segue_redis::rdb::TYPE_MODULE_2 as _; }
 pin! { const _: u8 = segue_redis::rdb::TYPE_MODULE_2; }
 pin! { use segue_redis::rdb::Target as _; }
-pin! { fn f(x: &segue_redis::rdb::Target) { if let segue_redis::rdb::Target { release: a0, level: a1, headers: a2, modules: a3, configuration: a4, missing_api: a5, lacks_lua: a6, is_pinned: a7, reads_original: a8 } = x { let _: Is<segue_core::Release> = type_of(a0); let _: Is<segue_redis::releases::StoreVersion> = type_of(a1); let _: Is<segue_redis::rdb::Headers> = type_of(a2); let _: Is<std::vec::Vec<&'static str>> = type_of(a3); let _: Is</* private */ _> = type_of(a4); let _: Is</* private */ _> = type_of(a5); let _: Is<bool> = type_of(a6); let _: Is<bool> = type_of(a7); let _: Is<bool> = type_of(a8); } } }
+pin! { fn f(x: &segue_redis::rdb::Target) { if let segue_redis::rdb::Target { release: a0, level: a1, headers: a2, modules: a3, configuration: a4, missing_api: a5, lacks_lua: a6, is_pinned: a7, reads_original: a8 } = x { is!(a0, segue_core::Release); is!(a1, segue_redis::releases::StoreVersion); is!(a2, segue_redis::rdb::Headers); is!(a3, std::vec::Vec<&'static str>); is!(a4, /* private */ _); is!(a5, /* private */ _); is!(a6, bool); is!(a7, bool); is!(a8, bool); } } }
 pin! { fn f(a0: segue_core::Release, a1: segue_redis::releases::StoreVersion, a2: segue_redis::rdb::Headers, a3: std::option::Option<segue_redis::releases::StoreVersion>) -> segue_redis::rdb::Target { <segue_redis::rdb::Target>::new(a0, a1, a2, a3) } }
 pin! { fn f<'this>(a0: &'this segue_redis::rdb::Target, a1: &[segue_core::Loss]) -> bool { <segue_redis::rdb::Target>::passes_in_spite_of(a0, a1) } }
 pin! { fn f<'this>(a0: &'this segue_redis::rdb::Target) -> bool { <segue_redis::rdb::Target>::gets_everything(a0) } }
@@ -4002,7 +4004,7 @@ pin! { const _: segue_redis::rdb::summary::Row = segue_redis::rdb::summary::ANY;
 pin! { use segue_redis::rdb::summary::ROWS as _; }
 pin! { const _: &[segue_redis::rdb::summary::Row] = segue_redis::rdb::summary::ROWS; }
 pin! { use segue_redis::rdb::summary::Row as _; }
-pin! { fn f(x: &segue_redis::rdb::summary::Row) { if let segue_redis::rdb::summary::Row { form: a0, instead: a1, losses: a2, .. } = x { let _: Is<&'static str> = type_of(a0); let _: Is<&'static str> = type_of(a1); let _: Is<&'static [&'static str]> = type_of(a2); } } }
+pin! { fn f(x: &segue_redis::rdb::summary::Row) { if let segue_redis::rdb::summary::Row { form: a0, instead: a1, losses: a2, .. } = x { is!(a0, &'static str); is!(a1, &'static str); is!(a2, &'static [&'static str]); } } }
 pin! { fn f<'this>(a0: &'this segue_redis::rdb::summary::Row, a1: &segue_redis::releases::Pair) -> std::option::Option<(&'static str, &'static [&'static str])> { <segue_redis::rdb::summary::Row>::between(a0, a1) } }
 pin! { fn f(x: segue_redis::rdb::summary::Row) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::fmt::Debug { x } }
 pin! { use segue_redis::rdb::table as _; }
@@ -4018,13 +4020,13 @@ pin! { fn f(x: Is<segue_redis::releases::Level>) -> Is<segue_redis::releases::St
 pin! { use segue_redis::releases::Line as _; }
 pin! { fn f(x: Is<segue_redis::releases::Line>) -> Is<segue_redis::releases::StoreKind> { x } }
 pin! { use segue_redis::releases::Pair as _; }
-pin! { fn f(x: &segue_redis::releases::Pair) { if let segue_redis::releases::Pair { from: a0, to: a1, to_release: a2, rdb: a3, sends_unlisted: a4 } = x { let _: Is<segue_redis::releases::StoreVersion> = type_of(a0); let _: Is<segue_redis::releases::StoreVersion> = type_of(a1); let _: Is<segue_core::Release> = type_of(a2); let _: Is<segue_redis::rdb::Target> = type_of(a3); let _: Is<bool> = type_of(a4); } } }
+pin! { fn f(x: &segue_redis::releases::Pair) { if let segue_redis::releases::Pair { from: a0, to: a1, to_release: a2, rdb: a3, sends_unlisted: a4 } = x { is!(a0, segue_redis::releases::StoreVersion); is!(a1, segue_redis::releases::StoreVersion); is!(a2, segue_core::Release); is!(a3, segue_redis::rdb::Target); is!(a4, bool); } } }
 pin! { fn f(a0: &segue_core::Release, a1: &segue_core::Release) -> std::option::Option<segue_redis::releases::Pair> { <segue_redis::releases::Pair>::new(a0, a1) } }
 pin! { fn f<'this>(a0: &'this segue_redis::releases::Pair) -> std::option::Option<segue_core::Release> { <segue_redis::releases::Pair>::newer_sender(a0) } }
 pin! { fn f(a0: segue_redis::releases::Pair, a1: &segue_core::Capabilities, a2: &segue_core::Capabilities, a3: bool) -> segue_redis::releases::Pair { <segue_redis::releases::Pair>::with_capabilities(a0, a1, a2, a3) } }
 pin! { fn f(x: segue_redis::releases::Pair) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug { x } }
 pin! { use segue_redis::releases::RELEASES as _; }
-pin! { fn f() -> Is<std::sync::LazyLock<std::vec::Vec<segue_core::Release>>> { type_of(&segue_redis::releases::RELEASES) } }
+pin! { fn f() { is!(&segue_redis::releases::RELEASES, std::sync::LazyLock<std::vec::Vec<segue_core::Release>>); } }
 pin! { use segue_redis::releases::Since as _; }
 pin! { fn f(x: &segue_redis::releases::Since) { if let segue_redis::releases::Since { .. } = x { } } }
 pin! { const fn f(a0: segue_redis::releases::Since, a1: u16, a2: u16) -> segue_redis::releases::Since { <segue_redis::releases::Since>::redict(a0, a1, a2) } }
@@ -4037,11 +4039,11 @@ pin! { fn f(x: &segue_redis::releases::StoreKind) { if let segue_redis::releases
 pin! { fn f(x: &segue_redis::releases::StoreKind) { if let segue_redis::releases::StoreKind::Redict = x { } } }
 pin! { fn f(x: &segue_redis::releases::StoreKind) { if let segue_redis::releases::StoreKind::Valkey = x { } } }
 pin! { fn f(x: &segue_redis::releases::StoreKind) { match *x { segue_redis::releases::StoreKind::Redis { .. } => {} segue_redis::releases::StoreKind::Redict { .. } => {} segue_redis::releases::StoreKind::Valkey { .. } => {} } } }
-pin! { fn f() { let _: Is<[segue_redis::releases::StoreKind; 3]> = type_of(&<segue_redis::releases::StoreKind>::ALL); } }
+pin! { fn f() { is!(&<segue_redis::releases::StoreKind>::ALL, [segue_redis::releases::StoreKind; 3]); } }
 pin! { const fn f(a0: segue_redis::releases::StoreKind) -> &'static str { <segue_redis::releases::StoreKind>::store(a0) } }
 pin! { fn f(x: segue_redis::releases::StoreKind) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::marker::Copy + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq + std::hash::Hash { x } }
 pin! { use segue_redis::releases::StoreVersion as _; }
-pin! { fn f(x: &segue_redis::releases::StoreVersion) { if let segue_redis::releases::StoreVersion { line: a0, major: a1, minor: a2, patch: a3 } = x { let _: Is<segue_redis::releases::StoreKind> = type_of(a0); let _: Is<u16> = type_of(a1); let _: Is<u16> = type_of(a2); let _: Is<u16> = type_of(a3); } } }
+pin! { fn f(x: &segue_redis::releases::StoreVersion) { if let segue_redis::releases::StoreVersion { line: a0, major: a1, minor: a2, patch: a3 } = x { is!(a0, segue_redis::releases::StoreKind); is!(a1, u16); is!(a2, u16); is!(a3, u16); } } }
 pin! { const fn f(a0: segue_redis::releases::StoreVersion) -> (u16, u16, u16) { <segue_redis::releases::StoreVersion>::number(a0) } }
 pin! { fn f(a0: segue_redis::releases::StoreVersion, a1: segue_redis::releases::StoreVersion) -> bool { <segue_redis::releases::StoreVersion>::descends_from(a0, a1) } }
 pin! { fn f(x: segue_redis::releases::StoreVersion) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::marker::Copy + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq + std::hash::Hash { x } }
@@ -4104,13 +4106,13 @@ pin! { fn f(x: &segue_redis::rules::Handling) { if let segue_redis::rules::Handl
 pin! { fn f(x: &segue_redis::rules::Handling) { match *x { segue_redis::rules::Handling::Pass { .. } => {} segue_redis::rules::Handling::Collect { .. } => {} } } }
 pin! { fn f(x: segue_redis::rules::Handling) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::marker::Copy + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq { x } }
 pin! { use segue_redis::rules::Lost as _; }
-pin! { fn f(x: &segue_redis::rules::Lost) { if let segue_redis::rules::Lost { kind: a0, grade: a1, what: a2, key: a3 } = x { let _: Is<&'static str> = type_of(a0); let _: Is<segue_core::Grade> = type_of(a1); let _: Is<std::string::String> = type_of(a2); let _: Is<std::option::Option<bytes::Bytes>> = type_of(a3); } } }
+pin! { fn f(x: &segue_redis::rules::Lost) { if let segue_redis::rules::Lost { kind: a0, grade: a1, what: a2, key: a3 } = x { is!(a0, &'static str); is!(a1, segue_core::Grade); is!(a2, std::string::String); is!(a3, std::option::Option<bytes::Bytes>); } } }
 pin! { fn f(a0: segue_redis::rules::Lost, a1: u64) -> segue_core::Loss { <segue_redis::rules::Lost>::at(a0, a1) } }
 pin! { fn f(x: segue_redis::rules::Lost) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq { x } }
 pin! { use segue_redis::rules::MISSING_KEY as _; }
 pin! { const _: &str = segue_redis::rules::MISSING_KEY; }
 pin! { use segue_redis::rules::Rewriting as _; }
-pin! { fn f<'a>(x: &segue_redis::rules::Rewriting<'a>) { if let segue_redis::rules::Rewriting { pair: a0, limits: a1, .. } = x { let _: Is<&'a segue_redis::releases::Pair> = type_of(a0); let _: Is<&'a segue_core::Limits> = type_of(a1); } } }
+pin! { fn f<'a>(x: &segue_redis::rules::Rewriting<'a>) { if let segue_redis::rules::Rewriting { pair: a0, limits: a1, .. } = x { is!(a0, &'a segue_redis::releases::Pair); is!(a1, &'a segue_core::Limits); } } }
 pin! { fn f<'this>(a0: &'this mut segue_redis::rules::Rewriting<'static>, a1: std::vec::Vec<bytes::Bytes>) { <segue_redis::rules::Rewriting<'static>>::say(a0, a1) } }
 pin! { fn f<'this>(a0: &'this mut segue_redis::rules::Rewriting<'static>, a1: std::vec::Vec<bytes::Bytes>) { <segue_redis::rules::Rewriting<'static>>::say_last(a0, a1) } }
 pin! { fn f<'this>(a0: &'this mut segue_redis::rules::Rewriting<'static>, a1: &'static str, a2: impl std::convert::Into<std::string::String>, a3: std::option::Option<&bytes::Bytes>) { <segue_redis::rules::Rewriting<'static>>::forget(a0, a1, a2, a3) } }
@@ -4120,10 +4122,10 @@ pin! { fn f<'this>(a0: &'this mut segue_redis::rules::Rewriting<'static>, a1: &'
 pin! { fn f<'this>(a0: &'this mut segue_redis::rules::Rewriting<'static>, a1: &'static str, a2: impl std::convert::Into<std::string::String>, a3: std::option::Option<&bytes::Bytes>) { <segue_redis::rules::Rewriting<'static>>::lose_bookkeeping(a0, a1, a2, a3) } }
 pin! { fn f<'a>(x: segue_redis::rules::Rewriting<'a>) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin { x } }
 pin! { use segue_redis::rules::Rewritten as _; }
-pin! { fn f(x: &segue_redis::rules::Rewritten) { if let segue_redis::rules::Rewritten { commands: a0, rules: a1, losses: a2, .. } = x { let _: Is<std::vec::Vec<std::vec::Vec<bytes::Bytes>>> = type_of(a0); let _: Is<std::vec::Vec<&'static str>> = type_of(a1); let _: Is<std::vec::Vec<segue_redis::rules::Lost>> = type_of(a2); } } }
+pin! { fn f(x: &segue_redis::rules::Rewritten) { if let segue_redis::rules::Rewritten { commands: a0, rules: a1, losses: a2, .. } = x { is!(a0, std::vec::Vec<std::vec::Vec<bytes::Bytes>>); is!(a1, std::vec::Vec<&'static str>); is!(a2, std::vec::Vec<segue_redis::rules::Lost>); } } }
 pin! { fn f(x: segue_redis::rules::Rewritten) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::fmt::Debug + std::default::Default { x } }
 pin! { use segue_redis::rules::Rule as _; }
-pin! { fn f(x: &segue_redis::rules::Rule) { if let segue_redis::rules::Rule { name: a0, form: a1, since: a2, source: a3, sent_from: a4, refused_from: a5, arguments_min: a6, degraded_only: a7, instead: a8, losses: a9, matches: a10, rewrite: a11 } = x { let _: Is<&'static str> = type_of(a0); let _: Is<&'static str> = type_of(a1); let _: Is<segue_redis::releases::Since> = type_of(a2); let _: Is<segue_redis::rules::Source> = type_of(a3); let _: Is<std::option::Option<segue_redis::releases::Since>> = type_of(a4); let _: Is<std::option::Option<segue_redis::releases::Since>> = type_of(a5); let _: Is<u64> = type_of(a6); let _: Is<bool> = type_of(a7); let _: Is<&'static str> = type_of(a8); let _: Is<&'static [&'static str]> = type_of(a9); let _: Is<fn(&std::vec::Vec<bytes::Bytes>, &segue_redis::releases::Pair) -> bool> = type_of(a10); let _: Is<fn(&std::vec::Vec<bytes::Bytes>, &mut segue_redis::rules::Rewriting<'_>)> = type_of(a11); } } }
+pin! { fn f(x: &segue_redis::rules::Rule) { if let segue_redis::rules::Rule { name: a0, form: a1, since: a2, source: a3, sent_from: a4, refused_from: a5, arguments_min: a6, degraded_only: a7, instead: a8, losses: a9, matches: a10, rewrite: a11 } = x { is!(a0, &'static str); is!(a1, &'static str); is!(a2, segue_redis::releases::Since); is!(a3, segue_redis::rules::Source); is!(a4, std::option::Option<segue_redis::releases::Since>); is!(a5, std::option::Option<segue_redis::releases::Since>); is!(a6, u64); is!(a7, bool); is!(a8, &'static str); is!(a9, &'static [&'static str]); is!(a10, fn(&std::vec::Vec<bytes::Bytes>, &segue_redis::releases::Pair) -> bool); is!(a11, fn(&std::vec::Vec<bytes::Bytes>, &mut segue_redis::rules::Rewriting<'_>)); } } }
 pin! { fn f<'this>(a0: &'this segue_redis::rules::Rule) -> &'static str { <segue_redis::rules::Rule>::command(a0) } }
 pin! { fn f<'this>(a0: &'this segue_redis::rules::Rule) -> std::string::String { <segue_redis::rules::Rule>::since_text(a0) } }
 pin! { fn f(x: segue_redis::rules::Rule) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::marker::Copy { x } }
@@ -4155,7 +4157,7 @@ pin! { fn f(x: &segue_redis::rules::Source) { if let segue_redis::rules::Source:
 pin! { fn f(x: &segue_redis::rules::Source) { match *x { segue_redis::rules::Source::Documents { .. } => {} segue_redis::rules::Source::Measured { .. } => {} } } }
 pin! { fn f(x: segue_redis::rules::Source) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::marker::Copy + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq { x } }
 pin! { use segue_redis::rules::Spec as _; }
-pin! { fn f(x: &segue_redis::rules::Spec) { if let segue_redis::rules::Spec { name: a0, since: a1, options: a2, rules: a3, sent_for: a4, unsent_options: a5, .. } = x { let _: Is<&'static str> = type_of(a0); let _: Is<segue_redis::releases::Since> = type_of(a1); let _: Is<&'static [segue_redis::rules::options::Options]> = type_of(a2); let _: Is<&'static [segue_redis::rules::Rule]> = type_of(a3); let _: Is<&'static [&'static str]> = type_of(a4); let _: Is<&'static [&'static str]> = type_of(a5); } } }
+pin! { fn f(x: &segue_redis::rules::Spec) { if let segue_redis::rules::Spec { name: a0, since: a1, options: a2, rules: a3, sent_for: a4, unsent_options: a5, .. } = x { is!(a0, &'static str); is!(a1, segue_redis::releases::Since); is!(a2, &'static [segue_redis::rules::options::Options]); is!(a3, &'static [segue_redis::rules::Rule]); is!(a4, &'static [&'static str]); is!(a5, &'static [&'static str]); } } }
 pin! { fn f(x: segue_redis::rules::Spec) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin { x } }
 pin! { use segue_redis::rules::applies as _; }
 pin! { fn f(a0: &str, a1: &segue_redis::releases::Pair) -> bool { segue_redis::rules::applies(a0, a1) } }
@@ -4201,7 +4203,7 @@ pin! { use segue_redis::rules::is_changed_as_string as _; }
 pin! { fn f(a0: &segue_core::Loss) -> bool { segue_redis::rules::is_changed_as_string(a0) } }
 pin! { use segue_redis::rules::key_uses as _; }
 pin! { use segue_redis::rules::key_uses::KeyUse as _; }
-pin! { fn f(x: &segue_redis::rules::key_uses::KeyUse) { if let segue_redis::rules::key_uses::KeyUse { usage: a0, key: a1, db: a2 } = x { let _: Is<segue_redis::rules::key_uses::Use> = type_of(a0); let _: Is<bytes::Bytes> = type_of(a1); let _: Is<std::option::Option<bytes::Bytes>> = type_of(a2); } } }
+pin! { fn f(x: &segue_redis::rules::key_uses::KeyUse) { if let segue_redis::rules::key_uses::KeyUse { usage: a0, key: a1, db: a2 } = x { is!(a0, segue_redis::rules::key_uses::Use); is!(a1, bytes::Bytes); is!(a2, std::option::Option<bytes::Bytes>); } } }
 pin! { fn f(x: segue_redis::rules::key_uses::KeyUse) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq { x } }
 pin! { use segue_redis::rules::key_uses::Use as _; }
 pin! { fn f(x: &segue_redis::rules::key_uses::Use) { if let segue_redis::rules::key_uses::Use::Read = x { } } }
@@ -4239,7 +4241,7 @@ pin! { fn f<'this>(a0: &'this segue_redis::rules::names::Names, a1: &mut segue_r
 pin! { fn f(x: segue_redis::rules::names::Names) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::default::Default { x } }
 pin! { use segue_redis::rules::options as _; }
 pin! { use segue_redis::rules::options::CommandOption as _; }
-pin! { fn f(x: &segue_redis::rules::options::CommandOption) { if let segue_redis::rules::options::CommandOption { text: a0, since: a1, .. } = x { let _: Is<&'static str> = type_of(a0); let _: Is<segue_redis::releases::Since> = type_of(a1); } } }
+pin! { fn f(x: &segue_redis::rules::options::CommandOption) { if let segue_redis::rules::options::CommandOption { text: a0, since: a1, .. } = x { is!(a0, &'static str); is!(a1, segue_redis::releases::Since); } } }
 pin! { fn f(x: segue_redis::rules::options::CommandOption) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin { x } }
 pin! { use segue_redis::rules::options::GEOSEARCHSTORE as _; }
 pin! { const _: segue_redis::rules::options::Options = segue_redis::rules::options::GEOSEARCHSTORE; }
@@ -4252,7 +4254,7 @@ pin! { const _: &[(&str, &[&str], &str)] = segue_redis::rules::options::NEVER_SE
 pin! { use segue_redis::rules::options::OPTIONS as _; }
 pin! { const _: &[segue_redis::rules::options::Options] = segue_redis::rules::options::OPTIONS; }
 pin! { use segue_redis::rules::options::Options as _; }
-pin! { fn f(x: &segue_redis::rules::options::Options) { if let segue_redis::rules::options::Options { words: a0, .. } = x { let _: Is<&'static [segue_redis::rules::options::CommandOption]> = type_of(a0); } } }
+pin! { fn f(x: &segue_redis::rules::options::Options) { if let segue_redis::rules::options::Options { words: a0, .. } = x { is!(a0, &'static [segue_redis::rules::options::CommandOption]); } } }
 pin! { fn f<'this>(a0: &'this segue_redis::rules::options::Options) -> u64 { <segue_redis::rules::options::Options>::arguments_min(a0) } }
 pin! { fn f<'this>(a0: &'this segue_redis::rules::options::Options, a1: &std::vec::Vec<bytes::Bytes>, a2: &str) -> std::option::Option<segue_redis::rules::options::Place> { <segue_redis::rules::options::Options>::find(a0, a1, a2) } }
 pin! { fn f<'this>(a0: &'this segue_redis::rules::options::Options, a1: &std::vec::Vec<bytes::Bytes>, a2: &[&str]) -> std::option::Option<segue_redis::rules::options::Place> { <segue_redis::rules::options::Options>::find_last(a0, a1, a2) } }
@@ -4262,7 +4264,7 @@ pin! { fn f<'this>(a0: &'this segue_redis::rules::options::Options, a1: &std::ve
 pin! { fn f<'this>(a0: &'this segue_redis::rules::options::Options, a1: &std::vec::Vec<bytes::Bytes>, a2: segue_redis::releases::StoreVersion) -> std::option::Option<usize> { <segue_redis::rules::options::Options>::unknown(a0, a1, a2) } }
 pin! { fn f(x: segue_redis::rules::options::Options) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::marker::Copy { x } }
 pin! { use segue_redis::rules::options::Place as _; }
-pin! { fn f(x: &segue_redis::rules::options::Place) { if let segue_redis::rules::options::Place { at: a0, length: a1 } = x { let _: Is<usize> = type_of(a0); let _: Is<usize> = type_of(a1); } } }
+pin! { fn f(x: &segue_redis::rules::options::Place) { if let segue_redis::rules::options::Place { at: a0, length: a1 } = x { is!(a0, usize); is!(a1, usize); } } }
 pin! { const fn f(a0: segue_redis::rules::options::Place) -> usize { <segue_redis::rules::options::Place>::value_at(a0) } }
 pin! { fn f(x: segue_redis::rules::options::Place) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::marker::Copy + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq { x } }
 pin! { use segue_redis::rules::options::SET as _; }
@@ -4499,13 +4501,13 @@ pin! { const fn f<'this>(a0: &'this segue_store::cause::Cause) -> std::option::O
 pin! { fn f(x: segue_store::cause::Cause) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq + std::fmt::Display { x } }
 pin! { fn f(x: &segue_family_redis::rehearse::ScratchCommand) { if let segue_family_redis::rehearse::ScratchCommand { .. } = x { } } }
 pin! { fn f(x: segue_family_redis::rehearse::ScratchCommand) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq { x } }
-pin! { fn f(x: &segue_ops::init::hooks::Hook) { if let segue_ops::init::hooks::Hook { name: a0, words: a1, .. } = x { let _: Is<&'static str> = type_of(a0); let _: Is<std::vec::Vec<std::string::String>> = type_of(a1); } } }
+pin! { fn f(x: &segue_ops::init::hooks::Hook) { if let segue_ops::init::hooks::Hook { name: a0, words: a1, .. } = x { is!(a0, &'static str); is!(a1, std::vec::Vec<std::string::String>); } } }
 pin! { fn f(x: segue_ops::init::hooks::Hook) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq { x } }
 pin! { fn f(a0: impl std::fmt::Display) -> segue_ops::Error { <segue_ops::Error>::invalid(a0) } }
 pin! { fn f(a0: &str, a1: &std::path::Path) -> impl std::ops::Fn(std::io::Error) -> segue_ops::Error + std::marker::Copy { <segue_ops::Error>::cannot(a0, a1) } }
 pin! { fn f(a0: impl std::fmt::Display) -> segue_ops::Error { <segue_ops::Error>::failed(a0) } }
 pin! { fn f(x: segue_ops::Error) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::fmt::Debug + std::error::Error + std::fmt::Display + std::convert::From<segue::config::ConfigError> { x } }
-pin! { fn f<'a>(x: &segue_store::upkeep::Roles<'a>) { if let segue_store::upkeep::Roles { peers: a0, replaces: a1, to: a2, ignored: a3, may_fix: a4, .. } = x { let _: Is<std::vec::Vec<segue_store::upkeep::Source>> = type_of(a0); let _: Is<std::option::Option<segue_core::PeerName>> = type_of(a1); let _: Is<std::option::Option<&'a segue_core::Release>> = type_of(a2); let _: Is<&'a [std::string::String]> = type_of(a3); let _: Is<bool> = type_of(a4); } } }
+pin! { fn f<'a>(x: &segue_store::upkeep::Roles<'a>) { if let segue_store::upkeep::Roles { peers: a0, replaces: a1, to: a2, ignored: a3, may_fix: a4, .. } = x { is!(a0, std::vec::Vec<segue_store::upkeep::Source>); is!(a1, std::option::Option<segue_core::PeerName>); is!(a2, std::option::Option<&'a segue_core::Release>); is!(a3, &'a [std::string::String]); is!(a4, bool); } } }
 pin! { fn f<'a>(x: segue_store::upkeep::Roles<'a>) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin { x } }
-pin! { fn f(x: &segue_store::upkeep::Source) { if let segue_store::upkeep::Source { node: a0, store: a1, dial: a2, .. } = x { let _: Is<segue_core::PeerName> = type_of(a0); let _: Is<segue::config::StoreAddress> = type_of(a1); let _: Is<segue::config::StoreAddress> = type_of(a2); } } }
+pin! { fn f(x: &segue_store::upkeep::Source) { if let segue_store::upkeep::Source { node: a0, store: a1, dial: a2, .. } = x { is!(a0, segue_core::PeerName); is!(a1, segue::config::StoreAddress); is!(a2, segue::config::StoreAddress); } } }
 pin! { fn f(x: segue_store::upkeep::Source) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin { x } }
