@@ -160,9 +160,10 @@ fn store_circle(search: &Command, to: &mut Rewriting<'_>) {
     if has(&["ANY"]) {
         return lose_any(to, Some(destination));
     }
-    let latitude = is_word(search, 0, "GEORADIUS").then_some(3);
-    let radius = float(search, unit - 1)
-        .filter(|_| is_certain(latitude_at(search, latitude), angle(search, unit - 1, unit)));
+    let latitude = latitude_at(search, is_word(search, 0, "GEORADIUS").then_some(3));
+    let extent = angle(search, unit - 1, unit);
+    let is_exact = is_certain(latitude, extent) && can_search(to.pair, latitude, extent * WIDENING);
+    let radius = float(search, unit - 1).filter(|_| is_exact);
     let stores_distances = has(&["STOREDIST", "STORE"]);
     // The distances would replace the positions before they are copied.
     let Some(radius) = radius.filter(|_| stores_distances || destination != source) else {
@@ -220,6 +221,11 @@ fn angle(search: &Command, at: usize, unit: usize) -> f64 {
 /// Returns whether newer releases find every member of a circle. Close to a pole, they miss some, and not the same as older ones.
 fn is_certain(latitude: f64, radius: f64) -> bool {
     radius < std::f64::consts::FRAC_PI_2 && radius.sin() <= POLE_FRACTION_MAX * latitude.cos()
+}
+
+/// Returns whether the receiver can search a circle. From 6.2 on, one that covers a pole gets an inverted bounding box.
+fn can_search(pair: &Pair, latitude: f64, radius: f64) -> bool {
+    !common(6, 2).has(pair.to) || latitude + radius < std::f64::consts::FRAC_PI_2
 }
 
 fn lose_wide(to: &mut Rewriting<'_>, destination: &Bytes) {

@@ -296,6 +296,9 @@ fn sorted_sets_and_geo() {
     check("redis-6.0", "GEOSEARCHSTORE s s BYRADIUS 200 km FROMMEMBER m", &["DEL s", "!geo-wide"]);
     assert_eq!(rewritten_for("redis-6.0", "GEORADIUSBYMEMBER s m 505 km STORE d").len(), 4);
     check("redis-6.0", "GEORADIUSBYMEMBER s m 507 km STORE d", &["DEL d", "!geo-wide"]);
+    // The wider search would cover the pole.
+    assert_eq!(rewritten_for("redis-6.2.5", "GEORADIUS s 120 -58.8 2300 km STORE d").len(), 4);
+    check("redis-6.2.5", "GEORADIUS s 120 -58.8 2320 km STORE d", &["DEL d", "!geo-wide"]);
     let square = "GEOSEARCHSTORE d s FROMMEMBER m BYBOX 4 4 km";
     check("redis-6.2.5", square, &["DEL d", square]);
     check("redis-6.2.5", "GEOSEARCHSTORE d s FROMLONLAT 0 60 BYBOX 9000 9000 km", &["DEL d", "!geo-wide"]);
