@@ -21,8 +21,9 @@ rm -r %{buildroot}/usr/share/lintian
 mv %{buildroot}/usr/share/zsh/vendor-completions %{buildroot}/usr/share/zsh/site-functions
 
 %post
+getent group segue >/dev/null || groupadd --system segue
 getent passwd segue >/dev/null ||
-    useradd --system --user-group --no-create-home --home-dir /var/lib/segue --shell /usr/sbin/nologin segue
+    useradd --system --gid segue --no-create-home --home-dir /var/lib/segue --shell /usr/sbin/nologin segue
 if [ -d /run/systemd/system ]; then
     systemctl daemon-reload
     # The running sidecar starts the new binary, which takes over its sockets.

@@ -66,8 +66,9 @@ pub(crate) fn check_host(intercepts: bool) -> Result<()> {
 /// Creates the sidecar's user if it is missing, and returns its group.
 pub(crate) fn add_user() -> Result<u32> {
     if accounts::uid("segue").is_err() {
-        let options =
-            ["--system", "--user-group", "--no-create-home", "--shell", "/usr/sbin/nologin", "--home-dir"];
+        // A removal leaves the group if it has other members.
+        let group = if accounts::gid("segue").is_ok() { "--gid=segue" } else { "--user-group" };
+        let options = ["--system", group, "--no-create-home", "--shell", "/usr/sbin/nologin", "--home-dir"];
         run(tool("useradd", &options).args([SYSTEM_STATE_DIR, "segue"]).env("PATH", TOOL_PATH))?;
     }
     accounts::gid("segue").map_err(|why| anyhow!(why))
