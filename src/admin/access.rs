@@ -3,14 +3,10 @@
 use std::{fmt, net::SocketAddr};
 
 use hyper::{HeaderMap, StatusCode, header::AUTHORIZATION};
-use segue_api::{LossesStatus, Status};
 use segue_config::Admin;
 use subtle::ConstantTimeEq;
 
 use super::{backend::AdminBackend, http::ApiError};
-
-/// Stands in place of a text that may contain the name of a key.
-const HIDDEN: &str = "details are hidden by [admin] hide_keys";
 
 /// The client of a connection.
 pub(super) enum Client {
@@ -48,33 +44,23 @@ pub(super) fn check_right(
     if is_trusted(client, headers, admin) {
         return Ok(());
     }
-    let message = format!(
-        "{what} needs the sidecar's Unix socket, a token or a client certificate: run the command as root or as the sidecar's \
-         user, with --config FILE or --admin {}, or pass the token of [admin] token_file with --token-file",
-        admin.socket.display()
-    );
+    let remedy = if headers.contains_key(AUTHORIZATION) {
+        "it has rejected this token: use the one in its [admin] token_file, and reload the sidecar if you have replaced that".to_owned()
+    } else {
+        format!(
+            "on its host, run the command as root or in the sidecar's group, with --config FILE or --admin {} if needed; \
+             elsewhere, use --token-file, or Segue 0.4 or later on the machine that deployed it",
+            admin.socket.display()
+        )
+    };
+    let message =
+        format!("{what} needs the sidecar's Unix socket, a token or a client certificate; {remedy}");
     Err(ApiError(StatusCode::UNAUTHORIZED, message))
 }
 
 /// Returns whether a client may see the names of keys.
 pub(super) fn may_see_keys(client: &Client, headers: &HeaderMap, sidecar: &dyn AdminBackend) -> bool {
     !sidecar.hides_keys() || is_trusted(client, headers, &sidecar.admin_config())
-}
-
-pub(super) fn hide_keys_in_status(status: &mut Status) {
-    for refusal in &mut status.refusals {
-        refusal.detail = format!("{}; {HIDDEN}", refusal.reason);
-    }
-}
-
-pub(super) fn hide_keys_in_losses(losses: &mut LossesStatus) {
-    for loss in &mut losses.recent {
-        loss.key = None;
-        loss.what = HIDDEN.to_owned();
-    }
-    if let Some(shadow) = &mut losses.shadow {
-        hide_keys_in_losses(shadow);
-    }
 }
 
 fn is_trusted(client: &Client, headers: &HeaderMap, admin: &Admin) -> bool {

@@ -17,6 +17,7 @@ use parking_lot::Mutex;
 use segue_base::net::accept::{Place, Places};
 use segue_config::{Secret, secret};
 use segue_ops::client::{self, Sidecar};
+use serde_json::Value;
 use subtle::ConstantTimeEq;
 use tokio::{
     net::{TcpListener, TcpStream},
@@ -37,6 +38,8 @@ pub struct Gateway {
     /// The sidecar, with the operator's token.
     sidecar: Sidecar,
     address: SocketAddr,
+    /// The author of changes for which the browser specifies none.
+    operator: Option<String>,
     /// The tokens of links that nobody has opened yet.
     unused_tokens: Mutex<Vec<Secret>>,
     session: Secret,
@@ -44,8 +47,14 @@ pub struct Gateway {
 
 impl Gateway {
     /// `address` is that of the listener.
-    pub fn new(sidecar: Sidecar, address: SocketAddr) -> io::Result<Arc<Self>> {
-        Ok(Arc::new(Self { sidecar, address, unused_tokens: Mutex::default(), session: secret::random()? }))
+    pub fn new(sidecar: Sidecar, address: SocketAddr, operator: Option<String>) -> io::Result<Arc<Self>> {
+        Ok(Arc::new(Self {
+            sidecar,
+            address,
+            operator,
+            unused_tokens: Mutex::default(),
+            session: secret::random()?,
+        }))
     }
 
     /// Returns a URL that signs in the first browser to open it.
@@ -88,28 +97,39 @@ impl Gateway {
                 "this browser may only read the status: open the link that segue ui has printed",
             ));
         }
-        let body = http::read_body(request.body_mut()).await?;
+        let body = self.with_author(&http::read_body(request.body_mut()).await?);
         let sidecar = if is_signed_in { self.sidecar.clone() } else { self.sidecar.without_token() };
         let path = request.uri().path_and_query().map_or("/", |path| path.as_str());
-        match place.answer(client::exchange(&sidecar, request.method().clone(), path, body.into())).await {
+        match place.answer(client::exchange(&sidecar, request.method().clone(), path, body)).await {
+            Ok(response) if response.status() == StatusCode::UNAUTHORIZED => {
+                Err(forbidden("the sidecar's token has been replaced: run segue ui again"))
+            }
             Ok(response) => Ok(response.map(|body| Either::Left(Full::new(body)))),
             Err(error) => Err(ApiError(StatusCode::BAD_GATEWAY, error.to_string())),
         }
     }
 
+    /// Adds the operator to a change without an author, which the sidecar would attribute to the tunnel's address.
+    fn with_author(&self, body: &[u8]) -> Vec<u8> {
+        let (Ok(Value::Object(mut change)), Some(operator)) = (serde_json::from_slice(body), &self.operator)
+        else {
+            return body.to_vec();
+        };
+        change.entry("who").or_insert_with(|| operator.clone().into());
+        Value::Object(change).to_string().into_bytes()
+    }
+
     /// Exchanges a token for the session cookie, and takes the token out of the browser's address bar.
     fn sign_in(&self, token: &str, is_signed_in: bool) -> Result<Answer, ApiError> {
         if !self.use_up(token) && !is_signed_in {
-            return Err(forbidden(
-                "this link has been used or is out of date: run segue ui again for a new one",
-            ));
+            let message = "This link has been used or is out of date. Run segue ui again for a new one.\n";
+            return Ok(plain_text(StatusCode::FORBIDDEN, message));
         }
         let cookie =
             format!("{}={}; Path=/; HttpOnly; SameSite=Strict", self.cookie_name(), self.session.reveal());
         let cookie = HeaderValue::try_from(cookie)
             .map_err(|error| ApiError(StatusCode::INTERNAL_SERVER_ERROR, error.to_string()))?;
-        let mut answer =
-            http::answer(StatusCode::SEE_OTHER, HeaderValue::from_static("text/plain"), Vec::new());
+        let mut answer = plain_text(StatusCode::SEE_OTHER, "");
         answer.headers_mut().insert(LOCATION, HeaderValue::from_static("/"));
         answer.headers_mut().insert(SET_COOKIE, cookie);
         Ok(answer)
@@ -138,6 +158,10 @@ impl Gateway {
     }
 }
 
+fn plain_text(status: StatusCode, text: &str) -> Answer {
+    http::answer(status, HeaderValue::from_static("text/plain"), text.into())
+}
+
 /// Compares in constant time.
 fn is_same(secret: &Secret, sent: &str) -> bool {
     secret.reveal().as_bytes().ct_eq(sent.as_bytes()).into()
@@ -162,7 +186,7 @@ mod tests {
 
     struct Site {
         gateway: Arc<Gateway>,
-        _sidecar: FakeServer,
+        sidecar: FakeServer,
     }
 
     impl Site {
@@ -171,9 +195,10 @@ mod tests {
             let sidecar =
                 Sidecar::at(AdminAddress::Tcp(server.address.into()), Some(Secret::new("secret".to_owned())));
             let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-            let gateway = Gateway::new(sidecar, listener.local_addr().unwrap()).unwrap();
+            let gateway =
+                Gateway::new(sidecar, listener.local_addr().unwrap(), Some("op".to_owned())).unwrap();
             tokio::spawn(Arc::clone(&gateway).serve(listener));
-            Self { gateway, _sidecar: server }
+            Self { gateway, sidecar: server }
         }
 
         async fn send(&self, request: &str, headers: &str) -> tests::Answer {
@@ -227,8 +252,26 @@ mod tests {
         assert!(site.send("GET /v1/losses", &cookie).await.body.contains(KEY));
         assert!(!site.send("GET /v1/losses", "").await.body.contains(KEY));
 
-        assert!(site.send(&link, "").await.error().starts_with("this link has been used"));
+        assert!(site.send(&link, "").await.body.starts_with("This link has been used"));
         assert_eq!(site.send(&link, &cookie).await.status(), "303", "the same browser may open it again");
+    }
+
+    #[tokio::test]
+    async fn a_change_without_an_author_is_the_operators() {
+        let site = Site::start(FakeBackend::protected_by("secret")).await;
+        let (_, cookie) = site.sign_in().await;
+        for (body, author) in [(r#"{"mode":"auto"}"#, "op"), (r#"{"mode":"auto","who":"other"}"#, "other")] {
+            let head = format!("PUT /v1/translation HTTP/1.1\r\n{cookie}Content-Length: {}", body.len());
+            tests::send(site.gateway.address, &format!("{head}\r\n\r\n{body}")).await;
+            assert_eq!(site.sidecar.last_change().who.as_deref(), Some(author));
+        }
+    }
+
+    #[tokio::test]
+    async fn a_replaced_token_is_explained() {
+        let site = Site::start(FakeBackend::protected_by("newer")).await;
+        let (_, cookie) = site.sign_in().await;
+        assert!(site.send(CHANGE, &cookie).await.error().ends_with("run segue ui again"));
     }
 
     #[tokio::test]

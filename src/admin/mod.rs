@@ -19,6 +19,7 @@
 //! | `backend` | [`AdminBackend`]: the sidecar, as the API uses it |
 //! | `browser` | refuses what a foreign web page sends |
 //! | `gateway` | the local end of `segue ui` |
+//! | `hidden_keys` | takes the names of keys out of responses |
 //! | `http` | responses, errors and request bodies |
 //! | `page` | the status page |
 //! | `tap` | shows what is translated on live links |
@@ -35,6 +36,7 @@ mod audit;
 mod backend;
 mod browser;
 pub(crate) mod gateway;
+mod hidden_keys;
 mod http;
 mod page;
 mod routes;

@@ -14,7 +14,7 @@ use super::{
     access::{self, Client},
     audit,
     backend::AdminBackend,
-    browser,
+    browser, hidden_keys,
     http::{self, Answer, ApiError},
     page::File,
     tap, translation,
@@ -45,7 +45,12 @@ pub(super) async fn handle(
     };
     let answer = async {
         match read {
-            Ok((page, body)) => answer(page, &request, &body, client, sidecar).await,
+            Ok((page, body)) => {
+                let must_hide_keys =
+                    page.may_show_keys() && !access::may_see_keys(client, request.headers(), sidecar);
+                let answer = answer(page, &request, &body, client, sidecar).await;
+                if must_hide_keys { hidden_keys::filter(answer).await } else { answer }
+            }
             Err(refused) => refused.into(),
         }
     };
@@ -80,8 +85,8 @@ async fn answer(
 ) -> Answer {
     let answer = match (page, request.method()) {
         (Page::File(file), &Method::GET | &Method::HEAD) => Ok(file.answer()),
-        (Page::Status, &Method::GET | &Method::HEAD) => Ok(status(request, client, sidecar)),
-        (Page::Losses, &Method::GET | &Method::HEAD) => Ok(losses(request, client, sidecar)),
+        (Page::Status, &Method::GET | &Method::HEAD) => Ok(http::json(StatusCode::OK, &sidecar.status())),
+        (Page::Losses, &Method::GET | &Method::HEAD) => Ok(http::json(StatusCode::OK, &sidecar.losses())),
         (Page::Translation, &Method::GET | &Method::HEAD) => {
             Ok(http::json(StatusCode::OK, &sidecar.translation()))
         }
@@ -108,22 +113,6 @@ async fn answer(
         (page, method) => return refuse_method(method, page),
     };
     answer.unwrap_or_else(Answer::from)
-}
-
-fn status(request: &Request<Incoming>, client: &Client, sidecar: &dyn AdminBackend) -> Answer {
-    let mut status = sidecar.status();
-    if !access::may_see_keys(client, request.headers(), sidecar) {
-        access::hide_keys_in_status(&mut status);
-    }
-    http::json(StatusCode::OK, &status)
-}
-
-fn losses(request: &Request<Incoming>, client: &Client, sidecar: &dyn AdminBackend) -> Answer {
-    let mut losses = sidecar.losses();
-    if !access::may_see_keys(client, request.headers(), sidecar) {
-        access::hide_keys_in_losses(&mut losses);
-    }
-    http::json(StatusCode::OK, &losses)
 }
 
 /// Returns whether a request only reads the status or a file of its page. A sidecar of a later release may have more of those files.
@@ -183,6 +172,11 @@ impl Page {
             },
             _ => None,
         }
+    }
+
+    /// Returns whether the response needs the filter for keys. A tap is refused instead.
+    const fn may_show_keys(self) -> bool {
+        !matches!(self, Self::File(_) | Self::Metrics | Self::Tap)
     }
 
     /// Returns whether the body of a request with this method matters.

@@ -68,7 +68,7 @@ impl AdminBackend for FakeBackend {
                 listen: "127.0.0.1:7401".to_owned(),
                 peer: None,
                 reason: "loss".to_owned(),
-                detail: format!("redis-6.0 cannot represent {KEY}"),
+                detail: format!("redis-6.0 cannot represent key {KEY:?}"),
                 count: 1,
             }],
             certificates: Vec::new(),
@@ -78,7 +78,7 @@ impl AdminBackend for FakeBackend {
     fn losses(&self) -> LossesStatus {
         let (kind, grade) = ("vector-set".to_owned(), "data".to_owned());
         let counts = vec![LossCount { kind: kind.clone(), grade: grade.clone(), peer: None, count: 2 }];
-        let what = format!("vector set {KEY}");
+        let what = "a vector set".to_owned();
         let recent = vec![LossStatus {
             at_unix_s: 6,
             kind,

@@ -43,7 +43,8 @@ pub async fn run(args: &UiArgs, operator: &Operator) -> Result<(), Failure> {
         })?;
     let address = listener.local_addr().map_err(Failure::failed)?;
     let connection = Connection::open(&cluster, args.node.as_deref(), Access::Control, operator).await?;
-    let gateway = Gateway::new(connection.sidecar(), address).map_err(Failure::failed)?;
+    let gateway =
+        Gateway::new(connection.sidecar(), address, operator.user.clone()).map_err(Failure::failed)?;
     let Connection { host, tunnel, shell, .. } = connection;
 
     let link = gateway.new_link().map_err(Failure::failed)?;

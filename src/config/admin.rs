@@ -2,6 +2,7 @@
 
 use std::{
     net::SocketAddr,
+    os::unix::fs::PermissionsExt,
     path::{Path, PathBuf},
 };
 
@@ -22,6 +23,8 @@ pub const TOKEN_FILE: &str = "admin.token";
 /// The fix for an API that needs no proof of identity.
 pub const OPEN_REMEDY: &str =
     "run segue deploy again, or set token_file in [admin] to a private file with a random token";
+pub const EXPOSED_TOKEN: &str = "every user of this host can read the token";
+pub const EXPOSED_TOKEN_REMEDY: &str = "run segue deploy again, or replace it with one in a private file";
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Admin {
@@ -96,7 +99,7 @@ pub(super) fn check(
             "only the sidecar's user can reach the socket in the state directory; set socket, such as \"/run/segue/admin.sock\"",
         );
     }
-    let token = raw.token_file.map(|file| secret(&file, "token", folder, problems));
+    let token = raw.token_file.map(|file| token(&file, folder, problems));
     let keys = raw.tls.map(|raw| tls::check(raw, folder, problems));
     let admin = Admin {
         listen: raw.listen.as_ref().map_or(ADMIN_DEFAULT, |listen| listen.value),
@@ -117,6 +120,28 @@ pub(super) fn check(
         }
     }
     Some(admin)
+}
+
+fn token(file: &Located<String>, folder: &Path, problems: &mut Problems) -> Option<Secret> {
+    let token = secret(file, "token", folder, problems)?;
+    if is_readable_by_all(&folder.join(&file.value)) {
+        file.warning(problems, format!("{EXPOSED_TOKEN}; {EXPOSED_TOKEN_REMEDY}"));
+    }
+    if token.reveal().contains(char::is_control) {
+        file.warning(
+            problems,
+            "no client can send this token, because it has several lines or a control character",
+        );
+    }
+    Some(token)
+}
+
+/// Returns whether the modes of a file and of all directories above it admit every user.
+fn is_readable_by_all(file: &Path) -> bool {
+    let grants =
+        |path: &Path, bit: u32| path.metadata().is_ok_and(|found| found.permissions().mode() & bit != 0);
+    let Ok(file) = file.canonicalize() else { return false };
+    grants(&file, 0o004) && file.ancestors().skip(1).all(|directory| grants(directory, 0o001))
 }
 
 fn socket(raw: Option<Located<String>>, folder: &Path, state_dir: &Path) -> PathBuf {

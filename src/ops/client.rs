@@ -14,7 +14,7 @@ use hyper::{
     Method, Request, Response, StatusCode,
     body::Incoming,
     client::conn::http1,
-    header::{AUTHORIZATION, CONTENT_TYPE, HOST},
+    header::{AUTHORIZATION, CONTENT_TYPE, HOST, HeaderValue},
 };
 use hyper_util::rt::TokioIo;
 use segue_base::tls::{Duplex, Keys, handshake};
@@ -235,7 +235,13 @@ async fn send(
     path: &str,
     body: Vec<u8>,
 ) -> Result<Response<Incoming>, Error> {
-    let (host, stream) = connect(admin).await?;
+    let (host, stream, token) = match connect_to_own_socket(admin).await {
+        Some((host, stream)) => (host, stream, None),
+        None => {
+            let (host, stream) = connect(admin).await?;
+            (host, stream, admin.token.as_ref())
+        }
+    };
     let broken = |e: &dyn fmt::Display| broken(admin, e);
     let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await.map_err(|e| broken(&e))?;
     let mut request = Request::builder()
@@ -243,8 +249,11 @@ async fn send(
         .uri(path)
         .header(HOST, host)
         .header(CONTENT_TYPE, "application/json");
-    if let Some(token) = &admin.token {
-        request = request.header(AUTHORIZATION, format!("Bearer {}", token.reveal()));
+    if let Some(token) = token {
+        let header = HeaderValue::try_from(format!("Bearer {}", token.reveal())).map_err(|_| {
+            Error::invalid("the token can't be sent, because it has several lines or a control character")
+        })?;
+        request = request.header(AUTHORIZATION, header);
     }
     let request = request.body(Full::new(Bytes::from(body))).map_err(|e| broken(&e))?;
     // This task ends when the sender is dropped, after the response.
@@ -256,21 +265,19 @@ async fn send(
     sender.send_request(request).await.map_err(|e| broken(&e))
 }
 
-/// Returns a connection, and the name of its other end for the header `Host`.
-async fn connect(admin: &Sidecar) -> Result<(String, Box<dyn Duplex>), Error> {
-    let unix = |path: &Path| {
-        let path = path.to_owned();
-        async move {
-            let stream = UnixStream::connect(path).await?;
-            Ok::<_, io::Error>(("localhost".to_owned(), Box::new(stream) as Box<dyn Duplex>))
-        }
-    };
-    // Users without access to the socket can still read over TCP.
-    if let Some(path) = &admin.socket
-        && let Ok(Ok(connected)) = timeout(CONNECT_TIME_MAX, unix(path)).await
-    {
-        return Ok(connected);
-    }
+/// A stream, and the name of its other end for the header `Host`.
+type Connected = (String, Box<dyn Duplex>);
+
+/// Tries the socket of the sidecar's config, which is proof of identity in itself. Users without access to it can still use TCP.
+async fn connect_to_own_socket(admin: &Sidecar) -> Option<Connected> {
+    timeout(CONNECT_TIME_MAX, unix(admin.socket.as_ref()?)).await.ok()?.ok()
+}
+
+async fn unix(path: &Path) -> io::Result<Connected> {
+    Ok(("localhost".to_owned(), Box::new(UnixStream::connect(path).await?)))
+}
+
+async fn connect(admin: &Sidecar) -> Result<Connected, Error> {
     let connected = match &admin.address {
         AdminAddress::Unix(path) => timeout(CONNECT_TIME_MAX, unix(path)).await,
         AdminAddress::Tcp(address) => timeout(CONNECT_TIME_MAX, dial(address, admin.keys.as_ref())).await,
@@ -286,7 +293,7 @@ async fn connect(admin: &Sidecar) -> Result<(String, Box<dyn Duplex>), Error> {
     )))
 }
 
-async fn dial(address: &StoreAddress, keys: Option<&Keys>) -> io::Result<(String, Box<dyn Duplex>)> {
+async fn dial(address: &StoreAddress, keys: Option<&Keys>) -> io::Result<Connected> {
     let tcp = TcpStream::connect((address.host(), address.port())).await?;
     // The sidecar may not know the name that the operator uses for its host.
     let host = tcp.peer_addr()?.to_string();

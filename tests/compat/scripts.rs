@@ -196,7 +196,7 @@ fn every_config_key_is_accepted() {
                 (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
             assert!(output.status.success(), "{name} is refused: {errors}");
             assert!(printed.ends_with("ok\n"), "{printed}");
-            let is_about_access = |line: &str| line.contains("every user of this host can upgrade");
+            let is_about_access = |line: &str| line.contains("[admin]");
             assert!(
                 errors.lines().all(is_about_access),
                 "{name} must be accepted without other warnings: {errors}"

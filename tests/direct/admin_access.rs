@@ -49,7 +49,11 @@ fn a_change_needs_the_socket_a_token_or_a_certificate_where_one_is_set() {
     let refused = change(&["--admin", &address]).unwrap_err();
     assert!(refused.contains("a change needs the sidecar's Unix socket"), "{refused}");
     assert!(refused.contains(&format!("--admin {}", socket.display())), "{refused}");
-    change(&["--admin", &address, "--token-file", &wrong]).unwrap_err();
+    let refused = change(&["--admin", &address, "--token-file", &wrong]).unwrap_err();
+    assert!(refused.contains("it has rejected this token"), "{refused}");
+    let wrapped = write(folder.path(), "wrapped", "sec\nret\n");
+    let refused = change(&["--admin", &address, "--token-file", &wrapped]).unwrap_err();
+    assert!(refused.contains("the token can't be sent"), "{refused}");
     change(&["--admin", &address, "--token-file", &token]).unwrap();
     change(&["--admin", socket.to_str().unwrap()]).unwrap();
     change(&["--config", own_config.to_str().unwrap()]).unwrap();

@@ -48,7 +48,7 @@ fn a_valid_config_is_summarized() {
 #[test]
 fn the_summary_can_be_json() {
     let folder = tempfile::tempdir().unwrap();
-    fs::write(folder.path().join("token"), "secret").unwrap();
+    segue::atomic_file::write(folder.path(), &folder.path().join("token"), b"secret").unwrap();
     fs::write(folder.path().join("segue.toml"), format!("{CONFIG}[admin]\ntoken_file = 'token'\n")).unwrap();
     let mut command = segue(&["check", "--json", "--config", "segue.toml"]);
     let output = command.current_dir(folder.path()).output().unwrap();

@@ -13,7 +13,7 @@ fn warnings(server: &Server, listen: &str) -> Result<String> {
     let folder = tempfile::tempdir()?;
     let file = folder.path().join("segue.toml");
     let store = server.address();
-    std::fs::write(folder.path().join("token"), "secret")?;
+    segue::atomic_file::write(folder.path(), &folder.path().join("token"), b"secret")?;
     std::fs::write(
         &file,
         format!(

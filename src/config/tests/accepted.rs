@@ -203,9 +203,18 @@ fn an_admin_api_without_a_token_or_certificates_is_a_warning_with_the_fix() {
     let warning = warning.to_string();
     assert!(warning.contains("whoever reaches this address can upgrade the cluster"), "{warning}");
 
-    let folder = tempfile::tempdir().unwrap();
+    let folder = tempfile::tempdir_in("/tmp").unwrap();
     let token = folder.path().join("token");
     std::fs::write(&token, "of-the-test-0123456789\n").unwrap();
     let guarded = open.replace("\"0.0.0.0:9901\"", &format!("\"0.0.0.0:9901\"\ntoken_file = {token:?}"));
-    assert_eq!(parse(&guarded).unwrap().warnings, []);
+    let warnings = |mode| {
+        for path in [folder.path(), &token] {
+            std::fs::set_permissions(path, std::os::unix::fs::PermissionsExt::from_mode(mode)).unwrap();
+        }
+        parse(&guarded).unwrap().warnings.into_iter().map(|warning| warning.message).collect::<String>()
+    };
+    assert_eq!(warnings(0o750), "");
+    std::fs::write(&token, "wrapped\nby base64\n").unwrap();
+    assert!(warnings(0o750).contains("several lines"));
+    assert!(warnings(0o755).starts_with(admin::EXPOSED_TOKEN));
 }

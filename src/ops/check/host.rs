@@ -15,6 +15,9 @@ pub fn check(config: &Config, search_path: Option<&OsStr>, findings: &mut Findin
     if !config.admin.restricts_changes() {
         findings.note(ACCESS, node, admin::exposure(config.admin.listen), admin::OPEN_REMEDY);
     }
+    if config.warnings.iter().any(|warning| warning.message.starts_with(admin::EXPOSED_TOKEN)) {
+        findings.note(ACCESS, node, admin::EXPOSED_TOKEN, admin::EXPOSED_TOKEN_REMEDY);
+    }
     if config.mesh.is_none() && config.etcd.is_none() {
         let remedy = "add [mesh] to the config of every node";
         findings.failed(

@@ -16,34 +16,32 @@ use crate::{
 };
 
 /// The token that a host will have after the deployment.
-pub(super) enum Token {
-    Existing(Secret),
-    /// It still has to be written to [`TOKEN_FILE`].
-    New(Secret),
+pub(super) struct Token {
+    pub secret: Secret,
+    /// True if it belongs in [`TOKEN_FILE`], which every deployment writes with the right owner and mode.
+    pub is_managed: bool,
 }
 
 impl Token {
-    /// Keeps the token of a host, so that the operator's other machines and scripts keep working, or generates its first one.
+    /// Keeps the token of a host, so that the operator's other machines and scripts keep working. A managed one is replaced if it is
+    /// missing, or if other users could read it.
     pub fn of_host(shell: &mut Shell, members: &Members) -> Result<Self, Error> {
-        if let Some(file) = &members.admin.token_file {
-            match read(shell, file)? {
-                Some(token) => return Ok(Self::Existing(token)),
-                None if file == TOKEN_FILE => {}
-                None => {
-                    return Err(Error::failed(format_args!(
-                        "{}: [admin] token_file = {file:?} is missing or empty: restore that file, or remove the key",
-                        shell.destination.host
-                    )));
-                }
-            }
+        if let Some(file) = members.admin.token_file.as_ref().filter(|file| *file != TOKEN_FILE) {
+            let Some(secret) = read(shell, file)? else {
+                return Err(Error::failed(format_args!(
+                    "{}: [admin] token_file = {file:?} is missing or empty: restore that file, or remove the key",
+                    shell.destination.host
+                )));
+            };
+            return Ok(Self { secret, is_managed: false });
         }
-        secret::random().map(Self::New).map_err(Error::failed)
-    }
-
-    pub const fn secret(&self) -> &Secret {
-        match self {
-            Self::Existing(token) | Self::New(token) => token,
-        }
+        let is_exposed =
+            !shell.run(&format!("find -L {SYSTEM_FOLDER}/{TOKEN_FILE} -perm -o+r"))?.stdout.is_empty();
+        let secret = match read(shell, TOKEN_FILE)? {
+            Some(existing) if !is_exposed => existing,
+            _ => secret::random().map_err(Error::failed)?,
+        };
+        Ok(Self { secret, is_managed: true })
     }
 }
 

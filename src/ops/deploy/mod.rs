@@ -310,8 +310,8 @@ impl Deployment {
             self.plan.files(member, context)?.into_iter().map(|(name, text, _)| (name, text)).collect();
         files.extend(host.server().iter().flat_map(|server| server.tls_files.clone()));
         let token = Token::of_host(&mut host.shell, &host.members)?;
-        if let Token::New(token) = &token {
-            files.push((TOKEN_FILE.to_owned(), format!("{}\n", token.reveal())));
+        if token.is_managed {
+            files.push((TOKEN_FILE.to_owned(), format!("{}\n", token.secret.reveal())));
         }
         let mut changes = Vec::new();
         if let Some((_, config)) = files.iter_mut().find(|(name, _)| name == CONFIG_FILE) {
@@ -356,7 +356,7 @@ impl Deployment {
             MeshCa::create(&directory)
         })?;
         for (id, job) in &mut self.jobs {
-            self.inventory.save_token(&self.cluster, id, job.token.secret())?;
+            self.inventory.save_token(&self.cluster, id, &job.token.secret)?;
             // The config goes last, because it marks a host as set up.
             job.files.splice(..0, ca.files(id)?.map(|(name, text, _)| (name, text)));
             job.files.sort_by_key(|(name, _)| name == CONFIG_FILE);

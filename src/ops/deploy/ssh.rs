@@ -138,7 +138,7 @@ impl Shell {
         let prompt =
             if questions.is_interactive() { "" } else { ", run this in a terminal to enter its password" };
         Err(Error::failed(format_args!(
-            "{} can't become root ({}): grant that user sudo{prompt}, or use --ssh root",
+            "{} can't become root ({}): grant that user sudo{prompt}, or deploy with --ssh root",
             self.destination,
             escape_control(&tail(&tried.stderr))
         )))

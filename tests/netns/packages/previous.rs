@@ -43,12 +43,28 @@ fn a_rerun_protects_an_earlier_deployment_whose_upgrade_can_still_be_rolled_back
     site.expect("segue translate auto", 1, &["lacks the token of the sidecar on db1", "can't become root"])?;
     site.machines[0].run("mv /etc/sudoers.d/admin.off /etc/sudoers.d/admin")?;
 
+    // A rerun replaces a token that others could read, and repairs one that the sidecar can't.
+    let token = |machine: &Machine| {
+        machine.run("stat -c '%a %G' /etc/segue/admin.token && cat /etc/segue/admin.token")
+    };
+    let before = site.machines.iter().map(token).collect::<Result<Vec<_>>>()?;
+    site.machines[0].run("chmod 644 /etc/segue/admin.token")?;
+    site.machines[1].run("chmod 600 /etc/segue/admin.token")?;
+    site.expect("segue check --live", 0, &["note n1: every user of this host can read the token"])?;
+    site.expect("segue deploy", 0, &["ready:"])?;
+    let after = site.machines.iter().map(token).collect::<Result<Vec<_>>>()?;
+    ensure!(after[0].starts_with("640 segue") && after[0] != before[0] && after[1..] == before[1..]);
+
     site.expect("segue upgrade rollback", 0, &[])?;
     for machine in &site.machines {
         let releases = machine.releases()?;
         ensure!(releases.iter().all(|release| release.starts_with("redis-7.0")), "{releases:?}");
     }
-    site.assert_nothing_lost(writers)
+    site.assert_nothing_lost(writers)?;
+
+    // The group outlives the removal if it has a member.
+    site.machines[0].run("usermod -aG segue admin")?;
+    site.expect(&format!("segue remove && {DEPLOY}"), 0, &["ready:"]).map(drop)
 }
 
 #[test]
