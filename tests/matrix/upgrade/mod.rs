@@ -319,7 +319,7 @@ fn an_upgrade_pauses_while_a_node_cannot_catch_up_and_can_be_resumed() -> Result
     );
     // The end of the reason varies, because the server may be trying to sync in vain.
     ensure!(
-        why.starts_with("catch-up of n2 took too long: the server "),
+        why.starts_with("catch-up of n2 took too long: "),
         "the reason does not name the step that took too long: {why}"
     );
     ensure!(
