@@ -26,9 +26,11 @@ pub enum Part {
     Upgrades,
     /// Packages and deployments, on hosts with systemd
     Hosts,
-    /// The tests that measure pauses, which need an idle machine
+    /// Faults at every step of a switchover or an upgrade, which need an idle machine
+    Faults,
+    /// The tests that measure pauses, which need an idle machine too
     Pauses,
-    /// Rollouts on Kubernetes, which need an idle machine too
+    /// Rollouts on Kubernetes, one at a time
     Kubernetes,
 }
 
@@ -83,7 +85,9 @@ impl Suites {
             Part::Kubernetes
         } else if test.starts_with("packages::") {
             Part::Hosts
-        } else if self.pace_of(test) != Pace::Together {
+        } else if self.pace_of(test) == Pace::Paired {
+            Part::Faults
+        } else if self.pace_of(test) == Pace::Alone {
             Part::Pauses
         } else if matches(test, &self.areas["upgrade"]) {
             Part::Upgrades
