@@ -111,7 +111,7 @@ fn every_sidecar_can_be_replaced_during_an_upgrade_without_a_full_sync_or_a_lost
     for sidecar in lab.nodes.iter().map(|node| &node.sidecar) {
         let log = sidecar.log_text();
         for problem in [
-            "takes no part in the mesh",
+            "has dropped out of the mesh",
             "can't join the mesh",
             "an upgrade task failed",
             "the mesh failed",

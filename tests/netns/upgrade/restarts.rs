@@ -211,7 +211,7 @@ fn a_secondary_that_its_master_has_given_up_does_not_take_over_without_the_lates
         let version = next.info("server")?.get("redis_version").unwrap_or_default().to_owned();
         ensure!(version.starts_with("6.0"), "the next master runs {version}");
         // Until the agreed state has its new offset, the reserve would be elected by the one from before its restart.
-        let successor = format!("let {} catch up", crate::lab::node_id(&next.host));
+        let successor = format!("wait for {} to catch up", crate::lab::node_id(&next.host));
         let is_back = || {
             let transaction = &lab.status().unwrap_or_default()["transaction"];
             let is_idle = transaction["pending"].as_array().is_some_and(Vec::is_empty);
