@@ -10,7 +10,7 @@ use segue_lab::{
 };
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
-/// The profile that has line numbers. They go into a file of their own, which debuggers match to the binary by its build ID.
+/// The profile that has symbols. They go into a file of their own, which debuggers match to the binary by its build ID.
 const PROFILE: &str = "profiling";
 
 fn main() -> Result<()> {
