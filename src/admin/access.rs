@@ -4,6 +4,7 @@ use std::{fmt, net::SocketAddr};
 
 use hyper::{HeaderMap, StatusCode, header::AUTHORIZATION};
 use segue_config::Admin;
+use segue_ops::token::Challenge;
 use subtle::ConstantTimeEq;
 
 use super::{backend::AdminBackend, http::ApiError};
@@ -16,7 +17,18 @@ pub(super) enum Client {
         address: SocketAddr,
         /// True if it has sent a certificate that the CA of `[admin]` has signed.
         has_certificate: bool,
+        /// The challenge of the listener that it has reached, unless the kernel supplied no random bytes.
+        challenge: Option<Challenge>,
     },
+}
+
+impl Client {
+    pub const fn challenge(&self) -> Option<&Challenge> {
+        match self {
+            Self::Local(_) => None,
+            Self::Remote { challenge, .. } => challenge.as_ref(),
+        }
+    }
 }
 
 /// Formats as the author of a change that names none.
@@ -66,14 +78,17 @@ pub(super) fn may_see_keys(client: &Client, headers: &HeaderMap, sidecar: &dyn A
 fn is_trusted(client: &Client, headers: &HeaderMap, admin: &Admin) -> bool {
     match client {
         Client::Local(_) | Client::Remote { has_certificate: true, .. } => true,
-        Client::Remote { .. } => !admin.restricts_changes() || has_token(headers, admin),
+        Client::Remote { .. } => !admin.restricts_changes() || knows_token(client, headers, admin),
     }
 }
 
-fn has_token(headers: &HeaderMap, admin: &Admin) -> bool {
-    let sent = headers.get(AUTHORIZATION).and_then(|value| value.as_bytes().strip_prefix(b"Bearer "));
+/// Returns whether a request has the token itself, or the answer to the listener's challenge.
+fn knows_token(client: &Client, headers: &HeaderMap, admin: &Admin) -> bool {
+    let (Some(sent), Some(token)) = (headers.get(AUTHORIZATION), &admin.token) else { return false };
     // The time of the comparison must not tell how much of a guess is right.
-    sent.zip(admin.token.as_ref()).is_some_and(|(sent, token)| sent.ct_eq(token.reveal().as_bytes()).into())
+    let is_sent = |expected: String| bool::from(sent.as_bytes().ct_eq(expected.as_bytes()));
+    is_sent(format!("Bearer {}", token.reveal()))
+        || client.challenge().is_some_and(|challenge| is_sent(challenge.answer(token)))
 }
 
 /// Returns the author to record for a request: the given name, or else the client.
@@ -102,10 +117,22 @@ mod tests {
         check_change(client, &headers, &admin).is_ok()
     }
 
+    fn remote(has_certificate: bool) -> Client {
+        let challenge = Some(Challenge::random().unwrap());
+        Client::Remote { address: ([10, 0, 0, 9], 4000).into(), has_certificate, challenge }
+    }
+
+    #[test]
+    fn an_answer_is_valid_only_for_its_challenge_and_token() {
+        let client = remote(false);
+        let answer = client.challenge().unwrap().answer(&Secret::new("secret".to_owned()));
+        assert!(may_change(&client, Some("secret"), Some(&answer)));
+        assert!(!may_change(&client, Some("replaced"), Some(&answer)));
+        assert!(!may_change(&remote(false), Some("secret"), Some(&answer)));
+    }
+
     #[test]
     fn a_token_is_needed_over_tcp_where_one_is_set() {
-        let remote =
-            |has_certificate| Client::Remote { address: ([10, 0, 0, 9], 4000).into(), has_certificate };
         assert!(may_change(&remote(false), None, None));
         for wrong in
             [None, Some("Bearer secre"), Some("Bearer secret2"), Some("secret"), Some("Basic secret")]

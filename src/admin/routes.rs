@@ -8,6 +8,7 @@ use hyper::{
 };
 use prometheus::{Encoder, TextEncoder};
 use segue_base::net::accept::Place;
+use segue_ops::token::CHALLENGE_PATH;
 use serde_json::json;
 
 use super::{
@@ -102,6 +103,7 @@ async fn answer(
         (Page::Reload, &Method::PUT) => {
             sidecar.reload_config().map(|status| http::json(StatusCode::OK, &status)).map_err(ApiError::from)
         }
+        (Page::Challenge, &Method::GET | &Method::HEAD) => challenge(client),
         (Page::Live, &Method::GET | &Method::HEAD) => {
             Ok(http::json(StatusCode::OK, &json!({ "live": true })))
         }
@@ -146,6 +148,7 @@ enum Page {
     Report,
     UpgradeAction(UpgradeAction),
     Reload,
+    Challenge,
     Live,
     Ready,
     Metrics,
@@ -165,6 +168,7 @@ impl Page {
             (Routes::Admin, "/v1/upgrade") => Some(Self::Upgrade),
             (Routes::Admin, "/v1/upgrade/report") => Some(Self::Report),
             (Routes::Admin, "/v1/config/reload") => Some(Self::Reload),
+            (Routes::Admin, CHALLENGE_PATH) => Some(Self::Challenge),
             (Routes::Metrics, "/metrics") => Some(Self::Metrics),
             (Routes::Admin, path) => match path.strip_prefix("/v1/upgrade/") {
                 Some(name) => UpgradeAction::named(name).map(Self::UpgradeAction),
@@ -176,7 +180,7 @@ impl Page {
 
     /// Returns whether the response needs the filter for keys. A tap is refused instead.
     const fn may_show_keys(self) -> bool {
-        !matches!(self, Self::File(_) | Self::Metrics | Self::Tap)
+        !matches!(self, Self::File(_) | Self::Challenge | Self::Live | Self::Metrics | Self::Tap)
     }
 
     /// Returns whether the body of a request with this method matters.
@@ -207,6 +211,7 @@ impl Page {
             | Self::Audit
             | Self::Upgrade
             | Self::Report
+            | Self::Challenge
             | Self::Live
             | Self::Ready
             | Self::Metrics => "GET, HEAD",
@@ -219,12 +224,17 @@ impl Routes {
         match self {
             Self::Admin => {
                 "/ (the status page), /v1/status, /v1/losses, /v1/tap, /v1/translation, /v1/translation/all, \
-                 /v1/audit, /v1/upgrade, /v1/upgrade/{plan,start,pause,resume,abort,rollback,finalize,report}, /v1/config/reload, /livez and \
-                 /readyz"
+                 /v1/audit, /v1/upgrade, /v1/upgrade/{plan,start,pause,resume,abort,rollback,finalize,report}, /v1/config/reload, \
+                 /v1/challenge, /livez and /readyz"
             }
             Self::Metrics => "/metrics, /livez and /readyz",
         }
     }
+}
+
+fn challenge(client: &Client) -> Result<Answer, ApiError> {
+    let missing = || ApiError(StatusCode::NOT_FOUND, "this listener has no challenge".to_owned());
+    Ok(http::json(StatusCode::OK, client.challenge().ok_or_else(missing)?))
 }
 
 fn metrics(sidecar: &dyn AdminBackend) -> Result<Answer, ApiError> {

@@ -19,6 +19,7 @@ use segue_base::{
     net::accept::{self, Place, Places},
     tls::{self, Duplex},
 };
+use segue_ops::token::Challenge;
 use tokio::{
     net::{TcpListener, TcpStream, UnixListener, UnixStream},
     time::{sleep, timeout},
@@ -91,11 +92,12 @@ pub async fn serve(
     let listener = listener.into();
     let places = Places::new(CONNECTIONS_MAX);
     let connections = TaskTracker::new();
+    let challenge = Challenge::random().ok();
     while let Some((stream, place)) = places.accept(&listener, &stop, "an admin").await {
-        let (sidecar, stop) = (Arc::clone(&sidecar), stop.clone());
+        let (sidecar, stop, challenge) = (Arc::clone(&sidecar), stop.clone(), challenge.clone());
         connections.spawn(async move {
             let streams = AtomicBool::new(false);
-            let serve = serve_connection(stream, routes, &*sidecar, &stop, &place, &streams);
+            let serve = serve_connection(stream, challenge, routes, &*sidecar, &stop, &place, &streams);
             tokio::select! {
                 () = place.needed() => tracing::debug!("a silent admin connection was closed for another one"),
                 time_max = time_over(&streams) => {
@@ -123,13 +125,14 @@ async fn time_over(streams: &AtomicBool) -> Duration {
 /// Serves one request. `streams` becomes true if its response has no end of its own.
 async fn serve_connection(
     connection: Connection,
+    challenge: Option<Challenge>,
     routes: Routes,
     sidecar: &dyn AdminBackend,
     stop: &CancellationToken,
     place: &Place,
     streams: &AtomicBool,
 ) {
-    let (client, stream) = match identify(connection, routes, sidecar).await {
+    let (client, stream) = match identify(connection, challenge, routes, sidecar).await {
         Ok(identified) => identified,
         Err(error) => return tracing::debug!("an admin connection ended before its request: {error}"),
     };
@@ -159,6 +162,7 @@ async fn serve_connection(
 /// Returns who has connected, and the stream of the requests. The admin API speaks TLS with clients that begin it.
 async fn identify(
     connection: Connection,
+    challenge: Option<Challenge>,
     routes: Routes,
     sidecar: &dyn AdminBackend,
 ) -> io::Result<(Client, Box<dyn Duplex>)> {
@@ -177,8 +181,8 @@ async fn identify(
             let stream =
                 tls::handshake::accept(&keys, tcp, HEADER_TIME_MAX).await.map_err(io::Error::other)?;
             let has_certificate = stream.certificate().is_some();
-            return Ok((Client::Remote { address, has_certificate }, stream.into_parts().0));
+            return Ok((Client::Remote { address, has_certificate, challenge }, stream.into_parts().0));
         }
     }
-    Ok((Client::Remote { address, has_certificate: false }, Box::new(tcp)))
+    Ok((Client::Remote { address, has_certificate: false, challenge }, Box::new(tcp)))
 }

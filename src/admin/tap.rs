@@ -41,7 +41,7 @@ pub(super) fn open(
     let invalid = |message| ApiError(StatusCode::BAD_REQUEST, message);
     let (filter, shows_values) = parse(request.uri().query().unwrap_or_default()).map_err(invalid)?;
     if shows_values || sidecar.hides_keys() {
-        let what = if shows_values { "a view of values" } else { "a view of keys" };
+        let what = if shows_values { "reading values" } else { "reading keys" };
         access::check_right(what, client, request.headers(), &sidecar.admin_config())?;
     }
     let tap = sidecar.tap(filter, shows_values).map_err(invalid)?;

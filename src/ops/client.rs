@@ -25,7 +25,10 @@ use tokio::{
     time::timeout,
 };
 
-use crate::Error;
+use crate::{
+    Error,
+    token::{self, Challenge},
+};
 
 const CONNECT_TIME_MAX: Duration = Duration::from_secs(3);
 const RESPONSE_TIME_MAX: Duration = Duration::from_secs(10);
@@ -235,13 +238,42 @@ async fn send(
     path: &str,
     body: Vec<u8>,
 ) -> Result<Response<Incoming>, Error> {
-    let (host, stream, token) = match connect_to_own_socket(admin).await {
-        Some((host, stream)) => (host, stream, None),
-        None => {
-            let (host, stream) = connect(admin).await?;
-            (host, stream, admin.token.as_ref())
-        }
+    if let Some(connected) = connect_to_own_socket(admin).await {
+        return send_over(admin, connected, None, method, path, body).await;
+    }
+    let authorization = authorization(admin).await?;
+    send_over(admin, connect(admin).await?, authorization, method, path, body).await
+}
+
+/// Returns the header that shows knowledge of the token. A listener without a challenge learns nothing about a generated one.
+async fn authorization(admin: &Sidecar) -> Result<Option<HeaderValue>, Error> {
+    let Some(token) = &admin.token else { return Ok(None) };
+    let value = if token::needs_challenge(token) {
+        let Some(challenge) = fetch_challenge(admin).await? else { return Ok(None) };
+        challenge.answer(token)
+    } else {
+        format!("Bearer {}", token.reveal())
     };
+    HeaderValue::try_from(value).map(Some).map_err(|_| {
+        Error::invalid("the token can't be sent, because it has several lines or a control character")
+    })
+}
+
+async fn fetch_challenge(admin: &Sidecar) -> Result<Option<Challenge>, Error> {
+    let connected = connect(admin).await?;
+    let response = send_over(admin, connected, None, Method::GET, token::CHALLENGE_PATH, Vec::new()).await?;
+    let body = collect(admin, response.into_body()).await?;
+    Ok(serde_json::from_slice(&body).ok())
+}
+
+async fn send_over(
+    admin: &Sidecar,
+    (host, stream): Connected,
+    authorization: Option<HeaderValue>,
+    method: Method,
+    path: &str,
+    body: Vec<u8>,
+) -> Result<Response<Incoming>, Error> {
     let broken = |e: &dyn fmt::Display| broken(admin, e);
     let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await.map_err(|e| broken(&e))?;
     let mut request = Request::builder()
@@ -249,11 +281,8 @@ async fn send(
         .uri(path)
         .header(HOST, host)
         .header(CONTENT_TYPE, "application/json");
-    if let Some(token) = token {
-        let header = HeaderValue::try_from(format!("Bearer {}", token.reveal())).map_err(|_| {
-            Error::invalid("the token can't be sent, because it has several lines or a control character")
-        })?;
-        request = request.header(AUTHORIZATION, header);
+    if let Some(authorization) = authorization {
+        request = request.header(AUTHORIZATION, authorization);
     }
     let request = request.body(Full::new(Bytes::from(body))).map_err(|e| broken(&e))?;
     // This task ends when the sender is dropped, after the response.

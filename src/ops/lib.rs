@@ -10,6 +10,7 @@ pub mod init;
 pub mod leave;
 mod outcome;
 mod text;
+pub mod token;
 
 pub use family::Servers;
 pub use outcome::{Error, Event, Progress};

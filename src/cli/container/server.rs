@@ -16,10 +16,10 @@ use hyper::Method;
 use segue_base::atomic_file;
 use segue_config::{
     Config, KnownProtocol, METRICS_DEFAULT, Secret, StoreAddress, admin::TOKEN_FILE,
-    intercept::INBOUND_LISTEN_PORT_DEFAULT, secret,
+    intercept::INBOUND_LISTEN_PORT_DEFAULT,
 };
 use segue_family_redis::container::{Environment, ServerCommand, front};
-use segue_ops::{Error, client};
+use segue_ops::{Error, client, token};
 use toml::{Table, Value, toml};
 
 use crate::cli::{Failure, LossChoice, store_access};
@@ -197,7 +197,7 @@ fn provide_token(file: &Path) -> Result<(), Error> {
     if Secret::from_file(file).is_ok() {
         return Ok(());
     }
-    write(file, secret::random().map_err(Error::failed)?.reveal())
+    write(file, token::generate().map_err(Error::failed)?.reveal())
 }
 
 fn link(listen: SocketAddr) -> Value {

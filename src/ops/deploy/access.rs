@@ -13,6 +13,7 @@ use super::{
 use crate::{
     Error,
     init::{CONFIG_FILE, hooks::SYSTEM_FOLDER},
+    token,
 };
 
 /// The token that a host will have after the deployment.
@@ -24,8 +25,8 @@ pub(super) struct Token {
 
 impl Token {
     /// Keeps the token of a host, so that the operator's other machines and scripts keep working. A managed one is replaced if it is
-    /// missing, or if other users could read it.
-    pub fn of_host(shell: &mut Shell, members: &Members) -> Result<Self, Error> {
+    /// missing, if other users could read it, or if it needs a challenge that the host's Segue doesn't offer.
+    pub fn of_host(shell: &mut Shell, members: &Members, has_challenge: bool) -> Result<Self, Error> {
         if let Some(file) = members.admin.token_file.as_ref().filter(|file| *file != TOKEN_FILE) {
             let Some(secret) = read(shell, file)? else {
                 return Err(Error::failed(format_args!(
@@ -37,8 +38,10 @@ impl Token {
         }
         let is_exposed =
             !shell.run(&format!("find -L {SYSTEM_FOLDER}/{TOKEN_FILE} -perm -o+r"))?.stdout.is_empty();
+        let is_usable = |existing: &Secret| has_challenge || !token::needs_challenge(existing);
         let secret = match read(shell, TOKEN_FILE)? {
-            Some(existing) if !is_exposed => existing,
+            Some(existing) if !is_exposed && is_usable(&existing) => existing,
+            _ if has_challenge => token::generate().map_err(Error::failed)?,
             _ => secret::random().map_err(Error::failed)?,
         };
         Ok(Self { secret, is_managed: true })

@@ -117,7 +117,7 @@ impl Inventory {
     /// The file can't be written.
     pub fn save_token(&self, cluster: &Cluster, node: &str, token: &Secret) -> Result<(), Error> {
         let file = self.token_file(cluster, node);
-        let text = format!("{}\n", token.reveal());
+        let text = crate::token::file_text(token);
         let written = atomic_file::write(&self.directory(&cluster.name), &file, text.as_bytes());
         written.map(drop).map_err(Error::cannot("write", &file))
     }

@@ -256,7 +256,7 @@ fn config_and_changes(
     generated: &str,
     ca: Option<&str>,
 ) -> anyhow::Result<(String, Vec<Change>)> {
-    let knows_hide_keys = host.inspection.knows_hide_keys;
+    let knows_hide_keys = host.inspection.is_after_0_3;
     let Some(existing) = &host.inspection.config else {
         let config =
             if knows_hide_keys { generated.to_owned() } else { access::without_hide_keys(generated) };
@@ -309,9 +309,9 @@ impl Deployment {
         let mut files: Vec<_> =
             self.plan.files(member, context)?.into_iter().map(|(name, text, _)| (name, text)).collect();
         files.extend(host.server().iter().flat_map(|server| server.tls_files.clone()));
-        let token = Token::of_host(&mut host.shell, &host.members)?;
+        let token = Token::of_host(&mut host.shell, &host.members, host.inspection.is_after_0_3)?;
         if token.is_managed {
-            files.push((TOKEN_FILE.to_owned(), format!("{}\n", token.secret.reveal())));
+            files.push((TOKEN_FILE.to_owned(), crate::token::file_text(&token.secret)));
         }
         let mut changes = Vec::new();
         if let Some((_, config)) = files.iter_mut().find(|(name, _)| name == CONFIG_FILE) {

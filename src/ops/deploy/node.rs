@@ -91,9 +91,9 @@ pub struct Inspection {
     /// The sidecar's config, if there is one.
     pub config: Option<String>,
     pub mesh_ca: Option<String>,
-    /// False in the answer of a package of Segue 0.3, which would reject `[admin] hide_keys`.
+    /// False in the answer of a package of Segue 0.3, which would reject `[admin] hide_keys` and has no challenge for its token.
     #[serde(default)]
-    pub knows_hide_keys: bool,
+    pub is_after_0_3: bool,
 }
 
 /// Another host, as this one resolves it.
@@ -148,7 +148,7 @@ async fn inspect(mut search: Search, find: impl AsyncFn(&Search) -> Result<Found
         neighbours,
         config,
         mesh_ca: fs::read_to_string(directory.join(keys::CA_FILE)).ok(),
-        knows_hide_keys: true,
+        is_after_0_3: true,
     })
 }
 

@@ -27,10 +27,10 @@ use std::{
 };
 
 use segue_base::tls::{Files, Keys};
-use segue_config::{Config, Credentials, KnownProtocol, Secret, StoreAddress, admin::TOKEN_FILE, secret};
+use segue_config::{Config, Credentials, KnownProtocol, Secret, StoreAddress, admin::TOKEN_FILE};
 use segue_store::{driver::Probe, family::Wording};
 
-use crate::Error;
+use crate::{Error, token};
 pub use cluster::Node;
 use config::{Content, Ports};
 pub use config::{Member, Way};
@@ -289,8 +289,8 @@ impl Plan {
             create_folder(&folder).map_err(failed)?;
             let mut files = self.files(member, context)?;
             files.extend(ca.files(&member.id)?);
-            let token = secret::random().map_err(Error::failed)?;
-            files.push((TOKEN_FILE.to_owned(), format!("{}\n", token.reveal()), 0o600));
+            let token = token::generate().map_err(Error::failed)?;
+            files.push((TOKEN_FILE.to_owned(), token::file_text(&token), 0o600));
             for (name, text, mode) in files {
                 let file = folder.join(name);
                 file.parent().map_or(Ok(()), create_folder).map_err(failed)?;

@@ -10,7 +10,7 @@ use std::{
 };
 
 use anyhow::{Context, Result, ensure};
-use segue_config::{Credentials, Secret};
+use segue_config::{Credentials, Secret, secret};
 use segue_hosts::{account::Account, helper::Reporter};
 use segue_redis::releases::settings::{lacks_option, portable_name};
 use segue_store::driver::ConnectOptions;
@@ -62,9 +62,7 @@ pub async fn trial(
     account: &Account,
     reporter: &Reporter,
 ) -> Result<Effective> {
-    let mut random = [0; 16];
-    getrandom::fill(&mut random).map_err(|error| anyhow::anyhow!("no random numbers: {error}"))?;
-    let password = format!("{:032x}", u128::from_le_bytes(random));
+    let password = secret::random()?.reveal().to_owned();
     let has_users = !lacks_option(build.level()?, "user");
     let (dir, origins, mut started) = account.run(|| {
         let dir = tempfile::tempdir()?;

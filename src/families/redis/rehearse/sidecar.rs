@@ -8,10 +8,11 @@ use std::{
 
 use segue_api::{LossesStatus, Status};
 use segue_base::atomic_file;
-use segue_config::{Config, Credentials, ReleaseSetting, StoreAddress, admin::TOKEN_FILE, secret};
+use segue_config::{Config, Credentials, ReleaseSetting, StoreAddress, admin::TOKEN_FILE};
 use segue_ops::{
     Error,
     client::{self, AdminAddress, typed},
+    token,
 };
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
@@ -45,7 +46,7 @@ pub async fn start(
         .map_err(Error::failed)?;
     std::fs::write(&file, text).map_err(Error::cannot("write", &file))?;
     // The copy of the data passes through this sidecar.
-    let (token, token_file) = (secret::random().map_err(Error::failed)?, stage.folder().join(TOKEN_FILE));
+    let (token, token_file) = (token::generate().map_err(Error::failed)?, stage.folder().join(TOKEN_FILE));
     atomic_file::write(stage.folder(), &token_file, token.reveal().as_bytes())
         .map_err(Error::cannot("write", &token_file))?;
     let arguments = ["run", "--config", &file.display().to_string()].map(str::to_owned);
