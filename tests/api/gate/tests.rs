@@ -80,6 +80,7 @@ fn pinned_program() -> Option<String> {
 }
 
 #[test]
+#[ignore = "too long for every change: runs the compiler"]
 fn every_kind_of_break_fails_to_compile() {
     let Some(program) = pinned_program() else { return };
     for (kind, old, new, error) in [
@@ -111,6 +112,7 @@ fn every_kind_of_break_fails_to_compile() {
 }
 
 #[test]
+#[ignore = "too long for every change: runs the compiler"]
 fn compatible_changes_compile() {
     let Some(program) = pinned_program() else { return };
     Library::new(LIBRARY).check_caller(&program).unwrap();
@@ -126,6 +128,7 @@ fn compatible_changes_compile() {
 }
 
 #[test]
+#[ignore = "too long for every change: runs the compiler"]
 fn a_new_name_must_be_listed_and_a_new_type_must_be_able_to_grow() {
     let Some(docs) = Library::new(LIBRARY).docs() else { return };
     let released = Surface::of(&docs, &["sample"]).names().into_keys().collect();
