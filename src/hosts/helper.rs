@@ -29,6 +29,8 @@ const REQUEST_BYTES_MAX: u64 = 64 << 10;
 /// Shortest and longest time between two checks of a condition that a step waits for.
 const POLL_PERIOD_MIN: Duration = Duration::from_millis(20);
 const POLL_PERIOD_MAX: Duration = Duration::from_millis(500);
+const NO_RESULT: &str =
+    "segue host exited without a result: see the log of the sidecar or of segue-host@.service";
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Request {
@@ -122,7 +124,8 @@ impl Request {
         // A helper that can't start explains that before it reads.
         let _closed = output.write_all(format!("{}\n", serde_json::to_string(self)?).as_bytes()).await;
         let mut lines = BufReader::new(input).lines();
-        while let Some(line) = lines.next_line().await? {
+        // If the helper never reads the request, its exit resets the connection.
+        while let Some(line) = lines.next_line().await.context(NO_RESULT)? {
             match serde_json::from_str(&line) {
                 Ok(Event::Done) => return Ok(()),
                 Ok(Event::Failed(why)) => bail!(why),
@@ -131,7 +134,7 @@ impl Request {
                 Err(_) => {}
             }
         }
-        bail!("segue host exited without a result: see the log of the sidecar or of segue-host@.service")
+        bail!(NO_RESULT)
     }
 }
 
@@ -207,5 +210,21 @@ impl Reporter {
     pub fn check(&self) -> Result<()> {
         ensure!(!self.is_abandoned.load(Relaxed), "the step was abandoned");
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_helper_that_exits_before_it_reads_the_request_is_named_in_the_error() {
+        let (mut sidecar, helper) = UnixStream::pair().unwrap();
+        let (input, output) = sidecar.split();
+        let request = Request::outside_upgrade(Task::Check, None);
+        let exit = async move { helper.readable().await.unwrap() };
+        let (result, ()) = tokio::join!(request.exchange(input, output, drop), exit);
+        let error = format!("{:#}", result.unwrap_err());
+        assert!(error.starts_with(NO_RESULT) && error.contains("reset"), "{error}");
     }
 }
