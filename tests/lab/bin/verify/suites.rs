@@ -26,9 +26,11 @@ pub enum Part {
     Upgrades,
     /// Packages and deployments, on hosts with systemd
     Hosts,
-    /// Faults at every step of a switchover or an upgrade, which need an idle machine
+    /// Faults at every step of an upgrade
     Faults,
-    /// The tests that measure pauses, which need an idle machine too
+    /// Faults at every command of a switchover
+    Switchovers,
+    /// The tests that measure pauses
     Pauses,
     /// Rollouts on Kubernetes, one at a time
     Kubernetes,
@@ -85,6 +87,8 @@ impl Suites {
             Part::Kubernetes
         } else if test.starts_with("packages::") {
             Part::Hosts
+        } else if test.contains("switchover::faults_at") {
+            Part::Switchovers
         } else if self.pace_of(test) == Pace::Paired {
             Part::Faults
         } else if self.pace_of(test) == Pace::Alone {
