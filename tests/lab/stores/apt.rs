@@ -99,7 +99,8 @@ impl Apt {
 
     fn command(&self, program: &str, arguments: &[&str]) -> Command {
         let mut command = Command::new(program);
-        command.env("APT_CONFIG", &self.config).args(arguments);
+        // Unlike the file in APT_CONFIG, this one overrides the machine's configuration.
+        command.arg("--config-file").arg(&self.config).args(arguments);
         command
     }
 }
@@ -139,7 +140,8 @@ fn sources(mirror: &str, suites: &[&str]) -> String {
 /// configuration.
 fn configuration(folder: &Path) -> String {
     let folder = folder.display();
-    // The hooks are cleared because they belong to the machine's own apt and would change its caches.
+    // The hooks are cleared because they belong to the machine's own apt and would change its caches. Container images
+    // turn off the binary caches, without which every call parses the whole index.
     format!(
         r##"#clear APT::Update::Post-Invoke;
 #clear APT::Update::Post-Invoke-Success;
@@ -150,6 +152,8 @@ Dir::Etc::preferencesparts "/dev/null";
 Dir::State "{folder}/state";
 Dir::State::status "{folder}/status";
 Dir::Cache "{folder}/cache";
+Dir::Cache::pkgcache "pkgcache.bin";
+Dir::Cache::srcpkgcache "srcpkgcache.bin";
 APT::Architecture "amd64";
 APT::Architectures {{ "amd64"; }};
 APT::Sandbox::User "root";
@@ -224,9 +228,16 @@ mod tests {
     }
 
     #[test]
-    fn the_private_configuration_stays_in_its_folder() {
-        let text = configuration(Path::new("/x/y"));
-        assert!(text.contains("Dir::State \"/x/y/state\";") && text.contains("Dir::Cache \"/x/y/cache\";"));
+    fn the_private_configuration_overrides_the_machines() {
+        let folder = tempfile::tempdir().unwrap();
+        let apt = Apt { config: folder.path().join("apt.conf"), label: String::new() };
+        fs::write(&apt.config, configuration(Path::new("/x/y"))).unwrap();
+        let settings = step::run("read the settings", &mut apt.command("apt-config", &["dump"])).unwrap();
+        for own in ["Dir::State \"/x/y/state\";", "Dir::Cache \"/x/y/cache\";", "pkgcache \"pkgcache.bin\";"]
+        {
+            assert!(settings.contains(own), "{own} is not in {settings}");
+        }
+        assert!(!settings.contains("APT::Update::Post-Invoke-Success::"), "{settings}");
         assert!(sources("m://h", &["sid"]).ends_with("m://h sid main\n"));
     }
 }
