@@ -85,7 +85,7 @@ fn run(mut arguments: Arguments) -> Result<ExitCode> {
     }
     let suites = Suites::read();
     let mut runner = Runner::new(&arguments);
-    let mut skips = build_and_fetch(&mut runner, &arguments, &suites)?;
+    let mut skips = build_and_fetch(&mut runner, &arguments)?;
     if arguments.all {
         skips.extend(suites.manual.iter().map(|name| Skip::new(name, "records samples or needs input")));
     }
@@ -104,10 +104,10 @@ fn run(mut arguments: Arguments) -> Result<ExitCode> {
 }
 
 /// Compiles the tests while the servers are fetched, and returns what can't run on this machine.
-fn build_and_fetch(runner: &mut Runner<'_>, arguments: &Arguments, suites: &Suites) -> Result<Vec<Skip>> {
+fn build_and_fetch(runner: &mut Runner<'_>, arguments: &Arguments) -> Result<Vec<Skip>> {
     thread::scope(|scope| {
         let fetched = scope.spawn(|| needs::fetch(arguments));
-        ensure!(runner.build(&suites.slow)?, "the tests do not compile");
+        ensure!(runner.build()?, "the tests do not compile");
         runner.tally.show_progress_until(|| fetched.is_finished());
         fetched.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
     })

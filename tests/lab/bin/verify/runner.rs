@@ -41,11 +41,11 @@ impl<'a> Runner<'a> {
         }
     }
 
-    /// Returns whether the tests compile. `slow` lists the targets that cargo omits by default.
-    pub fn build(&mut self, slow: &[String]) -> Result<bool> {
+    /// Returns whether the tests compile.
+    pub fn build(&mut self) -> Result<bool> {
         let mut build = self.cargo(&["test", "--no-run"]);
         match &*self.arguments.targets {
-            [] => build.arg("--tests").args(target_options(slow)),
+            [] => build.arg("--all-targets"),
             targets => build.args(target_options(targets)),
         };
         self.tally.watch(build)
