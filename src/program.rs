@@ -55,7 +55,10 @@ pub fn main_with(protocol: impl Protocol + 'static) -> ExitCode {
 /// Runs a command against a deployed cluster, or else on this host.
 fn route(given: &ArgMatches) -> Result<(), Failure> {
     if let Some(added) = <Added>::parse(given).unwrap_or_else(|error| error.exit()) {
-        return added.run(&operator());
+        return wait(added.run(given, &operator()));
+    }
+    if let Some(("remove", own)) = given.subcommand() {
+        return wait(cli::deploy::remove_as_given(own, operator()));
     }
     if let Some(target) = laptop::Target::of(given, &operator())? {
         return wait(target.run(given, &operator()));

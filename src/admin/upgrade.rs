@@ -9,7 +9,7 @@ use hyper::StatusCode;
 use segue_agent::control::UpgradeControl;
 use segue_api::{
     INHERIT, TranslationChange,
-    upgrade::{PlanStatus, UpgradeStatus},
+    upgrade::{NodeProblem, PlanStatus, UpgradeStatus},
 };
 use segue_consensus::ProposeError;
 use segue_core::{LossPolicy, Mode, PeerName, Release, Verdict};
@@ -46,6 +46,7 @@ pub(super) enum UpgradeAction {
     Abort,
     Rollback,
     Finalize,
+    Forget,
 }
 
 /// Body of a command. An empty body has the default values.
@@ -54,6 +55,13 @@ pub(super) enum UpgradeAction {
 struct CommandBody {
     who: Option<String>,
     accept_losses: bool,
+}
+
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields, expecting = "a JSON object")]
+struct ForgetBody {
+    who: Option<String>,
+    node: String,
 }
 
 impl UpgradeAction {
@@ -66,14 +74,15 @@ impl UpgradeAction {
             "abort" => Self::Abort,
             "rollback" => Self::Rollback,
             "finalize" => Self::Finalize,
+            "forget" => Self::Forget,
             _ => return None,
         })
     }
 
-    /// Returns the command, or `None` for actions that take an [`UpgradeRequest`].
+    /// Returns the command, or `None` for actions with a body of their own.
     fn command(self, accept_losses: bool) -> Option<Command> {
         Some(match self {
-            Self::Plan | Self::Start => return None,
+            Self::Plan | Self::Start | Self::Forget => return None,
             Self::Pause => Command::Pause,
             Self::Resume => Command::Resume,
             Self::Abort => Command::Abort,
@@ -119,8 +128,9 @@ pub(super) async fn run_action(
         let (validated, options, transaction) = loop {
             require_reports(&*control).await?;
             let validated = validate(&request, &*control)?;
+            check_dials(&request, &*control)?;
             let options = control.options(&request.rules, &validated.topology).await.map(Box::new);
-            match validated.begin_with(options.clone(), control.now()) {
+            match validated.begin_in(&control.state(), options.clone(), control.now()) {
                 Err(RequestError::Rejected(_))
                     if action == UpgradeAction::Start && Instant::now() < until =>
                 {
@@ -150,6 +160,10 @@ pub(super) async fn run_action(
                 propose(&*control, entry).await
             }
         };
+    }
+    if action == UpgradeAction::Forget {
+        let ForgetBody { who, node } = parse(body, "the name of a node")?;
+        return answer(control.forget(author(who, client), node.into()).await);
     }
     let CommandBody { who, accept_losses } =
         if body.is_empty() { CommandBody::default() } else { parse(body, "the body of a command")? };
@@ -233,6 +247,24 @@ fn check_target(request: &UpgradeRequest, protocol: &str) -> Result<(), ApiError
     })
 }
 
+/// Refuses an upgrade in which a server would replicate past all sidecars, as `segue check --live` does.
+fn check_dials(request: &UpgradeRequest, control: &dyn UpgradeControl) -> Result<(), ApiError> {
+    let mut nodes =
+        status::status(&control.node(), &control.state(), &control.consensus_status(), control.now()).nodes;
+    control.add_reported(&mut nodes);
+    let mut problems =
+        nodes.iter().flat_map(|node| node.problems.iter().map(move |problem| (&node.id, problem)));
+    match problems.find(|(_, problem)| problem.reason == NodeProblem::MISSING_DIAL) {
+        Some((node, NodeProblem { detail, .. })) if !request.force => Err(ApiError(
+            StatusCode::CONFLICT,
+            format!(
+                "in the config of {node}, {detail}: set it to the link of that peer's sidecar, or add --force"
+            ),
+        )),
+        _ => Ok(()),
+    }
+}
+
 async fn require_reports(control: &dyn UpgradeControl) -> Result<(), ApiError> {
     if control.fetch_reports().await {
         return Ok(());
@@ -247,7 +279,11 @@ fn validate(request: &UpgradeRequest, control: &dyn UpgradeControl) -> Result<Va
 }
 
 async fn propose(control: &dyn UpgradeControl, entry: Entry) -> Result<Answer, ApiError> {
-    match control.propose(entry).await {
+    answer(control.propose(entry).await)
+}
+
+fn answer(response: Result<EntryResponse, ProposeError>) -> Result<Answer, ApiError> {
+    match response {
         Ok(EntryResponse::Done) => Ok(json(StatusCode::OK, &json!({ "done": true }))),
         Ok(EntryResponse::Stale) => {
             let message = "the upgrade has moved on meanwhile; see `segue upgrade status`, then try again";

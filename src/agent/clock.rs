@@ -2,14 +2,22 @@
 //!
 //! The clocks of hosts differ, and jump: after a pause of a virtual machine, or when somebody sets them. So while an upgrade
 //! runs, each sidecar continues the agreed time by its own monotonic clock. What was missed, such as the time in which no
-//! sidecar ran, makes a wait longer and never shorter.
+//! sidecar ran, makes a wait longer and never shorter. The state also has the difference to the time of day, which operators see.
 
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::{
+    sync::atomic::Ordering::Relaxed,
+    time::{Duration, Instant, SystemTime, UNIX_EPOCH},
+};
 
 use async_trait::async_trait;
 use parking_lot::Mutex;
 use segue_base::boot_time;
-use segue_upgrade::{state::State, steps::Timestamp, transaction::Transaction};
+use segue_upgrade::{added::AddedEntry, state::State, steps::Timestamp, transaction::Transaction};
+
+use super::Agent;
+
+/// Difference between the agreed time of day and the host's from which on it is corrected.
+const DRIFT_MS_MAX: u64 = 2000;
 
 #[async_trait]
 pub trait Clock: Send + Sync {
@@ -99,6 +107,24 @@ impl UpgradeClock {
                 *base = Some(Base { transaction: transaction.id, agreed, at: now });
                 agreed
             }
+        }
+    }
+}
+
+impl Agent {
+    /// Corrects the agreed time of day. Hosts' clocks differ, so only the leader does that, and any sidecar before its first entry.
+    pub(super) async fn report_clock(&self) {
+        let state = self.state();
+        let Some(running) = state.running().filter(|running| running.follows_servers()) else { return };
+        let is_first = !self.has_compared_clock.swap(true, Relaxed);
+        let (at, time_of_day) = (self.now(), self.clock.time_of_day());
+        let has_drifted = running.time_of_day(at).0.abs_diff(time_of_day.0) > DRIFT_MS_MAX;
+        if has_drifted
+            && (is_first || self.leads())
+            && let Ok(entry) = (AddedEntry::Clock { time_of_day }).wrap(at)
+            && self.consensus.propose(entry).await.is_err()
+        {
+            self.has_compared_clock.store(false, Relaxed);
         }
     }
 }

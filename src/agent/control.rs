@@ -91,6 +91,15 @@ pub trait UpgradeControl: Send + Sync + 'static {
         Vec::new()
     }
 
+    /// Drops a node that is gone for good. `who` is recorded as the author.
+    ///
+    /// # Errors
+    /// As [`Self::propose`].
+    #[doc(hidden)]
+    async fn forget(&self, _who: String, _node: PeerName) -> Result<EntryResponse, ProposeError> {
+        Err(ProposeError::Failed("this sidecar can't drop nodes".to_owned()))
+    }
+
     /// Proposes a change of the agreed state.
     ///
     /// # Errors
@@ -204,20 +213,24 @@ impl UpgradeControl for Agent {
         self.environment.modules_to_load(release)
     }
 
+    async fn forget(&self, who: String, node: PeerName) -> Result<EntryResponse, ProposeError> {
+        self.forget_node(who, node).await
+    }
+
     async fn propose(&self, mut entry: Entry) -> Result<EntryResponse, ProposeError> {
         match &entry {
-            Entry::StartWith { start, options } if self.raise_format().await < format::OPTIONS => {
+            Entry::StartWith { start, options } if self.raise_format(None).await < format::OPTIONS => {
                 if !options.return_to.is_empty() || !options.empty_masters.is_empty() {
                     return Ok(EntryResponse::Rejected(format::TOO_OLD_FOR_OPTIONS.to_owned()));
                 }
                 entry = (**start).clone();
             }
             Entry::Start { .. } => {
-                self.raise_format().await;
+                self.raise_format(None).await;
             }
             // Older sidecars could not read the entry.
             Entry::Translate { change, .. }
-                if change.for_s.is_some() && self.raise_format().await < format::TERMS =>
+                if change.for_s.is_some() && self.raise_format(None).await < format::TERMS =>
             {
                 return Ok(EntryResponse::Rejected(format::TOO_OLD_FOR_TERMS.to_owned()));
             }
@@ -227,6 +240,7 @@ impl UpgradeControl for Agent {
             }
             _ => {}
         }
+        self.report_clock().await;
         self.consensus.propose(entry).await
     }
 }
@@ -245,13 +259,14 @@ impl Agent {
 
     /// Brings the highest format level into force that all members know, and returns the level in force. Called only before
     /// an upgrade starts, or for an entry that needs the level, so that until then an operator can return to the earlier
-    /// release of Segue.
-    async fn raise_format(&self) -> u32 {
+    /// release of Segue. A member that is `leaving` doesn't count.
+    pub(super) async fn raise_format(&self, leaving: Option<&PeerName>) -> u32 {
         let state = Agent::state(self);
         if state.format >= format::NEWEST {
             return state.format;
         }
-        let members = self.members(&state);
+        let mut members = self.members(&state);
+        members.retain(|member| Some(member) != leaving);
         let level = state.common_format(&members);
         if let Some(member) = state.too_old_for(state.format.max(level) + 1, &members) {
             tracing::info!(

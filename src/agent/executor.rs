@@ -18,7 +18,7 @@ use segue_upgrade::{
 };
 
 use super::{
-    Agent, PERIOD, leader,
+    Agent, PERIOD, converge, leader,
     steps::{REPORT_TIME, StepContext, StepRun},
 };
 
@@ -49,7 +49,7 @@ impl Agent {
     }
 
     /// Returns whether an action is still to be done, as far as is known here.
-    fn is_pending(&self, action: &Action) -> bool {
+    pub(super) fn is_pending(&self, action: &Action) -> bool {
         let has_action = |running: &Transaction| running.unfinished().any(|pending| pending.id == action.id);
         self.deadline(action) > self.now() && self.state().running().is_some_and(has_action)
     }
@@ -73,7 +73,8 @@ impl Agent {
         }
         let step = action.step.label();
         tracing::info!(action = %action.id, step, "upgrade step started");
-        let mut run = StepRun::new(&action);
+        let last_step = self.last_step.lock().take();
+        let mut run = StepRun::new(&action, last_step.and_then(converge::after) == Some(action.step));
         let mut reported: Option<(String, Instant)> = None;
         loop {
             // Only the deadline interrupts a try, so that a running hook is not killed for less.
@@ -120,6 +121,7 @@ impl Agent {
                         }
                         _ => tracing::info!(action = %action.id, step, "upgrade step done"),
                     }
+                    *self.last_step.lock() = (outcome == Outcome::Done).then_some(action.step);
                     self.report_outcome(&action, outcome, code, output).await;
                     return;
                 }
@@ -149,11 +151,12 @@ impl Agent {
     }
 
     async fn try_step(&self, run: &mut StepRun<'_>) -> (Outcome, Option<Code>) {
-        let result = match self.step_context() {
-            Ok(context) => self.do_step(&context, run).await,
-            Err(error) => Err(error),
+        let tried = async {
+            let context = self.step_context()?;
+            self.repeat_undone_steps(&context, run).await?;
+            self.do_step(&context, run).await
         };
-        let Err(error) = result else { return (Outcome::Done, None) };
+        let Err(error) = tried.await else { return (Outcome::Done, None) };
         let has_failed = matches!(error, StepError::Failed(_));
         let cause = error.into_cause();
         let why = self.config().hide_secrets(&cause.to_string());
@@ -198,8 +201,12 @@ impl Agent {
         Ok(StepContext { driver, upgrade, transaction })
     }
 
-    async fn do_step(&self, context: &StepContext, run: &mut StepRun<'_>) -> Result<(), StepError> {
-        match run.action.step {
+    pub(super) async fn do_step(
+        &self,
+        context: &StepContext,
+        run: &mut StepRun<'_>,
+    ) -> Result<(), StepError> {
+        match run.step {
             Step::Preflight => self.preflight(context, run).await,
             Step::GateBefore | Step::GateAfter => self.check_gate(context, run).await,
             Step::MoveMaster => self.move_master(context, run).await,

@@ -95,7 +95,8 @@ impl Agent {
             return false;
         }
         // The relay doesn't notice a snapshot on a link that it only copies, so the server is asked.
-        let status = match replica.as_ref().map(|replica| (replica, self.store_of(replica))) {
+        let node = replica.as_ref().filter(|replica| context.transaction.nodes.contains_key(*replica));
+        let status = match node.map(|replica| (replica, self.store_of(replica))) {
             Some((replica, _)) if *replica == self.node => context.driver.status().await,
             Some((_, Some(store))) => context.driver.status_of(&store).await,
             _ => {

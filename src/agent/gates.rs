@@ -98,7 +98,7 @@ pub(crate) fn cluster_obstacle(
     nodes_obstacle(transaction)
         .or_else(|| voters_obstacle(consensus))
         .or_else(|| losses_obstacle(&transaction.topology, losses_max))
-        .or_else(|| refusals_obstacle(refused))
+        .or_else(|| refusals_obstacle(refused, transaction))
 }
 
 /// Checks the nodes that are not being upgraded. Those that are have gates of their own.
@@ -106,7 +106,9 @@ fn nodes_obstacle(transaction: &Transaction) -> Option<Cause> {
     if let Some(shard) = transaction.topology.masters().iter().find(|(_, master)| master.is_none()) {
         return Some(Cause::NoSingleMaster { shard: *shard.0 });
     }
-    let mut others = transaction.topology.members.iter().filter(|(name, _)| !transaction.is_changing(name));
+    let members = transaction.topology.members.iter();
+    let mut others =
+        members.filter(|(name, _)| !transaction.is_changing(name) && !transaction.is_stranded(name));
     others.find_map(|(name, member)| match member {
         member if !member.reachable => Some(Cause::NodeSilent(name.clone())),
         member if !member.in_sync => Some(Cause::NodeBehind(name.clone())),
@@ -133,8 +135,10 @@ fn losses_obstacle(topology: &Topology, losses_max: u64) -> Option<Cause> {
     (total > losses_max).then_some(Cause::Losses { by_node, total, max: losses_max })
 }
 
-fn refusals_obstacle(refused: &[RefusalStatus]) -> Option<Cause> {
-    let RefusalStatus { peer, reason, detail, .. } = refused.first()?.clone();
+fn refusals_obstacle(refused: &[RefusalStatus], transaction: &Transaction) -> Option<Cause> {
+    let is_stranded = |peer: &str| transaction.is_stranded(&peer.into());
+    let refusal = refused.iter().find(|refusal| !refusal.peer.as_deref().is_some_and(is_stranded))?;
+    let RefusalStatus { peer, reason, detail, .. } = refusal.clone();
     Some(Cause::LinkRefused { peer, reason, detail })
 }
 

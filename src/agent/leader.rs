@@ -48,6 +48,7 @@ pub async fn run(agent: Arc<Agent>) {
         if agent.driver.is_none() && running.authority().is_none() && !running.topology.has_shards() {
             agent.yield_leadership().await;
         }
+        agent.report_clock().await;
         let (now, moves) = (agent.clock.now(), running.topology.master_moves);
         moved.take_if(|(known, _)| *known != moves);
         // The other nodes report every second only once they know of the transaction.

@@ -6,6 +6,7 @@
 //! | [`clock`], [`environment`] | the time, the relay and the hooks, which a simulation replaces |
 //! | `executor` | claims, runs and reports the steps that are pending for this node |
 //! | `steps` | steps that run a hook, and those that wait until the server is in sync |
+//! | `converge` | repeats earlier steps whose result no longer holds |
 //! | [`preflight`], [`gates`], `switchover`, `finalize` | the other steps |
 //! | `start_check` | checks that a release would start, before the server is stopped for it |
 //! | `old_store` | remembers the old server's version, files, settings and users, and compares them after its restart |
@@ -17,6 +18,8 @@
 //! | `leader` | turns the reports into a topology and proposes it |
 //! | `roles` | corrects the roles of the servers, as `segue_upgrade::roles` decides |
 //! | `followers` | keeps a server running until the other replicas receive the master's stream |
+//! | `members` | drops a node that is gone for good |
+//! | `outside_replicas` | finds replicas that are no nodes, so that they get a translation too |
 //! | `events` | passes the events of an upgrade to the operator's hook |
 //! | `traffic` | reports the links that pass this sidecar, and its share of an upgrade's report |
 //! | `master_moved` | runs the operator's hook when this node's server has become master, and waits for that of another node |
@@ -35,6 +38,7 @@
 mod apply;
 pub mod clock;
 pub mod control;
+mod converge;
 pub mod environment;
 mod events;
 mod executor;
@@ -45,8 +49,10 @@ mod leader;
 mod legacy;
 pub mod loss_counter;
 mod master_moved;
+mod members;
 pub mod metrics;
 mod old_store;
+mod outside_replicas;
 pub mod preflight;
 mod problems;
 mod progress;
@@ -63,6 +69,7 @@ mod translation;
 pub mod upkeep;
 
 use std::{
+    collections::BTreeSet,
     ffi::OsString,
     pin::Pin,
     sync::{
@@ -81,7 +88,7 @@ use segue_store::{control::Store, driver::StoreStatus, upkeep::Activity};
 use segue_upgrade::{
     roles::{TIMERS, View},
     state::{Entry, EntryResponse, State},
-    steps::{Action, Timestamp},
+    steps::{Action, Step, Timestamp},
     transaction::Transaction,
 };
 use tokio::{
@@ -147,6 +154,12 @@ pub struct Agent {
     was_second_master: AtomicBool,
     /// The latest activity that `[upgrade.host]` has reported.
     host_activity: SyncMutex<Option<Activity>>,
+    /// The step that this process has completed last, until the next one begins.
+    last_step: SyncMutex<Option<Step>>,
+    /// True once this process has compared the agreed time with its time of day.
+    has_compared_clock: AtomicBool,
+    /// Addresses of the servers that replicate from this node's, and are no nodes.
+    outside_replicas: SyncMutex<BTreeSet<String>>,
     recent: RecentChanges,
     upgrade_clock: UpgradeClock,
     new_master: NewMasterRecord,
@@ -180,6 +193,9 @@ impl Agent {
             hook_ended_at: SyncMutex::default(),
             was_second_master: AtomicBool::new(false),
             host_activity: SyncMutex::default(),
+            last_step: SyncMutex::default(),
+            has_compared_clock: AtomicBool::new(false),
+            outside_replicas: SyncMutex::default(),
             recent: RecentChanges::default(),
             upgrade_clock: UpgradeClock::default(),
             new_master: NewMasterRecord::open(&config.state.dir),
@@ -192,6 +208,7 @@ impl Agent {
     pub async fn run(self: Arc<Self>, stop: CancellationToken) {
         let mut tasks = JoinSet::new();
         tasks.spawn(stop.clone().run_until_cancelled_owned(events::run(self.clone())));
+        tasks.spawn(stop.clone().run_until_cancelled_owned(outside_replicas::run(self.clone())));
         for task in self.tasks() {
             tasks.spawn(stop.clone().run_until_cancelled_owned(task));
         }
@@ -256,6 +273,9 @@ impl Agent {
     }
 
     async fn propose(&self, entry: Entry) -> Result<EntryResponse, ProposeError> {
+        if !matches!(entry, Entry::Register(_)) {
+            self.report_clock().await;
+        }
         let response = self.consensus.propose(entry).await;
         if let Err(error) = &response
             && let Some(unsaid) = self.log_allowed("not agreed")

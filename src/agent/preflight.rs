@@ -1,12 +1,13 @@
 //! The preflight step: checks that this node can be upgraded, before anything is changed.
 
 use segue_api::code::Code;
-use segue_config::{Config, ReleaseSetting, intercept::InterceptMode};
+use segue_config::{Config, ReleaseSetting, StoreAddress, intercept::InterceptMode};
 use segue_core::{PeerName, Release};
+use segue_intercept::{Plan, watch};
 use segue_store::{
-    cause::{Cause, StepError},
+    cause::{Cause, DriverError, StepError},
     control::Store,
-    upkeep::{Readiness, Roles, Source},
+    upkeep::{Obstacle, Readiness, Roles, Source},
 };
 use segue_upgrade::{
     format,
@@ -49,6 +50,9 @@ impl Agent {
         if let ReleaseSetting::Fixed(release) = &self.config().node.release {
             return failed(Cause::FixedRelease(release.clone()));
         }
+        if let Some(Obstacle { problem, remedy }) = rules_obstacle(&self.config()) {
+            return failed(Cause::Other(format!("{problem}: {remedy}")));
+        }
         let Some(master) = context.transaction.topology.master_of(&self.node) else {
             return failed(Cause::NoSingleMaster { shard: None });
         };
@@ -85,7 +89,11 @@ impl Agent {
             check_address(&self.config(), &*context.driver, is_watched).await.map_err(StepError::Failed)?;
         }
         let from = &context.transaction.from;
+        let is_upgraded = context.transaction.follows_servers()
+            && self.check_release(context, &own, Generation::Old).is_err()
+            && self.check_release(context, &own, Generation::New).is_ok();
         match self.release_of(&own) {
+            _ if is_upgraded => {}
             Some(release) if is_release(&release, from) => {}
             release => {
                 let found = release.map_or(own.version.clone(), |release| release.to_string());
@@ -96,8 +104,16 @@ impl Agent {
             return failed(Cause::RoleChanged { is_master: own.is_master });
         }
         self.check_readiness(context, master, run).await?;
+        if let Some(store) = &self.config().node.store
+            && let Some(Obstacle { problem, remedy }) =
+                comparison_obstacle(&self.config(), &*context.driver, store).await?
+        {
+            return failed(Cause::Other(format!("{problem}: {remedy}")));
+        }
         self.record_old_store(context, &own, run).await;
-        self.check_both_start(context, run).await?;
+        if !is_upgraded {
+            self.check_both_start(context, run).await?;
+        }
         if let Some(hook) = &context.upgrade.hooks.save_snapshot
             && saves_snapshot(&context.transaction, &self.node)
         {
@@ -160,6 +176,40 @@ impl Agent {
     }
 }
 
+/// Returns the obstacle if this node is to intercept its server's connections, and has no rules for that.
+#[must_use]
+pub fn rules_obstacle(config: &Config) -> Option<Obstacle> {
+    let is_missing = Plan::of(config).is_some() && watch::wanted(&config.state.dir).is_none();
+    is_missing.then(|| Obstacle {
+        problem: "the interception rules are not installed, so replication would bypass Segue".to_owned(),
+        remedy: "run segue deploy again, or segue intercept install as root on this node".to_owned(),
+    })
+}
+
+/// Returns the obstacle if the gates are to compare keys, and the sidecar's user may not read them on a server.
+///
+/// # Errors
+/// The server doesn't answer.
+pub async fn comparison_obstacle(
+    config: &Config,
+    driver: &dyn Store,
+    store: &StoreAddress,
+) -> Result<Option<Obstacle>, DriverError> {
+    if config.upgrade.as_ref().is_some_and(|upgrade| upgrade.sample_keys == 0) {
+        return Ok(None);
+    }
+    let all = driver.setup().survey(store, true).await?;
+    if all.missing_rights.is_empty()
+        || all.missing_rights == driver.setup().survey(store, false).await?.missing_rights
+    {
+        return Ok(None);
+    }
+    Ok(Some(Obstacle {
+        problem: format!("the sidecar's user lacks {}", all.missing_rights.join(" ")),
+        remedy: all.grant,
+    }))
+}
+
 /// Returns the roles of a node that may replicate from these nodes and replace a master. Of many nodes, the first ones stand for all.
 pub fn roles<'a>(
     config: &'a Config,
@@ -199,7 +249,7 @@ pub async fn check_address(config: &Config, driver: &dyn Store, is_watched: bool
     Err(Cause::Family(Code::ManagerAddress, driver.managers().hidden_address().to_owned()))
 }
 
-/// Returns whether a node saves the snapshot of its shard: the first replica does, or the master if there is none.
+/// Returns whether a node saves the snapshot of its shard: the first replica that has its data does, or the master if there is none.
 fn saves_snapshot(transaction: &Transaction, node: &PeerName) -> bool {
     let topology = &transaction.topology;
     let of_shard = || {
@@ -209,5 +259,6 @@ fn saves_snapshot(transaction: &Transaction, node: &PeerName) -> bool {
             .flatten()
             .filter(|other| topology.shard_of(other) == topology.shard_of(node))
     };
-    of_shard().find(|other| !topology.is_master(other)).or_else(|| of_shard().next()) == Some(node)
+    let replica = of_shard().find(|other| !topology.is_master(other) && !transaction.is_stranded(other));
+    replica.or_else(|| topology.master_of(node)) == Some(node)
 }

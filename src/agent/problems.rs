@@ -118,6 +118,7 @@ impl Agent {
             .chain(foreign_orders)
             .chain(refused)
             .chain(undialled)
+            .chain(self.outside_replica_notices())
             .take(PROBLEMS_MAX)
             .collect()
     }
@@ -145,7 +146,8 @@ impl Agent {
                 {
                     node.behind_bytes = if store.is_master { Some(0) } else { store.behind_bytes };
                 }
-                node.problems = received.report.problems;
+                node.problems.extend(received.report.problems);
+                node.problems.truncate(PROBLEMS_MAX);
                 node.rehearsal = received.report.rehearsal;
             }
         }

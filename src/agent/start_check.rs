@@ -55,6 +55,7 @@ impl Agent {
         OptionFuture::from(self.upkeep().map(|upkeep| upkeep.release_backlog())).await.transpose()?;
         match (generation, &context.upgrade.hooks.check_start) {
             (Generation::New, _) if runs_old => self.record_old_store(context, own, run).await,
+            (Generation::New, _) => {}
             (Generation::Old, Some(_)) if !runs_old => self.run_start_check(context, generation, run).await?,
             (Generation::Old, None) if !runs_old => self.check_files(context, old, run).await?,
             _ => return Ok(()),
@@ -65,7 +66,8 @@ impl Agent {
         if let Some(before) = self.old_store(context).filter(|_| has_served) {
             self.record_settings(before, run).await;
         }
-        if context.upgrade.host.is_some() && (generation == Generation::New || has_served) {
+        let is_foreign = context.transaction.changed_outside(&self.node).is_some();
+        if context.upgrade.host.is_some() && (generation == Generation::New || has_served || is_foreign) {
             self.try_on_host(Task::Prepare, generation, context, run).await?;
         }
         Ok(())

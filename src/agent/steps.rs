@@ -41,6 +41,12 @@ const MANAGER_TIME_MAX: Duration = Duration::from_secs(20);
 /// The state of one attempt at a step, across its tries.
 pub struct StepRun<'a> {
     pub action: &'a Action,
+    /// The step under way: the action's own, or an earlier one that is repeated first.
+    pub step: Step,
+    /// True if this process has just completed the step before the action's.
+    pub follows_last_step: bool,
+    /// True once it is known which steps have to be repeated.
+    pub is_examined: bool,
     /// Output of the hooks that is not reported yet.
     pub output: Vec<String>,
     /// True once the step's hook has succeeded.
@@ -58,9 +64,12 @@ pub struct StepRun<'a> {
 }
 
 impl<'a> StepRun<'a> {
-    pub const fn new(action: &'a Action) -> Self {
+    pub const fn new(action: &'a Action, follows_last_step: bool) -> Self {
         Self {
             action,
+            step: action.step,
+            follows_last_step,
+            is_examined: false,
             output: Vec::new(),
             hook_done: false,
             stop_prepared: false,
@@ -69,6 +78,11 @@ impl<'a> StepRun<'a> {
             failed_polls: 0,
             vain_pauses: 0,
         }
+    }
+
+    /// Continues with another step of the same action.
+    pub const fn begin(&mut self, step: Step) {
+        (self.step, self.hook_done) = (step, false);
     }
 }
 
@@ -114,7 +128,7 @@ impl Agent {
                 {
                     return Err(StepError::NotYet(Cause::Family(Code::GateManager, why)));
                 }
-                self.check_shards(context, run.action.step).await?;
+                self.check_shards(context, run.step).await?;
                 if self.keeps_role(context)
                     && context.driver.cluster().is_some_and(|cluster| {
                         context.transaction.topology.has_shards()
@@ -214,7 +228,7 @@ impl Agent {
     ) -> Result<(), StepError> {
         let own = self.check_started(context, run).await?;
         // The link may need a setting that was lost, such as the master's password.
-        if !run.has_settings && !own.loading && run.action.step == Step::CatchUp {
+        if !run.has_settings && !own.loading && run.step == Step::CatchUp {
             let lost = self.restore_settings(context, run).await?;
             run.output.extend((!lost.is_empty()).then(|| Cause::SettingsLost(lost).to_string()));
             run.has_settings = true;
@@ -417,7 +431,7 @@ impl Agent {
         run: &mut StepRun<'_>,
     ) -> Result<(), StepError> {
         if hook.is_built_in() {
-            let task = match run.action.step {
+            let task = match run.step {
                 Step::Preflight => Task::Snapshot,
                 Step::Stop => Task::Stop,
                 Step::SetAside => Task::SetAside,
@@ -447,6 +461,7 @@ impl Agent {
         let request = Request {
             task,
             transaction: transaction.id,
+            from: Some(transaction.from.to_string()),
             to: Some(transaction.to.to_string()),
             is_rollback: generation == Generation::Old,
             master: self.upstream(transaction).map(|dial| dial.to_string()),

@@ -144,6 +144,19 @@ impl NodeProblem {
     pub const NO_MASTER: &str = "no-master";
     /// The node's server has become master, and the hook `master_moved` has not succeeded since.
     pub const CLIENTS_MISLED: &str = "clients-misled";
+    /// Somebody else has changed the release of the node's server during the upgrade.
+    #[doc(hidden)]
+    pub const CHANGED_OUTSIDE: &str = "changed-outside";
+    /// A server that is no node replicates from the node's server. `peer` is its address.
+    #[doc(hidden)]
+    pub const OUTSIDE_REPLICA: &str = "outside-replica";
+
+    /// Returns whether the operator should know of this although it holds nothing up.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_notice(&self) -> bool {
+        [Self::CHANGED_OUTSIDE, Self::OUTSIDE_REPLICA].contains(&&*self.reason)
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

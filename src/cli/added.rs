@@ -5,7 +5,11 @@
 
 use clap::{ArgMatches, FromArgMatches, Subcommand};
 
-use super::{Failure, laptop::Operator};
+use super::{
+    Failure,
+    forget::{self, ForgetArgs},
+    laptop::Operator,
+};
 
 /// `segue NAME`.
 #[derive(Debug, Subcommand)]
@@ -13,7 +17,10 @@ pub enum TopLevel {}
 
 /// `segue upgrade NAME`.
 #[derive(Debug, Subcommand)]
-pub enum OfUpgrade {}
+pub enum OfUpgrade {
+    /// Drop a node that is gone for good, during an upgrade or outside one.
+    Forget(ForgetArgs),
+}
 
 #[derive(Debug)]
 pub enum Added<T = TopLevel, U = OfUpgrade> {
@@ -48,8 +55,10 @@ impl<T: Subcommand, U: Subcommand> Added<T, U> {
 }
 
 impl Added {
-    pub fn run(self, _operator: &Operator) -> Result<(), Failure> {
-        match self {}
+    pub async fn run(self, given: &ArgMatches, operator: &Operator) -> Result<(), Failure> {
+        match self {
+            Self::OfUpgrade(OfUpgrade::Forget(args)) => forget::run(args, given, operator).await,
+        }
     }
 }
 

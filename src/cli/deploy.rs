@@ -2,12 +2,13 @@
 
 use std::{io, path::PathBuf, thread, time::Duration};
 
-use clap::Args;
+use clap::{Arg, ArgAction, ArgMatches, Args, FromArgMatches};
 use segue_config::StoreAddress;
 use segue_family_redis::{RedisFamily, init::inspect};
 use segue_ops::{
+    Error,
     check::Outcome,
-    deploy::{self, Change, Deployment, Inventory, Options, Planned, node, parse_name},
+    deploy::{self, Change, Cluster, Deployment, Intent, Inventory, Options, Planned, node, parse_name},
     init::Questions,
 };
 use segue_store::family::Family;
@@ -25,6 +26,7 @@ use super::{
 
 pub use super::ui::{UiArgs, run as ui};
 
+const SKIP: &str = "skip";
 /// Time for a signal to arrive after it has killed `ssh`, whose error would be misleading.
 const SIGNAL_TIME_MAX: Duration = Duration::from_millis(100);
 
@@ -109,20 +111,32 @@ pub async fn run(args: DeployArgs, operator: Operator, program: PathBuf) -> Resu
         inventory: Inventory(operator.clusters),
         home: operator.home,
     };
+    let inventory = options.inventory.clone();
     let plan = move || {
         let (probe, wording, questions) =
             (init::probe()?, RedisFamily.wording(), Prompts::new(operator.asks));
-        let deployment = deploy::plan(
+        let intent = deploy::plan(
             &options,
             &init::context(&*probe, &wording, &[], &questions),
             &progress::on_stderr(),
         )?;
-        if !args.json {
-            print(&plan_text(&deployment))?;
+        if let Intent::Deploy(deployment) = &intent {
+            if !args.json {
+                print(&plan_text(deployment))?;
+            }
+            confirm(&questions, args.yes || args.dry_run)?;
         }
-        confirm(&questions, args.yes || args.dry_run).map(|()| deployment)
+        Ok(intent)
     };
-    let deployment = interruptible(plan, "nothing was changed").await?;
+    let deployment = match interruptible(plan, "nothing was changed").await? {
+        Intent::Deploy(deployment) => deployment,
+        Intent::Attach { cluster, reason } => {
+            if !args.dry_run {
+                inventory.save(&cluster)?;
+            }
+            return print(&attachment_text(&cluster, &reason, args.dry_run, args.json));
+        }
+    };
     let (name, nodes) = (deployment.cluster.name.clone(), deployment.nodes.clone());
     if args.dry_run {
         return print(&if args.json {
@@ -150,6 +164,26 @@ pub async fn run(args: DeployArgs, operator: Operator, program: PathBuf) -> Resu
     })
 }
 
+fn attachment_text(cluster: &Cluster, reason: &str, is_dry_run: bool, as_json: bool) -> String {
+    let Cluster { name, hosts, .. } = cluster;
+    if as_json {
+        let nodes: Vec<_> =
+            hosts.iter().map(|host| json!({ "id": host.id, "ssh": host.ssh.to_string() })).collect();
+        return format!(
+            "{:#}\n",
+            json!({ "cluster": name, "nodes": nodes, "attached": !is_dry_run, "reason": reason })
+        );
+    }
+    let hosts: Vec<_> =
+        hosts.iter().map(|host| escape_control(&format!("{} on {}", host.id, host.ssh))).collect();
+    let verb = if is_dry_run { "would attach" } else { "attached" };
+    format!(
+        "{verb} to cluster {name}: {}\nno host was changed: {}\nnext: segue upgrade status\n",
+        hosts.join(", "),
+        escape_control(reason)
+    )
+}
+
 fn plan_text(deployment: &Deployment) -> String {
     let row = |node: &Planned| {
         let role = node.is_master.map_or("witness", |is_master| if is_master { "master" } else { "replica" });
@@ -159,7 +193,7 @@ fn plan_text(deployment: &Deployment) -> String {
             Change::AddPeers => "add new nodes",
             Change::ProtectAdmin => "protect admin API",
             Change::RenewCertificate => "renew certificate",
-            Change::ReplaceCa => "replace mesh CA",
+            Change::AddCa => "add this machine's CA",
         });
         let [id, ssh, release] =
             [&node.id, &node.ssh, node.release.as_deref().unwrap_or("-")].map(escape_control);
@@ -219,11 +253,42 @@ pub(super) async fn interruptible<T: Send + 'static>(
 /// # Errors
 /// A host can't be reached, or the cluster still needs Segue.
 pub async fn remove(args: RemoveArgs, operator: Operator) -> Result<(), Failure> {
+    remove_except(args, Vec::new(), operator).await
+}
+
+/// Returns the option `--skip` of `segue remove`, which the released [`RemoveArgs`] can't hold.
+pub(super) fn skip_option() -> Arg {
+    Arg::new(SKIP)
+        .long(SKIP)
+        .value_name("HOST")
+        .action(ArgAction::Append)
+        .help("Host or node that can't be reached, and keeps its files; repeatable")
+}
+
+/// Runs `segue remove` with all of its options.
+pub(crate) async fn remove_as_given(given: &ArgMatches, operator: Operator) -> Result<(), Failure> {
+    let skipped = given.get_many::<String>(SKIP).into_iter().flatten().cloned().collect();
+    remove_except(RemoveArgs::from_arg_matches(given).map_err(Failure::failed)?, skipped, operator).await
+}
+
+async fn remove_except(args: RemoveArgs, skipped: Vec<String>, operator: Operator) -> Result<(), Failure> {
     let inventory = Inventory(operator.clusters);
     let cluster = inventory.get(args.cluster.as_deref())?;
+    let find = |name: &String| match cluster.host(name) {
+        Some(host) => Ok(host.clone()),
+        None => Err(Error::invalid(format_args!("{} has no host or node {name}", cluster.name))),
+    };
+    let skipped = skipped.iter().map(find).collect::<Result<Vec<_>, _>>()?;
+    let remaining: Vec<_> = skipped.iter().map(|host| host.ssh.host.clone()).collect();
     let (name, hosts) = (
         cluster.name.clone(),
-        cluster.hosts.iter().map(|host| &*host.ssh.host).collect::<Vec<_>>().join(", "),
+        cluster
+            .hosts
+            .iter()
+            .filter(|host| !skipped.contains(host))
+            .map(|host| &*host.ssh.host)
+            .collect::<Vec<_>>()
+            .join(", "),
     );
     if !args.json {
         print(&format!("cluster {name}: removing Segue from {hosts}\n"))?;
@@ -231,16 +296,35 @@ pub async fn remove(args: RemoveArgs, operator: Operator) -> Result<(), Failure>
     let work = move || {
         let questions = Prompts::new(operator.asks);
         confirm(&questions, args.yes)?;
-        Ok(deploy::remove((&inventory, &cluster), args.full_sync, &questions, &progress::on_stderr())?)
+        let skipped: Vec<_> = skipped.iter().collect();
+        Ok(deploy::remove(
+            (&inventory, &cluster),
+            &skipped,
+            args.full_sync,
+            &questions,
+            &progress::on_stderr(),
+        )?)
     };
     let packaged =
         interruptible(work, "the servers keep running: run the command again to complete the removal")
             .await?;
-    print(&match &*packaged {
-        _ if args.json => format!("{:#}\n", json!({ "cluster": name, "packaged": packaged })),
+    if args.json {
+        return print(&format!(
+            "{:#}\n",
+            json!({ "cluster": name, "packaged": packaged, "skipped": remaining })
+        ));
+    }
+    let mut text = match &*packaged {
         [] => "Segue is removed; snapshots from before an upgrade stay\n".to_owned(),
         nodes => format!("Segue is removed, except for its package on {}\n", nodes.join(", ")),
-    })
+    };
+    for host in remaining {
+        text += &format!(
+            "{host} was skipped; if it returns, run this there as root:\n  {}\n",
+            deploy::manual_removal()
+        );
+    }
+    print(&text)
 }
 
 /// Runs `segue remote`, which answers one request on standard input.

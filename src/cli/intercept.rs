@@ -6,7 +6,7 @@ use clap::{Args, Subcommand};
 use segue_config::{Config, FailMode, KnownProtocol};
 use segue_intercept as intercept;
 use segue_intercept::{
-    InterceptError, Plan, guard,
+    InterceptError, Plan, guard, replicas,
     verify::{Outcome, Proof},
     watch,
 };
@@ -91,7 +91,7 @@ impl InterceptArgs {
 /// The config is invalid or has no `[intercept]`, `nft` or `ip` is missing or fails, or a rule fails its test.
 pub fn run(args: &InterceptArgs, protocols: &[KnownProtocol<'_>]) -> Result<(), Failure> {
     let config = Config::load(args.config(), protocols)?;
-    let (Some(plan), Some(settings)) = (Plan::of(&config), &config.intercept) else {
+    let (Some(plan), Some(settings)) = (replicas::plan(&config), &config.intercept) else {
         let message = format!(
             "segue: {} has no [intercept] table; add one, or use [[link]] tables without interception",
             args.config().display()
@@ -118,7 +118,7 @@ pub fn run(args: &InterceptArgs, protocols: &[KnownProtocol<'_>]) -> Result<(), 
             if args.json { print_done("removed", !keep) } else { Ok(()) }
         }
         InterceptCommand::Guard(args) => {
-            let read_plan = || Plan::of(&Config::load(&args.config, protocols).ok()?);
+            let read_plan = || replicas::plan(&Config::load(&args.config, protocols).ok()?);
             Ok(guard::guard(plan, &read_plan, settings.on_failure, &config.state.dir)?)
         }
     }

@@ -66,12 +66,13 @@ pub fn command() -> clap::Command {
     let optional = |argument: Arg| argument.required(false);
     <Added>::extend(Cli::command())
         .mut_subcommands(|command| with_target(command, true))
+        .mut_subcommand("remove", |it| it.arg(super::deploy::skip_option()))
         .mut_subcommand("rehearse", |it| it.mut_arg("to", optional).mut_arg("scratch", optional))
 }
 
 pub struct Target {
-    cluster: Cluster,
-    node: Option<String>,
+    pub(super) cluster: Cluster,
+    pub(super) node: Option<String>,
 }
 
 impl Target {

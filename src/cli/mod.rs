@@ -39,6 +39,7 @@
 pub(crate) mod added;
 mod brief;
 mod connection;
+mod forget;
 mod overview;
 mod progress;
 mod render;

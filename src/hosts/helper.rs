@@ -37,9 +37,12 @@ pub struct Request {
     pub task: Task,
     /// 0 outside an upgrade, in which case nothing is recorded.
     pub transaction: u64,
+    /// The release that the upgrade comes from. Segue 0.3 doesn't send it.
+    #[serde(default)]
+    pub from: Option<String>,
     /// The release that the upgrade leads to.
     pub to: Option<String>,
-    /// True if the node is in a rollback to the build that it ran before.
+    /// True if the node is on its way to the old release.
     pub is_rollback: bool,
     /// Address that the server replicates from once it starts. Absent for a master.
     pub master: Option<String>,
@@ -77,7 +80,7 @@ impl Request {
     /// Returns a request that belongs to no upgrade.
     #[must_use]
     pub const fn outside_upgrade(task: Task, to: Option<String>) -> Self {
-        Self { task, transaction: 0, to, is_rollback: false, master: None }
+        Self { task, transaction: 0, from: None, to, is_rollback: false, master: None }
     }
 
     /// Has a helper carry out the request, and passes on its notes and activity.

@@ -4,6 +4,7 @@ use std::{
     collections::BTreeMap,
     fs,
     net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
+    os::unix::fs::MetadataExt,
     path::{Path, PathBuf},
 };
 
@@ -77,6 +78,15 @@ impl Process {
     #[must_use]
     pub fn link(self, name: &str) -> Option<PathBuf> {
         fs::read_link(self.path(name)).ok()
+    }
+
+    /// Identifies the file that the process would run after a restart, by its device and inode.
+    #[must_use]
+    pub fn program(self) -> Option<(u64, u64)> {
+        let running = self.link("exe")?;
+        let path = running.to_str()?.trim_end_matches(" (deleted)");
+        let file = fs::metadata(self.path(&format!("root{path}"))).ok()?;
+        Some((file.dev(), file.ino()))
     }
 
     /// Returns the command line, or the title that has replaced it.

@@ -65,6 +65,14 @@ impl Unit {
         systemctl(&[command, &["--", &self.0]].concat()).map(drop)
     }
 
+    /// Returns whether the unit is neither running nor masked.
+    ///
+    /// # Errors
+    /// systemd doesn't answer.
+    pub fn is_idle(&self) -> Result<bool> {
+        Ok(self.property("MainPID")? == "0" && self.property("LoadState")? != "masked")
+    }
+
     /// Returns the words of the command line, with variables unexpanded.
     ///
     /// # Errors

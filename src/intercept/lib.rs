@@ -6,6 +6,7 @@
 //! | `nft` | converts a plan to the ruleset for `nft` and the arguments for `ip` |
 //! | `cgroup` | finds out whether the server's cgroup exists |
 //! | [`apply`] | installs a plan with `nft` and `ip`, and removes it |
+//! | [`replicas`] | hosts that are intercepted because a replica was seen there |
 //! | [`pod`] | the fixed rules of a pod |
 //! | [`guard`] | removes the rules when the sidecar is gone |
 //! | [`watch`] | puts rules back that somebody else has removed |
@@ -25,6 +26,7 @@ pub mod apply;
 pub mod guard;
 pub mod plan;
 pub mod pod;
+pub mod replicas;
 pub mod verify;
 pub mod watch;
 

@@ -53,6 +53,23 @@ pub fn change(
     change()
 }
 
+/// Does the same as [`change`] if rules are to be installed at present, and returns whether they are.
+pub(super) fn replace(
+    state_dir: &Path,
+    plan: &Plan,
+    change: impl FnOnce() -> Result<(), InterceptError>,
+) -> Result<bool, InterceptError> {
+    let _alone = lock(state_dir);
+    if wanted(state_dir).is_none() {
+        return Ok(false);
+    }
+    change()?;
+    // The file may belong to root, and the directory to the sidecar's user.
+    let file = state_dir.join(WANTED_FILE);
+    let written = segue_base::atomic_file::write(state_dir, &file, plan.ruleset().as_bytes());
+    written.map(|_| true).map_err(|error| InterceptError::Io(file.display().to_string(), error))
+}
+
 /// Makes a change after which new connections are no longer intercepted, and waits until no guard intercepts them either.
 ///
 /// # Errors

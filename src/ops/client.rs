@@ -318,7 +318,7 @@ async fn connect(admin: &Sidecar) -> Result<Connected, Error> {
     };
     Err(Error::failed(format_args!(
         "cannot reach the sidecar at {admin}: {reason}; check that it is running, and name its [admin] address with \
-         --admin HOST:PORT or --config FILE"
+         --admin HOST:PORT or --config FILE. For a cluster that another machine has deployed, attach with segue deploy --store HOST"
     )))
 }
 

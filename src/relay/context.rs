@@ -22,6 +22,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::{
     admission::{Admission, Limit},
+    empty_master::EmptyMasters,
     link::{Link, LinkTable},
     listeners::ListenerSet,
     loss_report::LossReport,
@@ -61,6 +62,7 @@ pub struct RelayContext {
     pub(super) metrics: Metrics,
     log_throttle: LogThrottle,
     pub(super) started: Instant,
+    pub(super) empty_masters: EmptyMasters,
     /// True if clients stay connected when the relay stops.
     pub(super) keeps_clients: AtomicBool,
     /// Ends every link, and each that is about to open.
@@ -117,6 +119,7 @@ impl RelayContext {
             metrics,
             log_throttle: LogThrottle::default(),
             started: Instant::now(),
+            empty_masters: EmptyMasters::default(),
             keeps_clients: AtomicBool::new(false),
             stop: CancellationToken::new(),
             config: ArcSwap::from_pointee(config),

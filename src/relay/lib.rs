@@ -20,6 +20,7 @@
 //! | `role_order` | keeps the messages that tell a server's role in order across its links |
 //! | `master_link` | carries the clients of links with `to = "master"` to a new master |
 //! | `pairing` | joins the two links of a dual-channel sync |
+//! | `empty_master` | refuses a full sync that would wipe a replica during an upgrade |
 //! | `refusals` | recent refusals, and their back-off |
 //! | `translation` | mode, loss policy and pin, and who changed them |
 //! | `settings`, `setting` | what an operator has set, until the next change or for a while |
@@ -41,6 +42,7 @@ mod context;
 mod copy;
 mod copy_tls;
 mod drain;
+mod empty_master;
 mod handover;
 mod legacy;
 mod link;
@@ -444,6 +446,7 @@ pub fn refusal_reasons() -> impl Iterator<Item = &'static str> {
     let limits = Limit::ALL.into_iter().filter(|limit| !matches!(limit, Limit::Pipes | Limit::DialTime));
     Refusal::LABELS
         .into_iter()
+        .chain([empty_master::REASON])
         .chain(RouteError::LABELS)
         .chain(TlsError::LABELS)
         .chain(limits.map(Limit::reason))

@@ -19,7 +19,7 @@ use segue_base::tls::{
     Stream, TlsError, begins_tls,
     stream::{ReadHalf, WriteHalf},
 };
-use segue_core::{Effect, Effects, Fault, Flow, Note, RoleMessage, Session, Side, buffer};
+use segue_core::{Effect, Effects, Fault, Flow, Note, Question, RoleMessage, Session, Side, buffer};
 use tokio::{
     io::AsyncWriteExt,
     task::yield_now,
@@ -327,7 +327,13 @@ impl<'a, 's> SessionPump<'a, 's> {
                 Effect::Forget(key) => self.host.forget(key).await,
                 Effect::Ask(question) => {
                     // Boxed, because an answer takes far more memory than a wait for bytes.
+                    let is_replica = matches!(question, Question::Ends { listening_port: Some(_), .. });
                     let answer = Box::pin(self.host.answer(self.link, question)).await;
+                    if is_replica && Box::pin(self.host.refuses_empty_master(self.link)).await {
+                        // Without its answer, the session takes no more bytes.
+                        self.closes = true;
+                        break;
+                    }
                     if let Some(session) = &mut self.session {
                         session.answer(answer, &mut self.effects)?;
                     }

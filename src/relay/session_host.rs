@@ -20,6 +20,7 @@ use segue_store::directory::ResolvedRelease;
 use super::{
     admission::Limit,
     context::{RelayContext, unix_now_s},
+    empty_master,
     handover::Followed,
     link::Link,
     notices::{count_for_rollback, count_shadowed, log_loss, log_reader, warn_of_releases},
@@ -130,6 +131,14 @@ impl SessionHost {
         };
         set_ends(link, [dialer, listener]);
         answer
+    }
+
+    /// Records a refusal and returns true if the link's master would wipe its replica.
+    pub async fn refuses_empty_master(&self, link: &Link) -> bool {
+        let Some(detail) = empty_master::refusal(&self.context, link).await else { return false };
+        let peer = link.peer(self.context.directory.own_name());
+        self.context.refuse(link.id, &self.configured, peer, empty_master::REASON, detail);
+        true
     }
 
     /// Returns the last refusal of a replica that is not linked yet. Within its backoff, its master is asked whether it still has

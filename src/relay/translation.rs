@@ -115,6 +115,13 @@ impl Translation {
         }
     }
 
+    /// Returns the release that an open upgrade comes from, unless an operator's mode overrides its pin for this peer.
+    pub fn governing_pin(&self, peer: Option<&PeerName>) -> Option<Release> {
+        let inner = self.inner.lock();
+        let is_automatic = matches!(inner.settings.of(peer).mode, Mode::Auto | Mode::Shadow(_));
+        inner.pin.as_ref().filter(|_| is_automatic).map(|pin| pin.release.clone())
+    }
+
     /// Ends the effect of an upgrade's pin, because the pinned release can't hold `content`. Returns the release, or
     /// `None` if the pin had no effect already.
     pub fn exceed_pin(&self, content: &str) -> Option<Release> {

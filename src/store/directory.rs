@@ -23,6 +23,7 @@ use tokio::sync::Mutex as AsyncMutex;
 
 use super::{
     carried::CarriedClients,
+    dataset::Dataset,
     driver::{ConnectOptions, DriverError, Probe},
 };
 use hosts::Hosts;
@@ -448,6 +449,12 @@ impl NodeDirectory {
         };
         let (one, other) = tokio::join!(id(one), id(other));
         one.is_some() && one == other
+    }
+
+    /// Queries a node for the size and the origin of its data.
+    #[doc(hidden)]
+    pub async fn dataset(&self, name: &PeerName) -> Option<Dataset> {
+        self.probe.as_ref()?.dataset(&self.connect_options(&self.named_store(name)?).await).await
     }
 
     /// Asks a node whether it has this content.

@@ -10,7 +10,10 @@ use segue_core::{Capabilities, Content, Held, PeerName, StreamPosition};
 use serde::{Deserialize, Serialize};
 
 pub use crate::cause::DriverError;
-use crate::{carried::CarriedClients, cause::StepError, directory::NodeDirectory, switchover::Agreement};
+use crate::{
+    carried::CarriedClients, cause::StepError, dataset::Dataset, directory::NodeDirectory,
+    switchover::Agreement,
+};
 
 #[doc(hidden)]
 pub use crate::legacy::driver::*;
@@ -140,6 +143,18 @@ pub trait Probe: Send + Sync + 'static {
     /// The server can't be reached, or belongs to a family that has no such ID.
     async fn replication_id(&self, options: &ConnectOptions) -> Result<String, DriverError> {
         Err(DriverError::Failed(format!("{} has no replication ID", options.address)))
+    }
+
+    /// Queries a server for the size and the origin of its data. Returns `None` if it doesn't report them.
+    #[doc(hidden)]
+    async fn dataset(&self, _options: &ConnectOptions) -> Option<Dataset> {
+        None
+    }
+
+    /// Returns whether anything accepts connections at an address, which a new sidecar then can't use.
+    #[doc(hidden)]
+    async fn is_in_use(&self, _address: &StoreAddress) -> bool {
+        false
     }
 
     /// Asks a server whether it has this content. The question must be cheap, because it is repeated every second while a

@@ -6,6 +6,7 @@ pub mod carried;
 pub mod cause;
 pub mod config_file;
 pub mod control;
+pub mod dataset;
 pub mod directory;
 pub mod driver;
 pub mod exec;

@@ -1,6 +1,6 @@
 //! What a server needs around its restart: its settings, its backlog, its role in its files, and patience while it works.
 
-use std::{collections::BTreeMap, path::Path, time::Duration};
+use std::{collections::BTreeMap, net::SocketAddr, path::Path, time::Duration};
 
 use async_trait::async_trait;
 use segue_config::StoreAddress;
@@ -37,6 +37,12 @@ pub trait Upkeep: Send + Sync {
 
     /// Undoes [`Upkeep::reserve_backlog`].
     async fn release_backlog(&self) -> Result<(), DriverError>;
+
+    /// Returns the replicas on hosts without a node that replicate from a server, or from this node's for `None`, or try to.
+    #[doc(hidden)]
+    async fn outside_replicas(&self, _server: Option<&StoreAddress>) -> Vec<SocketAddr> {
+        Vec::new()
+    }
 
     /// Makes the server's files agree with its role, so that it keeps that role when it restarts.
     async fn persist_role(&self) -> Result<(), DriverError>;

@@ -13,6 +13,9 @@ impl Transaction {
     /// Schedules the finalize step, for as many nodes at a time as a batch has, the master last. A node that doesn't answer
     /// gets the step too, but the others don't wait for it.
     pub(super) fn finalize(&mut self, index: &mut Index, now: Timestamp, actions: &mut Vec<Action>) {
+        self.advance(index, now, actions);
+        self.follow_releases(index);
+        self.await_answers(now);
         let running = self.unfinished().filter(|action| self.topology.answers(&action.node)).count();
         let mut room = self.strategy.batch.saturating_sub(running);
         if !index.queue.is_empty() {
@@ -23,8 +26,12 @@ impl Transaction {
         }
         let mut left: Vec<_> =
             self.nodes.iter().filter(|(_, node)| !node.finalized).map(|(name, _)| name.clone()).collect();
-        if left.is_empty() {
+        if left.is_empty() && !self.upgrade_straggler(index, now, actions) && !self.is_any_in_progress(index)
+        {
             self.phase = Phase::Done;
+            if self.follows_servers() {
+                self.paused = None;
+            }
         }
         let asked: BTreeSet<_> = self.unfinished().map(|action| &action.node).collect();
         left.retain(|name| !asked.contains(name));

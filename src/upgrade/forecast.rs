@@ -58,6 +58,7 @@ pub(super) fn forecast_by(
         running: BTreeMap::new(),
         items: Vec::new(),
     };
+    simulation.transaction.assume_success();
     let pending =
         transaction.pending.iter().map(|pending| (pending.asked_at, pending.action.clone())).collect();
     simulation.start(pending, &duration);

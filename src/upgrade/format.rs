@@ -14,6 +14,7 @@
 //! | 7 | 0.3.0 | a master that keeps its role while it is upgraded ([`UpgradeStrategy::master_restart`]) |
 //! | 8 | 0.3.0 | the state of a large cluster as a log in an etcd; no offsets of such a cluster while their master answers ([`Topology::level_offsets`]) |
 //! | 9 | 0.3.0 (`4e9183c9`) | the code of each reason ([`Entry::Obstructed`]); fenced switchovers ([`Entry::Role`]); the options of a transaction ([`Entry::StartWith`], [`Entry::Progressed`]) |
+//! | 10 | 0.4.0 | a plan that follows the servers' releases, from a mixed start too; nodes that join or are dropped; the time of day ([`AddedEntry`]) |
 //!
 //! A release adds at most one level.
 //!
@@ -22,6 +23,7 @@
 
 #[cfg(doc)]
 use super::{
+    added::AddedEntry,
     state::{Entry, State},
     strategy::UpgradeStrategy,
     topology::{NodeView, Topology},
@@ -31,7 +33,7 @@ use super::{
 /// Level of a state that says none.
 pub const FIRST: u32 = 1;
 /// Highest level that this sidecar knows.
-pub const NEWEST: u32 = 9;
+pub const NEWEST: u32 = 10;
 
 /// Level from which on [`Entry::Observe`] takes the place of [`Entry::Seen`].
 pub const OBSERVE: u32 = 2;
@@ -86,6 +88,9 @@ pub const TOO_OLD_FOR_OPTIONS: &str = "a sidecar of the mesh is too old to retur
 
 /// First level that is raised by [`Entry::RequireFormat`].
 pub const REQUIRED: u32 = 9;
+
+/// First level at which a transaction follows what the servers run, and nodes can be dropped.
+pub const OBSERVED: u32 = 10;
 
 const SUFFIX: &str = "+format.";
 

@@ -11,7 +11,9 @@
 //! | [`roles`] | a pure function: agreed state, observations and time give the next change of a role |
 //! | [`authority`] | the agreed term and the switchover that is under way |
 //! | [`outage`] | the time for which no master accepted writes |
-//! | `rollback` | returns all nodes to the old release |
+//! | `observed` | makes the plan follow the releases that the servers run |
+//! | [`members`] | nodes that join or leave a running transaction |
+//! | `rollback` | returns all nodes to their original release |
 //! | `finalize` | lets all links change to the new release |
 //! | `index` | lists of nodes that save the planner a search through all of them |
 //! | `schedule` | chooses each node's next step |
@@ -42,6 +44,8 @@ pub mod forecast;
 pub mod format;
 mod index;
 mod legacy;
+pub mod members;
+mod observed;
 pub mod options;
 pub mod order;
 pub mod outage;

@@ -43,6 +43,18 @@ pub struct Returning {
     until: Option<Timestamp>,
 }
 
+impl Options {
+    pub(super) fn forget(&mut self, node: &PeerName) {
+        self.return_to.remove(node);
+        self.empty_masters.remove(node);
+        self.sources.retain(|replica, source| replica != node && source != node);
+        self.absences_ms.remove(node);
+        if let Some(returning) = &mut self.returning {
+            returning.left.remove(node);
+        }
+    }
+}
+
 impl Transaction {
     #[must_use]
     pub fn options(&self) -> Option<&Options> {

@@ -23,6 +23,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     index::Index,
+    observed::Observed,
     options::Options,
     order,
     schedule::NextStep,
@@ -143,22 +144,30 @@ impl Transaction {
         topology: Topology,
         now: Timestamp,
     ) -> Result<(Self, Vec<Action>), Rejected> {
-        Self::begin_with(id, releases, strategy, topology, None, now)
+        Self::begin_with(id, releases, strategy, topology, (None, None), now)
     }
 
-    /// Same as [`Self::begin`], with options.
+    /// Same as [`Self::begin`], with the parts of later format levels.
     pub(super) fn begin_with(
         id: u64,
         (from, to): (Release, Release),
         strategy: UpgradeStrategy,
         topology: Topology,
-        options: Option<Box<Options>>,
+        (options, observed): (Option<Box<Options>>, Option<Box<Observed>>),
         now: Timestamp,
     ) -> Result<(Self, Vec<Action>), Rejected> {
-        check_masters(&topology, &strategy, options.as_deref())?;
-        let batches = order::batches(&topology, &strategy);
-        let nodes: BTreeMap<_, _> =
-            topology.members.keys().map(|name| (name.clone(), NodeState::default())).collect();
+        let original = |name: &PeerName| observed.as_ref().map_or(Generation::Old, |it| it.original(name));
+        let is_empty = |name: &PeerName| options.as_ref().is_some_and(|it| it.empty_masters.contains(name));
+        check_masters(&topology, &strategy, |master| {
+            is_empty(master) || original(master) == Generation::New
+        })?;
+        let stranded = observed.iter().flat_map(|observed| observed.stranded());
+        let first = stranded.chain(&strategy.first).cloned().collect();
+        let batches = order::batches(&topology, &UpgradeStrategy { first, ..strategy.clone() });
+        let node = |name: &PeerName| {
+            (name.clone(), NodeState { generation: original(name), ..NodeState::default() })
+        };
+        let nodes: BTreeMap<_, _> = topology.members.keys().map(node).collect();
         let mut transaction = Self {
             id,
             from,
@@ -180,6 +189,7 @@ impl Transaction {
             codes: None,
             authority: None,
             options,
+            observed,
         };
         let mut actions = Vec::new();
         for name in transaction.nodes.keys().cloned().collect::<Vec<_>>() {
@@ -216,14 +226,11 @@ impl Transaction {
         if self.phase.is_over() {
             return Err(Rejected::Over(self.phase.label()));
         }
+        self.follow_releases(&mut Index::default());
         match command {
             Command::Pause => self.pause(None, PauseCause::Operator, "the operator paused it".to_owned()),
             Command::Resume => self.resume()?,
-            Command::Abort
-                if self.nodes.values().any(|node| node.touched || node.generation == Generation::New) =>
-            {
-                return Err(Rejected::Touched);
-            }
+            Command::Abort if self.has_changed_nodes() => return Err(Rejected::Touched),
             Command::Abort => {
                 self.pending.clear();
                 self.paused = None;
@@ -240,6 +247,10 @@ impl Transaction {
             },
         }
         Ok(self.run(&mut Index::new(self), now))
+    }
+
+    fn has_changed_nodes(&self) -> bool {
+        self.nodes.iter().any(|(name, node)| node.touched || node.generation != self.original(name))
     }
 
     fn check_rollback(&self, accept_losses: bool) -> Result<(), Rejected> {
@@ -274,7 +285,7 @@ impl Transaction {
     }
 
     /// Pauses the transaction. A transaction that is paused already keeps its first reason, which is the one to solve.
-    fn pause(&mut self, node: Option<PeerName>, cause: PauseCause, why: String) {
+    pub(super) fn pause(&mut self, node: Option<PeerName>, cause: PauseCause, why: String) {
         if self.paused.is_none() {
             self.note_halt(node.as_ref());
             self.paused = Some(Pause { node, cause, why });
@@ -301,6 +312,10 @@ impl Transaction {
     /// predecessor has no role to move then, so a pending switchover is dropped, unless this was its commit.
     pub(super) fn on_topology(&mut self, mut topology: Topology) {
         topology.merge_losses(&self.topology);
+        // The observation may be older than the removal of a node.
+        if topology.members.len() > self.nodes.len() {
+            topology.members.retain(|name, _| self.nodes.contains_key(name));
+        }
         let is_moved = topology.masters() != self.topology.masters();
         topology.master_moves = self.topology.master_moves + u64::from(is_moved);
         self.topology = topology;
@@ -333,11 +348,12 @@ impl Transaction {
         if action.new_master.as_ref().is_some_and(|master| !self.topology.is_master(master)) {
             self.next_term();
         }
+        let original = self.original(&action.node);
         let Some(node) = self.nodes.get_mut(&action.node) else { return };
         match (action.step, action.generation, &action.new_master) {
             (Step::Notify, Some(generation), _) => {
                 node.generation = generation;
-                node.touched = generation == Generation::New;
+                node.touched = generation != original;
             }
             (Step::MoveMaster, _, Some(new_master)) => {
                 let shard = index.shard_of(new_master, &self.topology);
@@ -368,7 +384,7 @@ impl Transaction {
                 self.phase = Phase::Failed { reason: why };
             }
             // There is no rollback from here, so the step is repeated until it succeeds.
-            Phase::Finalizing => {}
+            Phase::Finalizing if action.step == Step::Finalize => {}
             _ => self.on_attempt_failed(&action.node, action.id.attempt, why),
         }
     }
@@ -376,6 +392,7 @@ impl Transaction {
     fn on_attempt_failed(&mut self, name: &PeerName, attempt: u32, why: String) {
         let attempts_max = self.strategy.attempts_max;
         let is_one_way = self.one_way_master() == Some(name);
+        let has_fixed_goal = matches!(self.phase, Phase::Finalizing | Phase::RollingBack { .. });
         let Some(node) = self.nodes.get_mut(name) else { return };
         let Some(progress) = &mut node.progress else { return };
         // Clients wait for a master that is away, so its old release starts at once.
@@ -383,7 +400,7 @@ impl Transaction {
             return;
         }
         match progress.to {
-            Generation::New if is_one_way && progress.serves_again() => {
+            Generation::New if has_fixed_goal || is_one_way && progress.serves_again() => {
                 node.blocked = Some(why.clone());
                 self.pause(Some(name.clone()), PauseCause::Failed, why);
             }
@@ -507,20 +524,23 @@ impl Transaction {
     }
 
     fn transition(&mut self, index: &mut Index, now: Timestamp, actions: &mut Vec<Action>) {
+        self.follow_releases(index);
         match self.phase.clone() {
             Phase::Preflight if self.pending.is_empty() => self.phase = Phase::Rolling { batch: 0 },
             Phase::Rolling { batch } => self.continue_upgrade(batch, index, now, actions),
             Phase::Resting { until, batch } if until <= now && self.paused.is_none() => {
                 self.phase = Phase::Rolling { batch };
             }
-            Phase::Soaking { until } if until <= now && self.paused.is_none() => {
+            Phase::Soaking { until } if until <= now && self.paused.is_none() && self.await_answers(now) => {
                 let finalize_at = match self.strategy.finalize {
                     Finalize::Manual => None,
                     Finalize::After(wait) => Some(now.after(wait)),
                 };
                 self.phase = Phase::Upgraded { finalize_at };
             }
-            Phase::Upgraded { finalize_at: Some(at) } if at <= now && self.paused.is_none() => {
+            Phase::Upgraded { finalize_at: Some(at) }
+                if at <= now && self.paused.is_none() && self.await_answers(now) =>
+            {
                 self.phase = Phase::Finalizing;
             }
             Phase::Finalizing => self.finalize(index, now, actions),
@@ -538,7 +558,10 @@ impl Transaction {
     ) {
         let Some(nodes) = self.batches.get(batch).cloned() else { return };
         self.advance(index, now, actions);
-        if self.paused.is_some() || self.is_any_in_progress(index) {
+        self.follow_releases(index);
+        // The master role may be on its way back.
+        let is_moving = self.follows_servers() && self.is_moving_master();
+        if self.paused.is_some() || self.is_any_in_progress(index) || is_moving {
             return;
         }
         let mut waiting: Vec<_> =
@@ -548,7 +571,8 @@ impl Transaction {
         let mut has_one = false;
         waiting.retain(|node| !self.topology.hosts_manager(node) || !std::mem::replace(&mut has_one, true));
         if waiting.is_empty() {
-            if batch + 1 < self.batches.len() || self.return_roles(index, now, actions) {
+            let is_last = self.batches.iter().skip(batch + 1).all(Vec::is_empty);
+            if !is_last || self.finish_rolling(index, now, actions) {
                 self.phase = self.after_batch(batch, index, now);
             }
             return;
@@ -557,8 +581,15 @@ impl Transaction {
             self.pause(None, PauseCause::Barrier, "the master is next (hold_before_master)".to_owned());
             return;
         }
-        self.begin_batch(waiting, Generation::New, index);
+        self.begin_batch(waiting, |_, _| Generation::New, index);
         self.advance(index, now, actions);
+    }
+
+    /// Continues after the last batch, and returns true once all nodes run the new release in their final roles.
+    fn finish_rolling(&mut self, index: &mut Index, now: Timestamp, actions: &mut Vec<Action>) -> bool {
+        !self.upgrade_straggler(index, now, actions)
+            && self.await_answers(now)
+            && self.return_roles(index, now, actions)
     }
 
     fn touches_master(&self, nodes: &[PeerName]) -> bool {
@@ -579,11 +610,14 @@ impl Transaction {
     }
 }
 
-/// Checks that another node could take over from each master, or that the only one may be restarted.
-fn check_masters(
+/// Checks that another node could take over from each master, unless it `keeps_role`, or that the only one may be restarted.
+///
+/// # Errors
+/// An upgrade would stop the service.
+pub fn check_masters(
     topology: &Topology,
     strategy: &UpgradeStrategy,
-    options: Option<&Options>,
+    keeps_role: impl Fn(&PeerName) -> bool,
 ) -> Result<(), Rejected> {
     if topology.members.is_empty() {
         return Err(Rejected::NoMaster);
@@ -598,8 +632,9 @@ fn check_masters(
     let index = Index::default();
     for (shard, master) in topology.masters() {
         let master = master.ok_or(shard.map_or(Rejected::NoMaster, Rejected::NoShardMaster))?;
-        let is_empty = options.is_some_and(|options| options.empty_masters.contains(master));
-        if !is_empty && topology.elect(index.shard_of(master, topology), |_| true, |_| false).is_none() {
+        if !keeps_role(master)
+            && topology.elect(index.shard_of(master, topology), |_| true, |_| false).is_none()
+        {
             return Err(match shard {
                 Some(shard) => Rejected::NoReplica { shard, master: master.clone() },
                 None => Rejected::NoSecondary(unready(topology)),

@@ -397,9 +397,15 @@ fn a_failed_preflight_touches_nothing() {
 fn with_options(topology: Topology, options: Options) -> Upgrade {
     let (releases, options) =
         (("redis-6.0".parse().unwrap(), "redis-8.0".parse().unwrap()), Some(Box::new(options)));
-    let (transaction, actions) =
-        Transaction::begin_with(1, releases, UpgradeStrategy::default(), topology, options, Timestamp(0))
-            .unwrap();
+    let (transaction, actions) = Transaction::begin_with(
+        1,
+        releases,
+        UpgradeStrategy::default(),
+        topology,
+        (options, None),
+        Timestamp(0),
+    )
+    .unwrap();
     Upgrade { transaction, actions, now: Timestamp(0) }
 }
 

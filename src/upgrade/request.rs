@@ -6,6 +6,8 @@ use segue_core::{PeerName, Release};
 use serde::{Deserialize, Serialize};
 
 use super::{
+    format,
+    observed::Observed,
     options::Options,
     plan::Rejected,
     state::{Entry, State},
@@ -75,7 +77,10 @@ pub enum FinalizeOverride {
 pub enum RequestError {
     #[error("{0} is not the name of a release; a release is named like redis-8.0")]
     NoRelease(String),
-    #[error("the nodes run different releases ({0}); choose the one to upgrade from with --from")]
+    #[error(
+        "the nodes run different releases ({0}), and an upgrade can start only from two, of which --to is one: bring them to \
+         one release first"
+    )]
     ManyReleases(String),
     #[error("no node has reported its release yet; set it with --from")]
     NoneKnown,
@@ -83,7 +88,7 @@ pub enum RequestError {
     Already(Release),
     #[error("{0}")]
     Rule(String),
-    /// Another transaction is not over.
+    /// Another transaction is not over, or a sidecar is too old.
     #[error("{0}")]
     Runs(String),
     #[error("{0}")]
@@ -115,12 +120,23 @@ impl UpgradeRequest {
         if let Some(running) = state.running() {
             return Err(RequestError::Runs(running.runs_already()));
         }
+        let registered = topology.members.keys().filter_map(|name| state.nodes.get(name)?.release.as_ref());
+        let running = registered.map(|name| release(name)).collect::<Result<Vec<_>, _>>()?;
         let from = match &self.from {
             Some(from) => release(from)?,
-            None => common_release(state, &topology)?,
+            None => source_release(&running, &to)?,
         };
-        if from == to {
+        let is_upgraded = |release: &Release| *release == to || release.short() == to;
+        if from == to || from.short() != to && !running.is_empty() && running.iter().all(is_upgraded) {
             return Err(RequestError::Already(to));
+        }
+        let members = topology.members.keys().cloned().collect();
+        let is_mixed = from.short() != to.short() && running.iter().any(is_upgraded);
+        if let Some(node) = state.too_old_for(format::OBSERVED, &members).filter(|_| is_mixed) {
+            return Err(RequestError::Runs(format!(
+                "some nodes run {to} already, and the sidecar of {node} is too old to start from there: install this release of \
+                 Segue on all nodes first"
+            )));
         }
         let strategy = self.rules.apply(configured, &topology)?;
         Ok(ValidatedRequest { from, to, strategy, topology })
@@ -145,8 +161,24 @@ impl ValidatedRequest {
         options: Option<Box<Options>>,
         now: Timestamp,
     ) -> Result<Transaction, RequestError> {
+        self.begin_in(&State::default(), options, now)
+    }
+
+    /// Same as [`Self::begin_with`], for the releases that the nodes have registered in a state.
+    ///
+    /// # Errors
+    /// [`RequestError::Rejected`].
+    #[doc(hidden)]
+    pub fn begin_in(
+        &self,
+        state: &State,
+        options: Option<Box<Options>>,
+        now: Timestamp,
+    ) -> Result<Transaction, RequestError> {
         let Self { from, to, strategy, topology } = self.clone();
-        Ok(Transaction::begin_with(0, (from, to), strategy, topology, options, now)?.0)
+        let observed = (!state.nodes.is_empty())
+            .then(|| Box::new(Observed::at_start(&state.nodes, (&from, &to), &topology)));
+        Ok(Transaction::begin_with(0, (from, to), strategy, topology, (options, observed), now)?.0)
     }
 
     /// Returns the entry that begins the transaction.
@@ -207,19 +239,22 @@ fn release(name: &str) -> Result<Release, RequestError> {
     name.parse().map_err(|_| RequestError::NoRelease(name.to_owned()))
 }
 
-/// Returns the release that all nodes run.
-fn common_release(state: &State, topology: &Topology) -> Result<Release, RequestError> {
+/// Returns the release that an upgrade comes from: the one that all nodes run, apart from those that run `to` already.
+///
+/// # Errors
+/// There is no such release, or there are several.
+pub fn source_release(running: &[Release], to: &Release) -> Result<Release, RequestError> {
     let mut found: Vec<Release> = Vec::new();
-    for node in state.nodes.values().filter(|node| topology.members.contains_key(&node.node)) {
-        let Some(name) = &node.release else { continue };
-        let release = release(name)?.short();
+    for release in running.iter().map(Release::short) {
         if !found.contains(&release) {
             found.push(release);
         }
     }
     match &*found {
         [] => Err(RequestError::NoneKnown),
+        [one] if one == to => Err(RequestError::Already(to.clone())),
         [one] => Ok(one.clone()),
+        [from, upgraded] | [upgraded, from] if *upgraded == to.short() => Ok(from.clone()),
         many => Err(RequestError::ManyReleases(
             many.iter().map(ToString::to_string).collect::<Vec<_>>().join(", "),
         )),

@@ -1,4 +1,4 @@
-//! Rolls an upgrade back: every node that was touched returns to the old release, one of each shard at a time.
+//! Rolls an upgrade back: every node that was changed, by whomever, returns to its original release, one of each shard at a time.
 
 use segue_core::PeerName;
 
@@ -28,9 +28,10 @@ impl Transaction {
         }
         self.phase = Phase::RollingBack { reason };
         self.pending.retain(|pending| pending.action.step == Step::MoveMaster);
-        for node in self.nodes.values_mut() {
+        for (name, node) in &mut self.nodes {
             node.blocked = None;
-            if node.progress.is_some_and(|progress| progress.to == Generation::New) {
+            let began_old = self.observed.as_ref().is_none_or(|it| it.original(name) == Generation::Old);
+            if began_old && node.progress.is_some_and(|progress| progress.to == Generation::New) {
                 node.progress = node.touched.then_some(NodeProgress::new(Generation::Old));
             }
         }
@@ -45,18 +46,19 @@ impl Transaction {
         actions: &mut Vec<Action>,
     ) {
         self.advance(index, now, actions);
+        self.follow_releases(index);
         let is_busy = self.is_any_in_progress(index) || !self.pending.is_empty();
         if self.paused.is_some() || is_busy {
             return;
         }
         let next = self.next_to_roll_back(index);
         if next.is_empty() {
-            if self.return_roles(index, now, actions) {
+            if self.await_answers(now) && self.return_roles(index, now, actions) {
                 self.phase = Phase::RolledBack { reason };
             }
             return;
         }
-        self.begin_batch(next, Generation::Old, index);
+        self.begin_batch(next, Self::original, index);
         self.advance(index, now, actions);
     }
 

@@ -30,9 +30,15 @@ impl NextStep {
 }
 
 impl Transaction {
-    /// Puts these nodes on their way to a generation. No other node may be in progress.
-    pub(super) fn begin_batch(&mut self, mut names: Vec<PeerName>, to: Generation, index: &mut Index) {
+    /// Puts these nodes on their way to their goals. No other node may be in progress.
+    pub(super) fn begin_batch(
+        &mut self,
+        mut names: Vec<PeerName>,
+        goal: fn(&Self, &PeerName) -> Generation,
+        index: &mut Index,
+    ) {
         for name in &names {
+            let to = goal(self, name);
             if let Some(node) = self.nodes.get_mut(name) {
                 node.progress = Some(NodeProgress::new(to));
             }
@@ -80,6 +86,8 @@ impl Transaction {
         let has_shard = self.topology.shard_of(name).is_some();
         let must_wait = self.must_wait(name, index);
         let is_hurt = must_wait && next == Some(Step::Stop) && self.down_in_shard_of(name, index).is_some();
+        let is_stranded = self.is_stranded(name);
+        let must_stop = moves_role && self.must_stop(name);
         let node = self.nodes.get_mut(name)?;
         let progress = node.progress.as_mut()?;
         // During a pause, nodes that are disturbed already go on to their end, and a single node may still return to the
@@ -95,8 +103,12 @@ impl Transaction {
         };
         // The node may have become master after its turn to move the role, as by an earlier switchover that was given up
         // and went through all the same.
-        if moves_role && matches!(step, Step::Stop | Step::SetAside) {
+        if must_stop {
             progress.return_to_move();
+            return Some(None);
+        }
+        if is_stranded && step == Step::GateBefore {
+            progress.done += 1;
             return Some(None);
         }
         if is_awaited && step == Step::Stop && progress.to == Generation::New {
@@ -123,6 +135,19 @@ impl Transaction {
         let generation = step.names_generation().then_some(progress.to);
         node.touched |= !matches!(step, Step::GateBefore | Step::MoveMaster);
         Some(Some(NextStep { step, generation, new_master }))
+    }
+
+    /// Returns whether a node's next step needs its server stopped, or has to stop it again because it runs the wrong release.
+    fn must_stop(&self, name: &PeerName) -> bool {
+        let Some(progress) = self.nodes.get(name).and_then(|node| node.progress) else { return false };
+        match progress.next() {
+            Some(Step::Stop | Step::SetAside) => true,
+            Some(Step::Install) => self.follows_servers(),
+            Some(Step::Start | Step::CatchUp | Step::Notify) => {
+                self.topology.answers(name) && self.runs_other_than(name, progress.to)
+            }
+            _ => false,
+        }
     }
 
     /// Returns the node that is to take the master's role from this one. A node that is in progress itself can't. One

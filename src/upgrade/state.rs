@@ -17,6 +17,8 @@ use super::{
     added::AddedEntry,
     authority::RoleChange,
     format,
+    members::{master_is_needed, start_or_forget},
+    observed::Observed,
     options::Options,
     plan::{Command, Event},
     steps::{ActionId, Outcome, Timestamp},
@@ -43,6 +45,9 @@ pub const HISTORY_MAX: usize = 16;
 pub const STEPS_MAX: usize = 1024;
 /// Largest number of changes of the translation that are kept.
 pub const CHANGES_MAX: usize = 256;
+
+/// Start of the journal's name for [`AddedEntry::Forget`].
+const FORGET: &str = "forget ";
 
 /// The state that all sidecars agree on. [`format`] has its JSON form, which depends on its level.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -126,7 +131,8 @@ impl JournalEntry {
             return None;
         }
         let start = self.text.find(" starts the upgrade from ").map(|at| self.text.split_at(at));
-        let other = || self.text.rsplit_once(": ").filter(|(_, command)| Command::LABELS.contains(command));
+        let is_command = |text: &str| Command::LABELS.contains(&text) || text.starts_with(FORGET);
+        let other = || self.text.rsplit_once(": ").filter(|(_, command)| is_command(command));
         start.map(|(who, what)| (who, what.trim_start())).or_else(other)
     }
 }
@@ -224,6 +230,9 @@ impl StateMachine for State {
         }
         match entry {
             Entry::Register(node) => {
+                if let Some(running) = self.transaction.as_mut().filter(|it| !it.phase.is_over()) {
+                    running.on_register(&node, self.nodes.get(&node.node));
+                }
                 self.nodes.insert(node.node.clone(), node);
                 EntryResponse::Done
             }
@@ -347,7 +356,9 @@ impl State {
         let ran =
             if self.format >= format::RAN { self.lowest_registered(&releases.0, &topology) } else { None };
         let text = format!("{who} starts the upgrade from {} to {}", releases.0, releases.1);
-        match Transaction::begin_with(id, releases, strategy, topology, options, at) {
+        let observed = (self.format >= format::OBSERVED)
+            .then(|| Box::new(Observed::at_start(&self.nodes, (&releases.0, &releases.1), &topology)));
+        match Transaction::begin_with(id, releases, strategy, topology, (options, observed), at) {
             Err(why) => EntryResponse::Rejected(why.to_string()),
             Ok((mut transaction, _)) => {
                 transaction.ran = ran;
@@ -470,15 +481,55 @@ impl State {
     }
 
     fn command(&mut self, who: &str, command: Command, at: Timestamp) -> EntryResponse {
-        let text = format!("{who}: {}", command.label());
+        let awaits_decision = |running: &&Transaction| matches!(running.phase, Phase::Upgraded { .. });
+        let silent = self.running().filter(awaits_decision).and_then(Transaction::silent_node);
+        if let Some(silent) = silent.filter(|_| command == Command::Finalize) {
+            return EntryResponse::Rejected(format!(
+                "{silent} does not answer, so finalize could not finish: {}; a rollback is still possible",
+                start_or_forget(silent)
+            ));
+        }
+        let (text, time_of_day) = (format!("{who}: {}", command.label()), self.time_of_day(at));
         let response = self.change(at, |transaction| match transaction.command(command, at) {
             Ok(_) => EntryResponse::Done,
             Err(why) => EntryResponse::Rejected(why.to_string()),
         });
         if response == EntryResponse::Done {
-            self.journal(at, None, None, &text);
+            self.journal_at(time_of_day, None, None, &text);
         }
         response
+    }
+
+    pub(super) fn forget(&mut self, who: &str, node: &PeerName, at: Timestamp) -> EntryResponse {
+        if self.running().is_some_and(|running| running.needs_master(node)) {
+            return EntryResponse::Rejected(master_is_needed(node));
+        }
+        if self.nodes.remove(node).is_none() {
+            return EntryResponse::Done;
+        }
+        self.claimed.remove(node);
+        self.journal(at, None, None, &format!("{who}: {FORGET}{node}"));
+        self.change(at, |transaction| {
+            transaction.forget(node);
+            transaction.handle(Event::Tick, at);
+            EntryResponse::Done
+        });
+        EntryResponse::Done
+    }
+
+    pub(super) fn set_clock(&mut self, time_of_day: Timestamp, at: Timestamp) -> EntryResponse {
+        self.change(at, |transaction| {
+            let Some(observed) = &mut transaction.observed else { return EntryResponse::Stale };
+            observed.clock_lag_ms = time_of_day.0.wrapping_sub(at.0).cast_signed();
+            // Sidecars continue the agreed time from here.
+            transaction.topology.seen_at = transaction.topology.seen_at.max(at);
+            EntryResponse::Done
+        })
+    }
+
+    /// Converts the time of an entry to the time of day. They differ only while a transaction runs.
+    pub(super) fn time_of_day(&self, at: Timestamp) -> Timestamp {
+        self.running().map_or(at, |running| running.time_of_day(at))
     }
 
     /// Returns the first member that does not know this format level: it runs an older sidecar, or none yet.
@@ -551,7 +602,7 @@ impl State {
         EntryResponse::Done
     }
 
-    /// Changes the transaction, and records a new phase or pause in the journal.
+    /// Changes the transaction, and records its news, a new phase and a new pause in the journal.
     fn change(
         &mut self,
         at: Timestamp,
@@ -563,25 +614,35 @@ impl State {
         };
         let (phase, paused) = (transaction.phase.label(), transaction.paused.clone());
         let response = change(transaction);
+        let at = transaction.time_of_day(at);
+        let news = transaction.observed.as_mut().map(|observed| std::mem::take(&mut observed.news));
         if let (Phase::RollingBack { .. }, Some(options)) = (&transaction.phase, &mut transaction.options)
             && transaction.phase.label() != phase
         {
             options.turned_after = self.steps_done;
         }
         let now = (transaction.phase.label(), transaction.paused.clone());
+        for (node, text) in news.into_iter().flatten() {
+            self.journal_at(at, Some(node), None, &text);
+        }
         if now.0 != phase {
-            self.journal(at, None, None, &format!("the transaction is {}", now.0));
+            self.journal_at(at, None, None, &format!("the transaction is {}", now.0));
         }
         if now.1 != paused {
             match now.1 {
-                Some(pause) => self.journal(at, pause.node, None, &format!("paused: {}", pause.why)),
-                None => self.journal(at, None, None, "no longer paused"),
+                Some(pause) => self.journal_at(at, pause.node, None, &format!("paused: {}", pause.why)),
+                None => self.journal_at(at, None, None, "no longer paused"),
             }
         }
         response
     }
 
     fn journal(&mut self, at: Timestamp, node: Option<PeerName>, action: Option<ActionId>, text: &str) {
+        self.journal_at(self.time_of_day(at), node, action, text);
+    }
+
+    /// Adds a line with a time of day.
+    fn journal_at(&mut self, at: Timestamp, node: Option<PeerName>, action: Option<ActionId>, text: &str) {
         let mut text = text.to_owned();
         if text.len() > JOURNAL_LINE_BYTES_MAX {
             let end = (0..=JOURNAL_LINE_BYTES_MAX).rev().find(|end| text.is_char_boundary(*end));

@@ -7,10 +7,11 @@ use std::{
 
 use segue_api::{
     agreement::{ConsensusStatus, MemberStatus},
+    code::Code,
     upgrade::{
-        JOURNAL_SHOWN_MAX, JournalLine, MeshMemberStatus, MeshStatus, NodeProgressStatus, NodeRole,
-        PastTransactionStatus, PauseStatus, PendingStatus, PlanStatus, PlannedShard, PlannedStep, StepState,
-        StepStatus, TransactionStatus, UpgradeNode, UpgradeStatus,
+        JOURNAL_SHOWN_MAX, JournalLine, MeshMemberStatus, MeshStatus, NodeProblem, NodeProgressStatus,
+        NodeRole, PastTransactionStatus, PauseStatus, PendingStatus, PlanStatus, PlannedShard, PlannedStep,
+        StepState, StepStatus, TransactionStatus, UpgradeNode, UpgradeStatus,
     },
 };
 use segue_core::PeerName;
@@ -18,10 +19,11 @@ use segue_core::PeerName;
 use super::{
     forecast::{ForecastEvent, ForecastItem, forecast, forecast_by},
     format,
+    members::start_or_forget,
     state::{JournalEntry, NodeRecord, PastTransaction, STEPS_MAX, State},
     steps::{Action, Generation, Step, Timestamp},
     topology::{Role, Topology},
-    transaction::{NodeProgress, NodeState, Pause, Pending, Phase, Transaction},
+    transaction::{NodeProgress, NodeState, Pause, PauseCause, Pending, Phase, Transaction},
 };
 
 /// Returns the upgrade as `node` knows it.
@@ -30,7 +32,7 @@ pub fn status(node: &PeerName, state: &State, consensus: &ConsensusStatus, now: 
     let cluster = Cluster::new(state, consensus);
     UpgradeStatus {
         node: node.to_string(),
-        at_ms: now.0,
+        at_ms: state.time_of_day(now).0,
         mesh: mesh_status(consensus),
         format_level: state.format,
         nodes: state.nodes.values().map(|node| node_status(node, state, &cluster)).collect(),
@@ -178,12 +180,17 @@ fn node_status(record: &NodeRecord, state: &State, cluster: &Cluster<'_>) -> Upg
             let node = transaction.nodes.get(name)?;
             Some(node_progress(node, cluster.asked.contains(name)))
         }),
+        problems: state.running().and_then(|running| outside_change(name, running)).into_iter().collect(),
         // Not part of the agreed state; the admin API adds them from the nodes' reports.
         follows: None,
-        problems: Vec::new(),
         rehearsal: None,
         replication: None,
     }
+}
+
+fn outside_change(node: &PeerName, running: &Transaction) -> Option<NodeProblem> {
+    let detail = format!("somebody else has changed {node} to {}", running.changed_outside(node)?);
+    Some(NodeProblem { reason: NodeProblem::CHANGED_OUTSIDE.to_owned(), peer: None, detail })
 }
 
 fn node_progress(node: &NodeState, is_pending: bool) -> NodeProgressStatus {
@@ -235,14 +242,14 @@ pub(super) fn transaction_status(
         over,
         started_at_ms: transaction.started_at.0,
         batches: batches(transaction),
-        paused: transaction.paused.as_ref().map(pause_status),
+        paused: transaction.paused.as_ref().map(|pause| pause_status(pause, transaction)),
         pending: transaction.pending.iter().map(|pending| pending_status(pending, state)).collect(),
         losses: transaction.topology.losses_total(),
         rollback_only: transaction.topology.rollback_only.values().sum(),
         longest_pause_ms: transaction.longest_pause_ms,
         snapshot: snapshots.first().cloned(),
         snapshots,
-        until_ms: wait_end(&transaction.phase).map(|until| until.0),
+        until_ms: wait_end(&transaction.phase).map(|until| transaction.time_of_day(until).0),
         steps_done: steps_done(transaction, state),
         steps_ahead: items.iter().filter(is_step).count() as u64,
         left_ms: left.filter(|_| !over && transaction.paused.is_none()),
@@ -270,15 +277,36 @@ fn snapshots(transaction: &Transaction) -> Vec<String> {
 
 fn batches(transaction: &Transaction) -> Vec<Vec<String>> {
     let names = |batch: &Vec<PeerName>| batch.iter().map(ToString::to_string).collect();
-    transaction.batches.iter().map(names).collect()
+    transaction.batches.iter().filter(|batch| !batch.is_empty()).map(names).collect()
 }
 
-fn pause_status(pause: &Pause) -> PauseStatus {
+fn pause_status(pause: &Pause, transaction: &Transaction) -> PauseStatus {
     PauseStatus {
         node: pause.node.as_ref().map(ToString::to_string),
         cause: pause.cause.label().to_owned(),
         why: pause.why.clone(),
-        advice: pause.cause.advice().to_owned(),
+        advice: advice(pause, transaction),
+    }
+}
+
+fn advice(pause: &Pause, transaction: &Transaction) -> String {
+    let code = transaction.codes.as_ref().and_then(|codes| codes.halt);
+    let silent = transaction.silent_node().filter(|_| code == Some(Code::GateNode));
+    let is_dropped = |node: &PeerName| !transaction.nodes.contains_key(node);
+    let is_idle = |node: &PeerName| !transaction.is_changing(node);
+    match (&pause.node, silent, pause.cause) {
+        (Some(node), ..) if is_dropped(node) => "segue upgrade resume".to_owned(),
+        (_, Some(silent), _) => {
+            format!("on {silent}, {}; then run segue upgrade resume", start_or_forget(silent))
+        }
+        (Some(node), _, PauseCause::Failed) if code == Some(Code::WrongRelease) && is_idle(node) => format!(
+            "make sure that nothing changes its release again, then run segue upgrade resume, which takes {node} to {}",
+            transaction.to
+        ),
+        (.., PauseCause::Gate) if transaction.phase == Phase::Finalizing => {
+            "see what it waits for, then run segue upgrade resume".to_owned()
+        }
+        _ => pause.cause.advice().to_owned(),
     }
 }
 
@@ -291,8 +319,8 @@ fn pending_status(pending: &Pending, state: &State) -> PendingStatus {
         attempt: id.attempt,
         claimed: state.claimed.get(node) == Some(id),
         waits_for: waits_for.clone(),
-        asked_at_ms: asked_at.0,
-        deadline_ms: deadline.0,
+        asked_at_ms: state.time_of_day(*asked_at).0,
+        deadline_ms: state.time_of_day(*deadline).0,
     }
 }
 

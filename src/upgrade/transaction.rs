@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     authority::Authority,
+    observed::Observed,
     options::Options,
     steps::{Action, ActionId, Generation, Step, Timestamp},
     strategy::UpgradeStrategy,
@@ -61,6 +62,8 @@ pub struct Transaction {
     pub(super) authority: Option<Authority>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) options: Option<Box<Options>>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) observed: Option<Box<Observed>>,
 }
 
 /// The snapshot that the hook `save_snapshot` has made.
@@ -335,20 +338,23 @@ impl Transaction {
     }
 }
 
+/// A release that is stored as its name.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct NamedRelease(#[serde(with = "by_name")] pub Release);
+
 /// Writes a release as its name, if there is one.
 mod by_optional_name {
     use segue_core::Release;
     use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-    #[derive(Serialize, Deserialize)]
-    struct Named(#[serde(with = "super::by_name")] Release);
+    use super::NamedRelease;
 
     pub fn serialize<S: Serializer>(release: &Option<Release>, to: S) -> Result<S::Ok, S::Error> {
-        release.clone().map(Named).serialize(to)
+        release.clone().map(NamedRelease).serialize(to)
     }
 
     pub fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Release>, D::Error> {
-        Ok(Option::<Named>::deserialize(from)?.map(|Named(release)| release))
+        Ok(Option::<NamedRelease>::deserialize(from)?.map(|NamedRelease(release)| release))
     }
 }
 

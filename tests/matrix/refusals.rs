@@ -32,7 +32,7 @@ const OBSTACLE_TIME: Duration = Duration::from_secs(8);
 const TROUBLESHOOTING: &str = include_str!("../../docs/troubleshooting.md");
 
 /// Reasons that tests provoke, with the module whose test follows the advice.
-const PROVOKED: [(&str, &str); 22] = [
+const PROVOKED: [(&str, &str); 23] = [
     ("loss", "refusals"),
     ("unknown-release", "refusals"),
     ("missing-psync", "refusals"),
@@ -46,6 +46,7 @@ const PROVOKED: [(&str, &str); 22] = [
     ("shifted-offsets", "handover"),
     ("slot-migration", "slots"),
     ("self-loop", "links in tests/netns"),
+    ("empty-master", "node::outside"),
     ("stranger", "strangers in tests/netns"),
     ("plain-on-tls", "tls"),
     ("tls-on-plain", "tls"),

@@ -33,7 +33,12 @@ impl World {
         {
             self.fail(why);
         }
+        let phase = |state: &State| state.transaction.as_ref().map(|it| it.phase.clone());
+        let new_phase = phase(&state).filter(|now| phase(&before).as_ref() != Some(now));
         self.mesh.state = Arc::new(state);
+        if let Some(phase) = new_phase {
+            self.check_claim(&phase);
+        }
         answer
     }
 
@@ -58,6 +63,9 @@ impl World {
             }
             _ => {}
         }
+        let is_changed = after.nodes.keys().any(|node| after.changed_outside(node).is_some());
+        self.seen.extend(is_changed.then_some(Seen::ChangedOutside));
+        self.seen.extend((after.nodes.len() > before.nodes.len()).then_some(Seen::Joined));
         if let Some(pause) = &after.paused {
             self.seen.insert(if pause.cause == PauseCause::TakenBack {
                 Seen::TakenBack

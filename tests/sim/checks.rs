@@ -4,7 +4,7 @@
 //! without Segue goes through [`World::forgive`]: a crash without persistence, a manager's failover, and a server that its config
 //! file starts in the wrong role.
 
-use segue_upgrade::{roles::TIMERS, steps::Generation, transaction::Phase};
+use segue_upgrade::{roles::TIMERS, transaction::Phase};
 
 use crate::{
     managers::Sentinels,
@@ -53,10 +53,17 @@ pub enum Seen {
     PromotedUnfenced,
     /// A server was elected although another one had all of its data and more.
     ElectedBehind,
+    /// The upgrade has noticed that somebody else changed a release.
+    ChangedOutside,
+    Dropped,
+    Joined,
 }
 
 impl Seen {
-    pub const REQUIRED: [Self; 17] = [
+    pub const REQUIRED: [Self; 20] = [
+        Self::ChangedOutside,
+        Self::Dropped,
+        Self::Joined,
         Self::Done,
         Self::RolledBack,
         Self::Failed,
@@ -97,7 +104,7 @@ pub struct Ledger {
     switching: Option<(usize, Ms)>,
     /// The node whose sidecar paused writes last.
     mover: usize,
-    written_at: Ms,
+    pub written_at: Ms,
     pub longest_outage: Ms,
 }
 
@@ -362,6 +369,7 @@ impl World {
     /// Returns whether every shard has a master that accepts writes, and replicas that receive them.
     pub fn is_healthy(&self) -> bool {
         let is_well = |(at, server): (usize, &Server)| match server.role {
+            _ if self.is_gone(at) => !self.ledger.is_master(at),
             // Without an upgrade, a stray master is the operator's business.
             Role::Master => server.is_writable(self.now) && (server.is_stray || self.ledger.is_master(at)),
             Role::ReplicaOf(_) => server.is_linked && server.paused_until <= self.now,
@@ -370,15 +378,12 @@ impl World {
         self.servers.iter().enumerate().all(is_well)
     }
 
-    pub fn check_end(&mut self) {
-        let all_run = |generation| self.servers.iter().all(|server| server.installed == generation);
-        let phase = &self.transaction().unwrap().phase;
-        let seen = match phase {
-            Phase::Done if all_run(Generation::New) => Seen::Done,
-            Phase::RolledBack { .. } if all_run(Generation::Old) => Seen::RolledBack,
-            Phase::Failed { .. } if all_run(Generation::Old) => Seen::Failed,
-            _ => return self.fail(format!("the upgrade ended in {phase:?} with {:?}", self.servers)),
-        };
-        self.seen.insert(seen);
+    /// Notes the result. [`Self::check_claim`] has compared it with the servers.
+    pub fn note_end(&mut self) {
+        self.seen.insert(match self.transaction().unwrap().phase {
+            Phase::Done => Seen::Done,
+            Phase::RolledBack { .. } => Seen::RolledBack,
+            _ => Seen::Failed,
+        });
     }
 }

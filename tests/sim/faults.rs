@@ -6,6 +6,7 @@ use fastrand::Rng;
 use segue_upgrade::transaction::Phase;
 
 use crate::{
+    outside::Change,
     server::{Command, Role},
     setup::Setup,
     world::{Ms, World, note},
@@ -89,6 +90,7 @@ pub enum Kind {
     ClockJump,
     /// An operator moves the role by hand.
     ManualMove,
+    Outside(Change),
     /// No effect, except that it arms the next fault.
     Nothing,
 }
@@ -232,7 +234,8 @@ impl World {
                 self.after(time, move |world| world.sidecars[node].suspended += time);
             }
         } else if matches!(kind, Kind::KillSidecar | Kind::Reboot) {
-            (sidecar.kills, sidecar.down_until) = (sidecar.kills + 1, until + self.rng.u64(..1000));
+            (sidecar.kills, sidecar.down_until) =
+                (sidecar.kills + 1, sidecar.down_until.max(until + self.rng.u64(..1000)));
             self.sentinels.iter_mut().for_each(|sentinels| sentinels.forget(node));
         }
         let partner = (node + self.rng.usize(1..nodes)) % nodes;
@@ -254,6 +257,7 @@ impl World {
             Kind::KillServer | Kind::Reboot => self.crash(node, time),
             Kind::CutMesh => self.mesh.cut(node, until),
             Kind::ClockJump => self.sidecars[node].clock_ahead_ms = self.rng.i64(-3_600_000..3_600_000),
+            Kind::Outside(change) => self.change_outside(node % self.servers.len(), change, time),
             Kind::ManualMove => self.move_by_hand(partner),
             Kind::Delay => {
                 self.faults.delayed_until = until;

@@ -34,7 +34,8 @@ start = ["/bin/sh", "start", "{master_port}", "{master_host}"]
 impl World {
     fn run_hook(&mut self, at: usize, arguments: &[String]) -> bool {
         note!(self, "{} runs the hook {arguments:?}", self.names[at]);
-        if self.faults.fails_hook(&mut self.rng, &self.setup, self.now) {
+        // A hook ends with its host.
+        if self.sidecars[at].has_lost_state || self.faults.fails_hook(&mut self.rng, &self.setup, self.now) {
             return false;
         }
         let restart = self.setup.strategy.master_restart.filter(|_| self.is_agreed(at));
@@ -101,7 +102,11 @@ impl Environment for Handle {
 
     async fn unpin(&self, _: String) {
         let mut world = self.lock();
-        if world.servers.iter().any(|server| server.installed == Generation::Old) {
+        if world
+            .servers
+            .iter()
+            .any(|server| server.runs == Generation::Old && !server.is_tampered && !server.is_crashed)
+        {
             world.fail("a node is finalized before all are upgraded".to_owned());
         }
     }

@@ -182,7 +182,7 @@ impl World {
         able.max_by_key(|at| self.servers[*at].data.offset)
     }
 
-    fn fail_over(&mut self, master: usize) -> Option<usize> {
+    pub fn fail_over(&mut self, master: usize) -> Option<usize> {
         let promoted = self.best_replica(master)?;
         note!(self, "a manager promotes {}", self.names[promoted]);
         self.reconfigure(promoted, Role::Master);
@@ -196,7 +196,7 @@ impl World {
     }
 
     /// Changes a role as Sentinel does, which also rewrites the config file and disconnects clients.
-    fn reconfigure(&mut self, at: usize, role: Role) {
+    pub fn reconfigure(&mut self, at: usize, role: Role) {
         note!(self, "a manager makes {} {role:?}", self.names[at]);
         self.set_role(at, role);
         self.servers[at].configured = role;

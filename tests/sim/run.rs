@@ -159,6 +159,10 @@ impl Runner {
     }
 
     fn spawn(&self, handle: &Arc<Handle>, kills: u32) -> Process {
+        if std::mem::take(&mut handle.lock().sidecars[handle.node].has_lost_state) {
+            fs::remove_dir_all(&handle.config.state.dir).unwrap();
+            fs::create_dir(&handle.config.state.dir).unwrap();
+        }
         let agent = Agent::with(AgentParts {
             environment: handle.clone(),
             clock: handle.clone(),
@@ -199,16 +203,18 @@ fn operate(leader: &Agent, world: &Mutex<World>) -> bool {
     let is_one_way = setup.strategy.master_restart.is_some_and(|restart| restart.is_one_way);
     let whim = if is_troubled && world.now < TROUBLE_ENDS_AT { world.rng.u8(..150) } else { u8::MAX };
     let rollback = Command::Rollback { accept_losses: true };
+    let may_pause = is_troubled || world.setup.has_outsider;
+    world.repair(at, pause.is_some());
     let command = match (&phase, pause) {
         _ if phase.is_over() => {
             world.tick_faults();
-            let is_over = world.now > world.faults.healed_at && world.is_healthy();
+            let is_over = world.now > world.faults.healed_at && world.is_healthy() && world.is_registered();
             if is_over {
-                world.check_end();
+                world.note_end();
             }
             return is_over;
         }
-        (_, Some(pause)) if !is_troubled => {
+        (_, Some(pause)) if !may_pause => {
             world.fail(format!("the upgrade needs the operator: {}", pause.why));
             return true;
         }
@@ -228,6 +234,7 @@ fn operate(leader: &Agent, world: &Mutex<World>) -> bool {
             world.seen.extend([Seen::NoReturn])
         }
         EntryResponse::Rejected(why) if command == rollback && phase != Phase::Finalizing => world.fail(why),
+        EntryResponse::Rejected(why) if why.contains("segue upgrade forget") => world.repair(at, true),
         _ => {}
     }
     false

@@ -2,7 +2,10 @@
 
 use std::time::Duration;
 
-use segue_upgrade::strategy::{MasterRestart, UpgradeStrategy};
+use segue_upgrade::{
+    format,
+    strategy::{MasterRestart, UpgradeStrategy},
+};
 
 use crate::{
     checks::Seen,
@@ -55,7 +58,7 @@ fn a_sidecar_that_thaws_after_a_failover_promotes_nothing() {
     let setup = faults! { At(Park) => Suspend Actor, 15; };
     run(&Setup { down_after: Some(3000), ..setup.clone() }, Seen::Failover);
     let setup = faults! { At(Park) => FreezeSidecar Actor, 15; };
-    run(&Setup { down_after: Some(3000), format: setup.format - 1, ..setup }, Seen::Failover);
+    run(&Setup { down_after: Some(3000), format: format::FENCING - 1, ..setup }, Seen::Failover);
 }
 
 #[test]
@@ -73,7 +76,7 @@ fn another_sidecar_finishes_a_committed_switchover() {
 fn an_old_master_that_restarts_as_a_master_is_demoted() {
     let setup = faults! { At(Follow) => Nothing Actor, 0; At(Announce) => Reboot Actor, 3; };
     run(&setup, Seen::StrayDemoted);
-    run(&Setup { format: setup.format - 1, ..setup }, Seen::StrayDemoted);
+    run(&Setup { format: format::FENCING - 1, ..setup }, Seen::StrayDemoted);
 }
 
 #[test]

@@ -36,6 +36,13 @@ pub enum Command {
 pub struct Server {
     pub shard: usize,
     pub installed: Generation,
+    /// The release of the last process that was started, and the time at which it differed from the one before.
+    pub runs: Generation,
+    pub changed_at: Ms,
+    /// True once somebody else has changed or restarted it.
+    pub is_tampered: bool,
+    /// True if it replaces a node that was dropped.
+    pub has_joined: bool,
     /// The release that wrote the data files, if there are any.
     pub files: Option<Generation>,
     pub is_running: bool,
@@ -63,12 +70,16 @@ pub struct Server {
 }
 
 impl Server {
-    pub fn new(at: usize, shards: usize) -> Self {
+    pub fn new(at: usize, shards: usize, release: Generation) -> Self {
         let role = if at < shards { Role::Master } else { Role::ReplicaOf(at % shards) };
         Self {
             shard: at % shards,
-            installed: Generation::Old,
-            files: Some(Generation::Old),
+            installed: release,
+            runs: release,
+            changed_at: 0,
+            is_tampered: false,
+            has_joined: false,
+            files: Some(release),
             is_running: true,
             is_crashed: false,
             frozen_until: 0,
@@ -127,7 +138,7 @@ impl World {
         let label = |number: u32| char::from_u32(u32::from('0') + number).unwrap().to_string();
         StoreStatus {
             store: "redis".to_owned(),
-            version: if server.installed == Generation::Old { "6.0.16" } else { "8.0.6" }.to_owned(),
+            version: if server.runs == Generation::Old { "6.0.16" } else { "8.0.6" }.to_owned(),
             is_master: server.role == Role::Master,
             link_up: server.is_linked && server.role != Role::Master,
             follows: match server.role {
@@ -243,21 +254,23 @@ impl World {
         server.close_sessions();
     }
 
+    pub fn lose_data(&mut self, at: usize) {
+        (self.servers[at].data, self.servers[at].history) = (Data::EMPTY, self.ledger.new_history());
+        self.lose_by_crash(at);
+    }
+
     pub fn crash(&mut self, at: usize, down_for: Ms) {
         if !self.servers.get(at).is_some_and(|server| server.is_running) {
             return;
         }
         if !self.setup.is_durable {
             (self.servers[at].data, self.servers[at].history) = self.servers[at].saved;
-            if self.rng.bool() {
-                (self.servers[at].data, self.servers[at].history) = (Data::EMPTY, self.ledger.new_history());
-            }
-            self.lose_by_crash(at);
+            if self.rng.bool() { self.lose_data(at) } else { self.lose_by_crash(at) }
         }
         self.stop(at);
         self.servers[at].is_crashed = true;
         self.after(down_for, move |world| {
-            if world.servers[at].is_crashed {
+            if world.servers[at].is_crashed && !world.is_gone(at) {
                 world.start(at);
             }
         });
@@ -276,6 +289,9 @@ impl World {
         self.set_role(at, role);
         let server = &mut self.servers[at];
         (server.is_running, server.is_crashed, server.run) = (true, false, server.run + 1);
+        if std::mem::replace(&mut server.runs, server.installed) != server.installed {
+            server.changed_at = self.now;
+        }
         (server.files, server.role_since) = (Some(server.installed), self.now);
         server.is_stray = role == Role::Master && !was_serving;
         if server.is_stray {

@@ -8,10 +8,11 @@ use segue_core::Protocol;
 use segue_redis::Redis;
 use segue_upgrade::{
     format,
+    steps::Generation,
     strategy::{Finalize, MasterRestart, OnFailure, Order, UpgradeStrategy},
 };
 
-use crate::{faults::Fault, host::HOOKS, server::address, world::Ms};
+use crate::{faults::Fault, host::HOOKS, outside::Change, server::address, world::Ms};
 
 /// The default of `pause_time_max`.
 pub const PAUSE_TIME_MAX: Ms = 5000;
@@ -40,6 +41,10 @@ pub struct Setup {
     pub rolls_back: bool,
     /// True if hooks fail, steps have little time, and the operator interferes. Only then may the upgrade need a `resume`.
     pub is_troubled: bool,
+    /// True if somebody changes hosts without Segue, which may also need a `resume`.
+    pub has_outsider: bool,
+    /// The servers that run the new release from the start.
+    pub upgraded: Vec<usize>,
     pub strategy: UpgradeStrategy,
     pub faults: Vec<Fault>,
 }
@@ -58,6 +63,8 @@ impl Setup {
             can_hold: true,
             rolls_back: false,
             is_troubled: false,
+            has_outsider: false,
+            upgraded: Vec::new(),
             strategy: UpgradeStrategy::default(),
             faults,
         }
@@ -76,11 +83,11 @@ impl Setup {
         (strategy.order, strategy.batch) =
             (rng.choice([Order::SecondariesFirst, Order::MasterFirst]).unwrap(), rng.usize(1..=3));
         let is_watched = shards == 1 && strategy.master_restart.is_none() && rng.u8(..3) == 0;
-        Self {
+        let setup = Self {
             seed,
             shape,
-            // The level before is that of a mesh with older sidecars.
-            format: format::NEWEST - u32::from(rng.u8(..8) == 0),
+            // Earlier levels are those of a mesh with older sidecars.
+            format: if rng.u8(..8) == 0 { format::FENCING - u32::from(seed % 3 > 0) } else { format::NEWEST },
             down_after: is_watched.then(|| rng.choice([3000, 5000, 30_000]).unwrap()),
             failover_time_max: if seed.is_multiple_of(4) { 8000 } else { 1500 },
             is_durable: rng.u8(..3) > 0,
@@ -88,13 +95,36 @@ impl Setup {
             can_hold: rng.u8(..4) > 0,
             rolls_back: rng.u8(..8) == 0,
             is_troubled,
+            has_outsider: false,
+            upgraded: Vec::new(),
             strategy,
             faults: (0..rng.usize(1..=4)).map(|_| Fault::random(&mut rng, shape.nodes())).collect(),
+        };
+        let allows_outsider = setup.format >= format::OBSERVED && setup.strategy.master_restart.is_none();
+        if allows_outsider && rng.u8(..3) == 0 { setup.with_outsider(&mut rng) } else { setup }
+    }
+
+    fn with_outsider(mut self, rng: &mut Rng) -> Self {
+        self.faults.truncate(rng.usize(..3));
+        for _ in 0..rng.usize(1..=2) {
+            self.faults
+                .insert(rng.usize(..=self.faults.len()), Change::random_fault(rng, self.shape.nodes()));
         }
+        if rng.u8(..4) == 0 {
+            let stays_old = rng.usize(..self.shape.servers);
+            self.upgraded = (0..self.shape.servers).filter(|at| *at != stays_old && rng.bool()).collect();
+        }
+        let limit = Duration::from_secs(25);
+        (self.strategy.step_time_max, self.strategy.gate_time_max) = (limit, limit);
+        Self { has_outsider: true, is_durable: false, rolls_back: rng.u8(..3) == 0, ..self }
+    }
+
+    pub fn original(&self, server: usize) -> Generation {
+        if self.upgraded.contains(&server) { Generation::New } else { Generation::Old }
     }
 
     pub const fn is_fenced(&self) -> bool {
-        self.format == format::NEWEST && self.shape.shards == 1
+        self.format >= format::FENCING && self.shape.shards == 1
     }
 }
 

@@ -12,6 +12,7 @@ mod host;
 mod large_upgrade;
 mod managers;
 mod mesh;
+mod outside;
 mod run;
 mod scenarios;
 mod server;

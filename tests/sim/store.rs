@@ -364,8 +364,8 @@ impl ClusterDriver for Handle {
         let world = self.lock();
         let shard = |shard| {
             let master = world.ledger.master(shard);
-            let replicas =
-                (0..world.servers.len()).filter(|at| *at != master && world.servers[*at].shard == shard);
+            let replicas = (0..world.servers.len())
+                .filter(|at| *at != master && world.servers[*at].shard == shard && !world.is_dropped(*at));
             Shard {
                 master: world.names[master].clone(),
                 replicas: replicas.map(|at| world.names[at].clone()).collect(),

@@ -21,6 +21,7 @@ use crate::{
     faults::Faults,
     managers::Sentinels,
     mesh::Mesh,
+    outside::Loss,
     server::Server,
     setup::Setup,
 };
@@ -52,6 +53,7 @@ pub struct World {
     pub mesh: Mesh,
     pub sentinels: Option<Sentinels>,
     pub faults: Faults,
+    pub loss: Option<Loss>,
     pub ledger: Ledger,
     pub seen: BTreeSet<Seen>,
     pub violation: Option<String>,
@@ -62,6 +64,8 @@ pub struct Sidecar {
     /// Number of times that the process was killed.
     pub kills: u32,
     pub down_until: Ms,
+    /// True if its state directory is empty at its next start.
+    pub has_lost_state: bool,
     pub frozen_until: Ms,
     /// Time by which the monotonic clock is behind, because the host was suspended.
     pub suspended: Ms,
@@ -79,11 +83,14 @@ impl World {
             sidecars: (0..nodes)
                 .map(|_| Sidecar { down_until: rng.u64(..900), ..Sidecar::default() })
                 .collect(),
-            servers: (0..setup.shape.servers).map(|at| Server::new(at, setup.shape.shards)).collect(),
+            servers: (0..setup.shape.servers)
+                .map(|at| Server::new(at, setup.shape.shards, setup.original(at)))
+                .collect(),
             blocked_until: vec![vec![0; nodes]; nodes],
             mesh: Mesh::new(&names, setup.format),
             sentinels: setup.down_after.map(|down_after| Sentinels::new(down_after, nodes)),
             faults: Faults::new(&setup.faults),
+            loss: None,
             ledger: Ledger::new(setup.shape.shards),
             seen: BTreeSet::new(),
             violation: None,

@@ -12,6 +12,8 @@ const NO_REFUSAL = {
   "missing-dial": "has no dial for",
   "foreign-orders": "receives REPLICAOF from elsewhere",
   "no-master": "sees no master",
+  "changed-outside": "was changed by somebody else",
+  "outside-replica": "has a replica that is no node",
 };
 /** Verdict and text for each state of a link that the sidecars report. */
 const LINKS = {

@@ -109,6 +109,12 @@ function state(transaction, mesh) {
         ? `All nodes run ${transaction.to}, and clients use content that ${transaction.from} can't hold. A rollback would lose it.`
         : `All nodes run ${transaction.to}, but still send each other only what ${transaction.from} understands. A rollback is possible.`,
   };
+  const short = (release) => release.split(".").slice(0, 2).join(".");
+  const expected = short(BACK.includes(phase) || phase === "failed" ? transaction.from : transaction.to);
+  const others = mesh.nodes.filter((node) => node.release && short(node.release) !== expected);
+  if (meanings[phase] && others.length > 0) {
+    meanings[phase] = `Not all nodes run ${expected}: ${others[0].id} runs ${others[0].release}.`;
+  }
   const left =
     transaction.left_ms > 0 &&
     `${transaction.left_is_at_least ? "at least" : "about"} ${duration(transaction.left_ms + 999)} left`;

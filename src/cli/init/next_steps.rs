@@ -46,9 +46,19 @@ pub fn text(plan: &Plan, out: &Path) -> String {
     text += &format!("{} has a directory for each sidecar, with its config and keys.\n", out.display());
     let config = plan.nodes.first().map(|first| first.folder.join(CONFIG_FILE)).unwrap_or_default();
     let on_node = |command: &str| vec![format!("segue {command} --config {}", config.display())];
+    let follow = redis::follow_commands(plan);
+    let needs_rules = plan.way != Way::Links && !plan.uses_systemd;
     let steps = [
         ("Start the sidecars", plan.members.iter().map(|member| start(plan, out, member)).collect()),
-        ("Point every replica at the master's sidecar", redis::follow_commands(plan)),
+        (
+            "Install the interception rules on each node, as root. The sidecar needs CAP_NET_ADMIN",
+            if needs_rules { on_node("intercept install") } else { Vec::new() },
+        ),
+        (
+            "Check on each node that the links lead to the right servers",
+            if follow.is_empty() { Vec::new() } else { on_node("check --live") },
+        ),
+        ("Point every replica at the master's sidecar", follow),
         (
             "Let every server announce its sidecar, also after a restart. Clients are then led there too",
             redis::announce_commands(plan),
@@ -106,12 +116,11 @@ fn notes(plan: &Plan) -> Vec<String> {
                 .to_owned(),
         );
     }
-    let sentinels =
-        plan.nodes.iter().map(|planned| planned.node.description.sentinels).max().unwrap_or_default();
+    let sentinels = plan.managers();
     if sentinels > 0 {
         let effect = if plan.way == Way::Links {
-            "they would take the replicas off the sidecars, unless they monitor the sidecars' links (docs/master.md, \
-             With Sentinel)"
+            "before an upgrade, let the servers announce their links and the Sentinels monitor those (docs/master.md, With \
+             Sentinel). REPLICAOF alone would leave the group without a master"
         } else {
             "the sidecars will inform them of each new master"
         };

@@ -63,7 +63,7 @@ fn stores_of_a_package_are_intercepted() {
     let (configs, plan, folder) = write("segue init --store a:1", nodes(&THREE, |_| {})).unwrap();
     let [first, ..] = &*configs else { panic!() };
     let intercept = first.intercept.as_ref().unwrap();
-    assert_eq!(intercept.mode, InterceptMode::Redirect);
+    assert_eq!(intercept.mode, InterceptMode::Tproxy);
     assert_eq!((configs.len(), first.peers.len(), first.links.len()), (3, 2, 0));
     assert_eq!(first.mesh.as_ref().unwrap().members.len(), 3);
     let steps = next_steps::text(&plan, Path::new("segue-nodes"));
@@ -110,6 +110,33 @@ fn sentinels_need_the_real_addresses() {
     let (configs, plan, _folder) = write("segue init --store a:1", watched).unwrap();
     assert_eq!(configs[0].intercept.as_ref().unwrap().mode, InterceptMode::Tproxy);
     assert!(next_steps::text(&plan, Path::new("a")).contains("note: Sentinels that watch the cluster: 3;"));
+}
+
+#[test]
+fn replicas_under_sentinel_are_never_pointed_at_links() {
+    let watched = || nodes(&THREE, |store| store.sentinels = 3);
+    let line = "segue init --store a:1 --program /opt/VERSION/a";
+    assert!(write(line, watched()).map(drop).unwrap_err().message.contains("--store-user"));
+    let (_, plan, _folder) = write(&format!("{line} --links"), watched()).unwrap();
+    assert!(!next_steps::text(&plan, Path::new("a")).contains("redis-cli"));
+}
+
+#[test]
+fn ports_of_another_cluster_are_never_assigned() {
+    let line = "segue init --store a:1 --program /opt/VERSION/a";
+    let beside = |options: &str, listeners: &[(&str, &str)]| {
+        let mut all = nodes(&THREE, |_| {});
+        all.extend(listeners.iter().map(|(address, run)| (address.parse().unwrap(), description(run, &[]))));
+        let written = write(&format!("{line}{options}"), all);
+        written.map_or_else(|failure| failure.message, |(_, plan, _)| next_steps::text(&plan, Path::new("a")))
+    };
+    let other = [("10.0.0.2:7401", "other"), ("10.0.0.2:9902", ""), ("10.0.0.2:15001", "")];
+    assert!(beside("", &other).contains("port 7401 of 10.0.0.2 is in use"));
+    assert!(beside(" --ports 7500", &other).contains("copy a/n2 to /etc/segue-7500 on 10.0.0.2"));
+    assert!(beside(" --ports 7500 --systemd", &other).contains("already has a sidecar"));
+    assert!(beside(" --ports 7500 --store-user redis", &other).contains("already intercepts on 10.0.0.2"));
+    let own = [("10.0.0.2:7401", THREE[1]), ("10.0.0.2:9902", "")];
+    assert!(beside("", &own).contains("copy a/n2 to /etc/segue on 10.0.0.2"));
 }
 
 #[test]

@@ -23,8 +23,10 @@ mod view;
 mod wait;
 mod watch;
 
+use std::io::{self, Write};
+
 use hyper::Method;
-use segue_api::upgrade::{PlanStatus, UpgradeStatus};
+use segue_api::upgrade::{NodeProblem, PlanStatus, UpgradeStatus};
 use segue_ops::client::{self, Sidecar};
 use serde_json::{Value, json};
 
@@ -56,11 +58,7 @@ pub(super) async fn run_until(
     terminal: Terminal,
     until: Until,
 ) -> Result<(), Failure> {
-    // The agreed state has a single text for author and reason.
-    let user = match &args.reason {
-        Some(reason) => Some(format!("{} ({reason})", user.as_deref().unwrap_or("unnamed"))),
-        None => user,
-    };
+    let user = author(user, args.reason.as_ref());
     match &args.command {
         UpgradeCommand::Plan(args) => plan(args).await,
         UpgradeCommand::Start(args) => start(args, user, terminal, until).await,
@@ -85,12 +83,29 @@ pub(super) async fn run_until(
         }
         UpgradeCommand::Resume(args) => resume(args, user).await,
         UpgradeCommand::Abort(args) => run_action(args, "abort", user, "aborted; no node was changed").await,
-        UpgradeCommand::Finalize(args) => {
-            let done = "finalizing: all links switch to the new release; see segue upgrade status --watch";
-            run_long_action(args, "finalize", user, done, Goal::DONE).await
-        }
+        UpgradeCommand::Finalize(args) => finalize(args, user).await,
         UpgradeCommand::Rollback(args) => rollback(args, user).await,
     }
+}
+
+/// Returns the author of a command with its reason, for which the agreed state has a single text.
+pub(super) fn author(user: Option<String>, reason: Option<&String>) -> Option<String> {
+    match reason {
+        Some(reason) => Some(format!("{} ({reason})", user.as_deref().unwrap_or("unnamed"))),
+        None => user,
+    }
+}
+
+async fn finalize(args: &LongActionArgs, user: Option<String>) -> Result<(), Failure> {
+    // The command itself reports a sidecar that doesn't answer.
+    if let Ok(status) = watch::fetch(&args.action.admin.sidecar()?).await {
+        let notices = problems::reported(&status.nodes).into_iter();
+        for notice in notices.filter(|cause| cause.code == NodeProblem::OUTSIDE_REPLICA) {
+            let _closed = writeln!(io::stderr(), "warning: {}; {}", notice.problem, notice.remedy);
+        }
+    }
+    let done = "finalizing: all links switch to the new release; see segue upgrade status --watch";
+    run_long_action(args, "finalize", user, done, Goal::DONE).await
 }
 
 async fn plan(args: &RequestArgs) -> Result<(), Failure> {

@@ -109,6 +109,15 @@ fn explain(node: &str, NodeProblem { reason, peer, detail }: &NodeProblem) -> (S
             ),
         );
     }
+    if reason == NodeProblem::CHANGED_OUTSIDE {
+        let remedy = "make sure that nothing changes it again; the upgrade and a rollback both start from what it runs";
+        return (capitalized(&escape_control(detail)), remedy.to_owned());
+    }
+    if reason == NodeProblem::OUTSIDE_REPLICA {
+        let remedy = "upgrade it yourself, or add it with segue deploy: an older replica can't sync once Segue is removed, \
+                      and after finalize it stops at the first content that it can't hold";
+        return (escape_control(detail), remedy.to_owned());
+    }
     let remedy = advice::for_refused_link(reason, detail).unwrap_or("see segue status there");
     let (reason, detail) = (escape_control(reason), escape_control(detail));
     (format!("The sidecar of {node} refuses links of {peer} ({reason}): {detail}"), remedy.to_owned())

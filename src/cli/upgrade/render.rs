@@ -1,6 +1,9 @@
 //! An upgrade as text for an operator.
 
-use std::time::{Duration, UNIX_EPOCH};
+use std::{
+    collections::BTreeMap,
+    time::{Duration, UNIX_EPOCH},
+};
 
 use indicatif::BinaryBytes;
 use segue_api::{
@@ -10,10 +13,12 @@ use segue_api::{
         RehearsalStatus, StepState, TransactionStatus, UpgradeNode, UpgradeStatus,
     },
 };
+use segue_core::Release;
 use segue_upgrade::steps::{Generation, Step};
 
 use super::{
     super::{
+        brief::names,
         render::seconds,
         table::{Align, escape_control, table},
     },
@@ -216,8 +221,9 @@ pub(super) fn notes(status: &UpgradeStatus) -> Vec<String> {
         lines.push(format!("what to do: {remedy}"));
     }
     // `explain` names the other problems that nodes report. Most of them pass by themselves.
-    let misled = problems::reported(&status.nodes).into_iter();
-    for Cause { code, problem, remedy } in misled.filter(|cause| cause.code == NodeProblem::CLIENTS_MISLED) {
+    let lasting = [NodeProblem::CLIENTS_MISLED, NodeProblem::CHANGED_OUTSIDE, NodeProblem::OUTSIDE_REPLICA];
+    let reported = problems::reported(&status.nodes).into_iter();
+    for Cause { code, problem, remedy } in reported.filter(|cause| lasting.contains(&&*cause.code)) {
         lines.push(format!("[{code}] {problem}"));
         lines.push(format!("what to do: {remedy}"));
     }
@@ -253,7 +259,9 @@ fn next(transaction: &TransactionStatus) -> Option<String> {
 fn decision(status: &UpgradeStatus) -> Option<(String, String)> {
     let transaction = status.transaction.as_ref().filter(|transaction| transaction.phase == "upgraded")?;
     let (from, to) = (escape_control(&transaction.from), escape_control(&transaction.to));
-    let state = if transaction.rollback_only > 0 {
+    let state = if let Some(running) = other_releases(status, &transaction.to) {
+        format!("the nodes were upgraded, but now {running}")
+    } else if transaction.rollback_only > 0 {
         format!(
             "all nodes run {to}, and clients use content that {from} can't hold: a rollback is possible, and would lose it \
              (segue losses lists it)"
@@ -336,14 +344,39 @@ pub(super) fn end(status: &UpgradeStatus) -> Option<String> {
     };
     let took = status.journal.iter().find(is_end).map(|line| since(transaction.started_at_ms, line.at_ms));
     let took = took.map(|took| format!(" It took {took}.")).unwrap_or_default();
-    Some(match transaction.phase.as_str() {
-        "done" => format!("Success: all nodes run {to}, and all links use it.{took}"),
-        "rolled-back" => {
+    let expected = if transaction.phase == "done" { &transaction.to } else { &transaction.from };
+    Some(match (transaction.phase.as_str(), other_releases(status, expected)) {
+        ("done", None) => format!("Success: all nodes run {to}, and all links use it.{took}"),
+        ("done", Some(running)) => format!("The upgrade to {to} was completed, but now {running}."),
+        ("rolled-back", None) => {
             format!("Rolled back: all nodes run {from} as before, with the newest writes.")
         }
-        "failed" => format!("Nothing was changed: all nodes run {from}. Try again with segue upgrade start."),
+        ("rolled-back", Some(running)) => format!("Rolled back, with the newest writes: {running}."),
+        ("failed", running) => {
+            let running = running.unwrap_or_else(|| format!("all nodes run {from}"));
+            format!("Nothing was changed: {running}. Try again with segue upgrade start.")
+        }
         _ => return None,
     })
+}
+
+/// Describes what the servers run, such as `redis-7.0 runs on n1, and redis-8.0 on n2`. Returns `None` if that is the expected release.
+fn other_releases(status: &UpgradeStatus, expected: &str) -> Option<String> {
+    let short =
+        |name: &str| name.parse::<Release>().map_or_else(|_| name.to_owned(), |it| it.short().to_string());
+    let mut nodes: BTreeMap<String, Vec<&String>> = BTreeMap::new();
+    for node in &status.nodes {
+        if let Some(release) = &node.release {
+            nodes.entry(short(release)).or_default().push(&node.id);
+        }
+    }
+    if nodes.keys().all(|release| *release == short(expected)) {
+        return None;
+    }
+    let describe = |(at, (release, nodes)): (usize, (String, Vec<&String>))| {
+        format!("{} {}on {}", escape_control(&release), if at == 0 { "runs " } else { "" }, names(nodes))
+    };
+    Some(nodes.into_iter().enumerate().map(describe).collect::<Vec<_>>().join(", and "))
 }
 
 /// Describes what a rollback costs, as long as one is possible.
@@ -420,7 +453,7 @@ pub(in crate::cli) fn obstacles(status: &UpgradeStatus) -> Vec<Cause> {
         add(
             Code::SidecarSilent.label(),
             silent_sidecars(&unreachable.join(", ")),
-            "start them; they then continue with the steps of their nodes",
+            "start them; they then continue with the steps of their nodes. Drop a node that is gone for good with segue upgrade forget NODE",
         );
     }
     let running = status.transaction.as_ref().filter(|transaction| !transaction.over);

@@ -4,7 +4,7 @@ use segue_api::upgrade::{NodeProblem, RehearsalStatus};
 use segue_upgrade::{
     plan::Command as PlanCommand,
     request::{FinalizeOverride, StrategyOverride, UpgradeRequest},
-    state::Entry,
+    state::{Entry, NodeRecord},
     status,
     steps::Timestamp,
     strategy::{Order, UpgradeStrategy},
@@ -216,6 +216,12 @@ fn the_status_names_a_new_master_that_clients_may_not_find() {
 fn the_operators_choice_is_explained() {
     let control = started();
     control.complete_all();
+    let unconfirmed = render::status(&status_of(&control));
+    assert!(unconfirmed.contains("were upgraded, but now redis-6.0 runs on n1, n2"), "{unconfirmed}");
+    for node in control.state().nodes.values() {
+        control
+            .apply(Entry::Register(NodeRecord { release: Some("redis-8.0.6".to_owned()), ..node.clone() }));
+    }
     for text in [render::status(&status_of(&control)), render::explain(&status_of(&control))] {
         let text = text.to_lowercase();
         assert!(

@@ -10,7 +10,7 @@ use segue_store::driver::{ConnectOptions, StoreDescription};
 use super::{
     cluster::View,
     connection::{Connection, StoreError},
-    sentinels,
+    replicas, sentinels,
 };
 
 /// Asks all questions. Only `INFO` has to be answered: a server may forbid or rename the other commands.
@@ -36,9 +36,10 @@ pub async fn describe(options: &ConnectOptions) -> Result<StoreDescription, Stor
         let nodes: String = store.ask(redis::cmd("CLUSTER").arg("NODES")).await?;
         View::parse(&nodes).nodes.into_iter().filter_map(|node| node.address).collect()
     } else {
-        let address = |ip: &str, port: u16| StoreAddress::from_parts(ip, &port.to_string());
-        let replicas = info.replicas().into_iter().filter_map(|replica| address(&replica.ip, replica.port));
-        info.follows().into_iter().chain(replicas).collect()
+        let listed = replicas::list(&mut store, &info, replicas::may_be_failing(&info)).await?;
+        let addresses =
+            listed.iter().filter_map(|(ip, port)| StoreAddress::from_parts(ip, &port.to_string()));
+        info.follows().into_iter().chain(addresses).collect()
     };
     Ok(StoreDescription {
         version: info.version().ok_or(StoreError::Unnamed)?,

@@ -38,6 +38,7 @@ use super::{
     settings::TemporarySettings,
     survey,
     switchover::{self, PauseBackoff, RedisSession, Tools},
+    upkeep::FullSyncs,
     write_refusal,
 };
 
@@ -70,6 +71,7 @@ pub struct RedisDriver {
     pub(crate) sentinels: SentinelWatch,
     cluster: RedisCluster,
     pub(crate) foreign_orders: ForeignOrders,
+    pub(crate) full_syncs: FullSyncs,
     pub(crate) tools: Tools,
     /// Held during a switchover, whose settings must not be restored by another task.
     switching: Mutex<()>,
@@ -85,6 +87,7 @@ impl RedisDriver {
             backoff: PauseBackoff::default(),
             sentinels: SentinelWatch::default(),
             foreign_orders: ForeignOrders::default(),
+            full_syncs: FullSyncs::default(),
             tools: Tools { settings: TemporarySettings::new(state_dir), program },
             switching: Mutex::default(),
         }

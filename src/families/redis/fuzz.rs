@@ -2,8 +2,8 @@
 
 use super::{
     cluster::{View, unserved},
-    container::{ServerCommand, inject, writer},
-    files::{join, split},
+    container::{ServerCommand, inject},
+    files::{header, join, split},
     info::Info,
     sentinels::Hello,
 };
@@ -22,7 +22,7 @@ pub fn fuzz_answer(text: &str) {
     if !text.contains(['/', '.']) {
         drop(ServerCommand::parse(&words, "/nowhere".as_ref()));
     }
-    drop((writer::in_head(text.as_bytes()), inject::filter(text, "segue", false)));
+    drop((header::in_head(text.as_bytes()), inject::filter(text, "segue", false)));
     let view = View::parse(text);
     drop((view.myself(), view.masters()));
     if let Ok(hello) = text.parse::<Hello>() {

@@ -1,7 +1,12 @@
 //! Parses the answer to `INFO`.
 
+use std::time::Duration;
+
 use segue_config::StoreAddress;
-use segue_store::driver::{ServerVersion, StoreStatus};
+use segue_store::{
+    dataset::Dataset,
+    driver::{ServerVersion, StoreStatus},
+};
 
 pub struct Info {
     text: String,
@@ -115,8 +120,30 @@ impl Info {
     /// Returns whether a master has followed another one since it had this replication ID. A promotion keeps the ID of the last
     /// master as the second one. A master that begins a new ID by itself drops the second one, or puts its own there.
     pub fn has_followed_since(&self, replication_id: &str) -> bool {
-        let second = self.get("master_replid2").filter(|id| id.contains(|digit| digit != '0'));
-        second.is_some_and(|second| second != replication_id)
+        self.second_replication_id().is_some_and(|second| second != replication_id)
+    }
+
+    fn second_replication_id(&self) -> Option<&str> {
+        self.get("master_replid2").filter(|id| id.contains(|digit| digit != '0'))
+    }
+
+    /// Returns `None` while the server loads its data.
+    pub fn dataset(&self) -> Option<Dataset> {
+        let seconds = |name| self.get(name)?.parse().ok().map(Duration::from_secs);
+        let uptime = seconds("uptime_in_seconds").filter(|_| !self.is_set("loading"))?;
+        Some(Dataset {
+            keys: self.keys(),
+            history: self.replication_id()?.to_owned(),
+            earlier_history: self.second_replication_id().map(str::to_owned),
+            run: self.get("run_id")?.to_owned(),
+            uptime,
+            // A replica that has never had a link reports -1, or the time since the epoch.
+            unlinked_for: seconds("master_link_down_since_seconds").map_or(uptime, |down| down.min(uptime)),
+        })
+    }
+
+    pub fn keys(&self) -> u64 {
+        self.databases().iter().fold(0, |sum, (_, keys)| sum.saturating_add(*keys))
     }
 
     pub fn is_master(&self) -> bool {

@@ -25,6 +25,7 @@ mod pool;
 mod probe;
 pub mod rehearsal;
 pub mod rehearse;
+mod replicas;
 pub mod rights;
 mod role_notice;
 mod sentinels;

@@ -5,6 +5,7 @@ use std::{
     collections::HashMap,
     io,
     net::{IpAddr, Ipv4Addr, SocketAddr},
+    time::Duration,
 };
 
 use async_trait::async_trait;
@@ -15,6 +16,7 @@ use segue_config::StoreAddress;
 use segue_core::{Capabilities, Capability, Content, Fact, Held, PeerName, Reply, Untold};
 use segue_store::{
     carried::CarriedClients,
+    dataset::Dataset,
     directory::NodeDirectory,
     driver::{ConnectOptions, DriverError, Probe, ServerVersion, StoreDescription},
 };
@@ -205,10 +207,21 @@ impl Probe for RedisProbe {
         id.ok_or_else(|| DriverError::Failed(format!("{}: INFO names no replication ID", options.address)))
     }
 
+    async fn dataset(&self, options: &ConnectOptions) -> Option<Dataset> {
+        within(options.limit, pool::info(options, "default")).await.ok()?.dataset()
+    }
+
+    async fn is_in_use(&self, address: &StoreAddress) -> bool {
+        segue_base::net::dial(&address.to_string(), PORT_TIME_MAX).await.is_ok()
+    }
+
     async fn content(&self, options: &ConnectOptions, content: &Content) -> Result<Held, DriverError> {
         within(options.limit, ask_content(options, content)).await.map_err(not_yet(options))
     }
 }
+
+/// Time after which a port counts as free, because a firewall may drop the connection.
+const PORT_TIME_MAX: Duration = Duration::from_secs(1);
 
 async fn replication(options: &ConnectOptions) -> Result<Info, DriverError> {
     within(options.limit, pool::info(options, "replication")).await.map_err(not_yet(options))

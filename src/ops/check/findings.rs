@@ -69,17 +69,20 @@ impl Findings {
         self.0.push(Finding { check, node: node.to_owned(), result, text: text.to_string(), remedy });
     }
 
-    /// Adds a failure to connect to a node. `listener` is what should be running there.
+    /// Adds a failure to connect to a node. `listener` is what should be running there, and `port` is what its firewall sees.
     pub fn unreachable(
         &mut self,
         check: &'static str,
         (node, listener): (&str, &str),
-        address: &StoreAddress,
+        (address, port): (&StoreAddress, u16),
         error: &io::Error,
     ) {
         let remedy = match segue_base::net::is_blocked(error) {
             true => format!(
-                "allow connections to {address} in the firewall, and check that the host of {node} is up"
+                "check that the host of {node} is up, and allow the nodes to connect to {} in the firewall there: ufw allow \
+                 {port}/tcp, or firewall-cmd --permanent --add-port={port}/tcp && firewall-cmd --reload, or nft insert rule inet \
+                 filter input tcp dport {port} accept",
+                address.with_port(port)
             ),
             false => format!(
                 "start the {listener} of {node}; if it is running, check the address and the firewall"

@@ -5,7 +5,7 @@ use std::{ffi::OsStr, path::Path};
 use segue_agent::{gates::space_obstacle, preflight};
 use segue_config::{Config, ReleaseSetting, Upgrade, admin, upgrade::DriverKind};
 
-use super::findings::Findings;
+use super::{RULES, findings::Findings};
 
 /// Name of the check that the admin API needs proof of identity.
 pub const ACCESS: &str = "access";
@@ -38,6 +38,9 @@ pub fn check(config: &Config, search_path: Option<&OsStr>, findings: &mut Findin
     if let ReleaseSetting::Fixed(release) = &config.node.release {
         let text = format!("[node] release = \"{release}\" would hide the new release");
         findings.failed("config", node, text, "set it to \"auto\", and reload the config");
+    }
+    if let Some(obstacle) = preflight::rules_obstacle(config) {
+        findings.failed(RULES, node, obstacle.problem, obstacle.remedy);
     }
     check_dial(config, findings);
     check_programs(config, upgrade, search_path, findings);

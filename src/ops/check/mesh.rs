@@ -18,7 +18,7 @@ use tokio::{
     time::timeout,
 };
 
-use super::findings::Findings;
+use super::{MESH, NO_ACTION, findings::Findings};
 use crate::client::{self, Sidecar};
 
 const DIAL_TIME_MAX: Duration = Duration::from_secs(3);
@@ -74,7 +74,11 @@ async fn check_problems(admin: &Sidecar, node: &str, findings: &mut Findings) {
     let problems =
         own.flat_map(|found| found.problems).filter(|problem| problem.reason != NodeProblem::MISSING_DIAL);
     for problem in problems {
-        findings.failed("problem", node, problem.detail, "see segue upgrade explain");
+        if problem.is_notice() {
+            findings.note("problem", node, problem.detail, NO_ACTION);
+        } else {
+            findings.failed("problem", node, problem.detail, "see segue upgrade explain");
+        }
     }
 }
 
@@ -132,10 +136,10 @@ async fn check_member(mesh: &Mesh, member: &MeshMember, findings: &mut Findings)
     let (id, address) = (&*member.id, &member.address);
     let tcp = match net::dial(&address.to_string(), DIAL_TIME_MAX).await {
         Ok(tcp) => tcp,
-        Err(error) => return findings.unreachable("mesh", (id, "sidecar"), address, &error),
+        Err(error) => return findings.unreachable(MESH, (id, "sidecar"), (address, address.port()), &error),
     };
     let Some(keys) = &mesh.keys else {
-        return findings.ok("mesh", id, format_args!("{address} answers"));
+        return findings.ok(MESH, id, format_args!("{address} answers"));
     };
     let problem = match handshake::connect(keys, address.host(), tcp, HANDSHAKE_TIME_MAX).await {
         Err(error) => Some(error.to_string()),
@@ -155,7 +159,7 @@ async fn check_member(mesh: &Mesh, member: &MeshMember, findings: &mut Findings)
     };
     let problem = problem.map(|why| format!("{address} and this node don't accept each other: {why}"));
     let fine = format!("{address} answers, and both certificates are accepted");
-    findings.result("mesh", id, problem, &fine, CERTIFICATE_REMEDY);
+    findings.result(MESH, id, problem, &fine, CERTIFICATE_REMEDY);
 }
 
 async fn dial_etcd(etcd: &Etcd, endpoint: &Endpoint) -> Result<(), String> {

@@ -5,12 +5,14 @@
 //! | `host` | hooks, free space, settings of the config |
 //! | `stores` | logins, rights, roles, releases, clocks, the links to the servers, and their managers |
 //! | `node` | the roles that the server may get, and a start of both releases with its settings |
+//! | `start` | the rules by which an upgrade is accepted |
 //! | `mesh` | the other sidecars, with certificates in both roles |
 
 mod findings;
 mod host;
 mod mesh;
 mod node;
+mod start;
 mod stores;
 
 use std::{ffi::OsStr, net::SocketAddr, sync::Arc};
@@ -27,6 +29,14 @@ pub use findings::{Finding, Findings, Outcome};
 pub(crate) use host::ACCESS;
 pub use node::NO_ACTION;
 
+/// Names of the checks of the paths to another node's server, cluster bus and sidecar.
+pub(crate) const PATHS: [&str; 3] = [STORE, BUS, MESH];
+const STORE: &str = "store";
+const BUS: &str = "bus";
+const MESH: &str = "mesh";
+/// Name of the check that the interception rules are installed.
+pub(crate) const RULES: &str = "rules";
+
 /// Runs every check of `--live`, also those for an upgrade `to` a release. The programs of hooks are looked up in `search_path`.
 pub async fn live(
     config: &Config,
@@ -36,7 +46,7 @@ pub async fn live(
 ) -> Result<Findings, Error> {
     let mut findings = Findings::default();
     host::check(config, search_path, &mut findings);
-    stores::check(config, servers, &mut findings).await?;
+    stores::check(config, servers, to, &mut findings).await?;
     node::check(config, servers, to, &mut findings).await?;
     mesh::check(config, &mut findings).await;
     Ok(findings)

@@ -2,17 +2,22 @@
 
 use std::{collections::HashMap, time::Duration};
 
+use futures_util::future::join_all;
 use segue_agent::preflight;
 use segue_base::net;
-use segue_config::{Config, Credentials, LinkTarget, Peer, StoreAddress};
-use segue_core::PeerName;
+use segue_config::{Config, Credentials, LinkTarget, Peer, StoreAddress, intercept::InterceptMode};
+use segue_core::{PeerName, Release, Verdict};
 use segue_store::{
     control::Store,
     driver::{ClusterDriver, ClusterLimits, ClusterNode, DriverError, StoreStatus, Survey},
     family::Wording,
 };
 
-use super::findings::Findings;
+use super::{
+    BUS, STORE,
+    findings::Findings,
+    start::{self, Seen},
+};
 use crate::{Error, Servers};
 
 /// Difference between two clocks from which on it is reported: it confuses whoever compares the logs of two hosts, and
@@ -32,7 +37,12 @@ struct Server<'a> {
     table: String,
 }
 
-pub async fn check(config: &Config, servers: &Servers, findings: &mut Findings) -> Result<(), Error> {
+pub async fn check(
+    config: &Config,
+    servers: &Servers,
+    to: Option<&Release>,
+    findings: &mut Findings,
+) -> Result<(), Error> {
     let wording = &servers.wording;
     let (Some(driver), Some(own)) = ((servers.driver)(config)?, &config.node.store) else {
         return Ok(());
@@ -50,14 +60,19 @@ pub async fn check(config: &Config, servers: &Servers, findings: &mut Findings) 
         table: format!("[[peer]] {}", peer.id),
     });
     let (mut masters, mut is_complete, mut run_ids) = (Vec::new(), true, HashMap::new());
+    let stores: Vec<_> = std::iter::once(own).chain(peers).collect();
+    let statuses = join_all(stores.iter().map(|store| driver.status_of(store.address))).await;
+    let answered =
+        stores.iter().zip(&statuses).filter_map(|(store, status)| Some((store, status.as_ref().ok()?)));
+    let seen: Vec<_> = answered.map(|(store, status)| seen(servers, store, status)).collect();
     let mut is_watched = false;
-    for store in std::iter::once(own).chain(peers) {
-        match driver.status_of(store.address).await {
+    for (store, status) in stores.into_iter().zip(statuses) {
+        match status {
             Ok(status) => {
                 if status.is_master {
                     masters.push(store.node.to_owned());
                 }
-                check_status(servers, &store, &status, findings);
+                check_status(servers, &store, &status, &seen, findings);
                 run_ids.extend(status.run_id.map(|run_id| (store.address, run_id)));
                 is_watched |= check_survey(config, &*driver, &store, wording, findings).await;
             }
@@ -65,15 +80,20 @@ pub async fn check(config: &Config, servers: &Servers, findings: &mut Findings) 
                 is_complete = false;
                 let remedy = format!("check username, password_file and tls in {}", store.table);
                 match net::dial(&store.address.to_string(), DIAL_TIME_MAX).await {
-                    Ok(_) => findings.failed("store", store.node, error, remedy),
+                    Ok(_) => findings.failed(STORE, store.node, error, remedy),
                     Err(error) => {
-                        findings.unreachable("store", (store.node, "server"), store.address, &error)
+                        let port = filtered_port(config, store.address);
+                        findings.unreachable(STORE, (store.node, "server"), (store.address, port), &error);
                     }
                 }
             }
         }
     }
     check_dials(config, servers, &run_ids, findings).await?;
+    check_buses(config, findings).await;
+    if let Some(to) = to {
+        start::check_releases(config, &seen, to, findings);
+    }
     if check_cluster(config, &*driver, is_complete, findings).await {
         return Ok(());
     }
@@ -93,7 +113,39 @@ pub async fn check(config: &Config, servers: &Servers, findings: &mut Findings) 
         }
     }
     check_masters(config, &*driver, &masters, is_complete, findings);
+    if is_complete && masters.len() == 1 {
+        start::check_master(config, &seen, to, findings);
+    }
     Ok(())
+}
+
+fn seen(servers: &Servers, store: &Server<'_>, status: &StoreStatus) -> Seen {
+    let release =
+        servers.protocol.as_deref().and_then(|protocol| protocol.recognize(&status.store, &status.version));
+    Seen { node: store.node.into(), release, is_master: status.is_master, is_linked: status.link_up }
+}
+
+/// Returns the port that a peer's firewall sees for connections to an address. A redirection changes it before the filter.
+fn filtered_port(config: &Config, address: &StoreAddress) -> u16 {
+    let redirecting = config.intercept.as_ref().filter(|intercept| intercept.mode == InterceptMode::Redirect);
+    let is_installed = preflight::rules_obstacle(config).is_none();
+    redirecting.filter(|_| is_installed).map_or(address.port(), |intercept| intercept.inbound_listen_port)
+}
+
+/// Checks the path to each intercepted cluster bus. The servers' own links don't show whether a new connection gets through.
+async fn check_buses(config: &Config, findings: &mut Findings) {
+    if config.intercept.as_ref().is_none_or(|intercept| intercept.inbound_bus_ports.is_empty()) {
+        return;
+    }
+    for peer in &config.peers {
+        let Some(bus) = peer.bus_port.map(|port| peer.store.with_port(port)) else { continue };
+        match net::dial(&bus.to_string(), DIAL_TIME_MAX).await {
+            Ok(_) => findings.ok(BUS, &peer.id, format_args!("{bus} answers")),
+            Err(error) => {
+                findings.unreachable(BUS, (&peer.id, "server"), (&bus, filtered_port(config, &bus)), &error)
+            }
+        }
+    }
 }
 
 /// Checks that each `dial` leads to the server of its peer. `run_ids` has those of the servers that have answered.
@@ -194,7 +246,13 @@ async fn try_cluster(
     }
 }
 
-fn check_status(servers: &Servers, store: &Server<'_>, status: &StoreStatus, findings: &mut Findings) {
+fn check_status(
+    servers: &Servers,
+    store: &Server<'_>,
+    status: &StoreStatus,
+    all: &[Seen],
+    findings: &mut Findings,
+) {
     let protocol = servers.protocol.as_deref();
     let release = protocol.and_then(|protocol| protocol.recognize(&status.store, &status.version));
     let name =
@@ -204,14 +262,22 @@ fn check_status(servers: &Servers, store: &Server<'_>, status: &StoreStatus, fin
         Some(master) => format!("replica of {master}"),
         None => "replica".to_owned(),
     };
+    let needs_translation = |master: &Seen| match (protocol, &master.release, &release) {
+        (Some(protocol), Some(from), Some(to)) => protocol.verdict(from, to) == Verdict::Rewrite,
+        _ => false,
+    };
+    let unlinked = format!("{name} at {}, {role}, is not linked with its master", store.address);
     if status.is_master || status.link_up {
-        findings.ok("store", store.node, format_args!("{name} at {}, {role}", store.address));
+        findings.ok(STORE, store.node, format_args!("{name} at {}, {role}", store.address));
+    } else if all.iter().any(|server| server.is_master && needs_translation(server)) {
+        let remedy =
+            "nothing: its master runs another release, and it syncs through Segue or once it is upgraded";
+        findings.note(STORE, store.node, unlinked, remedy);
     } else {
-        let text = format!("{name} at {}, {role}, is not linked with its master", store.address);
         findings.failed(
-            "store",
+            STORE,
             store.node,
-            text,
+            unlinked,
             "see segue status on its master's node, and the server's log",
         );
     }
@@ -265,8 +331,12 @@ async fn check_survey(
             format_args!("the user {user} has all rights that an upgrade needs"),
         );
     } else {
-        let rights = missing_rights.join(" ");
-        findings.failed("rights", store.node, format_args!("the user {user} lacks {rights}"), grant);
+        let text = format!("the user {user} lacks {}", missing_rights.join(" "));
+        // The check of the roles refuses the other rights that an upgrade can't do without.
+        match preflight::comparison_obstacle(config, driver, store.address).await {
+            Ok(None) => findings.note("rights", store.node, text, &grant),
+            _ => findings.failed("rights", store.node, text, grant),
+        }
     }
     match sentinels {
         Some(0) => {
@@ -281,10 +351,13 @@ async fn check_survey(
     if let Some(ahead) = clock_ahead_ms {
         let seconds = ahead.unsigned_abs() / 1000;
         let direction = if ahead > 0 { "ahead of" } else { "behind" };
-        let is_far = ahead.unsigned_abs() > CLOCK_DIFFERENCE_MS_MAX;
-        let problem = is_far.then(|| format!("its clock is {seconds} s {direction} the one of this host"));
-        let remedy = "set the clocks of all hosts by the same time servers";
-        findings.result("clock", store.node, problem, "its clock agrees with the one of this host", remedy);
+        // An upgrade doesn't depend on the clocks.
+        if ahead.unsigned_abs() > CLOCK_DIFFERENCE_MS_MAX {
+            let text = format!("its clock is {seconds} s {direction} the one of this host");
+            findings.note("clock", store.node, text, "set the clocks of all hosts by the same time servers");
+        } else {
+            findings.ok("clock", store.node, "its clock agrees with the one of this host");
+        }
     }
     sentinels.is_some_and(|count| count > 0)
 }

@@ -13,7 +13,7 @@ use super::{
 };
 use crate::{
     Error, Event, Progress,
-    init::{Questions, set_up::PROGRAM},
+    init::{CONFIG_FILE, Questions, hooks::SYSTEM_FOLDER, set_up::PROGRAM},
 };
 
 /// A host with a root shell.
@@ -45,6 +45,8 @@ pub struct Discovery<'a> {
     pub questions: &'a dyn Questions,
     pub progress: &'a Progress,
     pub sudo_password: Option<String>,
+    /// True once a host with a sidecar's config has been visited.
+    pub has_met_sidecar: bool,
 }
 
 impl Discovery<'_> {
@@ -84,7 +86,9 @@ impl Discovery<'_> {
             }
             let is_witness = self.options.witness.as_ref() == Some(&neighbour.host);
             let search = Search { logins: logins.clone(), is_witness, ..Search::default() };
-            let host = self.visit(&self.route(&routes, &neighbour), search)?;
+            let host = self
+                .visit(&self.route(&routes, &neighbour), search)
+                .map_err(|error| self.with_way_out(error, &neighbour))?;
             // With NAT, a host doesn't have the address by which the others know it.
             let run = |host: &Visited| host.server().map(|server| server.description.run_id.clone());
             match hosts.iter_mut().find(|other| run(other).is_some() && run(other) == run(&host)) {
@@ -103,6 +107,15 @@ impl Discovery<'_> {
         Ok(hosts)
     }
 
+    /// Adds the remedy for a deployed host that can't be inspected.
+    fn with_way_out(&self, error: Error, neighbour: &Neighbour) -> Error {
+        let Some(host) = self.known.and_then(|cluster| cluster.host(&neighbour.host)) else { return error };
+        Error::failed(format_args!(
+            "{error}; if that host is gone for good, run segue upgrade forget {}",
+            host.id
+        ))
+    }
+
     fn route(&self, routes: &Routes, neighbour: &Neighbour) -> Destination {
         let mut known = self.known.iter().flat_map(|cluster| &cluster.hosts);
         match known.find(|host| host.address == neighbour.host) {
@@ -117,6 +130,7 @@ impl Discovery<'_> {
         (self.progress)(Event::Step(format!("inspecting {destination}")));
         let mut shell = Shell::open(destination, &[], self.questions.is_interactive())?;
         shell.become_root(&mut self.sudo_password, self.questions)?;
+        self.has_met_sidecar |= shell.run(&format!("test -e {SYSTEM_FOLDER}/{CONFIG_FILE}"))?.code == 0;
         let upload = self.provide(&mut shell)?;
         loop {
             let request = Request::Inspect(search.clone());

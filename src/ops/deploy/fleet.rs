@@ -12,9 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     access,
-    discover::ask,
-    inventory::{Cluster, Host, Inventory},
-    node::Request,
+    inventory::Host,
     ssh::{Output, Shell, quote},
 };
 use crate::{
@@ -51,9 +49,13 @@ impl Finding {
         Self { from, check, node, result: Outcome::Failed, text, remedy: None }
     }
 
+    pub(super) fn note(node: &str, check: &str, text: &str) -> Self {
+        Self { result: Outcome::Note, ..Self::failure(node, check, text.to_owned()) }
+    }
+
     fn open_admin(node: &str) -> Self {
         let remedy = Some(admin::OPEN_REMEDY.to_owned());
-        Self { result: Outcome::Note, remedy, ..Self::failure(node, ACCESS, admin::exposure(ADMIN_DEFAULT)) }
+        Self { remedy, ..Self::note(node, ACCESS, &admin::exposure(ADMIN_DEFAULT)) }
     }
 }
 
@@ -172,49 +174,4 @@ impl Fleet {
         let arguments: Vec<_> = arguments.iter().map(|argument| quote(argument)).collect();
         shell.run(&format!("{PROGRAM} rehearse {}", arguments.join(" ")))
     }
-}
-
-/// Links the servers directly again, removes Segue from all hosts, and forgets the cluster. Returns the nodes on which a package of
-/// Segue stays installed.
-///
-/// # Errors
-/// A host can't be reached, or the cluster still needs Segue. Nothing is removed then.
-pub fn remove(
-    (inventory, cluster): (&Inventory, &Cluster),
-    accepts_full_sync: bool,
-    questions: &dyn Questions,
-    progress: &Progress,
-) -> Result<Vec<String>, Error> {
-    let (mut fleet, failures) = Fleet::open(&cluster.select(None)?, questions);
-    if let Some(failure) = failures.into_iter().next() {
-        return Err(Error::Aborted { cause: failure.text, state: "nothing was removed" });
-    }
-    // Nothing depends on a sidecar that doesn't run.
-    let options = if accepts_full_sync { "--full-sync" } else { "" };
-    let leave = format!("! systemctl --quiet is-active segue || {PROGRAM} leave {options}");
-    let mut refused = Vec::new();
-    for (id, shell) in &mut fleet.0 {
-        if shell.run(&leave)?.code != 0 {
-            refused.push((id, shell));
-        }
-    }
-    // A master refuses as long as replicas connect to its sidecar.
-    for (id, shell) in refused {
-        let output = shell.run(&leave)?;
-        if output.code != 0 {
-            return Err(Error::Aborted {
-                cause: format!("{id}: {}", output.reason()),
-                state: "nothing was removed",
-            });
-        }
-    }
-    let packaged = fleet.each(|id, shell| {
-        let is_packaged =
-            shell.run(&format!("test -e {PROGRAM}"))?.code == 0 && ask(shell, PROGRAM, &Request::Remove)?;
-        progress(Event::Step(format!("{id}: removed")));
-        Ok(is_packaged.then(|| id.to_owned()))
-    });
-    let packaged = packaged.into_iter().collect::<Result<Vec<_>, Error>>()?;
-    inventory.forget(&cluster.name)?;
-    Ok(packaged.into_iter().flatten().collect())
 }

@@ -35,6 +35,20 @@ pub struct Host {
 }
 
 impl Cluster {
+    /// Returns the host with this node name, SSH name or address.
+    #[must_use]
+    pub fn host(&self, name: &str) -> Option<&Host> {
+        let by_host = || self.hosts.iter().find(|host| host.ssh.host == name || host.address == name);
+        self.hosts.iter().find(|host| host.id == name).or_else(by_host)
+    }
+
+    /// Returns the cluster without these nodes.
+    #[must_use]
+    pub fn without(&self, nodes: &[&str]) -> Self {
+        let hosts = self.hosts.iter().filter(|host| !nodes.contains(&&*host.id)).cloned().collect();
+        Self { hosts, ..self.clone() }
+    }
+
     /// Returns one node's host, or all.
     ///
     /// # Errors
@@ -98,7 +112,11 @@ impl Inventory {
         self.0.join(name)
     }
 
-    pub(super) fn save(&self, cluster: &Cluster) -> Result<(), Error> {
+    /// Remembers a cluster.
+    ///
+    /// # Errors
+    /// Its file can't be written.
+    pub fn save(&self, cluster: &Cluster) -> Result<(), Error> {
         let directory = self.directory(&cluster.name);
         let saved = create_folder(&directory)
             .and_then(|()| atomic_file::write_json(&directory, &directory.join(FILE), cluster));

@@ -1,9 +1,10 @@
-//! The members in a sidecar's existing config. A rerun keeps that file with the operator's edits, and only adds new nodes to it.
+//! The members in a sidecar's existing config. A rerun keeps that file with the operator's edits, and only changes its nodes.
 
 use anyhow::{Context, Result};
 use segue_config::StoreAddress;
 use serde::Deserialize;
 use toml::{Spanned, Value};
+use toml_edit::{DocumentMut, Item};
 
 #[derive(Default, Deserialize)]
 #[serde(default)]
@@ -75,12 +76,35 @@ pub fn add_joined(existing: &str, fresh: &str) -> Result<String> {
     Ok(text + &joined)
 }
 
+/// Removes a peer from a config, and its `addresses` from those that are intercepted.
+pub fn remove_peer(config: &str, id: &str, addresses: &[String]) -> Result<String> {
+    let mut document: DocumentMut = config.parse()?;
+    match document.get_mut("peer") {
+        Some(Item::ArrayOfTables(peers)) => {
+            peers.retain(|peer| peer.get("id").and_then(Item::as_str) != Some(id))
+        }
+        Some(Item::Value(toml_edit::Value::Array(peers))) => {
+            peers.retain(|peer| peer.as_inline_table().and_then(|peer| peer.get("id")?.as_str()) != Some(id));
+        }
+        _ => {}
+    }
+    let include = document
+        .get_mut("intercept")
+        .and_then(|table| table.as_table_like_mut()?.get_mut("include")?.as_array_mut());
+    let stays = |host: &toml_edit::Value| addresses.iter().all(|address| host.as_str() != Some(address));
+    // An empty list would include everybody.
+    if let Some(include) = include.filter(|include| include.iter().any(stays)) {
+        include.retain(stays);
+    }
+    Ok(document.to_string())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
-    fn a_node_joins_and_the_operators_edits_stay() {
+    fn a_node_joins_another_leaves_and_the_operators_edits_stay() {
         let peer = |number| format!("[[peer]]\nid = \"n{number}\"\nstore = \"10.0.0.{number}:6379\"");
         let fresh = format!(
             "[node]\nid = \"n1\"\n\n{}\n\n{}\n\n[intercept]\ninclude = [\"10.0.0.2\", \"10.0.0.3\"]\n",
@@ -96,5 +120,11 @@ mod tests {
             format!("include = [\"10.0.0.2\", \"10.9.0.0/16\", \"10.0.0.3\"] # mine\n{}\n", peer(3));
         assert!(merged.starts_with("# é\r\n") && merged.ends_with(&expected), "{merged}");
         assert_eq!(add_joined(&merged, &fresh).unwrap(), merged);
+
+        let left = remove_peer(&merged, "n2", &["10.0.0.2".to_owned()]).unwrap();
+        let Members { peer, intercept, .. } = Members::parse(&left).unwrap();
+        assert_eq!(peer.iter().map(|peer| &*peer.id).collect::<Vec<_>>(), ["n3"]);
+        assert_eq!(intercept.include.unwrap().into_inner(), ["10.9.0.0/16", "10.0.0.3"]);
+        assert!(left.starts_with("# é") && left.contains("# mine"), "{left}");
     }
 }

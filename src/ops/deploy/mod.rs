@@ -10,34 +10,50 @@
 //! | [`node`] | the requests that run on a host |
 //! | `members` | the nodes in an existing config |
 //! | `inventory` | the clusters that this machine remembers |
-//! | `fleet` | check, rehearsal and removal on all hosts |
+//! | `attach` | learns a cluster that another machine has deployed |
+//! | `rules` | installs the interception rules once the checks pass |
+//! | `fleet` | check and rehearsal on all hosts |
+//! | `removal` | drops a lost host, and removes Segue from all |
 
 mod access;
+mod attach;
 mod discover;
 mod fleet;
 mod inventory;
 mod members;
 pub mod node;
+mod removal;
 mod routes;
+mod rules;
 mod ssh;
 mod tunnel;
 
-use std::{collections::BTreeMap, fs, path::PathBuf};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fs,
+    path::PathBuf,
+};
 
 use segue_config::{ADMIN_DEFAULT, Credentials, Secret, StoreAddress, admin::TOKEN_FILE};
 use segue_hosts::command::{run, tool};
+use segue_upgrade::format;
 use serde::Serialize;
 
 use crate::{
     Error, Event, Progress,
-    init::{self, Access, CA_FOLDER, CONFIG_FILE, Context, Node, keys::MeshCa, set_up::PROGRAM},
+    init::{
+        self, Access, CA_FOLDER, CONFIG_FILE, Context, Node,
+        keys::{self, Identity, MeshCa},
+        set_up::PROGRAM,
+    },
 };
 use access::Token;
 pub use access::fetch_token;
 use discover::{Discovery, Visited, ask};
-pub use fleet::{Finding, Fleet, remove};
+pub use fleet::{Finding, Fleet};
 pub use inventory::{Cluster, Host, Inventory, parse_name};
 use node::{Login, Request};
+pub use removal::{drop_host, manual_removal, remove};
 pub use ssh::{Destination, Shell};
 pub use tunnel::Tunnel;
 
@@ -57,6 +73,16 @@ pub struct Options {
     pub home: Option<PathBuf>,
 }
 
+/// What `segue deploy` has found to do.
+pub enum Intent {
+    Deploy(Box<Deployment>),
+    /// Another machine has deployed the cluster, and its hosts can't be changed now, for this reason.
+    Attach {
+        cluster: Cluster,
+        reason: String,
+    },
+}
+
 /// A deployment that has changed nothing yet.
 pub struct Deployment {
     pub cluster: Cluster,
@@ -65,6 +91,7 @@ pub struct Deployment {
     fleet: Fleet,
     jobs: BTreeMap<String, Job>,
     inventory: Inventory,
+    trust: Trust,
 }
 
 #[derive(Clone, Debug, Serialize)]
@@ -87,21 +114,55 @@ pub enum Change {
     /// The admin API is to require proof of identity.
     ProtectAdmin,
     RenewCertificate,
-    /// The host's mesh has a CA that this machine lacks.
-    ReplaceCa,
+    /// The mesh is to accept this machine's CA beside those of others.
+    AddCa,
+}
+
+/// The CAs that the mesh accepts. Each machine that deploys has one of its own, whose key never leaves it.
+struct Trust {
+    /// Their certificates, in PEM.
+    accepted: BTreeSet<String>,
+    /// True if every deployed host accepts this machine's, so that it can renew their certificates.
+    includes_own: bool,
+}
+
+impl Trust {
+    fn of(hosts: &[(String, String, Visited)], own: Option<&str>) -> Self {
+        const END: &str = "-----END CERTIFICATE-----";
+        let deployed = hosts.iter().map(|(.., host)| &host.inspection).filter(|it| it.config.is_some());
+        let bundles: Vec<_> = deployed.map(|it| it.mesh_ca.as_deref().unwrap_or_default()).collect();
+        let certificates = bundles.iter().flat_map(|bundle| bundle.split_inclusive(END));
+        Self {
+            accepted: certificates
+                .filter(|pem| pem.ends_with(END))
+                .map(|pem| pem.trim().to_owned())
+                .collect(),
+            includes_own: bundles.iter().all(|bundle| own.is_some_and(|own| bundle.contains(own.trim()))),
+        }
+    }
+
+    /// Returns the content of a host's CA file.
+    fn bundle(&self, own: &str) -> String {
+        let others = self.accepted.iter().map(String::as_str).filter(|pem| *pem != own.trim());
+        let all: BTreeSet<_> = others.chain([own.trim()]).collect();
+        all.into_iter().map(|pem| format!("{pem}\n")).collect()
+    }
 }
 
 struct Job {
     upload: Option<String>,
     files: Vec<(String, String)>,
     token: Token,
+    /// True if the host has no sidecar yet.
+    is_new: bool,
+    intercepts: bool,
 }
 
 /// Discovers the cluster, and works out what each host needs.
 ///
 /// # Errors
 /// A host refuses the login or lacks something.
-pub fn plan(options: &Options, context: &Context<'_>, progress: &Progress) -> Result<Deployment, Error> {
+pub fn plan(options: &Options, context: &Context<'_>, progress: &Progress) -> Result<Intent, Error> {
     let known = remembered(options)?;
     let first = match (&options.host, known.iter().flat_map(|cluster| &cluster.hosts).next()) {
         (Some(host), _) => Destination { host: host.clone(), user: options.user.clone(), jump: None },
@@ -125,35 +186,33 @@ pub fn plan(options: &Options, context: &Context<'_>, progress: &Progress) -> Re
         questions,
         progress,
         sudo_password: None,
+        has_met_sidecar: false,
     };
     let name = options
         .cluster
         .clone()
         .or(known.as_ref().map(|it| it.name.clone()))
         .unwrap_or_else(|| first.host.clone());
-    let hosts = name_hosts(discovery.run(first, login)?)?;
-    let program = options.program.clone().or(known.and_then(|cluster| cluster.program));
+    let program = options.program.clone().or(known.as_ref().and_then(|cluster| cluster.program.clone()));
     let cluster = Cluster { name: parse_name(&name).map_err(Error::Invalid)?, hosts: Vec::new(), program };
-    let plan = sidecars(&hosts, &cluster, context)?;
     let ca = MeshCa::read(&options.inventory.directory(&name).join(CA_FOLDER)).ok().map(|ca| ca.certificate);
+    let hosts = match discovery.run(first.clone(), login) {
+        Ok(hosts) => name_hosts(hosts)?,
+        Err(error) if known.is_none() && discovery.has_met_sidecar => {
+            let hosts = attach::hosts(&first, options, questions)?;
+            if hosts.is_empty() {
+                return Err(error);
+            }
+            return Ok(Intent::Attach { cluster: Cluster { hosts, ..cluster }, reason: error.to_string() });
+        }
+        Err(error) => return Err(error),
+    };
+    let (plan, trust) = (sidecars(&hosts, &cluster, context)?, Trust::of(&hosts, ca.as_deref()));
     let (fleet, inventory) = (Fleet(Vec::new()), options.inventory.clone());
     let mut deployment =
-        Deployment { cluster, nodes: Vec::new(), plan, fleet, jobs: BTreeMap::new(), inventory };
-    hosts
-        .into_iter()
-        .try_for_each(|(id, address, host)| deployment.add((id, address), host, ca.as_deref(), context))?;
-    let disrupts = deployment
-        .nodes
-        .iter()
-        .flat_map(|it| &it.changes)
-        .any(|it| matches!(it, Change::AddPeers | Change::ReplaceCa));
-    if disrupts && deployment.fleet.status().and_then(|status| status.transaction).is_some_and(|it| !it.over)
-    {
-        return Err(Error::failed(
-            "an upgrade is running, so the mesh can't change: finalize it or roll it back first",
-        ));
-    }
-    Ok(deployment)
+        Deployment { cluster, nodes: Vec::new(), plan, fleet, jobs: BTreeMap::new(), inventory, trust };
+    hosts.into_iter().try_for_each(|(id, address, host)| deployment.add((id, address), host, context))?;
+    deployment.during_upgrade()
 }
 
 /// Returns the cluster that the options refer to, if it was deployed before.
@@ -246,15 +305,16 @@ fn sidecars(
     for member in plan.members.iter_mut().filter(|member| member.store.is_some()) {
         member.addresses =
             neighbours().filter(|it| it.host == member.host).flat_map(|it| it.ips.clone()).collect();
+        member.user = servers().find(|(id, ..)| **id == member.id).map(|(.., server)| server.user.clone());
     }
     Ok(plan)
 }
 
-/// Returns the config that a host is to have, and what changes there. `ca` is the certificate of this machine's mesh CA.
+/// Returns the config that a host is to have, and what changes there.
 fn config_and_changes(
     host: &Visited,
     generated: &str,
-    ca: Option<&str>,
+    trust: &Trust,
 ) -> anyhow::Result<(String, Vec<Change>)> {
     let knows_hide_keys = host.inspection.is_after_0_3;
     let Some(existing) = &host.inspection.config else {
@@ -275,8 +335,7 @@ fn config_and_changes(
     if protected != with_peers {
         changes.push(Change::ProtectAdmin);
     }
-    let has_our_ca = host.inspection.mesh_ca.as_deref() == ca;
-    changes.push(if has_our_ca { Change::RenewCertificate } else { Change::ReplaceCa });
+    changes.push(if trust.includes_own { Change::RenewCertificate } else { Change::AddCa });
     Ok((protected, changes))
 }
 
@@ -301,7 +360,6 @@ impl Deployment {
         &mut self,
         (id, address): (String, String),
         mut host: Visited,
-        ca: Option<&str>,
         context: &Context<'_>,
     ) -> Result<(), Error> {
         let member = self.plan.members.iter().find(|member| member.host == address);
@@ -315,7 +373,7 @@ impl Deployment {
         }
         let mut changes = Vec::new();
         if let Some((_, config)) = files.iter_mut().find(|(name, _)| name == CONFIG_FILE) {
-            (*config, changes) = config_and_changes(&host, config, ca).map_err(Error::failed)?;
+            (*config, changes) = config_and_changes(&host, config, &self.trust).map_err(Error::failed)?;
         }
         if host.inspection.config.is_some() {
             // The operator may have adapted the scripts.
@@ -337,9 +395,28 @@ impl Deployment {
             ssh: host.shell.destination.clone(),
             admin_port,
         });
-        self.jobs.insert(id.clone(), Job { upload: host.upload, files, token });
+        let (is_new, intercepts) = (host.inspection.config.is_none(), host.server().is_some());
+        self.jobs.insert(id.clone(), Job { upload: host.upload, files, token, is_new, intercepts });
         self.fleet.0.push((id, host.shell));
         Ok(())
+    }
+
+    /// Limits the deployment to what a running upgrade allows.
+    fn during_upgrade(mut self) -> Result<Intent, Error> {
+        let plans = |change| self.nodes.iter().any(|node| node.changes.contains(&change));
+        let (adds_ca, adds_peers, installs) =
+            (plans(Change::AddCa), plans(Change::AddPeers), plans(Change::Install));
+        let status = if adds_ca || adds_peers { self.fleet.status() } else { None };
+        let running = status.filter(|status| status.transaction.as_ref().is_some_and(|it| !it.over));
+        match running {
+            Some(status) if adds_peers && status.format_level < format::OBSERVED => Err(Error::failed(
+                "the running upgrade began with an earlier Segue, so no node can join: finalize it or roll it back first",
+            )),
+            Some(_) if adds_ca && !installs => {
+                Ok(Intent::Attach { cluster: self.cluster, reason: "an upgrade is running".to_owned() })
+            }
+            _ => Ok(Intent::Deploy(Box::new(self))),
+        }
     }
 
     /// Sets up all hosts at once, and returns the findings of the check that follows.
@@ -357,13 +434,27 @@ impl Deployment {
         })?;
         for (id, job) in &mut self.jobs {
             self.inventory.save_token(&self.cluster, id, &job.token.secret)?;
+            let mut keys = vec![(keys::CA_FILE.to_owned(), self.trust.bundle(&ca.certificate))];
+            // Otherwise the host keeps its certificate, because the others accept this machine's CA only after this run.
+            if job.is_new || self.trust.includes_own {
+                let Identity { certificate, key } = ca.issue(id)?;
+                keys.extend([
+                    (keys::KEY_FILE.to_owned(), key),
+                    (keys::CERTIFICATE_FILE.to_owned(), certificate),
+                ]);
+            }
+            job.files.splice(..0, keys);
             // The config goes last, because it marks a host as set up.
-            job.files.splice(..0, ca.files(id)?.map(|(name, text, _)| (name, text)));
             job.files.sort_by_key(|(name, _)| name == CONFIG_FILE);
         }
         let install = |id: &str, shell: &mut Shell| {
-            let Some(Job { upload, files, .. }) = self.jobs.get(id) else { return Ok(()) };
+            let Some(Job { upload, files, is_new, intercepts, .. }) = self.jobs.get(id) else {
+                return Ok(());
+            };
             progress(Event::Step(format!("{id}: installing")));
+            if *is_new && *intercepts {
+                rules::withhold(shell)?;
+            }
             upload
                 .as_deref()
                 .map(|upload| shell.run(&format!("mv {} {PROGRAM}", ssh::quote(upload))))
@@ -381,8 +472,8 @@ impl Deployment {
             });
         }
         progress(Event::Step("checking all nodes and the paths between them".to_owned()));
-        self.fleet.await_replicas();
-        let mut findings = self.fleet.check(None);
+        let releases: BTreeSet<_> = self.nodes.iter().filter_map(|node| node.release.as_ref()).collect();
+        let mut findings = rules::check_and_install(&mut self.fleet, releases.len() > 1)?;
         if findings.iter().all(|finding| finding.result != crate::check::Outcome::Failed) {
             findings.extend(self.fleet.await_mesh());
         }

@@ -179,7 +179,7 @@ fn install(files: &[(String, String)], sample: fn(&str) -> Option<&'static str>)
     }
     let config = directory.join(CONFIG_FILE);
     run(tool(PROGRAM, &["check", "--config"]).arg(&config))?;
-    let intercepts = set_up::enable(directory, sample)?;
+    let intercepts = set_up::enable(directory, sample)? && !Path::new(set_up::WITHHELD).exists();
     let unit = Unit("segue.service".to_owned());
     let pid = unit.property("MainPID")?;
     let is_current =

@@ -167,6 +167,15 @@ impl Shell {
         exchange().map_err(|_| self.lost())
     }
 
+    /// Runs a script that has to succeed.
+    pub(super) fn succeed(&mut self, script: &str) -> Result<(), Error> {
+        let output = self.run(script)?;
+        if output.code != 0 {
+            return Err(Error::failed(format_args!("{}: {}", self.destination.host, output.reason())));
+        }
+        Ok(())
+    }
+
     /// Copies a program to a new file in a directory, and returns its path. The shell removes that file when it exits.
     ///
     /// # Errors

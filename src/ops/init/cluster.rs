@@ -59,7 +59,7 @@ pub async fn behind_manager(
     }
 }
 
-fn options(
+pub fn options(
     address: StoreAddress,
     credentials: Option<&Credentials>,
     keys: Option<&Arc<Keys>>,

@@ -27,7 +27,7 @@ pub struct Ports {
 }
 
 /// Ports of the first sidecar of a host. The admin API and the metrics have their defaults.
-const USUAL: Ports = Ports { link: 7401, bus_link: 17401, mesh: 9902, admin: 9901, metrics: 9464 };
+pub const USUAL: Ports = Ports { link: 7401, bus_link: 17401, mesh: 9902, admin: 9901, metrics: 9464 };
 /// Distance between the usual ports of two sidecars on one host.
 const STEP: u16 = 10;
 
@@ -63,7 +63,7 @@ pub enum Way {
     /// Servers connect to the links of the sidecars.
     Links,
     /// The kernel redirects their connections.
-    Interception { store_user: String, mode: &'static str, bus: bool },
+    Interception { store_user: String, bus: bool },
 }
 
 /// A member of the mesh.
@@ -78,6 +78,8 @@ pub struct Member {
     pub host: String,
     /// IP addresses of its server.
     pub addresses: Vec<IpAddr>,
+    /// The user that its server runs as, if that has been observed.
+    pub user: Option<String>,
     pub ports: Ports,
 }
 
@@ -96,6 +98,7 @@ impl Member {
                 .flatten()
                 .map(|at| at.ip())
                 .collect(),
+            user: None,
             ports,
         }
     }
@@ -238,12 +241,13 @@ impl Content<'_> {
                      to = \"store\"\nbus = true"
                 )
             }
-            Way::Interception { store_user, mode, bus } => {
+            // With tproxy, the firewall sees the usual port, and managers see the replicas' real addresses.
+            Way::Interception { store_user, bus } => {
                 writeln!(
                     text,
                     "\n# The kernel redirects the servers' connections, so that they keep their addresses.\n[intercept]\n\
-                     mode = \"{mode}\"\non_failure = \"open\"\nstore_user = {}",
-                    quoted(store_user)
+                     mode = \"tproxy\"\non_failure = \"open\"\nstore_user = {}",
+                    quoted(self.own.user.as_ref().unwrap_or(store_user))
                 )?;
                 if *bus {
                     writeln!(text, "bus = true")?;

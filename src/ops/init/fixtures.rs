@@ -43,6 +43,10 @@ impl Probe for Stores {
         unreachable!("nobody asks")
     }
 
+    async fn is_in_use(&self, address: &StoreAddress) -> bool {
+        self.0.contains_key(address)
+    }
+
     async fn describe(&self, options: &ConnectOptions) -> Result<StoreDescription, DriverError> {
         let found = self.0.get(&options.address).cloned();
         found.ok_or_else(|| DriverError::NotYet(format!("{}: connection refused", options.address)))

@@ -6,6 +6,7 @@
 //! | `hooks` | hooks, and the trait by which a family recognizes the kind of host |
 //! | `set_up` | installs a written directory under systemd |
 //! | `config` | the text of each config file |
+//! | `ports` | finds out whether the ports of the new sidecars are free |
 //! | `keys` | the CA of the mesh, and its certificates |
 //! | `tls` | files for servers that use TLS |
 
@@ -16,6 +17,7 @@ mod files;
 pub mod fixtures;
 pub mod hooks;
 pub(crate) mod keys;
+mod ports;
 pub mod set_up;
 pub mod tls;
 
@@ -118,12 +120,9 @@ pub async fn run(options: &Options, context: &Context<'_>) -> Result<Plan, Error
         None => None,
     };
     let nodes = cluster::find(&store, credentials.as_ref(), keys.as_ref(), probe, wording).await?;
-    let plan = Plan::new(
-        options,
-        nodes,
-        Access { credentials, manager_password, keys, has_own_keys: false },
-        context,
-    )?;
+    let access = Access { credentials, manager_password, keys, has_own_keys: false };
+    let mut plan = Plan::new(options, nodes, access, context)?;
+    ports::check(&mut plan, probe).await?;
     plan.write(&options.out, context)?;
     Ok(plan)
 }
@@ -215,6 +214,7 @@ impl Plan {
                 bus_port: None,
                 host,
                 addresses: Vec::new(),
+                user: None,
                 ports,
             });
         }
@@ -257,11 +257,20 @@ impl Plan {
         self.nodes.iter().find(|planned| planned.node.id == member.id)
     }
 
-    /// Returns the replicas that have to replicate from another address, with the sidecar at which it is.
+    /// Returns the number of managers that watch the servers.
+    #[must_use]
+    pub fn managers(&self) -> u64 {
+        self.nodes.iter().map(|planned| planned.node.description.sentinels).max().unwrap_or_default()
+    }
+
+    /// Returns the replicas that have to replicate from another address, with the sidecar at which it is. Under managers there are
+    /// none, because those would make the master a replica of its own sidecar.
     pub fn follow(&self) -> Vec<(&PlannedNode, &Member)> {
         let master = self.nodes.iter().find(|planned| planned.node.description.is_master);
         let master = master.and_then(|master| self.members.iter().find(|member| member.id == master.node.id));
-        let Some(master) = master.filter(|_| self.way == Way::Links && !self.has_shards) else {
+        let Some(master) =
+            master.filter(|_| self.way == Way::Links && !self.has_shards && self.managers() == 0)
+        else {
             return Vec::new();
         };
         // A replica lists its source first.
@@ -406,7 +415,7 @@ fn way(
         _ => None,
     };
     let has_managers = nodes.iter().any(|node| node.description.sentinels > 0);
-    let needs_user = has_shards && !shares_host && !options.links;
+    let needs_user = (has_shards || has_managers) && !shares_host && !options.links;
     let store_user = options.store_user.clone().or(of_package);
     let question = format!("User that the servers run as, such as {}:", context.wording.example_user);
     let asked = || needs_user.then(|| context.questions.ask(&question)).flatten();
@@ -414,12 +423,13 @@ fn way(
         Some(_) if shares_host => Err(Error::failed(
             "several servers run on one host, whose connections can't be told apart: omit --store-user",
         )),
-        // Managers take the replicas' addresses from the master, so it has to see the real ones.
-        Some(store_user) => Ok(Way::Interception {
-            store_user,
-            mode: if has_managers { "tproxy" } else { "redirect" },
-            bus: has_shards,
-        }),
+        Some(store_user) => Ok(Way::Interception { store_user, bus: has_shards }),
+        None if needs_user && !has_shards => Err(Error::failed(format_args!(
+            "{}s watch the servers, and would take them off explicit links: specify the user that the servers run as with \
+             --store-user, so that the kernel redirects their connections; or see --links in {}",
+            context.wording.manager,
+            context.wording.manager_guide.trim_start_matches("see ")
+        ))),
         None if needs_user => Err(Error::failed(
             "the nodes of a cluster with shards keep their addresses if the kernel redirects their connections: name the user \
              that the servers run as by --store-user, or let them announce the addresses of their sidecars by --links",

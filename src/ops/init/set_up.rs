@@ -23,6 +23,8 @@ pub const PROGRAM: &str = "/usr/bin/segue";
 const UNIT_DIR: &str = "/etc/systemd/system";
 const UNITS: [&str; 4] = ["segue.service", "segue-host.socket", "segue-host@.service", "segue-hook@.service"];
 const INTERCEPT: &str = "/etc/systemd/system/segue.service.d/intercept.conf";
+/// Drop-in that keeps the sidecar from installing its rules, until a deployment has proved the paths between the nodes.
+pub(crate) const WITHHELD: &str = "/etc/systemd/system/segue.service.d/withheld.conf";
 const POLKIT_RULE: &str = "/etc/polkit-1/rules.d/50-segue-hooks.rules";
 const TOOL_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 
@@ -40,6 +42,7 @@ pub fn install(dir: &Path, sample: fn(&str) -> Option<&'static str>) -> Result<&
         "hooks that run as root need polkit 0.106 or later: install polkitd, or use [upgrade.host]"
     );
     copy(dir, SYSTEM_FOLDER.as_ref(), add_user()?)?;
+    atomic_file::remove(WITHHELD.as_ref())?;
     enable(dir, sample)?;
     systemctl(&["restart", "segue"])?;
     Ok("the sidecar runs; its log: journalctl -u segue\n")
@@ -149,8 +152,10 @@ pub fn remove() -> Result<&'static str> {
     {
         fs::remove_dir_all(dir).with_context(|| format!("cannot remove {dir}"))?;
     }
-    let mut files =
-        UNITS.iter().map(|unit| Path::new(UNIT_DIR).join(unit)).chain([INTERCEPT.into(), POLKIT_RULE.into()]);
+    let mut files = UNITS
+        .iter()
+        .map(|unit| Path::new(UNIT_DIR).join(unit))
+        .chain([INTERCEPT, WITHHELD, POLKIT_RULE].map(Into::into));
     files.try_for_each(|file| atomic_file::remove(&file))?;
     let _has_other_files = Path::new(INTERCEPT).parent().map(fs::remove_dir);
     systemctl(&["daemon-reload"])?;

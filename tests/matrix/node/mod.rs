@@ -1,5 +1,6 @@
 //! `[upgrade.host]` on setups as people run them: what a node has survives, what can't is refused first, and nothing stays behind.
 
+mod outside;
 mod reader;
 
 use std::{fs, net::SocketAddr, path::Path};

@@ -28,7 +28,7 @@ pub struct Site {
     pub laptop: Machine,
     pub machines: Vec<Machine>,
     clients: Host,
-    _folder: tempfile::TempDir,
+    folder: tempfile::TempDir,
     _network: segue_lab::netns::Network,
 }
 
@@ -44,13 +44,8 @@ impl Site {
         let (mut config, mut known) = (String::new(), String::new());
         for (number, machine) in (1..).zip(&machines) {
             machine.start_store("apt", &machines[0].host)?;
-            let host_key = machine.run(&format!(
-                "useradd -m admin && mkdir ~admin/.ssh && echo '{key}' >~admin/.ssh/authorized_keys && usermod -p '*' admin && \
-                 echo 'admin ALL=(ALL) NOPASSWD: ALL' >/etc/sudoers.d/admin && echo \"127.0.1.1 $(hostname)\" >>/etc/hosts && \
-                 systemctl start ssh && cat /etc/ssh/ssh_host_ed25519_key.pub"
-            ))?;
             config += &format!("Host db{number}\n  HostName {}\n", machine.host.ipv4());
-            known += &format!("{} {host_key}", machine.host.ipv4());
+            known += &machine.admit(&key)?;
         }
         fs::write(laptop.path("/root/.ssh/config"), config + "  ProxyJump admin@db1\n")?;
         fs::write(laptop.path("/root/.ssh/known_hosts"), known)?;
@@ -69,7 +64,23 @@ impl Site {
         };
         copy(&artifact, &laptop.path(file)).and_then(|()| laptop.run(install))?;
         machines[0].await_secondaries()?;
-        Ok(Self { laptop, machines, clients: clients.clone(), _folder: folder, _network: network })
+        Ok(Self { laptop, machines, clients: clients.clone(), folder, _network: network })
+    }
+
+    /// Returns the directory with the changes of a host's disk.
+    pub fn disk(&self, host: usize) -> PathBuf {
+        self.folder.path().join(self.machines[host].host.ipv4())
+    }
+
+    pub fn boot(&mut self, host: usize, disk: PathBuf) -> Result<()> {
+        self.machines[host] = Machine::boot(&self.machines[host].host, &debian_root::prepare()?, disk)?;
+        Ok(())
+    }
+
+    pub fn assert_all_run(&self, release: &str) -> Result<()> {
+        let releases = self.machines.iter().map(Machine::releases).collect::<Result<Vec<_>>>()?.concat();
+        ensure!(releases.iter().all(|own| own.starts_with(release)), "not all run {release}: {releases:?}");
+        Ok(())
     }
 
     /// Runs a command on the laptop, and checks its exit code and parts of its output.
@@ -238,7 +249,12 @@ fn each_obstacle_to_a_deployment_is_explained_and_a_rerun_completes_it() -> Resu
     site.expect(&interrupt("inspecting admin@db2"), 1, &["interrupted; nothing was changed"])?;
     site.expect(&interrupt("installing"), 1, &["interrupted; the servers keep running"])?;
     n3.filter(&format!("ip daddr {} tcp flags syn drop", n2.host.ipv4()))?;
-    site.expect(DEPLOY, 1, &["FAILED n3 → n2", "9902 in the firewall", "6379 in the firewall"])?;
+    site.expect(
+        DEPLOY,
+        1,
+        &["FAILED n3 → n2", "ufw allow 9902/tcp", "6379 in the firewall", "intercepts nothing"],
+    )?;
+    ensure!(!n1.run("nft list tables")?.contains("segue"), "a failed deployment has left rules");
     n3.filter("")?;
     site.expect(DEPLOY, 0, &["renew certificate", "ready:"])?;
 
@@ -255,8 +271,9 @@ fn each_obstacle_to_a_deployment_is_explained_and_a_rerun_completes_it() -> Resu
     site.expect(
         "rm -r ~/.local/state/segue && ./newer deploy --store db1 --ssh admin",
         0,
-        &["replace mesh CA", "ready:"],
+        &["add this machine's CA", "ready:"],
     )?;
+    site.expect("./newer deploy", 0, &["renew certificate", "ready:"])?;
 
     // The laptop becomes a fourth node.
     site.laptop.filter("")?;

@@ -2,7 +2,9 @@
 //! of Segue and a reboot, without a file written by hand.
 
 mod access;
+mod disturbed;
 mod laptop;
+mod members;
 mod previous;
 
 use std::{
@@ -70,6 +72,34 @@ impl Machine {
         wait_for(BOOT_TIME_MAX, || self.unshare.exited())?.context("the machine does not shut down")?;
         *self = Self::boot(&self.host, root, folder)?;
         Ok(())
+    }
+
+    /// Ends all processes at once. The namespace outlives them, so it loses its rules separately.
+    fn cut_power(&mut self) -> Result<()> {
+        self.unshare.kill()?;
+        let is_off = || Ok((!Path::new(&format!("/proc/{}/root/etc", self.init)).exists()).then_some(()));
+        wait_for(BOOT_TIME_MAX, is_off)?.context("the machine stays on")?;
+        let status = self.host.enter(|| Ok(Command::new("nft").args(["flush", "ruleset"]).status()?))?;
+        ensure!(status.success(), "the rules stay");
+        Ok(())
+    }
+
+    /// Lets the user admin log in with a key and become root. Returns the line for `known_hosts`.
+    fn admit(&self, key: &str) -> Result<String> {
+        let host_key = self.run(&format!(
+            "useradd -m admin && mkdir ~admin/.ssh && echo '{key}' >~admin/.ssh/authorized_keys && usermod -p '*' admin && \
+             echo 'admin ALL=(ALL) NOPASSWD: ALL' >/etc/sudoers.d/admin && echo \"127.0.1.1 $(hostname)\" >>/etc/hosts && \
+             systemctl --quiet enable --now ssh && cat /etc/ssh/ssh_host_ed25519_key.pub"
+        ))?;
+        Ok(format!("{} {host_key}", self.host.ipv4()))
+    }
+
+    /// Installs the newest Redis as an administrator does. The packages restart their units.
+    fn install_by_hand(&self) -> Result<String> {
+        self.run(
+            "DEBIAN_FRONTEND=noninteractive apt-get -qq -y -oDPkg::Lock::Timeout=60 -oDpkg::Options::=--force-confold \
+             install redis-server redis-sentinel",
+        )
     }
 
     /// Runs a shell command on the machine, and returns what it prints.

@@ -26,6 +26,7 @@ use super::{
     swap::Swap,
     writer::{self, Note},
 };
+use crate::files::header;
 use crate::{
     convert::{self, Report},
     files::{ConfigFiles, DataFiles, fit_nodes},
@@ -136,7 +137,7 @@ impl Preparation<'_> {
     /// Returns whether the reader is known to load the snapshot with which a file begins.
     fn is_readable(&self, file: &Path) -> bool {
         let noted = self.note.as_ref().filter(|note| note.covers(file)).map(|note| note.release.clone());
-        writer::of_snapshot(file)
+        header::writer(file)
             .into_iter()
             .chain(noted)
             .any(|writer| releases::reads_snapshots(&writer, &self.reader))
@@ -159,12 +160,12 @@ impl Preparation<'_> {
         let old = if has_dir { append_dir } else { append_file };
         let parts: Vec<_> =
             parts.iter().filter(|part| part.starts_with(old)).map(|part| dir.join(part)).collect();
-        let base = parts.iter().find_map(|part| Some((part, writer::of_snapshot(part)?)));
+        let base = parts.iter().find_map(|part| Some((part, header::writer(part)?)));
         let is_same = |writer: &Release| releases::verdict(writer, reader) == Verdict::Same;
         let saver = files.has_fresh_snapshot(dir).then(|| dir.join(&files.snapshot));
         let saver = saver.filter(|file| !self.note.as_ref().is_some_and(|note| note.covers(file)));
         let last = saver
-            .and_then(|file| writer::of_snapshot(&file))
+            .and_then(|file| header::writer(&file))
             .or(self.note.as_ref().map(|note| note.release.clone()));
         let is_base_readable =
             base.as_ref().is_none_or(|(file, _)| self.is_readable(file) || self.is_converted(file));
@@ -179,7 +180,7 @@ impl Preparation<'_> {
         if !is_merged && is_base_readable {
             let commands = parts.iter().filter(|part| part.extension() != Some(OsStr::new("manifest")));
             let commands =
-                commands.filter(|part| bytes(part) > 0 && (!has_dir || writer::of_snapshot(part).is_none()));
+                commands.filter(|part| bytes(part) > 0 && (!has_dir || header::writer(part).is_none()));
             let mut is_unchanged = true;
             for part in commands.filter(|_| !is_same(&from)) {
                 let quiet: Progress = Arc::new(drop);
@@ -198,7 +199,7 @@ impl Preparation<'_> {
     fn is_converted(&self, file: &Path) -> bool {
         let is_prepared =
             self.note.as_ref().is_some_and(|note| releases::reads_snapshots(&note.release, &self.reader));
-        is_prepared && writer::has_header_of(file, &self.reader)
+        is_prepared && header::is_for(file, &self.reader)
     }
 
     /// Stages the conversions, and fails unless their losses are accepted.

@@ -10,7 +10,7 @@ use std::{
     time::SystemTime,
 };
 
-use anyhow::{Context, Result, anyhow};
+use anyhow::{Context, Result, anyhow, ensure};
 use segue_core::{LossPolicy, Release, Verdict};
 use segue_hosts::helper::Reporter;
 use segue_ops::Event;
@@ -18,7 +18,7 @@ use segue_redis::{aof, releases};
 use segue_store::upkeep::{Activity, Settings, Work};
 use serde::{Deserialize, Serialize};
 
-use super::path_of;
+use super::{header, path_of};
 use crate::convert;
 
 /// Subdirectory for the files that the running release can't read.
@@ -135,8 +135,10 @@ impl DataFiles {
     #[must_use]
     pub fn has_fresh_snapshot(&self, dir: &Path) -> bool {
         let modified = |name: &PathBuf| fs::metadata(dir.join(name)).and_then(|file| file.modified()).ok();
-        let appended =
-            self.append_only(dir).iter().filter_map(modified).max().unwrap_or(SystemTime::UNIX_EPOCH);
+        // From Redis 8.0 on, a server that exits rewrites its manifest after it has saved the snapshot.
+        let mut commands = self.append_only(dir);
+        commands.retain(|name| name.extension().is_none_or(|extension| extension != "manifest"));
+        let appended = commands.iter().filter_map(modified).max().unwrap_or(SystemTime::UNIX_EPOCH);
         modified(&self.snapshot).is_some_and(|saved| saved >= appended)
     }
 
@@ -155,11 +157,7 @@ impl DataFiles {
     ) -> Result<Fitted> {
         let append_only = self.append_only(dir);
         let needs_log = self.appends && !(uses_snapshot && self.has_fresh_snapshot(dir));
-        let reads_log = writer.is_some_and(|writer| {
-            // A release that keeps a directory takes over a single file only if it starts from that.
-            releases::verdict(writer, reader) == Verdict::Same
-                && (needs_log || aof::layout(writer) == aof::layout(reader))
-        });
+        let reads_log = writer.is_some_and(|writer| reads_log(writer, reader, needs_log));
         let mut fitted = Fitted::Readable;
         if !reads_log && !append_only.is_empty() {
             self.set_aside(dir, &append_only)?;
@@ -169,7 +167,7 @@ impl DataFiles {
         }
         let snapshot = dir.join(&self.snapshot);
         if snapshot.exists()
-            && !writer.is_some_and(|writer| releases::reads_snapshots(writer, reader))
+            && !writer.is_some_and(|writer| reads_snapshot(&snapshot, writer, reader))
             && let Err(why) = rewrite(&snapshot, &snapshot, reader, Work::Converting, reporter)
         {
             reporter.check()?;
@@ -179,6 +177,49 @@ impl DataFiles {
             }
         }
         Ok(fitted)
+    }
+
+    /// Returns whether `reader` can get the data of a server that runs `writer` only from a snapshot.
+    #[must_use]
+    pub fn needs_snapshot(&self, writer: &Release, reader: &Release) -> bool {
+        !(self.appends && reads_log(writer, reader, true))
+    }
+
+    /// Same as [`Self::fit`] for a server that has no master to sync from. Append-only files that `reader` can't load are replaced
+    /// with a copy of the snapshot, which every release accepts as such a file.
+    ///
+    /// # Errors
+    /// The server would lose data. Nothing has been set aside then.
+    pub fn fit_without_loss(
+        &self,
+        dir: &Path,
+        writer: &Release,
+        reader: &Release,
+        reporter: &Reporter,
+    ) -> Result<()> {
+        let (snapshot, append_only) = (dir.join(&self.snapshot), self.append_only(dir));
+        if !self.needs_snapshot(writer, reader) && !append_only.is_empty() {
+            return self.fit(dir, Some(writer), reader, false, reporter).map(drop);
+        }
+        ensure!(
+            if self.appends { self.has_fresh_snapshot(dir) } else { snapshot.exists() },
+            "the server has not saved a snapshot when it stopped, and {reader} has nothing else to load"
+        );
+        if !reads_snapshot(&snapshot, writer, reader) {
+            rewrite(&snapshot, &snapshot, reader, Work::Converting, reporter)
+                .context("its snapshot can't be converted")?;
+        }
+        if !self.appends {
+            return Ok(());
+        }
+        let copy = dir.join(format!("temp-{}", self.append_file.display()));
+        fs::copy(&snapshot, &copy).with_context(|| format!("cannot write {}", copy.display()))?;
+        // The snapshot stays fresh, so that this can be repeated.
+        let file = fs::File::open(&copy)?;
+        file.set_modified(fs::metadata(&snapshot)?.modified()?)?;
+        file.sync_all()?;
+        self.set_aside(dir, &append_only)?;
+        Ok(fs::rename(&copy, dir.join(&self.append_file))?)
     }
 
     fn set_aside(&self, dir: &Path, names: &[PathBuf]) -> Result<()> {
@@ -208,6 +249,18 @@ impl DataFiles {
         let _not_empty = [dir.join(ASIDE).join(&self.append_dir), dir.join(ASIDE)].map(fs::remove_dir);
         Ok(())
     }
+}
+
+/// Returns whether `reader` can keep the append-only files of `writer`.
+fn reads_log(writer: &Release, reader: &Release, starts_from_log: bool) -> bool {
+    // A release that keeps a directory takes over a single file only if it starts from that.
+    releases::verdict(writer, reader) == Verdict::Same
+        && (starts_from_log || aof::layout(writer) == aof::layout(reader))
+}
+
+/// Returns whether `reader` can load a snapshot. `last_writer` counts only if the file doesn't identify its own.
+fn reads_snapshot(file: &Path, last_writer: &Release, reader: &Release) -> bool {
+    releases::reads_snapshots(header::writer(file).as_ref().unwrap_or(last_writer), reader)
 }
 
 /// Reads a whole snapshot, and checks its checksum and that a release can load it.

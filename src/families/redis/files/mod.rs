@@ -6,11 +6,13 @@
 //! | `config` | a config file with its includes, or an ACL file, and edits that preserve all other bytes |
 //! | `fit` | edits for a release or a role, also of `sentinel.conf` and `nodes.conf` |
 //! | `data` | the snapshot and the append-only files |
+//! | `header` | the release that wrote a snapshot |
 
 mod config;
 mod data;
 mod fit;
 mod grammar;
+pub(crate) mod header;
 
 pub use config::{ConfigFiles, Directive, Edit, LineEdit};
 pub use data::{DataFiles, Fitted, verify_snapshot, written_bytes};

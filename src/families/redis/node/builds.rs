@@ -13,6 +13,7 @@ use segue_redis::releases::{self, StoreKind, StoreVersion};
 use serde::{Deserialize, Serialize};
 
 use super::server::Running;
+use crate::info::Info;
 
 pub const PRODUCTS: [&str; 3] =
     [StoreKind::Redis.store(), StoreKind::Valkey.store(), StoreKind::Redict.store()];
@@ -68,6 +69,23 @@ impl Build {
         releases::level(&self.release()?).with_context(|| format!("{} is not a release", self.name()))
     }
 
+    /// Returns whether the build belongs to a release, which may omit the patch level.
+    pub fn belongs_to(&self, release: &Release) -> bool {
+        let wanted = [Some(release.major()), Some(release.minor()), release.patch()];
+        self.product == release.store()
+            && self.numbers().starts_with(&wanted.into_iter().flatten().map(u32::from).collect::<Vec<_>>())
+    }
+
+    pub fn is_run_by(&self, server: &Info) -> bool {
+        server.version().is_some_and(|running| running.version == self.version)
+            && server.build_id().is_none_or(|id| id == self.id)
+    }
+
+    /// Returns whether a binary on disk is this build.
+    pub fn is_at(&self, program: &Path, account: &Account) -> bool {
+        Self::identify(program, None, account).is_ok_and(|it| it.version == self.version && it.id == self.id)
+    }
+
     pub fn fetch(&self) -> Result<()> {
         self.packages.as_ref().map_or(Ok(()), Packages::fetch)
     }
@@ -100,12 +118,18 @@ pub fn number(release: &Release) -> String {
     release.to_string().rsplit('-').next().unwrap_or_default().to_owned()
 }
 
+/// Returns the release that a server reports.
+pub fn release_of(server: &Info) -> Result<Release> {
+    let version = server.version().context("its INFO has no version")?;
+    releases::recognize(&version.store, &version.version)
+        .with_context(|| format!("{}-{} is not a release", version.store, version.version))
+}
+
 /// Returns the build of a running server.
 pub fn running(kind: &HostKind, running: &Running) -> Result<Build> {
     let Running { server, info, .. } = running;
     let (version, account) = (info.version().context("its INFO has no version")?, &server.service.account);
-    let is_running =
-        |build: &Build| build.version == version.version && info.build_id().is_none_or(|id| id == build.id);
+    let is_running = |build: &Build| build.is_run_by(info);
     let name = format!("{}-{}", version.store, version.version);
     let HostKind::Directory(template) = kind else {
         let program = server
@@ -145,9 +169,8 @@ pub fn running(kind: &HostKind, running: &Running) -> Result<Build> {
 }
 
 /// Returns the newest available build of a release, and downloads it.
-pub fn next(kind: &HostKind, running: &Running, current: &Build, release: &Release) -> Result<Build> {
+pub fn next(kind: &HostKind, account: &Account, current: &Build, release: &Release) -> Result<Build> {
     ensure!(PRODUCTS.contains(&release.store()), "{release} is no release of {}", PRODUCTS.join(", "));
-    let account = &running.server.service.account;
     let packages = match (kind, &current.packages) {
         (HostKind::Directory(template), _) => return in_directory(template, release, account),
         (HostKind::Packages, packages) => packages.as_ref().context("the server is not from a package")?,
@@ -163,11 +186,7 @@ pub fn next(kind: &HostKind, running: &Running, current: &Build, release: &Relea
 
 /// Returns the newest build of a release on a host with a directory for each.
 pub fn in_directory(template: &str, release: &Release, account: &Account) -> Result<Build> {
-    let is_wanted = |build: &Build| {
-        let wanted = [Some(release.major()), Some(release.minor()), release.patch()];
-        build.product == release.store()
-            && build.numbers().starts_with(&wanted.into_iter().flatten().map(u32::from).collect::<Vec<_>>())
-    };
+    let is_wanted = |build: &Build| build.belongs_to(release);
     let programs = directory::candidates(template, release.store(), &PRODUCTS, &number(&release.short()));
     let (builds, errors): (Vec<_>, Vec<_>) =
         programs.iter().map(|it| Build::identify(it, None, account)).partition(Result::is_ok);

@@ -15,7 +15,6 @@ use anyhow::{Context, Result};
 use segue_hosts::{
     account::Account,
     helper::Reporter,
-    packages::Packages,
     systemd::{Unit, systemctl},
 };
 
@@ -71,19 +70,30 @@ pub fn announce(server: &Server, build: &Build, reporter: &Reporter) {
     ));
 }
 
-/// Disables the units that new packages have enabled, because they would start with their stock files at the next boot.
-pub fn disable_units(packages: &Packages) -> Result<()> {
-    let dirs = ["lib", "usr/lib"].map(|lib| packages.root().join(lib).join("systemd/system"));
-    let names = dirs
-        .iter()
-        .flat_map(fs::read_dir)
-        .flatten()
-        .flatten()
-        .filter_map(|entry| entry.file_name().into_string().ok());
-    systemctl(&["daemon-reload"])?;
-    names
-        .filter(|name| name.ends_with(".service") && !name.contains('@'))
-        .try_for_each(|name| Unit(name).control(&["disable"]))
+/// Returns the units of another product's packages that must not start while those are installed.
+pub fn units_to_hold(server: &Server, build: &Build) -> Result<Vec<Unit>> {
+    let Some(packages) = build.packages.as_ref().filter(|_| build.product != server.product) else {
+        return Ok(Vec::new());
+    };
+    let mut idle = Vec::new();
+    if !packages.are_installed()? {
+        packages.fetch()?;
+        for unit in packages.units() {
+            idle.extend(unit.is_idle()?.then_some(unit));
+        }
+    }
+    Ok(idle)
+}
+
+/// Disables units that their new package has enabled, because they would start with its stock files at the next boot.
+pub fn release_units(held: &[Unit]) -> Result<()> {
+    for unit in held {
+        unit.control(&["unmask"])?;
+        if unit.property("LoadState")? != "not-found" {
+            unit.control(&["disable"])?;
+        }
+    }
+    Ok(())
 }
 
 /// Copies the drop-ins and the config of a stopped server to their places under a build's product, and returns the server as it
@@ -114,6 +124,8 @@ pub fn copy_config(server: &Server, build: &Build) -> Result<Option<Server>> {
         fs::write(&copy, text)?;
         fs::set_permissions(&copy, fs::metadata(&file)?.permissions())?;
     }
+    // An earlier move has masked it.
+    unit.control(&["unmask"])?;
     systemctl(&["daemon-reload"])?;
     let new = unit.account()?;
 
@@ -149,16 +161,28 @@ pub fn copy_config(server: &Server, build: &Build) -> Result<Option<Server>> {
     let mut moved = server.clone();
     (moved.service.unit, moved.service.account, moved.product) = (Some(unit), new, to.clone());
     (moved.config, moved.cwd, moved.dir) = (place(&server.config), place(&server.cwd), place(&server.dir));
+    moved.starts_at_boot = old_unit.property("UnitFileState")? == "enabled";
     moved.log = server.log.as_deref().map(place);
     moved.named =
         named.into_iter().chain([server.config.clone()]).filter(|file| place(file) == *file).collect();
     Ok(Some(moved))
 }
 
-/// Gives the data files, the files that have stayed in place, and the start at boot to the server in its new place.
-pub fn take_over(left: &Server, server: &Server, data: Option<&DataFiles>) -> Result<()> {
+/// Gives the data files, the files that have stayed in place, and the start at boot to the server in its new place. Neither
+/// unit starts while the files move, and the old one stays masked, because it would come up without them.
+pub fn take_over(
+    left: &Server,
+    server: &Server,
+    data: Option<&DataFiles>,
+    reporter: &Reporter,
+) -> Result<()> {
     let (old, new) = (&left.service.account, &server.service.account);
     let (Some(old_unit), Some(unit)) = (&left.service.unit, &server.service.unit) else { return Ok(()) };
+    let old_state = old_unit.property("UnitFileState")?;
+    if old_state != "masked" {
+        old_unit.control(&["disable"])?;
+        old_unit.control(&["mask"])?;
+    }
     for dir in [Some(&*server.dir), server.log.as_deref().and_then(Path::parent)].into_iter().flatten() {
         create_dir(dir, &server.product, new)?;
     }
@@ -180,12 +204,14 @@ pub fn take_over(left: &Server, server: &Server, data: Option<&DataFiles>) -> Re
     if is_in_place {
         unit.allow_writes(&server.dir)?;
     }
-    if old_unit.property("UnitFileState")? == "enabled" {
+    if server.starts_at_boot || old_state == "enabled" {
         // Both units may claim the same alias.
         unit.control(&["enable", "--force"])?;
-        old_unit.control(&["disable"])?;
-        unit.control(&["enable"])?;
     }
+    let Unit(name) = old_unit;
+    reporter.note(format!(
+        "{name} is masked, so that it can't start without its files; systemctl unmask {name} undoes that"
+    ));
     Ok(())
 }
 

@@ -2,7 +2,8 @@
 //!
 //! | module | holds |
 //! |---|---|
-//! | here | the tasks, and the record that connects them |
+//! | here | the tasks |
+//! | `record` | what the tasks of one upgrade know about the node |
 //! | `server` | a server or a Sentinel as it runs: its process, its files and its log |
 //! | `builds` | the binaries and packages of both releases |
 //! | `trial` | starts a release with the node's settings, but without its data, ports and role |
@@ -11,11 +12,12 @@
 //! | `migrate` | moves a server between the units, users and paths of two products' packages |
 //! | [`scripts`] | the same steps for the sample hooks |
 //!
-//! Every task may be interrupted and repeated.
+//! Every task may be interrupted and repeated, and somebody else may change the node between two of them.
 
 mod builds;
 mod carry;
 mod migrate;
+mod record;
 mod restart;
 pub mod scripts;
 mod server;
@@ -28,7 +30,7 @@ use std::{
     process::Command,
 };
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, anyhow, ensure};
 use segue_base::atomic_file;
 use segue_config::{Config, Credentials, Upgrade, hook::Hook, host::Host};
 use segue_core::Release;
@@ -36,47 +38,20 @@ use segue_hosts::{
     helper::{Reporter, Request, Task},
     process::{available_bytes, is_listened_on},
 };
-use segue_store::{driver::ConnectOptions, upkeep::Settings};
-use serde::{Deserialize, Serialize};
+use segue_store::driver::ConnectOptions;
 
-use crate::files::{DataFiles, Fitted, LineEdit, fit_nodes};
+use crate::{
+    effective::is_ignored,
+    files::{Fitted, fit_nodes},
+};
 pub(crate) use builds::{Build, PRODUCTS};
 use carry::Changes;
+use record::{Record, Side};
 use server::{Running, Server};
 pub(crate) use server::{is_sentinel, log_tail};
 
 /// State directory of `segue-host@.service`. The sidecar's user must not control what root reads.
 const ROOT_STATE_DIR: &str = "/var/lib/segue-host";
-
-/// What the tasks of one upgrade know about the node.
-#[derive(Serialize, Deserialize)]
-struct Record {
-    transaction: u64,
-    old: Side,
-    new: Side,
-    /// The server, followed by the Sentinels on this host that change their release with it.
-    servers: Vec<Server>,
-    /// A server's previous place, until its move from there is complete.
-    moving: Option<(usize, Server)>,
-    /// The settings under the old release.
-    before: Settings,
-    data: DataFiles,
-    is_of_cluster: bool,
-    /// Name of the server's `CONFIG` command, if it can be used.
-    config_command: Option<Vec<u8>>,
-    /// The edits for the new release, which a rollback reverts.
-    edits: Vec<LineEdit>,
-    /// True once the data files may be those of the new release.
-    has_new_data: bool,
-    /// True if files were set aside whose content the server didn't get.
-    keeps_aside: bool,
-}
-
-#[derive(Serialize, Deserialize)]
-struct Side {
-    build: Build,
-    changes: Changes,
-}
 
 /// This node, for the duration of one task.
 struct Node<'a> {
@@ -117,7 +92,7 @@ pub async fn run(
         Task::Snapshot => node.snapshot().await,
         Task::Prepare => node.prepare().await,
         Task::Stop => node.stop().await,
-        Task::SetAside => node.set_aside(),
+        Task::SetAside => node.set_aside().await,
         Task::Install => node.install().await,
         Task::Start => node.start().await,
         Task::PersistRole => node.observe().await?.persist_role(),
@@ -149,21 +124,12 @@ pub async fn obtain(config: &Config, options: &ConnectOptions, release: &Release
         Some(build) => build,
         None => {
             let running = Running::observe(options).await?;
-            builds::next(&host.kind, &running, &builds::running(&host.kind, &running)?, release)?
+            let current = builds::running(&host.kind, &running)?;
+            builds::next(&host.kind, &running.server.service.account, &current, release)?
         }
     };
     build.fetch()?;
     Ok(build.command())
-}
-
-impl Record {
-    fn target(&self, request: &Request) -> &Side {
-        if request.is_rollback { &self.old } else { &self.new }
-    }
-
-    fn server(&self) -> Result<&Server> {
-        self.servers.first().context("the record of the upgrade has no server")
-    }
 }
 
 impl Node<'_> {
@@ -173,18 +139,48 @@ impl Node<'_> {
         Ok(running)
     }
 
-    fn record(&self) -> Result<Record> {
+    fn stored_record(&self) -> Result<Option<Record>> {
         let record: Option<Record> = atomic_file::read_json(&self.record_file)?;
-        let missing = || {
-            format!(
-                "{} has no record of this upgrade, which began without [upgrade.host]",
-                self.record_file.display()
-            )
-        };
+        Ok(record.filter(|record| record.transaction == self.request.transaction))
+    }
+
+    /// Returns the record. A node that has had no check, because it has joined late or began upgraded, gets one from its server.
+    async fn record(&self) -> Result<Record> {
+        if let Some(record) = self.stored_record()? {
+            return Ok(record);
+        }
+        let running = self.observe().await.with_context(|| {
+            format!("start the server, because {} has no record of it", self.record_file.display())
+        })?;
+        let current = builds::running(&self.host.kind, &running)?;
+        let sides = [(); 2].map(|()| Side { build: current.clone(), changes: Changes::default() });
         let mut record =
-            record.filter(|record| record.transaction == self.request.transaction).with_context(missing)?;
-        self.complete_move(&mut record)?;
+            Record::new(self.request.transaction, sides, &running, self.sentinels(&running).await);
+        self.choose_target(&mut record, &current)?;
+        self.save(&record)?;
         Ok(record)
+    }
+
+    /// Replaces a recorded build that isn't the release of the request, or is no longer on disk.
+    fn choose_target(&self, record: &mut Record, current: &Build) -> Result<()> {
+        let goal = if self.request.is_rollback { &self.request.from } else { &self.request.to };
+        let Some(goal) = goal.as_deref().map(str::parse::<Release>).transpose()? else { return Ok(()) };
+        let account = record.server()?.service.account.clone();
+        let build = &mut record.target_mut(self.request).build;
+        let is_available = build.packages.is_some() || build.is_at(&build.program, &account);
+        if !(build.belongs_to(&goal) && is_available) {
+            *build = builds::next(&self.host.kind, &account, current, &goal)?;
+        }
+        build.fetch()
+    }
+
+    async fn sentinels(&self, running: &Running) -> Vec<Server> {
+        running.sentinels(&self.options, self.sentinel_login, self.reporter).await
+    }
+
+    /// Returns whether the server restarts as the master, so that nobody can give it its data back.
+    const fn has_only_copy(&self, record: &Record) -> bool {
+        self.request.master.is_none() && !record.is_of_cluster
     }
 
     fn save(&self, record: &Record) -> Result<()> {
@@ -204,9 +200,14 @@ impl Node<'_> {
         check_room(&running)?;
         let old = builds::running(&self.host.kind, &running)?;
         let Some(to) = &self.request.to else {
+            if let Err(shared) = self.check_neighbours(&running, &old) {
+                self.reporter.note(shared.to_string());
+            }
             return self.carry(&running, &old, &old, None).await.map(|changes| changes.report(self.reporter));
         };
-        let new = builds::next(&self.host.kind, &running, &old, &to.parse::<Release>()?)?;
+        let new =
+            builds::next(&self.host.kind, &running.server.service.account, &old, &to.parse::<Release>()?)?;
+        self.check_neighbours(&running, &new)?;
         old.fetch()?;
         let (old, new) = (
             Side { changes: self.carry(&running, &old, &old, None).await?, build: old.clone() },
@@ -217,40 +218,72 @@ impl Node<'_> {
         if self.request.transaction == 0 {
             return Ok(());
         }
-        let mut servers = vec![running.server.clone()];
-        servers.extend(running.sentinels(&self.options, self.sentinel_login, self.reporter).await);
-        self.save(&Record {
-            transaction: self.request.transaction,
-            old,
-            new,
-            servers,
-            moving: None,
-            data: running.data(),
-            is_of_cluster: running.info.is_of_cluster(),
-            config_command: running.config_command(),
-            before: running.effective.settings,
-            edits: Vec::new(),
-            has_new_data: false,
-            keeps_aside: false,
-        })
+        self.save(&Record::new(
+            self.request.transaction,
+            [old, new],
+            &running,
+            self.sentinels(&running).await,
+        ))
+    }
+
+    /// Checks that installing a build replaces the binary of no other server.
+    fn check_neighbours(&self, running: &Running, build: &Build) -> Result<()> {
+        if build.packages.is_none() || build.product != running.server.product {
+            return Ok(());
+        }
+        for port in running.neighbours() {
+            ensure!(
+                is_ignored(&format!("server {port}"), &self.upgrade.ignore_settings),
+                "the server on port {port} also starts from {}, so after an upgrade it would restart with the new release, and could \
+                 not return: give it a binary of its own, or accept that with ignore_settings = [\"server {port}\"] in [upgrade]",
+                build.program.display()
+            );
+        }
+        Ok(())
     }
 
     async fn prepare(&self) -> Result<()> {
-        let (mut record, running) = (self.record()?, self.observe().await?);
-        let (old, new) = (record.old.build.clone(), record.new.build.clone());
-        if self.request.is_rollback {
-            old.fetch()?;
-            record.old.changes =
-                self.carry(&running, &new, &old, Some((&record.before, &record.edits))).await?;
-            record.old.changes.report(self.reporter);
-        } else {
-            record.old.changes = self.carry(&running, &old, &old, None).await?;
-            record.new.changes = self.carry(&running, &old, &new, None).await?;
-            record.before = running.effective.settings.clone();
+        let (mut record, mut running) = (self.record().await?, self.observe().await?);
+        if record.moving.is_some() {
+            // A boot has started the server in the place that it is leaving.
+            return Ok(());
+        }
+        let known = [&record.old, &record.new].into_iter().find(|side| side.build.is_run_by(&running.info));
+        let current = match known {
+            Some(side) => side.build.clone(),
+            None => builds::running(&self.host.kind, &running)?,
+        };
+        self.choose_target(&mut record, &current)?;
+        if !record.target(self.request).build.is_run_by(&running.info) {
+            self.plan_changes(&mut record, &running, &current).await?;
+        }
+        if self.has_only_copy(&record) {
+            self.check_survival(&mut running, &record.target(self.request).build).await?;
+        }
+        if record.server()?.service.unit != running.server.service.unit {
+            record.servers.splice(1.., self.sentinels(&running).await);
         }
         (record.data, record.config_command) = (running.data(), running.config_command());
         record.servers[0].update(running.server);
         self.save(&record)
+    }
+
+    /// Records the edits with which the target has what the running server has.
+    async fn plan_changes(&self, record: &mut Record, running: &Running, current: &Build) -> Result<()> {
+        let (old, new) = (record.old.build.clone(), record.new.build.clone());
+        if self.request.is_rollback {
+            record.old.changes =
+                self.carry(running, current, &old, Some((&record.before, &record.edits))).await?;
+            record.old.changes.report(self.reporter);
+            return Ok(());
+        }
+        self.check_neighbours(running, &new)?;
+        if old.is_run_by(&running.info) {
+            record.old.changes = self.carry(running, current, &old, None).await?;
+            record.before = running.effective.settings.clone();
+        }
+        record.new.changes = self.carry(running, current, &new, None).await?;
+        Ok(())
     }
 
     fn check_down(&self) -> Result<()> {
@@ -263,15 +296,15 @@ impl Node<'_> {
     }
 
     /// Makes all files of the stopped server fit the release that starts next.
-    fn set_aside(&self) -> Result<()> {
+    async fn set_aside(&self) -> Result<()> {
         self.check_down()?;
-        let mut record = self.record()?;
-        let writer = if record.has_new_data { &record.new } else { &record.old }.build.release()?;
-        record.has_new_data |= !self.request.is_rollback;
-        self.save(&record)?;
+        let mut record = self.record().await?;
+        self.complete_move(&mut record)?;
+        // The data come first, because a refusal has to leave everything as it is.
+        self.fit_data(&mut record)?;
 
         let (Side { build, changes }, server) = (record.target(self.request), record.server()?.clone());
-        let (reader, level) = (build.release()?, build.level()?);
+        let level = build.level()?;
         let mut files = server.read()?;
         let edits =
             changes.apply(&mut files, level, if self.request.is_rollback { &record.edits } else { &[] }).0;
@@ -282,21 +315,7 @@ impl Node<'_> {
         {
             account.replace(&nodes, fitted.as_bytes(), false)?;
         }
-        let (data, uses_snapshot) = (&record.data, self.may_start_from_snapshot(&record));
-        if let Fitted::Empty(why) =
-            account.run(|| data.fit(&server.dir, Some(&writer), &reader, uses_snapshot, self.reporter))?
-        {
-            record.keeps_aside = true;
-            self.save(&record)?;
-            if self.request.master.is_none() && !record.is_of_cluster {
-                bail!(
-                    "the master would start empty, because {why}; its files are in {}/aside",
-                    server.dir.display()
-                );
-            }
-            self.reporter.note(format!("the server starts empty and needs a full sync, because {why}"));
-        }
-        record.has_new_data = !self.request.is_rollback;
+        (record.has_new_data, record.stopped) = (!self.request.is_rollback, None);
         if self.request.is_rollback {
             record.edits.clear()
         } else {
@@ -305,18 +324,49 @@ impl Node<'_> {
         self.save(&record)
     }
 
+    fn fit_data(&self, record: &mut Record) -> Result<()> {
+        let (writer, reader) = (record.writer()?, record.target(self.request).build.release()?);
+        let (Server { dir, service, .. }, data) = (record.server()?, &record.data);
+        if self.has_only_copy(record) {
+            let fitted = service.account.run(|| data.fit_without_loss(dir, &writer, &reader, self.reporter));
+            return fitted.map_err(|why| {
+                anyhow!("the master would start empty, because {why:#}; its files are intact, so start it with {writer} again")
+            });
+        }
+        let uses_snapshot = self.may_start_from_snapshot(record);
+        let fitted =
+            service.account.run(|| data.fit(dir, Some(&writer), &reader, uses_snapshot, self.reporter))?;
+        if let Fitted::Empty(why) = fitted {
+            record.keeps_aside = true;
+            self.save(record)?;
+            self.reporter.note(format!("the server starts empty and needs a full sync, because {why}"));
+        }
+        Ok(())
+    }
+
+    /// Installs the packages of a build, if it has any. A reboot meanwhile starts none of another product's units.
+    fn install_packages(&self, record: &mut Record, build: &Build) -> Result<()> {
+        let Some(packages) = &build.packages else { return Ok(()) };
+        if record.held_units.is_empty() {
+            record.held_units = migrate::units_to_hold(record.server()?, build)?;
+            self.save(record)?;
+        } else if let Some(interrupted) = record.new.build.packages.as_ref().filter(|it| *it != packages) {
+            // The rollback doesn't depend on them, but the package manager's next run does.
+            let _stays_broken = interrupted.install();
+        }
+        record.held_units.iter().try_for_each(|unit| unit.control(&["mask"]))?;
+        packages.install()?;
+        self.reporter.note(format!("installed {} {}", packages.names.join(", "), packages.version));
+        migrate::release_units(&std::mem::take(&mut record.held_units))?;
+        self.save(record)
+    }
+
     async fn install(&self) -> Result<()> {
         self.check_down()?;
-        let mut record = self.record()?;
+        let mut record = self.record().await?;
+        self.complete_move(&mut record)?;
         let build = record.target(self.request).build.clone();
-        if let Some(packages) = &build.packages {
-            let is_added = !packages.has_any_version()?;
-            packages.install()?;
-            self.reporter.note(format!("installed {} {}", packages.names.join(", "), packages.version));
-            if is_added {
-                migrate::disable_units(packages)?;
-            }
-        }
+        self.install_packages(&mut record, &build)?;
         // The server comes first, so that it takes its data along before a Sentinel takes over the directory.
         for index in 0..record.servers.len() {
             let is_sentinel = index > 0;
@@ -329,7 +379,7 @@ impl Node<'_> {
                 self.complete_move(&mut record)?;
             }
             if is_sentinel || self.upgrade.hooks.start.is_built_in() {
-                record.servers[index].select(&build, self.request.is_rollback)?;
+                record.servers[index].select(&build)?;
             }
             if is_sentinel {
                 self.start_sentinel(&record.servers[index], &build).await?;
@@ -340,7 +390,14 @@ impl Node<'_> {
 
     fn complete_move(&self, record: &mut Record) -> Result<()> {
         let Some((index, left)) = record.moving.take() else { return Ok(()) };
-        migrate::take_over(&left, &record.servers[index], (index == 0).then_some(&record.data))?;
+        // A boot may have started a Sentinel in its old place.
+        left.service.unit.as_ref().map(|unit| unit.control(&["stop"])).transpose()?;
+        migrate::take_over(
+            &left,
+            &record.servers[index],
+            (index == 0).then_some(&record.data),
+            self.reporter,
+        )?;
         self.save(record)
     }
 
@@ -385,22 +442,4 @@ fn check_room(running: &Running) -> Result<()> {
         needed / MIB
     );
     Ok(())
-}
-
-#[cfg(test)]
-mod tests {
-    use serde_json::{Value, json};
-
-    use super::*;
-
-    /// Segue may be updated between an upgrade and its rollback, which depends on this record.
-    #[test]
-    fn the_record_of_format_9_is_read_completely() {
-        let file = segue_lab::workspace().join("tests/compat/format-9/deployed/host-6379.json");
-        let record: Record = atomic_file::read_json(&file).unwrap().unwrap();
-        let releases =
-            [&record.old, &record.new].map(|side| side.build.release().unwrap().short().to_string());
-        assert_eq!(releases, ["redis-7.0", "valkey-8.1"]);
-        assert_eq!(json!(record), atomic_file::read_json::<Value>(&file).unwrap().unwrap());
-    }
 }

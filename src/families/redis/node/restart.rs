@@ -13,13 +13,15 @@ use segue_hosts::{
     account::Account,
     helper::Reporter,
     process::{Process, is_listened_on},
-    service::{Launch, LaunchState},
+    service::{Launch, LaunchState, Service},
 };
+use segue_redis::releases;
 use segue_store::upkeep::{Activity, Work};
 
 use super::{
-    Node, Record,
-    builds::Build,
+    Node,
+    builds::{Build, release_of},
+    record::Record,
     server::{Running, Server},
 };
 use crate::{
@@ -36,13 +38,12 @@ const STOP_REQUESTS_MAX: u32 = 3;
 /// Time in which a Sentinel stops or starts.
 const SENTINEL_TIME_MAX: Duration = Duration::from_secs(30);
 
-/// Has the server save a snapshot in the background, and links it to the name of the backup in `dir`.
-pub async fn keep_snapshot(
+/// Has the server save a snapshot in the background, and waits for that.
+async fn save_snapshot(
     server: &mut Connection,
     bgsave: &[u8],
     data: &DataFiles,
     dir: &Path,
-    account: &Account,
     reporter: &Reporter,
 ) -> Result<()> {
     let total_bytes = fs::metadata(dir.join(&data.snapshot)).ok().map(|file| file.len());
@@ -53,7 +54,7 @@ pub async fn keep_snapshot(
             info.is_set("rdb_bgsave_in_progress") || !has_begun && info.is_set("aof_rewrite_in_progress");
         if has_begun && !is_busy {
             ensure!(info.get("rdb_last_bgsave_status") == Some("ok"), "the server could not save a snapshot");
-            break;
+            return Ok(());
         } else if !is_busy {
             has_begun = match server.ask::<String>(redis::Cmd::new().arg(bgsave)).await {
                 Err(StoreError::Redis(error))
@@ -73,6 +74,18 @@ pub async fn keep_snapshot(
         }));
         reporter.pause().await?;
     }
+}
+
+/// Saves a snapshot, and links it to the name of the backup in `dir`.
+pub async fn keep_snapshot(
+    server: &mut Connection,
+    bgsave: &[u8],
+    data: &DataFiles,
+    dir: &Path,
+    account: &Account,
+    reporter: &Reporter,
+) -> Result<()> {
+    save_snapshot(server, bgsave, data, dir, reporter).await?;
     let (saved, kept) = (dir.join(&data.snapshot), dir.join(data.backup()));
     let link = || {
         atomic_file::remove(&kept)
@@ -96,12 +109,11 @@ impl Node<'_> {
     }
 
     pub(super) async fn snapshot(&self) -> Result<()> {
-        let (record, mut running) = (self.record()?, self.observe().await?);
-        let (data, server) = (running.data(), &running.server);
-        let (account, kept, release) =
-            (&server.service.account, server.dir.join(data.backup()), record.old.build.release()?);
-        // A server without persistence would load this snapshot at some later restart.
-        let is_stray = !server.dir.join(&data.snapshot).exists() && running.effective.text("save").is_empty();
+        let mut running = self.observe().await?;
+        let (data, release, is_stray) =
+            (running.data(), release_of(&running.info)?, running.keeps_no_snapshot());
+        let server = &running.server;
+        let (account, kept) = (&server.service.account, server.dir.join(data.backup()));
         let bgsave = running.files.config.command("BGSAVE");
         let saved =
             keep_snapshot(&mut running.connection, &bgsave, &data, &server.dir, account, self.reporter).await;
@@ -111,8 +123,10 @@ impl Node<'_> {
             verify_snapshot(&kept, &release, self.reporter)
                 .with_context(|| format!("{release} can't read {}", kept.display()))
         })?;
-        let later = super::migrate::destination(server, &record.new.build, &kept);
-        let later = later.map(|later| format!(", or {} under {}", later.display(), record.new.build.product));
+        let later = self.stored_record()?.and_then(|Record { new, .. }| {
+            let file = super::migrate::destination(server, &new.build, &kept)?;
+            Some(format!(", or {} under {}", file.display(), new.build.product))
+        });
         self.reporter.note(format!(
             "the snapshot from before the upgrade, which {release} can read: {}{}",
             kept.display(),
@@ -121,26 +135,83 @@ impl Node<'_> {
         Ok(())
     }
 
+    /// Checks that a server without a master keeps its data when it restarts as `target`.
+    pub(super) async fn check_survival(&self, running: &mut Running, target: &Build) -> Result<()> {
+        let (data, writer, reader) = (running.data(), release_of(&running.info)?, target.release()?);
+        if !data.needs_snapshot(&writer, &reader) {
+            return Ok(());
+        }
+        let saves_at_exit = running.files.config.value("save").is_none_or(|points| !points.is_empty());
+        ensure!(
+            running.effective.has_config || saves_at_exit,
+            "the server saves no snapshot when it stops, so {reader} would start empty: allow CONFIG, or add a save point to {}",
+            running.server.config.display()
+        );
+        if releases::reads_snapshots(&writer, &reader) {
+            return Ok(());
+        }
+        let (is_stray, bgsave) = (running.keeps_no_snapshot(), running.files.config.command("BGSAVE"));
+        let (dir, account) = (&running.server.dir, &running.server.service.account);
+        save_snapshot(&mut running.connection, &bgsave, &data, dir, self.reporter).await?;
+        let snapshot = dir.join(&data.snapshot);
+        account.run(|| {
+            let verified = verify_snapshot(&snapshot, &reader, self.reporter);
+            is_stray.then(|| fs::remove_file(&snapshot)).transpose()?;
+            verified.with_context(|| {
+                format!("delete what {reader} can't hold, because the server has no master to sync from")
+            })
+        })
+    }
+
+    /// Records which release the server runs, and makes it save a snapshot when it exits if its next start needs one.
+    async fn prepare_exit(&self, record: &mut Record, server: &mut Connection) -> Result<()> {
+        let Ok(info) = server.info().await else { return Ok(()) };
+        let writer = release_of(&info)?;
+        record.stopped = Some(writer.to_string());
+        let has_snapshot = record.server()?.dir.join(&record.data.snapshot).exists();
+        // A replica resumes only from a snapshot. One that keeps nothing on disk gets none.
+        let needs_snapshot = if self.has_only_copy(record) {
+            record.data.needs_snapshot(&writer, &record.target(self.request).build.release()?)
+        } else {
+            self.request.master.is_some() && (record.data.appends || has_snapshot)
+        };
+        let Some(command) = record.config_command.clone().filter(|_| needs_snapshot) else {
+            return self.save(record);
+        };
+        let points =
+            server.ask::<(String, String)>(redis::Cmd::new().arg(&command).arg("GET").arg("save")).await;
+        let never_saves = points.is_ok_and(|(_, points)| points.is_empty());
+        record.has_stray_snapshot |= never_saves && !has_snapshot && !record.data.appends;
+        self.save(record)?;
+        if never_saves
+            && let Err(error) = set(server, &command, "save", SAVE_AT_EXIT.as_bytes()).await
+            && self.has_only_copy(record)
+        {
+            bail!("the server would lose its data when it stops, because it refuses a save point: {error}");
+        }
+        Ok(())
+    }
+
     pub(super) async fn stop(&self) -> Result<()> {
-        let record = self.record()?;
+        let mut record = self.record().await?;
+        if let Ok(mut connection) = Connection::open(&self.options).await {
+            self.prepare_exit(&mut record, &mut connection).await?;
+        }
         let (server, snapshot) = (record.server()?, &record.data.snapshot);
         let total_bytes = fs::metadata(server.dir.join(snapshot)).ok().map(|file| file.len());
         let process = Process::listening(server.service.port, None);
-        // A replica resumes only from a snapshot. One that keeps nothing on disk gets none.
-        if let (Some(command), Ok(mut connection)) =
-            (&record.config_command, Connection::open(&self.options).await)
-            && (record.data.appends || total_bytes.is_some())
-            && self.request.master.is_some()
-            && let Ok((_, save)) = connection
-                .ask::<(String, String)>(redis::Cmd::new().arg(command).arg("GET").arg("save"))
-                .await
-            && save.is_empty()
-        {
-            let _full_sync = set(&mut connection, command, "save", SAVE_AT_EXIT.as_bytes()).await;
+        // Something else may have started the server, under another unit.
+        let observed = process.and_then(|process| Service::of(process, server.service.port).ok());
+        let service = observed.as_ref().filter(|it| it.unit.is_some()).unwrap_or(&server.service);
+        if service.unit != server.service.unit {
+            server.service.unit.as_ref().map(|unit| unit.control(&["stop"])).transpose()?;
         }
-        server.service.request_stop(process)?;
+        service.request_stop(process)?;
+        if service.unit.is_some() && observed.as_ref().is_some_and(|it| it.unit.is_none()) {
+            process.map(Process::terminate).transpose()?;
+        }
         let (mut asked_at, mut requests) = (Instant::now(), 1);
-        while !server.service.has_stopped(process)? {
+        while !service.has_stopped(process)? {
             let saving = |done_bytes| Activity { work: Work::Saving, done_bytes, total_bytes };
             self.reporter.activity(written_bytes(&server.dir).map(saving));
             self.reporter.pause().await?;
@@ -160,7 +231,7 @@ impl Node<'_> {
                 asked_at = Instant::now();
             }
         }
-        server.service.unit.as_ref().map_or(Ok(()), |unit| unit.restore())
+        service.unit.as_ref().map_or(Ok(()), |unit| unit.restore())
     }
 
     /// Returns whether the server may start with its append-only file turned off. It then loads the snapshot, which unlike that
@@ -171,7 +242,8 @@ impl Node<'_> {
     }
 
     pub(super) async fn start(&self) -> Result<()> {
-        let record = self.record()?;
+        let mut record = self.record().await?;
+        self.complete_move(&mut record)?;
         let (server, build) = (record.server()?, &record.target(self.request).build);
         let may_use_snapshot = self.may_start_from_snapshot(&record);
         let mut launch = None;
@@ -227,7 +299,14 @@ impl Node<'_> {
                 self.reporter.pause().await?;
             }
         }
-        server.service.unit.as_ref().map_or(Ok(()), |unit| unit.restore())
+        server.service.unit.as_ref().map(|unit| unit.restore()).transpose()?;
+        if record.has_stray_snapshot {
+            let snapshot = server.dir.join(&record.data.snapshot);
+            server.service.account.run(|| Ok(atomic_file::remove(&snapshot)?))?;
+            record.has_stray_snapshot = false;
+            self.save(&record)?;
+        }
+        Ok(())
     }
 
     /// Turns the append-only file on again once the server has loaded its data, and returns whether that is done.

@@ -43,6 +43,9 @@ pub struct Server {
     pub unit_program: Option<PathBuf>,
     /// Paths in its config that a move has left in place.
     pub named: Vec<PathBuf>,
+    /// True if its unit is to start at boot once a move is complete.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub starts_at_boot: bool,
     /// True if its unit names the config file, so that root may write that for it.
     is_trusted: bool,
 }
@@ -99,6 +102,7 @@ impl Server {
             log: files.value("logfile").filter(|file| !file.is_empty()).map(|file| dir.join(path_of(&file))),
             daemonize: None,
             named: Vec::new(),
+            starts_at_boot: false,
             unit_program: words.first().map(PathBuf::from),
             is_trusted: words.iter().any(|word| Path::new(word) == config),
             service,
@@ -109,8 +113,12 @@ impl Server {
         Ok((server, files))
     }
 
-    /// Takes over a newer observation of the same server.
+    /// Takes over a newer observation of the server. Under another unit, nothing of the earlier one applies.
     pub fn update(&mut self, now: Self) {
+        if now.service.unit != self.service.unit {
+            *self = now;
+            return;
+        }
         *self = Self {
             unit_program: self.unit_program.take(),
             product: std::mem::take(&mut self.product),
@@ -160,12 +168,12 @@ impl Server {
     }
 
     /// Makes the server's unit, if it has one, start a build.
-    pub fn select(&self, build: &Build, is_original: bool) -> Result<()> {
+    pub fn select(&self, build: &Build) -> Result<()> {
         let (Some(unit), Some(original)) = (&self.service.unit, &self.unit_program) else { return Ok(()) };
         let sentinel = build.program.with_file_name(format!("{}-sentinel", build.product));
         let program = match original.to_string_lossy() {
             _ if build.packages.is_some() => renamed(&original.to_string_lossy(), &build.product).into(),
-            _ if is_original => original.clone(),
+            _ if build.is_at(original, &self.service.account) => original.clone(),
             name if name.ends_with("sentinel") => sentinel,
             _ => build.program.clone(),
         };
@@ -252,6 +260,24 @@ impl Running {
             unit.0
         );
         Ok(())
+    }
+
+    /// Returns the ports of the other servers on this host that start from the same binary.
+    pub fn neighbours(&self) -> Vec<u16> {
+        let Some(own) = Process::listening(self.server.service.port, None) else { return Vec::new() };
+        let program = own.program();
+        let is_neighbour = |other: &Process| {
+            *other != own && program.is_some() && other.program() == program && !is_sentinel(*other)
+        };
+        let first_port = |other: Process| other.addresses().iter().map(|address| address.port()).min();
+        // A child that has just been forked still has the server's sockets.
+        let ports = Process::all().filter(is_neighbour).filter_map(first_port);
+        ports.filter(|port| Some(*port) != first_port(own)).collect()
+    }
+
+    /// Returns whether the server neither has a snapshot nor would save one. It would load a forgotten one at a later restart.
+    pub fn keeps_no_snapshot(&self) -> bool {
+        !self.server.dir.join(self.data().snapshot).exists() && self.effective.text("save").is_empty()
     }
 
     pub fn data(&self) -> DataFiles {

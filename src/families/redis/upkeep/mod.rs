@@ -1,8 +1,10 @@
 //! What the sidecar itself does for a server around its restart, whether hooks or `[upgrade.host]` restart it.
 
+mod outside_replicas;
 mod readiness;
 
 use std::{
+    net::SocketAddr,
     path::{Path, PathBuf},
     time::Duration,
 };
@@ -26,6 +28,7 @@ use crate::{
     info::Info,
     node::log_tail,
 };
+pub use outside_replicas::FullSyncs;
 
 const FILE: &str = "upkeep.json";
 const BACKLOG: &str = "repl-backlog-size";
@@ -189,6 +192,10 @@ impl Upkeep for RedisDriver {
         self.change_unsaved(|unsaved| unsaved.backlog_bytes = None)
     }
 
+    async fn outside_replicas(&self, server: Option<&StoreAddress>) -> Vec<SocketAddr> {
+        outside_replicas::find(self, server).await.unwrap_or_default()
+    }
+
     async fn persist_role(&self) -> Result<(), DriverError> {
         let options = self.directory.own_options().await?;
         let mut own = connect(&options).await?;
@@ -269,10 +276,9 @@ fn saved_share(info: &Info, work: Work) -> Option<Activity> {
 }
 
 fn restart_time(info: &Info) -> Duration {
-    let keys = info.databases().iter().fold(0, |sum: u64, (_, keys)| sum.saturating_add(*keys));
     let ms = |count: u64, per_s: u64| Duration::from_millis(count / (per_s / 1000));
     RESTART_TIME_MIN
-        .saturating_add(ms(keys, RESTART_KEYS_PER_S))
+        .saturating_add(ms(info.keys(), RESTART_KEYS_PER_S))
         .saturating_add(ms(info.number("used_memory"), RESTART_BYTES_PER_S))
 }
 

@@ -1,21 +1,26 @@
-//! Downloads, unpacks and installs the packages of a release, with apt or dnf.
+//! Finds, downloads and unpacks the packages of a release, with apt or dnf.
+
+mod install;
 
 use std::{
     fs::{self, File},
     os::unix::fs::PermissionsExt,
     path::{Path, PathBuf},
-    process::Command,
 };
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, bail};
 use serde::{Deserialize, Serialize};
 
-use crate::command::{run, tool};
+use crate::{
+    command::{run, tool},
+    systemd::Unit,
+};
+use install::apt_install;
 
 /// Directory with a subdirectory of package files for each version.
 pub const CACHE: &str = "/var/cache/segue";
-/// Option that makes apt wait for another installation, such as an unattended upgrade.
-const APT_LOCK: &str = "-oDPkg::Lock::Timeout=240";
+/// Subdirectory with the unpacked files.
+const ROOT: &str = "root";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 enum Manager {
@@ -98,14 +103,6 @@ impl Packages {
         Ok(self.names.iter().all(|name| installed.iter().any(|it| it[0] == *name && it[2] == self.version)))
     }
 
-    /// Returns whether the server's package is installed in any version.
-    ///
-    /// # Errors
-    /// The package database can't be read.
-    pub fn has_any_version(&self) -> Result<bool> {
-        Ok(self.manager.installed()?.iter().any(|it| Some(&it[0]) == self.names.first()))
-    }
-
     fn directory(&self) -> PathBuf {
         let name = self.names.first().map_or("", String::as_str);
         Path::new(CACHE).join(format!("{name}_{}", self.version.replace(':', "_")))
@@ -114,37 +111,46 @@ impl Packages {
     /// Returns the directory in which [`Self::fetch`] unpacks the packages.
     #[must_use]
     pub fn root(&self) -> PathBuf {
-        self.directory().join("root")
+        self.directory().join(ROOT)
     }
 
-    fn files(&self) -> Vec<PathBuf> {
-        let files = fs::read_dir(self.directory()).into_iter().flatten().flatten().map(|entry| entry.path());
-        files.filter(|file| file.extension().is_some_and(|it| it == "deb" || it == "rpm")).collect()
+    /// Returns the services of the fetched packages, without templates.
+    #[must_use]
+    pub fn units(&self) -> Vec<Unit> {
+        let directories = ["lib", "usr/lib"].map(|lib| self.root().join(lib).join("systemd/system"));
+        let entries = directories.iter().flat_map(fs::read_dir).flatten().flatten();
+        let names = entries.filter_map(|entry| entry.file_name().into_string().ok());
+        names.filter(|name| name.ends_with(".service") && !name.contains('@')).map(Unit).collect()
     }
 
-    /// Downloads the packages with their missing dependencies, and unpacks them so that the server can be tried.
+    /// Downloads the packages with their missing dependencies, and unpacks them so that the server can be tried. Unpacking also
+    /// verifies them, and only verified files get into the cache.
     ///
     /// # Errors
     /// They are unavailable, or would remove other packages.
     pub fn fetch(&self) -> Result<()> {
-        let directory = self.directory();
+        if self.root().exists() {
+            return Ok(());
+        }
         fs::create_dir_all(CACHE)?;
-        let scratch =
-            || tempfile::Builder::new().permissions(fs::Permissions::from_mode(0o755)).tempdir_in(CACHE);
-        if self.files().is_empty() {
-            let new = scratch()?;
-            self.download(new.path()).with_context(|| {
-                let (names, version, directory) = (self.names.join(", "), &self.version, directory.display());
-                format!("cannot download {names} {version}; add a repository that has them, or copy their files to {directory}")
-            })?;
-            fs::rename(new.path(), &directory)?;
+        let lock = File::open(CACHE)?;
+        lock.lock()?;
+        let directory = self.directory();
+        // The operator may have supplied the files.
+        let unpack = |into: &Path| self.manager.unpack_all(&package_files(&directory), into);
+        if self.root().exists()
+            || !package_files(&directory).is_empty() && create(&self.root(), unpack).is_ok()
+        {
+            return Ok(());
         }
-        if !self.root().exists() {
-            let new = scratch()?;
-            self.files().iter().try_for_each(|file| self.manager.unpack(file, new.path()))?;
-            fs::rename(new.path(), self.root())?;
-        }
-        Ok(())
+        let download = |into: &Path| {
+            self.download(into)?;
+            self.manager.unpack_all(&package_files(into), &into.join(ROOT))
+        };
+        create(&directory, download).with_context(|| {
+            let (names, version, directory) = (self.names.join(", "), &self.version, directory.display());
+            format!("cannot download {names} {version}; add a repository that has them, or copy their files to {directory}")
+        })
     }
 
     fn download(&self, into: &Path) -> Result<()> {
@@ -167,7 +173,8 @@ impl Packages {
         for package in wanted {
             // A version that its repository has dropped may still be in apt's own cache.
             let start = format!("/var/cache/apt/archives/{}_", package.replace('=', "_").replace(':', "%3a"));
-            match glob::glob(&format!("{}*.deb", glob::Pattern::escape(&start)))?.flatten().next() {
+            let mut cached = glob::glob(&format!("{}*.deb", glob::Pattern::escape(&start)))?.flatten();
+            match cached.find(|file| run(tool("dpkg-deb", &["--contents"]).arg(file)).is_ok()) {
                 Some(file) => drop(fs::copy(&file, into.join(file.file_name().unwrap_or_default()))?),
                 None => {
                     drop(run(tool("apt-get", &["-qq", "-oAPT::Sandbox::User=root", "download", &package])
@@ -178,73 +185,47 @@ impl Packages {
         Ok(())
     }
 
-    /// Installs the fetched packages. No unit is started or restarted, and changed config files and holds are kept.
-    ///
-    /// # Errors
-    /// The package manager fails.
-    pub fn install(&self) -> Result<()> {
-        if self.are_installed()? {
-            return Ok(());
-        }
-        self.fetch()?;
-        let install = |command: &mut Command| run(command.args(self.files()).env("SYSTEMD_OFFLINE", "1"));
-        if self.manager == Manager::Dnf {
-            // By default, dnf doesn't verify local files.
-            let signatures = run(tool(
-                "rpm",
-                &["-qp", "--nosignature", "--qf", "%{RSAHEADER:pgpsig}%{DSAHEADER:pgpsig}"],
-            )
-            .args(self.files()))?;
-            let check = format!("--setopt=localpkg_gpgcheck={}", u8::from(signatures.contains("Key ID")));
-            install(&mut tool(
-                "dnf",
-                &[
-                    "-qy",
-                    "--disablerepo=*",
-                    "--disableexcludes=all",
-                    "--disableplugin=versionlock",
-                    &check,
-                    "install",
-                ],
-            ))?;
-        } else {
-            let marked = |mark| anyhow::Ok(run(tool("apt-mark", &[mark]).args(&self.names))?);
-            let marks = [("auto", marked("showauto")?), ("hold", marked("showhold")?)];
-            // Completes an installation that was interrupted.
-            let _locked =
-                run(tool("dpkg", &["--force-confold", "--configure", "--pending"])
-                    .env("SYSTEMD_OFFLINE", "1"));
-            fs::create_dir_all(self.directory().join("partial"))?;
-            install(apt_install().arg(format!("-oDir::Cache::Archives={}", self.directory().display())))?;
-            for (mark, names) in marks.iter().filter(|(_, names)| !names.trim().is_empty()) {
-                run(tool("apt-mark", &[APT_LOCK, mark]).args(names.split_whitespace()))?;
-            }
-        }
-        ensure!(
-            self.are_installed()?,
-            "{} is not at version {} after its installation",
-            self.names.join(", "),
-            self.version
-        );
-        Ok(())
-    }
-
     /// Deletes the cached files.
     pub fn forget(&self) {
         let _absent = fs::remove_dir_all(self.directory());
     }
 }
 
-fn apt_install() -> Command {
-    let mut command =
-        tool("apt-get", &["-q", "-y", APT_LOCK, "-oDpkg::Options::=--force-confold", "install"]);
-    command.args([
-        "--allow-downgrades",
-        "--allow-change-held-packages",
-        "--no-remove",
-        "--no-install-recommends",
-    ]);
-    command
+fn package_files(directory: &Path) -> Vec<PathBuf> {
+    let files = fs::read_dir(directory).into_iter().flatten().flatten().map(|entry| entry.path());
+    files.filter(|file| file.extension().is_some_and(|it| it == "deb" || it == "rpm")).collect()
+}
+
+/// Replaces a directory with one that `fill` has completed and that is on disk. A failure leaves nothing behind.
+fn create(directory: &Path, fill: impl FnOnce(&Path) -> Result<()>) -> Result<()> {
+    // The next call removes what an interrupted one has left.
+    let partial = directory.with_file_name(".partial");
+    let _absent = fs::remove_dir_all(&partial);
+    create_public(&partial)?;
+    if let Err(error) = fill(&partial).and_then(|()| sync_tree(&partial)) {
+        let _stays = fs::remove_dir_all(&partial);
+        return Err(error);
+    }
+    let _absent = fs::remove_dir_all(directory);
+    Ok(fs::rename(&partial, directory)?)
+}
+
+/// Creates a directory that the server's user can read.
+fn create_public(directory: &Path) -> Result<()> {
+    fs::create_dir_all(directory)?;
+    Ok(fs::set_permissions(directory, fs::Permissions::from_mode(0o755))?)
+}
+
+fn sync_tree(directory: &Path) -> Result<()> {
+    for entry in fs::read_dir(directory)? {
+        let entry = entry?;
+        match entry.file_type()? {
+            kind if kind.is_dir() => sync_tree(&entry.path())?,
+            kind if kind.is_file() => File::open(entry.path())?.sync_all()?,
+            _ => {}
+        }
+    }
+    Ok(File::open(directory)?.sync_all()?)
 }
 
 impl Manager {
@@ -282,6 +263,11 @@ impl Manager {
         Ok(versions)
     }
 
+    fn unpack_all(self, files: &[PathBuf], into: &Path) -> Result<()> {
+        create_public(into)?;
+        files.iter().try_for_each(|file| self.unpack(file, into))
+    }
+
     fn unpack(self, file: &Path, into: &Path) -> Result<()> {
         if self == Self::Apt {
             return run(tool("dpkg-deb", &["--extract"]).arg(file).arg(into)).map(drop);
@@ -301,6 +287,18 @@ fn has_number(version: &str, number: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_complete_directory_replaces_an_earlier_one() {
+        let cache = tempfile::tempdir().unwrap();
+        let directory = cache.path().join("server_1");
+        let write = |into: &Path, text| Ok(fs::write(into.join("a.deb"), text)?);
+        create(&directory, |into| write(into, "first")).unwrap();
+        let unpack = |into: &Path| Manager::Apt.unpack_all(&package_files(into), &into.join(ROOT));
+        assert!(create(&directory, |into| write(into, "truncated").and_then(|()| unpack(into))).is_err());
+        assert_eq!(fs::read_dir(cache.path()).unwrap().count(), 1);
+        assert_eq!(fs::read_to_string(directory.join("a.deb")).unwrap(), "first");
+    }
 
     #[test]
     fn a_version_belongs_to_its_release_whatever_its_epoch_and_revision_are() {

@@ -1,0 +1,67 @@
+//! Repeats earlier steps of a node's restart whose result no longer holds.
+//!
+//! The agreed state records that a server was stopped, but a reboot or configuration management may have started it since, and with
+//! any release. So each attempt at a later step examines the server first, and begins at the stop again if it has to.
+
+use segue_store::cause::StepError;
+use segue_upgrade::steps::{Generation, Step};
+
+use super::{
+    Agent,
+    steps::{StepContext, StepRun},
+};
+
+/// The steps from the stop of a server until its release is confirmed. They are the same in both directions.
+fn restart_steps() -> impl Iterator<Item = Step> {
+    Step::sequence(Generation::Old).iter().copied().skip_while(|step| *step != Step::Stop)
+}
+
+/// Returns the step that follows one of a restart.
+pub fn after(step: Step) -> Option<Step> {
+    restart_steps().skip_while(|other| *other != step).nth(1)
+}
+
+impl Agent {
+    /// Does whatever the action's own step depends on and doesn't find.
+    pub(super) async fn repeat_undone_steps(
+        &self,
+        context: &StepContext,
+        run: &mut StepRun<'_>,
+    ) -> Result<(), StepError> {
+        if !std::mem::replace(&mut run.is_examined, true)
+            && let Some(why) = self.undone(context, run).await
+        {
+            run.output.push(format!("{why}, so its restart begins again"));
+            run.begin(Step::Stop);
+        }
+        while run.step != run.action.step {
+            self.do_step(context, run).await?;
+            run.begin(after(run.step).unwrap_or(run.action.step));
+            if !self.is_pending(run.action) {
+                return Err(StepError::not_yet("the step is no longer wanted"));
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns why the steps before the action's own have to be repeated.
+    async fn undone(&self, context: &StepContext, run: &StepRun<'_>) -> Option<String> {
+        let step = run.action.step;
+        restart_steps().skip(1).find(|later| *later == step)?;
+        let Ok(own) = context.driver.status().await else {
+            // An operator's hooks may be slow or have side effects, so they are repeated only for a server that is seen running.
+            let hooks = &context.upgrade.hooks;
+            let is_built_in =
+                [&hooks.stop, &hooks.set_aside, &hooks.install].iter().all(|it| it.is_built_in());
+            let is_master = context.transaction.topology.is_master(&self.node);
+            let may_have_changed = !run.follows_last_step && is_built_in && !is_master;
+            return may_have_changed.then(|| "the node may have changed since its last step".to_owned());
+        };
+        if matches!(step, Step::SetAside | Step::Install) {
+            return Some("the server is running again".to_owned());
+        }
+        let goal = self.target_generation(&context.transaction);
+        self.check_release(context, &own, goal).err()?;
+        Some(format!("the server runs {}-{}", own.store, own.version))
+    }
+}

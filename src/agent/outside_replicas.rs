@@ -1,0 +1,72 @@
+//! Finds replicas that are no nodes of the deployment, for as long as an upgrade runs.
+//!
+//! With `[intercept] include`, other hosts reach a server directly, so an old replica there would get the snapshot of a newer
+//! master. Each sidecar therefore adds the hosts that it sees replicating, from its own server or from its master, to its rules.
+
+use std::{collections::BTreeSet, net::SocketAddr, sync::Arc};
+
+use segue_api::upgrade::NodeProblem;
+use segue_core::PeerName;
+use segue_store::upkeep::Upkeep;
+
+use super::{Agent, PERIOD};
+
+pub async fn run(agent: Arc<Agent>) {
+    let Some(upkeep) = agent.upkeep() else { return };
+    loop {
+        agent.clock.sleep(PERIOD).await;
+        let state = agent.state();
+        let Some(running) = state.running() else {
+            agent.outside_replicas.lock().clear();
+            continue;
+        };
+        let master = running.topology.master_of(&agent.node).filter(|master| **master != agent.node);
+        agent.find_outside_replicas(upkeep, master).await;
+    }
+}
+
+impl Agent {
+    async fn find_outside_replicas(&self, upkeep: &dyn Upkeep, master: Option<&PeerName>) {
+        let own = upkeep.outside_replicas(None).await;
+        let of_master = match master.and_then(|master| self.store_of(master)) {
+            Some(master) => upkeep.outside_replicas(Some(&master)).await,
+            None => Vec::new(),
+        };
+        // Behind a sidecar that hides their addresses, only the relay knows the replicas. It names one that is no peer by its address.
+        let links = self.environment.replication_status().links.into_iter();
+        let relayed = links.filter_map(|link| link.replica?.parse::<SocketAddr>().ok());
+        *self.outside_replicas.lock() = own.iter().copied().chain(relayed).map(|it| it.to_string()).collect();
+
+        let hosts: BTreeSet<_> = own.iter().chain(&of_master).map(SocketAddr::ip).collect();
+        if hosts.is_empty() {
+            return;
+        }
+        let config = self.config();
+        let included =
+            tokio::task::spawn_blocking(move || segue_intercept::replicas::include(&config, &hosts));
+        match included.await {
+            Ok(Ok(added)) if !added.is_empty() => {
+                tracing::info!(
+                    ?added,
+                    "connections from these hosts are intercepted too, because they have a replica"
+                );
+            }
+            Ok(Err(error)) if self.log_allowed("outside replicas").is_some() => {
+                tracing::warn!(%error, "a replica that is no node can't be intercepted, and gets no translation");
+            }
+            _ => {}
+        }
+    }
+
+    pub(super) fn outside_replica_notices(&self) -> Vec<NodeProblem> {
+        let notice = |address: &String| NodeProblem {
+            reason: NodeProblem::OUTSIDE_REPLICA.to_owned(),
+            peer: Some(address.clone()),
+            detail: format!(
+                "{address} replicates from {}, and is not upgraded because it is no node",
+                self.node
+            ),
+        };
+        self.outside_replicas.lock().iter().map(notice).collect()
+    }
+}

@@ -1,0 +1,107 @@
+//! `segue upgrade forget`: drops a node that is gone for good.
+
+use clap::{ArgMatches, Args};
+use hyper::Method;
+use segue_api::upgrade::UpgradeStatus;
+use segue_ops::{
+    client::{self, Sidecar},
+    deploy::{self, Inventory},
+};
+use serde_json::json;
+
+use super::{
+    AdminArgs, Failure,
+    connection::{Access, Connection},
+    deploy::interruptible,
+    init::questions::Prompts,
+    laptop::{Operator, Target},
+    print, progress,
+    status::typed,
+    table::escape_control,
+    upgrade::author,
+};
+
+#[derive(Clone, Debug, Args)]
+#[command(after_help = "\
+It refuses while the node's server or sidecar answers, and for a master that nobody has replaced. On the machine that deployed the
+cluster, it also removes the node from the other hosts' configs. A rerun of segue deploy adds a rebuilt host again.")]
+pub struct ForgetArgs {
+    /// Name of the node, or of its host in a deployed cluster.
+    #[arg(value_name = "NODE")]
+    pub name: String,
+    /// Print the result as JSON.
+    #[arg(long)]
+    pub json: bool,
+    #[command(flatten)]
+    pub admin: AdminArgs,
+}
+
+pub async fn run(args: ForgetArgs, given: &ArgMatches, operator: &Operator) -> Result<(), Failure> {
+    let reason = given.subcommand().and_then(|(_, upgrade)| upgrade.get_one::<String>("reason"));
+    let who = author(operator.user.clone(), reason);
+    let Some(Target { cluster, node: through }) = Target::of(given, operator)? else {
+        let status = post(&args.admin.sidecar()?, &args.name, who).await?;
+        let mut steps = vec![format!(
+            "remove [[peer]] {} from the config of every node, and restart their sidecars one at a time",
+            args.name
+        )];
+        steps.extend(remaining_steps(&status));
+        return report(&args.name, &steps, args.json);
+    };
+
+    let host = cluster.host(&args.name).cloned();
+    let node = host.as_ref().map_or(args.name, |host| host.id.clone());
+    let remaining = cluster.without(&[&node]);
+    let connection = Connection::open(&remaining, through.as_deref(), Access::Control, operator).await?;
+    let sidecar = connection.sidecar();
+    let mut status = fetch(&sidecar).await?;
+    // Another operator may have dropped it already.
+    if host.is_none() || status.mesh.members.iter().any(|member| member.id == node) {
+        status = post(&sidecar, &node, who).await?;
+    }
+    drop(connection);
+    if let Some(host) = host {
+        let (inventory, asks) = (Inventory(operator.clusters.clone()), operator.asks);
+        let edit_configs = move || {
+            Ok(deploy::drop_host((&inventory, &cluster), &host, &Prompts::new(asks), &progress::on_stderr())?)
+        };
+        interruptible(edit_configs, "the node is dropped: run the command again to complete that").await?;
+    }
+    report(&node, &remaining_steps(&status), args.json)
+}
+
+async fn fetch(sidecar: &Sidecar) -> Result<UpgradeStatus, Failure> {
+    typed(client::get(sidecar, "/v1/upgrade").await?)
+}
+
+/// Drops the node, and returns the status without it.
+async fn post(sidecar: &Sidecar, node: &str, who: Option<String>) -> Result<UpgradeStatus, Failure> {
+    let body = json!({ "who": who, "node": node }).to_string();
+    client::request(sidecar, Method::POST, "/v1/upgrade/forget", body.into()).await?;
+    fetch(sidecar).await
+}
+
+/// Lists who else still counts on the node.
+fn remaining_steps(status: &UpgradeStatus) -> Vec<String> {
+    let mut steps = Vec::new();
+    if !status.managers.is_empty() {
+        steps.push(
+            "run SENTINEL RESET '*' on each remaining Sentinel, one at a time and 30 s apart".to_owned(),
+        );
+    }
+    if status.nodes.iter().any(|node| node.shard.is_some()) {
+        steps.push("run CLUSTER FORGET with its ID on every remaining server".to_owned());
+    }
+    if status.transaction.as_ref().is_some_and(|transaction| transaction.paused.is_some()) {
+        steps.push("continue with segue upgrade resume".to_owned());
+    }
+    steps
+}
+
+fn report(node: &str, steps: &[String], as_json: bool) -> Result<(), Failure> {
+    if as_json {
+        return print(&format!("{:#}\n", json!({ "done": true, "node": node, "next": steps })));
+    }
+    let steps: String = steps.iter().map(|step| format!("next: {}\n", escape_control(step))).collect();
+    print(&format!("{} is dropped\n{steps}", escape_control(node)))
+}

@@ -1,0 +1,114 @@
+//! What the tasks of one upgrade know about the node. It says where things are and how to return, but not what runs at present.
+
+use anyhow::{Context, Result};
+use segue_core::Release;
+use segue_hosts::{helper::Request, systemd::Unit};
+use segue_store::upkeep::Settings;
+use serde::{Deserialize, Serialize};
+
+use super::{
+    builds::Build,
+    carry::Changes,
+    server::{Running, Server},
+};
+use crate::files::{DataFiles, LineEdit};
+
+#[derive(Serialize, Deserialize)]
+pub struct Record {
+    pub transaction: u64,
+    pub old: Side,
+    pub new: Side,
+    /// The server, followed by the Sentinels on this host that change their release with it.
+    pub servers: Vec<Server>,
+    /// A server's previous place, until its move from there is complete.
+    pub moving: Option<(usize, Server)>,
+    /// The settings under the old release.
+    pub before: Settings,
+    pub data: DataFiles,
+    pub is_of_cluster: bool,
+    /// Name of the server's `CONFIG` command, if it can be used.
+    pub config_command: Option<Vec<u8>>,
+    /// The edits for the new release, which a rollback reverts.
+    pub edits: Vec<LineEdit>,
+    /// True once the data files may be those of the new release.
+    pub has_new_data: bool,
+    /// True if files were set aside whose content the server didn't get.
+    pub keeps_aside: bool,
+    /// The release that the server ran when it was stopped, until its files fit the next one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stopped: Option<String>,
+    /// True if the snapshot exists only to carry a server without persistence across its restart.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_stray_snapshot: bool,
+    /// Units that are masked while their package is installed.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub held_units: Vec<Unit>,
+}
+
+#[derive(Serialize, Deserialize)]
+pub struct Side {
+    pub build: Build,
+    pub changes: Changes,
+}
+
+impl Record {
+    pub fn new(transaction: u64, [old, new]: [Side; 2], running: &Running, sentinels: Vec<Server>) -> Self {
+        Self {
+            transaction,
+            old,
+            new,
+            servers: [vec![running.server.clone()], sentinels].concat(),
+            moving: None,
+            before: running.effective.settings.clone(),
+            data: running.data(),
+            is_of_cluster: running.info.is_of_cluster(),
+            config_command: running.config_command(),
+            edits: Vec::new(),
+            has_new_data: false,
+            keeps_aside: false,
+            stopped: None,
+            has_stray_snapshot: false,
+            held_units: Vec::new(),
+        }
+    }
+
+    pub const fn target(&self, request: &Request) -> &Side {
+        if request.is_rollback { &self.old } else { &self.new }
+    }
+
+    pub const fn target_mut(&mut self, request: &Request) -> &mut Side {
+        if request.is_rollback { &mut self.old } else { &mut self.new }
+    }
+
+    pub fn server(&self) -> Result<&Server> {
+        self.servers.first().context("the record of the upgrade has no server")
+    }
+
+    /// Returns the release that has last written the data files.
+    pub fn writer(&self) -> Result<Release> {
+        match &self.stopped {
+            Some(release) => Ok(release.parse()?),
+            None if self.has_new_data => self.new.build.release(),
+            None => self.old.build.release(),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use segue_base::atomic_file;
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    /// Segue may be updated between an upgrade and its rollback, which depends on this record.
+    #[test]
+    fn the_record_of_format_9_is_read_completely() {
+        let file = segue_lab::workspace().join("tests/compat/format-9/deployed/host-6379.json");
+        let record: Record = atomic_file::read_json(&file).unwrap().unwrap();
+        let releases =
+            [&record.old, &record.new].map(|side| side.build.release().unwrap().short().to_string());
+        assert_eq!(releases, ["redis-7.0", "valkey-8.1"]);
+        assert_eq!(json!(record), atomic_file::read_json::<Value>(&file).unwrap().unwrap());
+    }
+}

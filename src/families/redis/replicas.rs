@@ -1,0 +1,35 @@
+//! Lists the replicas of a server, including those that fail to sync.
+
+use std::time::{Duration, Instant};
+
+use crate::{
+    connection::{Connection, StoreError},
+    info::Info,
+};
+
+/// A replica that can't load the snapshot is listed only for the milliseconds of each attempt, and tries again within a second.
+const SEARCH_TIME: Duration = Duration::from_millis(1200);
+const SEARCH_PERIOD: Duration = Duration::from_millis(2);
+
+/// Returns whether a server has served more full syncs than its present replicas explain.
+pub fn may_be_failing(info: &Info) -> bool {
+    info.number("sync_full") > info.number("connected_slaves").saturating_add(1)
+}
+
+/// Returns the host and the port of each replica in `info`. With `searches`, also waits for those that come and go.
+pub async fn list(
+    server: &mut Connection,
+    info: &Info,
+    searches: bool,
+) -> Result<Vec<(String, u16)>, StoreError> {
+    let listed = |info: &Info| info.replicas().into_iter().map(|replica| (replica.ip, replica.port));
+    let mut found: Vec<_> = listed(info).collect();
+    let until = Instant::now() + SEARCH_TIME;
+    while searches && Instant::now() < until {
+        tokio::time::sleep(SEARCH_PERIOD).await;
+        let text: String = server.ask(redis::cmd("INFO").arg("replication")).await?;
+        let new: Vec<_> = listed(&text.into()).filter(|replica| !found.contains(replica)).collect();
+        found.extend(new);
+    }
+    Ok(found)
+}

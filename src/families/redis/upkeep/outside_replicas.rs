@@ -1,0 +1,41 @@
+//! Finds the replicas of a server that are on hosts without a node.
+
+use std::net::SocketAddr;
+
+use parking_lot::Mutex;
+use segue_config::StoreAddress;
+
+use crate::{RedisDriver, connection::Connection, info::Info, pool, replicas, sentinels::is_own_ip};
+
+/// The numbers of full syncs that this node's server had served at the last three queries, oldest first.
+#[derive(Default)]
+pub struct FullSyncs(Mutex<[Option<u64>; 3]>);
+
+impl FullSyncs {
+    /// Returns whether the server has served several full syncs lately. A replica that succeeds needs only one.
+    fn are_repeated(&self, info: &Info) -> bool {
+        let (count, mut counts) = (info.number("sync_full"), self.0.lock());
+        let [oldest, older, last] = *counts;
+        *counts = [older, last, Some(count)];
+        oldest.is_some_and(|oldest| count > oldest.saturating_add(1))
+    }
+}
+
+pub async fn find(driver: &RedisDriver, server: Option<&StoreAddress>) -> Option<Vec<SocketAddr>> {
+    let directory = &driver.directory;
+    let options = match server {
+        Some(server) => directory.connect_options(server).await,
+        None => directory.own_options().await.ok()?,
+    };
+    directory.resolve_names().await;
+    let info = pool::info(&options, if server.is_none() { "default" } else { "replication" }).await.ok()?;
+    let listed = if server.is_none() && driver.full_syncs.are_repeated(&info) {
+        replicas::list(&mut Connection::open(&options).await.ok()?, &info, true).await.ok()?
+    } else {
+        info.replicas().into_iter().map(|replica| (replica.ip, replica.port)).collect()
+    };
+    let addresses = listed.into_iter().filter_map(|(ip, port)| Some(SocketAddr::new(ip.parse().ok()?, port)));
+    let is_outside = |ip| !directory.any_at(ip) && !is_own_ip(ip);
+    // A backup announces no port.
+    Some(addresses.filter(|it| it.port() != 0 && !it.ip().is_loopback() && is_outside(it.ip())).collect())
+}

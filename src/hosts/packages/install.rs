@@ -1,0 +1,156 @@
+//! Installs fetched packages, whatever state an interrupted installation has left.
+
+use std::{
+    fs,
+    path::{Path, PathBuf},
+    process::Command,
+};
+
+use anyhow::{Result, ensure};
+use segue_base::atomic_file;
+use serde::{Deserialize, Serialize};
+
+use super::{CACHE, Manager, Packages, package_files};
+use crate::command::{run, tool};
+
+/// Option that makes apt wait for another installation, such as an unattended upgrade.
+const APT_LOCK: &str = "-oDPkg::Lock::Timeout=240";
+/// Variable that keeps a package's scripts from starting or restarting units.
+const OFFLINE: &str = "SYSTEMD_OFFLINE";
+
+/// The packages with each of apt's marks. An installation resets those, so they are kept in a file until they are restored.
+#[derive(Serialize, Deserialize)]
+struct Marks {
+    auto: Vec<String>,
+    hold: Vec<String>,
+}
+
+impl Marks {
+    fn of(names: &[String]) -> Result<Self> {
+        let list = |command| {
+            let listed = run(tool("apt-mark", &[command]).args(names))?;
+            anyhow::Ok(listed.split_whitespace().map(str::to_owned).collect())
+        };
+        Ok(Self { auto: list("showauto")?, hold: list("showhold")? })
+    }
+
+    fn restore(&self) -> Result<()> {
+        for (mark, names) in [("auto", &self.auto), ("hold", &self.hold)] {
+            if !names.is_empty() {
+                run(tool("apt-mark", &[APT_LOCK, mark]).args(names))?;
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Packages {
+    /// Installs the packages. No unit is started or restarted, and changed config files and holds are kept.
+    ///
+    /// # Errors
+    /// The package manager fails.
+    pub fn install(&self) -> Result<()> {
+        match self.manager {
+            Manager::Apt => self.install_with_apt()?,
+            Manager::Dnf => self.install_with_dnf()?,
+        }
+        let (names, version) = (self.names.join(", "), &self.version);
+        ensure!(self.are_installed()?, "{names} is not at version {version} after its installation");
+        Ok(())
+    }
+
+    fn fetched_files(&self) -> Result<Vec<PathBuf>> {
+        self.fetch()?;
+        Ok(package_files(&self.directory()))
+    }
+
+    fn install_with_apt(&self) -> Result<()> {
+        let file =
+            Path::new(CACHE).join(format!("{}.marks.json", self.names.first().map_or("", String::as_str)));
+        let earlier_marks: Option<Marks> = atomic_file::read_json(&file)?;
+        if earlier_marks.is_none() && self.are_installed()? {
+            return Ok(());
+        }
+        let files = self.fetched_files()?;
+        let marks = earlier_marks.map_or_else(|| Marks::of(&self.names), Ok)?;
+        atomic_file::write_json(CACHE.as_ref(), &file, &marks)?;
+
+        // These fail while somebody else has the lock. apt waits for that, and reports what remains broken.
+        let dpkg = || offline(tool("dpkg", &["--force-confold"]));
+        if self.are_half_installed()? {
+            let _failed = run(dpkg().arg("--install").args(&files));
+        }
+        let _failed = run(dpkg().args(["--configure", "--pending"]));
+
+        if !self.are_installed()? {
+            fs::create_dir_all(self.directory().join("partial"))?;
+            let archives = format!("-oDir::Cache::Archives={}", self.directory().display());
+            run(offline(apt_install()).arg(archives).args(&files))?;
+        }
+        marks.restore()?;
+        Ok(atomic_file::remove(&file)?)
+    }
+
+    /// Returns whether dpkg has been interrupted in the middle of one of the packages.
+    fn are_half_installed(&self) -> Result<bool> {
+        let listed = run(&mut tool("dpkg-query", &["-Wf", "${Package} ${db:Status-Status}\n"]))?;
+        let states = listed.lines().filter_map(|line| line.split_once(' '));
+        let mut own = states.filter(|(name, _)| self.names.iter().any(|own| own == name));
+        Ok(own.any(|(_, state)| ["half-installed", "unpacked", "half-configured"].contains(&state)))
+    }
+
+    fn install_with_dnf(&self) -> Result<()> {
+        let is_listed = self.are_installed()?;
+        if is_listed {
+            self.erase_other_versions()?;
+            if self.are_intact()? {
+                return Ok(());
+            }
+        }
+        let files = self.fetched_files()?;
+        // By default, dnf doesn't verify local files.
+        let format = "%{RSAHEADER:pgpsig}%{DSAHEADER:pgpsig}";
+        let signatures = run(tool("rpm", &["-qp", "--nosignature", "--qf", format]).args(&files))?;
+        let check = format!("--setopt=localpkg_gpgcheck={}", u8::from(signatures.contains("Key ID")));
+        let options =
+            ["-qy", "--disablerepo=*", "--disableexcludes=all", "--disableplugin=versionlock", &check];
+        let command = if is_listed { "reinstall" } else { "install" };
+        run(offline(tool("dnf", &options)).arg(command).args(&files)).map(drop)
+    }
+
+    /// Removes the versions that an interrupted transaction of rpm has left beside this one.
+    fn erase_other_versions(&self) -> Result<()> {
+        for [name, _, version] in self.manager.installed()? {
+            if self.names.contains(&name) && version != self.version {
+                run(&mut tool("rpm", &["--erase", "--nodeps", "--noscripts", &format!("{name}-{version}")]))?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns whether the binaries are those in rpm's database, which an interrupted transaction doesn't update.
+    fn are_intact(&self) -> Result<bool> {
+        // It lists changed files, and fails if there are any.
+        let options =
+            ["--verify", "--nodeps", "--noscripts", "--nomtime", "--nomode", "--nouser", "--nogroup"];
+        let changed = tool("rpm", &options).args(&self.names).output()?.stdout;
+        Ok(!String::from_utf8_lossy(&changed).contains(" /usr/bin/"))
+    }
+}
+
+fn offline(mut command: Command) -> Command {
+    command.env(OFFLINE, "1");
+    command
+}
+
+pub(super) fn apt_install() -> Command {
+    let mut command =
+        tool("apt-get", &["-q", "-y", APT_LOCK, "-oDpkg::Options::=--force-confold", "install"]);
+    command.args([
+        "--allow-downgrades",
+        "--allow-change-held-packages",
+        "--no-remove",
+        "--no-install-recommends",
+    ]);
+    command
+}

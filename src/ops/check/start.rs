@@ -1,0 +1,61 @@
+//! Applies the rules by which `segue upgrade start` accepts an upgrade to what the servers report.
+
+use segue_config::Config;
+use segue_core::{PeerName, Release};
+use segue_upgrade::{
+    plan::check_masters,
+    request::{RequestError, source_release},
+    topology::{NodeView, Role, Topology},
+};
+
+use super::findings::Findings;
+
+const CHECK: &str = "plan";
+
+/// A server that has answered.
+pub struct Seen {
+    pub node: PeerName,
+    pub release: Option<Release>,
+    pub is_master: bool,
+    pub is_linked: bool,
+}
+
+/// Checks that the servers run at most one release besides `to`.
+pub fn check_releases(config: &Config, servers: &[Seen], to: &Release, findings: &mut Findings) {
+    let running: Vec<_> = servers.iter().filter_map(|server| server.release.clone()).collect();
+    match source_release(&running, to) {
+        Ok(_) | Err(RequestError::NoneKnown) => {}
+        Err(why) => findings.failed(CHECK, &config.node.id, why, "choose another release with --to"),
+    }
+}
+
+/// Checks that the master of a replication set can be upgraded.
+pub fn check_master(config: &Config, servers: &[Seen], to: Option<&Release>, findings: &mut Findings) {
+    let Some(upgrade) = &config.upgrade else { return };
+    let member = |(number, server): (u32, &Seen)| {
+        let view = NodeView {
+            number,
+            role: if server.is_master { Role::Master } else { Role::Secondary },
+            reachable: true,
+            in_sync: server.is_master || server.is_linked,
+            offset: 0,
+            shard: None,
+            hosts_manager: false,
+        };
+        (server.node.clone(), view)
+    };
+    let topology = Topology { members: (0..).zip(servers).map(member).collect(), ..Topology::default() };
+    let is_upgraded = |node: &PeerName| {
+        let release = servers.iter().find(|server| server.node == *node).and_then(|it| it.release.as_ref());
+        // Without a target, the master of a mixed cluster may be where it should be.
+        release.is_some_and(|release| match to {
+            Some(to) => release == to || release.short() == *to,
+            None => servers.iter().any(|other| other.release.as_ref() != Some(release)),
+        })
+    };
+    if let Err(why) = check_masters(&topology, &upgrade.strategy, is_upgraded) {
+        let remedy =
+            "add a replica that is in sync, or accept an outage with restart_master_within in [upgrade]";
+        findings.failed(CHECK, &config.node.id, why, remedy);
+    }
+}

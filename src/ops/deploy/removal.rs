@@ -1,0 +1,123 @@
+//! Takes a lost node out of the other hosts' configs, and removes Segue from all hosts.
+
+use super::{
+    Fleet, Shell,
+    discover::ask,
+    inventory::{Cluster, Host, Inventory},
+    members,
+    node::Request,
+    rules,
+    ssh::quote,
+};
+use crate::{
+    Error, Event, Progress,
+    init::{CONFIG_FILE, Questions, hooks::SYSTEM_FOLDER, set_up::PROGRAM},
+};
+
+/// Copy of a host's config without the peers that a removal skips.
+const LEAVE_FILE: &str = "leave.toml";
+
+/// Returns the commands that remove Segue from a host by hand.
+#[must_use]
+pub fn manual_removal() -> String {
+    format!("sh {SYSTEM_FOLDER}/set-up.sh remove && userdel segue && rm {PROGRAM}")
+}
+
+/// Returns a host's config without these peers.
+fn config_without(shell: &mut Shell, peers: &[&Host]) -> Result<String, Error> {
+    let mut config = shell.run(&format!("cat {SYSTEM_FOLDER}/{CONFIG_FILE}"))?.stdout;
+    for Host { id, address, .. } in peers {
+        let resolved = shell.run(&format!("timeout 2 getent ahosts {}", quote(address)))?.stdout;
+        let ips = resolved.lines().filter_map(|line| line.split_whitespace().next());
+        let addresses: Vec<_> = ips.chain([&**address]).map(str::to_owned).collect();
+        config = members::remove_peer(&config, id, &addresses).map_err(Error::failed)?;
+    }
+    Ok(config)
+}
+
+/// Removes a node that the sidecars have dropped from the configs of the others, and from the inventory.
+///
+/// # Errors
+/// A host can't be reached. The others are up to date then, and a rerun completes the job.
+pub fn drop_host(
+    (inventory, cluster): (&Inventory, &Cluster),
+    lost: &Host,
+    questions: &dyn Questions,
+    progress: &Progress,
+) -> Result<(), Error> {
+    let remaining = cluster.without(&[&lost.id]);
+    let (mut fleet, failures) = Fleet::open(&remaining.select(None)?, questions);
+    // One at a time, so that the mesh keeps its majority.
+    for (id, shell) in &mut fleet.0 {
+        let files = vec![(CONFIG_FILE.to_owned(), config_without(shell, &[lost])?)];
+        ask::<()>(shell, PROGRAM, &Request::Install(files))?;
+        progress(Event::Step(format!("{id}: {} is no longer a peer", lost.id)));
+    }
+    if let Some(failure) = failures.into_iter().next() {
+        let state =
+            "the node is dropped, but that host still lists it: run the command again once it answers";
+        return Err(Error::Aborted { cause: failure.text, state });
+    }
+    fleet.await_mesh();
+    inventory.save(&remaining)
+}
+
+/// Links the servers directly again, removes Segue from all hosts but the `skipped` ones, and forgets the cluster. Returns the nodes
+/// on which a package of Segue stays installed.
+///
+/// # Errors
+/// A host can't be reached, or the cluster still needs Segue. Nothing is removed then.
+pub fn remove(
+    (inventory, cluster): (&Inventory, &Cluster),
+    skipped: &[&Host],
+    accepts_full_sync: bool,
+    questions: &dyn Questions,
+    progress: &Progress,
+) -> Result<Vec<String>, Error> {
+    let remaining = cluster.without(&skipped.iter().map(|host| &*host.id).collect::<Vec<_>>());
+    let (mut fleet, failures) = Fleet::open(&remaining.hosts.iter().collect::<Vec<_>>(), questions);
+    if let Some(failure) = failures.into_iter().next() {
+        let cause = format!("{}; if it is gone, add --skip {}", failure.text, failure.node);
+        return Err(Error::Aborted { cause, state: "nothing was removed" });
+    }
+    let mut refused = Vec::new();
+    for (id, shell) in &mut fleet.0 {
+        if leave(shell, skipped, accepts_full_sync)?.is_some() {
+            refused.push((id, shell));
+        }
+    }
+    // A master refuses as long as replicas connect to its sidecar.
+    for (id, shell) in refused {
+        if let Some(reason) = leave(shell, skipped, accepts_full_sync)? {
+            return Err(Error::Aborted { cause: format!("{id}: {reason}"), state: "nothing was removed" });
+        }
+    }
+    let packaged = fleet.each(|id, shell| {
+        let is_packaged =
+            shell.run(&format!("test -e {PROGRAM}"))?.code == 0 && ask(shell, PROGRAM, &Request::Remove)?;
+        progress(Event::Step(format!("{id}: removed")));
+        Ok(is_packaged.then(|| id.to_owned()))
+    });
+    let packaged = packaged.into_iter().collect::<Result<Vec<_>, Error>>()?;
+    inventory.forget(&cluster.name)?;
+    Ok(packaged.into_iter().flatten().collect())
+}
+
+/// Runs `segue leave` on a host, and returns the reason if it refuses.
+fn leave(shell: &mut Shell, skipped: &[&Host], accepts_full_sync: bool) -> Result<Option<String>, Error> {
+    // Nothing depends on a sidecar that doesn't run, or that has no rules.
+    if shell.run("systemctl --quiet is-active segue")?.code != 0 || rules::are_withheld(shell)? {
+        return Ok(None);
+    }
+    let options = if accepts_full_sync { "--full-sync" } else { "" };
+    let output = if skipped.is_empty() {
+        shell.run(&format!("{PROGRAM} leave {options}"))?
+    } else {
+        let (text, file) = (quote(&config_without(shell, skipped)?), format!("{SYSTEM_FOLDER}/{LEAVE_FILE}"));
+        shell.succeed(&format!("(umask 077 && printf %s {text} >{file})"))?;
+        let output = shell.run(&format!("{PROGRAM} leave {options} --config {file}"))?;
+        shell.succeed(&format!("rm {file}"))?;
+        output
+    };
+    Ok((output.code != 0).then(|| output.reason()))
+}

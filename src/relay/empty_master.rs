@@ -1,0 +1,45 @@
+//! Refuses a full sync that would wipe a replica, while an upgrade is open.
+//!
+//! An upgrade moves data files and changes units, so a server that starts at the wrong moment may come up as an empty master. Its
+//! replicas then have the only copies.
+
+use std::collections::HashMap;
+
+use parking_lot::Mutex;
+use segue_core::PeerName;
+
+use super::{context::RelayContext, link::Link};
+
+/// The `reason` of the refusal.
+pub const REASON: &str = "empty-master";
+
+/// The run of each master that was found empty. It stays refused, however much clients write to it.
+#[derive(Debug, Default)]
+pub struct EmptyMasters(Mutex<HashMap<PeerName, String>>);
+
+/// Returns why a replica that is about to request the stream must not get it.
+pub async fn refusal(context: &RelayContext, link: &Link) -> Option<String> {
+    let (directory, known) = (&context.directory, &context.empty_masters.0);
+    let peer = link.peer(directory.own_name());
+    let Some(release) = context.sessions.translation.governing_pin(peer.as_ref()) else {
+        known.lock().clear();
+        return None;
+    };
+    let [Some(replica), Some(master)] = link.names() else { return None };
+    let (Some(own), Some(offered)) = tokio::join!(directory.dataset(&replica), directory.dataset(&master))
+    else {
+        return None;
+    };
+    let was_empty = known.lock().get(&master) == Some(&offered.run);
+    let is_unrelated = own.keys > 0 && own.history != offered.history;
+    if !(own.is_wiped_by(&offered) || was_empty && is_unrelated) {
+        return None;
+    }
+    if directory.store_of(&master).is_some() {
+        known.lock().insert(master.clone(), offered.run);
+    }
+    Some(format!(
+        "{master} has come up without the data of {replica}, which a full sync would delete; to accept that, run segue translate \
+         {release} --loss refuse --all --for 1m"
+    ))
+}

@@ -1,0 +1,65 @@
+//! The size and the origin of a server's data, by which a master that has lost them is recognized.
+
+use std::time::Duration;
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Dataset {
+    pub keys: u64,
+    /// The replication ID.
+    pub history: String,
+    /// The ID of the history that this one continues, after a promotion or a restart from a snapshot.
+    pub earlier_history: Option<String>,
+    /// Identifies the process.
+    pub run: String,
+    pub uptime: Duration,
+    /// Time since a replica has last had a link, or else since its start.
+    pub unlinked_for: Duration,
+}
+
+impl Dataset {
+    /// Returns whether a full sync from `master` would replace these data with an empty dataset of another history.
+    ///
+    /// Clients write to a master as soon as it is up, so one that has started while the replica had no link counts as empty for as
+    /// long as it has less than half of the replica's keys.
+    #[must_use]
+    pub fn is_wiped_by(&self, master: &Self) -> bool {
+        /// Servers report these times in whole seconds.
+        const ROUNDING: Duration = Duration::from_secs(2);
+        let is_related =
+            master.history == self.history || master.earlier_history.as_ref() == Some(&self.history);
+        let has_started_anew =
+            master.earlier_history.is_none() && master.uptime <= self.unlinked_for.saturating_add(ROUNDING);
+        let is_empty = master.keys == 0 || has_started_anew && master.keys < self.keys / 2;
+        self.keys > 0 && !is_related && is_empty
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_master_that_has_lost_the_data_would_wipe_a_replica() {
+        let seconds = Duration::from_secs;
+        let replica =
+            Dataset { keys: 100, history: "a".into(), unlinked_for: seconds(20), ..Dataset::default() };
+        let master = |keys, history: &str, earlier: Option<&str>, uptime| Dataset {
+            keys,
+            history: history.into(),
+            earlier_history: earlier.map(Into::into),
+            uptime: seconds(uptime),
+            ..Dataset::default()
+        };
+        for (master, wipes, what) in [
+            (master(0, "b", None, 900), true, "another, empty server"),
+            (master(49, "b", None, 5), true, "restarted empty, and written to"),
+            (master(50, "b", None, 5), false, "restarted with its data"),
+            (master(0, "a", None, 900), false, "flushed"),
+            (master(0, "b", Some("a"), 900), false, "promoted, then flushed"),
+            (master(10, "b", None, 900), false, "shrunk, while the replica counts by an ID of its own"),
+        ] {
+            assert_eq!(replica.is_wiped_by(&master), wipes, "{what}");
+        }
+        assert!(!Dataset::default().is_wiped_by(&master(0, "b", None, 0)));
+    }
+}

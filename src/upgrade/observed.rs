@@ -1,0 +1,286 @@
+//! Makes the plan follow what the servers run, whoever has changed them. Transactions have this from format level 10 on.
+//!
+//! Each sidecar registers its server's release whenever that changes. Once no step of the upgrade explains such a report, the node's
+//! generation follows it. A transaction reaches a result only while every node answers and runs the release of that result.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use segue_api::code::Code;
+use segue_core::{PeerName, Release};
+use serde::{Deserialize, Serialize};
+
+use super::{
+    index::Index,
+    state::NodeRecord,
+    steps::{Action, Generation, Timestamp},
+    topology::Topology,
+    transaction::{NamedRelease, NodeState, PauseCause, Phase, Transaction},
+};
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct Observed {
+    /// Nodes that ran the new release when the transaction began. A rollback leaves them on it.
+    began_upgraded: BTreeSet<PeerName>,
+    /// Replicas that were out of sync with such a master. Their upgrade may be the only way to sync them.
+    stranded: BTreeSet<PeerName>,
+    /// Releases that were registered, and that the plan has not taken up yet.
+    reported: BTreeMap<PeerName, NamedRelease>,
+    /// The release to which somebody else has last changed each node.
+    changed_outside: BTreeMap<PeerName, NamedRelease>,
+    /// Time since when a result has been waiting for a node to answer.
+    silent_since: Option<Timestamp>,
+    /// Time of day minus agreed time, which stands still while no sidecar runs.
+    pub clock_lag_ms: i64,
+    /// Lines for the journal, which the state takes after each entry.
+    #[serde(skip)]
+    pub news: Vec<(PeerName, String)>,
+    /// True in a forecast, in which every node answers.
+    #[serde(skip)]
+    is_forecast: bool,
+}
+
+/// A server's release in relation to the two of a transaction.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Runs {
+    Known(Generation),
+    Other,
+    /// The two differ only in a patch level that the server's release doesn't show.
+    Either,
+}
+
+fn classify(release: &Release, from: &Release, to: &Release) -> Runs {
+    let is = |expected: &Release| {
+        let patches = release.patch().zip(expected.patch());
+        release.short() == expected.short() && patches.is_none_or(|(own, expected)| own == expected)
+    };
+    match (is(from), is(to)) {
+        (true, false) => Runs::Known(Generation::Old),
+        (false, true) => Runs::Known(Generation::New),
+        (false, false) => Runs::Other,
+        (true, true) if release == to && to.patch().is_some() => Runs::Known(Generation::New),
+        (true, true) => Runs::Either,
+    }
+}
+
+impl Observed {
+    /// Takes the releases at the start of a transaction from the registry.
+    pub fn at_start(
+        registry: &BTreeMap<PeerName, NodeRecord>,
+        (from, to): (&Release, &Release),
+        topology: &Topology,
+    ) -> Self {
+        let runs_new = |name: &&PeerName| {
+            let release = registry.get(*name).and_then(|record| record.release.as_ref()?.parse().ok());
+            release.is_some_and(|release| classify(&release, from, to) == Runs::Known(Generation::New))
+        };
+        let began_upgraded: BTreeSet<_> = topology.members.keys().filter(runs_new).cloned().collect();
+        let masters = topology.masters();
+        let mut stranded = BTreeSet::new();
+        for (name, member) in &topology.members {
+            let master = masters.get(&member.shard).copied().flatten();
+            let has_upgraded_master = master.is_some_and(|master| began_upgraded.contains(master));
+            if has_upgraded_master && member.reachable && !member.in_sync && !began_upgraded.contains(name) {
+                stranded.insert(name.clone());
+            }
+        }
+        Self { began_upgraded, stranded, ..Self::default() }
+    }
+
+    /// Returns the generation that a node had when the transaction began.
+    pub fn original(&self, node: &PeerName) -> Generation {
+        if self.began_upgraded.contains(node) { Generation::New } else { Generation::Old }
+    }
+
+    pub fn stranded(&self) -> impl Iterator<Item = &PeerName> {
+        self.stranded.iter()
+    }
+
+    pub fn forget(&mut self, node: &PeerName) {
+        self.began_upgraded.remove(node);
+        self.stranded.remove(node);
+        self.reported.remove(node);
+        self.changed_outside.remove(node);
+    }
+}
+
+impl Transaction {
+    /// Returns whether the plan follows the releases that the servers run.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn follows_servers(&self) -> bool {
+        self.observed.is_some()
+    }
+
+    /// Returns the release to which somebody else has last changed a node.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn changed_outside(&self, node: &PeerName) -> Option<&Release> {
+        self.observed.as_ref()?.changed_outside.get(node).map(|NamedRelease(release)| release)
+    }
+
+    /// Returns whether a replica has been unable to sync with its upgraded master since before the transaction. No gate waits for it.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_stranded(&self, node: &PeerName) -> bool {
+        self.observed.as_ref().is_some_and(|observed| observed.stranded.contains(node))
+            && self.generation(node) == Generation::Old
+            && self.topology.members.get(node).is_some_and(|member| member.reachable && !member.in_sync)
+            && !self.topology.is_master(node)
+    }
+
+    /// Converts an agreed time to the time of day.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn time_of_day(&self, agreed: Timestamp) -> Timestamp {
+        let lag_ms = self.observed.as_ref().map_or(0, |observed| observed.clock_lag_ms);
+        Timestamp(agreed.0.saturating_add_signed(lag_ms))
+    }
+
+    /// Returns the generation to which a rollback returns a node.
+    pub(super) fn original(&self, node: &PeerName) -> Generation {
+        self.observed.as_ref().map_or(Generation::Old, |observed| observed.original(node))
+    }
+
+    /// Returns whether a node's server is known to run another release than that of a generation.
+    pub(super) fn runs_other_than(&self, node: &PeerName, generation: Generation) -> bool {
+        let Some(observed) = &self.observed else { return false };
+        let runs = observed.reported.get(node).map(|it| classify(&it.0, &self.from, &self.to));
+        match runs.unwrap_or(Runs::Known(self.generation(node))) {
+            Runs::Known(known) => known != generation,
+            Runs::Other => true,
+            Runs::Either => false,
+        }
+    }
+
+    /// Notes a node's new record. The next entry with a time takes it up.
+    pub(super) fn on_register(&mut self, record: &NodeRecord, before: Option<&NodeRecord>) {
+        let is_news =
+            !self.nodes.contains_key(&record.node) || before.is_none_or(|it| it.release != record.release);
+        let release = record.release.as_ref().and_then(|release| release.parse().ok());
+        if let (Some(observed), Some(release), true) = (&mut self.observed, release, is_news) {
+            observed.reported.insert(record.node.clone(), NamedRelease(release));
+        }
+    }
+
+    /// Lets a copy for a forecast assume that every step succeeds, and every node answers.
+    pub(super) fn assume_success(&mut self) {
+        if let Some(observed) = &mut self.observed {
+            observed.reported.clear();
+            observed.is_forecast = true;
+        }
+    }
+
+    /// Takes up the reported releases of all nodes that the upgrade is not changing itself.
+    pub(super) fn follow_releases(&mut self, index: &mut Index) {
+        let Self { observed: Some(observed), nodes, .. } = self else { return };
+        let is_changing =
+            |node: &NodeState| node.progress.is_some_and(|it| node.touched || !it.is_untouched());
+        let (kept, due) = std::mem::take(&mut observed.reported)
+            .into_iter()
+            .partition::<BTreeMap<_, _>, _>(|(name, _)| nodes.get(name).is_some_and(is_changing));
+        observed.reported = kept;
+        for (name, NamedRelease(release)) in due {
+            if self.nodes.contains_key(&name) {
+                self.follow_change(&name, release);
+            } else {
+                self.join(&name, &release);
+                *index = Index::new(self);
+            }
+        }
+    }
+
+    fn follow_change(&mut self, name: &PeerName, release: Release) {
+        let (runs, before) = (classify(&release, &self.from, &self.to), self.generation(name));
+        let original = self.original(name);
+        let Self { observed: Some(observed), nodes, .. } = self else { return };
+        let Some(node) = nodes.get_mut(name) else { return };
+        let was_other = node.touched && before == original;
+        if runs == Runs::Either || runs == Runs::Known(before) && !was_other {
+            return;
+        }
+        node.generation =
+            if runs == Runs::Known(Generation::New) { Generation::New } else { Generation::Old };
+        node.touched = runs != Runs::Known(original);
+        observed.news.push((name.clone(), format!("somebody else has changed the server to {release}")));
+        observed.changed_outside.insert(name.clone(), NamedRelease(release.clone()));
+        if runs == Runs::Other || before == Generation::New {
+            self.reopen(name, format!("somebody else has changed {name} to {release}"));
+        }
+    }
+
+    fn join(&mut self, name: &PeerName, release: &Release) {
+        let runs = classify(release, &self.from, &self.to);
+        let generation = if runs == Runs::Known(Generation::New) { Generation::New } else { Generation::Old };
+        let touched = matches!(runs, Runs::Known(Generation::New) | Runs::Other);
+        self.add_node(name, NodeState { generation, touched, ..NodeState::default() });
+        if let Some(observed) = &mut self.observed {
+            observed.news.push((name.clone(), format!("it has joined with {release}")));
+        }
+        let is_late =
+            matches!(self.phase, Phase::Soaking { .. } | Phase::Upgraded { .. } | Phase::Finalizing);
+        if generation == Generation::Old && is_late {
+            self.reopen(name, format!("{name} has joined with {release}"));
+        }
+    }
+
+    /// Pauses before a node is upgraded again, because whatever has changed it might undo that too. A rollback just continues.
+    fn reopen(&mut self, name: &PeerName, why: String) {
+        match self.phase {
+            Phase::Preflight | Phase::RollingBack { .. } => return,
+            Phase::Soaking { .. } | Phase::Upgraded { .. } => {
+                self.phase = Phase::Rolling { batch: self.batches.len().saturating_sub(1) };
+            }
+            _ => {}
+        }
+        self.note_code(name, Some(Code::WrongRelease));
+        self.pause(Some(name.clone()), PauseCause::Failed, why);
+    }
+
+    /// Begins the upgrade of a node that doesn't run the new release although its turn has passed. Returns false if there is none.
+    pub(super) fn upgrade_straggler(
+        &mut self,
+        index: &mut Index,
+        now: Timestamp,
+        actions: &mut Vec<Action>,
+    ) -> bool {
+        let stragglers = self.nodes.iter().filter(|(_, node)| node.generation == Generation::Old);
+        let next = stragglers.map(|(name, _)| name).min_by_key(|name| self.topology.is_master(name));
+        let Some(next) = next.filter(|_| self.follows_servers()).cloned() else { return false };
+        if self.paused.is_none() && !self.is_any_in_progress(index) && self.pending.is_empty() {
+            self.begin_batch(vec![next], |_, _| Generation::New, index);
+            self.advance(index, now, actions);
+        }
+        true
+    }
+
+    /// Returns a node that doesn't answer, and that a result depends on.
+    pub(super) fn silent_node(&self) -> Option<&PeerName> {
+        self.observed.as_ref().filter(|observed| !observed.is_forecast)?;
+        let unfinalized = self.nodes.iter().filter(|(_, node)| !node.finalized);
+        unfinalized.map(|(name, _)| name).find(|name| !self.topology.answers(name))
+    }
+
+    /// Returns whether all nodes answer, so that their releases are known. Pauses if one stays silent for `gate_time_max`.
+    pub(super) fn await_answers(&mut self, now: Timestamp) -> bool {
+        let silent = self.silent_node().cloned();
+        let Some(observed) = &mut self.observed else { return true };
+        let Some(silent) = silent else {
+            observed.silent_since = None;
+            return true;
+        };
+        if self.paused.is_some() {
+            observed.silent_since = None;
+        } else if observed.silent_since.get_or_insert(now).after(self.strategy.gate_time_max) <= now {
+            observed.silent_since = None;
+            self.note_code(&silent, Some(Code::GateNode));
+            let why = format!("{silent} does not answer, so its release can't be confirmed");
+            self.pause(Some(silent), PauseCause::Gate, why);
+        }
+        false
+    }
+}
+
+#[cfg(test)]
+#[path = "observed_tests.rs"]
+mod tests;

@@ -1,0 +1,246 @@
+//! Tests of a plan that follows the cluster: outside changes, a mixed start, members that come and go, and the time of day.
+
+use segue_api::agreement::StateMachine;
+
+use crate::{
+    added::AddedEntry,
+    format,
+    plan::Command,
+    report::report,
+    request::{RequestError, UpgradeRequest},
+    state::{Entry, EntryResponse, NodeRecord, State},
+    steps::{Generation, Outcome, Step, Timestamp},
+    strategy::UpgradeStrategy,
+    topology::{Topology, TopologyChanges},
+    transaction::Transaction,
+};
+
+const OLD: &str = "redis-7.0";
+const NEW: &str = "redis-8.0";
+const ROLLBACK: Command = Command::Rollback { accept_losses: false };
+
+/// A master n1 with its replicas.
+struct Cluster {
+    state: State,
+    topology: Topology,
+    now: Timestamp,
+}
+
+impl Cluster {
+    fn running(releases: &[&str]) -> Self {
+        let topology = Topology::of_nodes(releases.len() as u32);
+        let mut cluster = Self { state: State::default(), topology, now: Timestamp(1000) };
+        cluster.state.format = format::NEWEST;
+        for (number, release) in (1..).zip(releases) {
+            cluster.register(&format!("n{number}"), release);
+        }
+        cluster
+    }
+
+    fn upgraded() -> Self {
+        let mut cluster = Self::running(&[OLD; 3]);
+        cluster.start(NEW, UpgradeStrategy::default()).unwrap();
+        cluster.restarted_nodes();
+        cluster
+    }
+
+    fn start(&mut self, to: &str, strategy: UpgradeStrategy) -> Result<(), RequestError> {
+        let request = UpgradeRequest { to: to.to_owned(), ..UpgradeRequest::default() };
+        let validated = request.validate(&self.state, strategy, self.topology.clone())?;
+        validated.begin_in(&self.state, None, self.now)?;
+        assert_eq!(self.state.apply(validated.entry("operator".to_owned(), self.now)), EntryResponse::Done);
+        Ok(())
+    }
+
+    fn register(&mut self, node: &str, release: &str) {
+        self.state.apply(Entry::Register(NodeRecord {
+            node: node.into(),
+            store: Some(format!("{node}:6379")),
+            release: Some(release.to_owned()),
+            master: Some(false),
+            in_sync: true,
+            number: None,
+            sidecar: format::own_version(),
+        }));
+        self.state.apply(Entry::Tick { at: self.now });
+    }
+
+    fn set_reachable(&mut self, node: &str, reachable: bool) {
+        let mut topology = self.transaction().topology.clone();
+        let member = topology.members.get_mut(node).unwrap();
+        (member.reachable, member.in_sync) = (reachable, true);
+        let changes = topology.changes_since(&self.transaction().topology);
+        self.state.apply(Entry::Observe { at: self.now, changes });
+    }
+
+    /// Lets all steps succeed, and returns the nodes that were restarted.
+    fn restarted_nodes(&mut self) -> Vec<String> {
+        let mut restarted = Vec::new();
+        loop {
+            let transaction = self.transaction().clone();
+            let action = transaction.unfinished().find(|action| transaction.topology.answers(&action.node));
+            let Some(action) = action else { return restarted };
+            if action.step == Step::Notify {
+                let is_new = action.generation == Some(Generation::New);
+                let release = if is_new { &transaction.to } else { &transaction.from };
+                self.register(&action.node, &release.to_string());
+                restarted.push(action.node.to_string());
+            }
+            self.state.apply(Entry::Ended {
+                at: self.now,
+                id: action.id,
+                outcome: Outcome::Done,
+                output: vec![],
+            });
+        }
+    }
+
+    fn command(&mut self, command: Command) -> EntryResponse {
+        self.state.apply(Entry::Command { at: self.now, who: "operator".to_owned(), command })
+    }
+
+    fn forget(&mut self, node: &str) -> EntryResponse {
+        let entry = AddedEntry::Forget { who: "operator".to_owned(), node: node.into() };
+        self.state.apply(entry.wrap(self.now).unwrap())
+    }
+
+    fn transaction(&self) -> &Transaction {
+        self.state.transaction.as_ref().unwrap()
+    }
+
+    fn phase(&self) -> (&str, Option<&str>) {
+        (self.transaction().phase.label(), self.transaction().paused.as_ref().map(|pause| &*pause.why))
+    }
+
+    fn wait_for_a_gate(&mut self) {
+        self.now = self.now.after(self.transaction().strategy.gate_time_max);
+        self.state.apply(Entry::Tick { at: self.now });
+    }
+}
+
+#[test]
+fn a_rollback_returns_what_somebody_else_has_changed_and_skips_what_they_have_returned() {
+    let mut cluster = Cluster::running(&[OLD; 3]);
+    cluster.start(NEW, UpgradeStrategy { hold_before_master: true, ..UpgradeStrategy::default() }).unwrap();
+    assert_eq!(cluster.restarted_nodes(), ["n2", "n3"]);
+    cluster.register("n1", "valkey-8.1");
+    cluster.register("n3", OLD);
+    cluster.command(ROLLBACK);
+    assert_eq!(cluster.restarted_nodes(), ["n2", "n1"]);
+    assert_eq!(cluster.phase(), ("rolled-back", None));
+    let journal = report(&cluster.state, &[].into()).unwrap().journal;
+    let outside = journal.iter().filter(|line| line.text.starts_with("somebody else"));
+    assert_eq!(outside.filter_map(|line| line.node.as_deref()).collect::<Vec<_>>(), ["n1", "n3"]);
+}
+
+#[test]
+fn a_node_that_is_changed_back_is_upgraded_again_only_after_a_resume() {
+    for (command, phase, end) in
+        [(None, "rolling", "upgraded"), (Some(Command::Finalize), "finalizing", "done")]
+    {
+        let mut cluster = Cluster::upgraded();
+        command.map(|command| cluster.command(command));
+        cluster.register("n3", OLD);
+        assert!(cluster.restarted_nodes().is_empty());
+        assert_eq!(cluster.phase(), (phase, Some("somebody else has changed n3 to redis-7.0")));
+        cluster.command(Command::Resume);
+        assert_eq!(cluster.restarted_nodes(), ["n3"]);
+        assert_eq!(cluster.phase(), (end, None));
+    }
+}
+
+#[test]
+fn a_mixed_cluster_goes_to_either_release_and_back_to_what_it_was() {
+    for (to, changed) in [(NEW, &["n3"][..]), (OLD, &["n2", "n1"])] {
+        let mut cluster = Cluster::running(&[NEW, NEW, OLD]);
+        cluster.start(to, UpgradeStrategy::default()).unwrap();
+        assert_eq!(cluster.restarted_nodes(), changed);
+        assert_eq!(cluster.phase(), ("upgraded", None));
+        cluster.command(ROLLBACK);
+        assert_eq!(cluster.restarted_nodes().len(), changed.len());
+        let releases: Vec<_> = cluster.state.nodes.values().filter_map(|it| it.release.as_deref()).collect();
+        assert_eq!((cluster.phase().0, &*releases), ("rolled-back", &[NEW, NEW, OLD][..]));
+    }
+    let third = Cluster::running(&[NEW, OLD]).start("valkey-8.1", UpgradeStrategy::default());
+    assert!(matches!(third, Err(RequestError::ManyReleases(_))));
+}
+
+#[test]
+fn replicas_that_can_t_sync_with_their_upgraded_master_wait_for_no_gate() {
+    let mut cluster = Cluster::running(&[NEW, OLD]);
+    cluster.topology.members.get_mut("n2").unwrap().in_sync = false;
+    assert!(matches!(cluster.start(OLD, UpgradeStrategy::default()), Err(RequestError::Rejected(_))));
+    cluster.start(NEW, UpgradeStrategy::default()).unwrap();
+    assert_eq!(cluster.restarted_nodes(), ["n2"]);
+    assert!(cluster.state.steps.iter().all(|step| step.label != Step::GateBefore.label()));
+}
+
+#[test]
+fn finalize_is_refused_until_a_lost_node_is_dropped() {
+    let mut cluster = Cluster::upgraded();
+    let stale = cluster.transaction().topology.members["n3"].clone();
+    cluster.set_reachable("n3", false);
+    let refused = cluster.command(Command::Finalize);
+    assert!(matches!(refused, EntryResponse::Rejected(why) if why.contains("segue upgrade forget n3")));
+    assert!(matches!(cluster.forget("n2"), EntryResponse::Rejected(why) if why.contains("is the master")));
+    assert_eq!(cluster.forget("n3"), EntryResponse::Done);
+    let master_moves = cluster.transaction().topology.master_moves;
+    let changes =
+        TopologyChanges { members: [("n3".into(), stale)].into(), master_moves, ..Default::default() };
+    cluster.state.apply(Entry::Observe { at: cluster.now, changes });
+    assert_eq!(cluster.transaction().topology.members.len(), 2);
+    assert_eq!(cluster.command(Command::Finalize), EntryResponse::Done);
+    cluster.restarted_nodes();
+    assert_eq!(cluster.phase(), ("done", None));
+    let commands = report(&cluster.state, &[].into()).unwrap().commands;
+    assert!(commands.iter().any(|it| it.who == "operator" && it.command == "forget n3"), "{commands:?}");
+}
+
+#[test]
+fn no_result_is_reached_while_a_node_is_silent() {
+    let mut rolled_back = Cluster::running(&[OLD; 3]);
+    rolled_back.start(NEW, UpgradeStrategy::default()).unwrap();
+    let mut finalized = Cluster::upgraded();
+    finalized.command(Command::Finalize);
+    for (mut cluster, command, phase, end) in [
+        (rolled_back, Some(ROLLBACK), "rolling-back", "rolled-back"),
+        (finalized, None, "finalizing", "done"),
+    ] {
+        cluster.set_reachable("n3", false);
+        command.map(|command| cluster.command(command));
+        cluster.restarted_nodes();
+        cluster.wait_for_a_gate();
+        assert_eq!(cluster.phase(), (phase, Some("n3 does not answer, so its release can't be confirmed")));
+        cluster.forget("n3");
+        cluster.command(Command::Resume);
+        assert_eq!(cluster.phase(), (end, None));
+    }
+}
+
+#[test]
+fn a_node_that_joins_late_is_upgraded_and_rolled_back_with_the_others() {
+    let mut cluster = Cluster::upgraded();
+    cluster.register("n4", OLD);
+    assert_eq!(cluster.phase(), ("rolling", Some("n4 has joined with redis-7.0")));
+    cluster.set_reachable("n4", true);
+    cluster.command(Command::Resume);
+    assert_eq!(cluster.restarted_nodes(), ["n4"]);
+    cluster.command(ROLLBACK);
+    assert_eq!(cluster.restarted_nodes().len(), 4);
+}
+
+#[test]
+fn the_journal_has_the_time_of_day_and_deadlines_stay() {
+    let mut cluster = Cluster::running(&[OLD; 3]);
+    cluster.start(NEW, UpgradeStrategy::default()).unwrap();
+    let pending = cluster.transaction().pending.clone();
+    let time_of_day = Timestamp(cluster.now.0 + 3_600_000);
+    cluster.state.apply(AddedEntry::Clock { time_of_day }.wrap(cluster.now).unwrap());
+    assert_eq!(cluster.transaction().pending, pending);
+    let stored = serde_json::to_string(&cluster.state).unwrap();
+    assert_eq!(serde_json::from_str::<State>(&stored).unwrap(), cluster.state);
+    cluster.command(Command::Abort);
+    let report = report(&cluster.state, &[].into()).unwrap();
+    assert_eq!((report.started_at_ms, report.ended_at_ms), (cluster.now.0, Some(time_of_day.0)));
+    assert_eq!(report.commands[1].at_ms, time_of_day.0);
+}

@@ -1,0 +1,195 @@
+//! Upgrades and rollbacks on hosts that are disturbed at a random step. `SEGUE_SEED` replays one round.
+//!
+//! The servers have append-only files, and a host returns before the Sentinels replace it. Without Segue, none of the events would
+//! therefore lose a write, and none may be lost with it.
+
+use std::ops::Range;
+
+use fastrand::Rng;
+use segue_lab::tier;
+
+use super::{
+    laptop::{DEPLOY, Site},
+    *,
+};
+
+const OLD: &str = "redis-7.0";
+const STEPS: [&str; 7] = ["move-master", "stop", "set-aside", "install", "install", "start", "catch-up"];
+/// Time in which an upgrade or a rollback reaches its goal, with all repairs.
+const GOAL_TIME_MAX: Duration = Duration::from_secs(420);
+
+#[derive(Clone, Copy, Debug)]
+enum Event {
+    PowerCut,
+    Reboot,
+    PackageByHand,
+    ConfigurationManagement,
+}
+
+#[derive(Debug)]
+struct Round {
+    release: &'static str,
+    event: Event,
+    is_in_rollback: bool,
+    /// The event strikes once this many nodes have begun this step, and this much later.
+    step: &'static str,
+    nodes: usize,
+    delay: Duration,
+    /// The host that it strikes, unless that is the one with the step.
+    victim: Option<usize>,
+}
+
+impl Round {
+    fn random(seed: u64) -> Self {
+        let mut rng = Rng::with_seed(seed);
+        let events = [Event::PowerCut, Event::Reboot, Event::PackageByHand, Event::ConfigurationManagement];
+        let step = STEPS[rng.usize(..STEPS.len())];
+        Self {
+            release: if rng.bool() { "redis-8.0" } else { "valkey-8.1" },
+            event: events[seed as usize % events.len()],
+            is_in_rollback: rng.u8(..3) == 0,
+            step,
+            nodes: if step == "move-master" { 1 } else { rng.usize(1..=usize::from(HOSTS)) },
+            delay: Duration::from_millis(rng.u64(..if step == "install" { 2000 } else { 200 })),
+            victim: (rng.u8(..4) == 0).then(|| rng.usize(..usize::from(HOSTS))),
+        }
+    }
+
+    fn play(&self, site: &mut Site) -> Result<()> {
+        let writers = site.write()?;
+        let start = format!("segue upgrade start --to {}", self.release);
+        command(site, &start)?;
+        if !self.is_in_rollback {
+            self.disturb(site)?;
+        }
+        drive(site, "upgraded", &start)?;
+        assert_servers_run(site, self.release)?;
+        command(site, "segue upgrade rollback")?;
+        if self.is_in_rollback {
+            self.disturb(site)?;
+        }
+        drive(site, "rolled-back", "false")?;
+        // A package that is installed after the last step leaves a mixed cluster, and the status has to say so.
+        if assert_servers_run(site, OLD).is_err() && matches!(self.event, Event::PackageByHand) {
+            site.await_status("redis-8.0")?;
+            site.expect("segue upgrade explain", 0, &["redis-8.0 on"])?;
+            let rescue = format!("segue upgrade start --to {OLD}");
+            command(site, &rescue)?;
+            drive(site, "upgraded", &rescue)?;
+            site.expect("segue upgrade finalize", 0, &["Success"])?;
+        }
+        assert_servers_run(site, OLD)?;
+        site.assert_nothing_lost(writers)
+    }
+
+    fn disturb(&self, site: &mut Site) -> Result<()> {
+        let begins = format!("{} begins", self.step);
+        let watcher = &site.machines[0];
+        let journal = || anyhow::Ok(status(watcher)?["journal"].as_array().cloned().unwrap_or_default());
+        let since = status(watcher)?["at_ms"].as_u64();
+        let found = wait_for(GOAL_TIME_MAX, || {
+            let is_wanted = |line: &&Value| line["text"] == *begins && line["at_ms"].as_u64() >= since;
+            let lines = journal()?;
+            let nodes: Vec<_> =
+                lines.iter().filter(is_wanted).filter_map(|line| line["node"].as_str()).collect();
+            let is_late = ["upgraded", "rolled-back"]
+                .contains(&status(watcher)?["transaction"]["phase"].as_str().unwrap_or_default());
+            Ok((nodes.len() >= self.nodes || is_late)
+                .then(|| nodes.first().map_or("n1", |node| node).to_owned()))
+        })?;
+        let actor: usize = found.context("the step never begins")?.trim_start_matches('n').parse()?;
+        std::thread::sleep(self.delay);
+        let victim = self.victim.unwrap_or(actor - 1);
+        println!("{:?} on n{}", self.event, victim + 1);
+        let disk = site.disk(victim);
+        let machine = &mut site.machines[victim];
+        match self.event {
+            Event::PowerCut => machine.cut_power().and_then(|()| site.boot(victim, disk))?,
+            Event::Reboot => machine.reboot(&debian_root::prepare()?, disk)?,
+            // Both may fail, as on a masked unit.
+            Event::PackageByHand => drop(machine.install_by_hand()),
+            Event::ConfigurationManagement => drop(machine.run(
+                "systemctl enable redis-server redis-sentinel; systemctl restart redis-server; systemctl start redis-sentinel",
+            )),
+        }
+        Ok(())
+    }
+}
+
+fn status(machine: &Machine) -> Result<Value> {
+    Ok(serde_json::from_str(&machine.segue("upgrade status --json")?)?)
+}
+
+fn assert_servers_run(site: &Site, release: &str) -> Result<()> {
+    wait_for(SETTLE_TIME_MAX / 4, || Ok(site.assert_all_run(release).ok()))?;
+    site.assert_all_run(release)
+}
+
+/// Gives a command on a node as soon as the sidecars accept it.
+fn command(site: &Site, command: &str) -> Result<()> {
+    let accepted = wait_for(SETTLE_TIME_MAX, || Ok(site.machines[0].run(command).ok()))?;
+    accepted.map_or_else(|| site.machines[0].run(command), Ok).map(drop)
+}
+
+/// Waits for a phase that all servers have had time to contradict, and does nothing but what `explain` prints.
+fn drive(site: &Site, goal: &str, start: &str) -> Result<()> {
+    const STABLE_FOR: Duration = Duration::from_secs(4);
+    let (node, mut reached_at) = (&site.machines[0], None);
+    let reached = wait_for(GOAL_TIME_MAX, || {
+        std::thread::sleep(Duration::from_millis(500));
+        let Ok(status) = status(node) else { return Ok(None) };
+        let transaction = &status["transaction"];
+        if transaction["phase"] == goal && transaction["paused"].is_null() {
+            return Ok((reached_at.get_or_insert_with(Instant::now).elapsed() >= STABLE_FOR).then_some(()));
+        }
+        reached_at = None;
+        if !transaction["paused"].is_null() || transaction["over"] == true {
+            let explained = site.expect("segue upgrade explain", 0, &[])?;
+            let remedy = if transaction["over"] == true { start } else { "segue upgrade resume" };
+            ensure!(explained.contains(remedy.split(" --").next().unwrap_or(remedy)), "no remedy is printed");
+            command(site, remedy)?;
+        }
+        Ok(None)
+    })?;
+    reached.with_context(|| format!("not {goal}: {:?}", site.expect("segue upgrade status", 0, &[]).is_ok()))
+}
+
+fn play(seeds: Range<u64>) -> Result<()> {
+    let chosen = tier::seed()?;
+    let seeds: Vec<_> = seeds.filter(|seed| chosen.is_none_or(|chosen| chosen == *seed)).collect();
+    if seeds.is_empty() {
+        return Ok(());
+    }
+    let mut site = Site::start()?;
+    for machine in &site.machines {
+        machine.run("redis-cli config set appendonly yes appendfsync no repl-diskless-sync-delay 0 && redis-cli config rewrite")?;
+    }
+    site.expect(DEPLOY, 0, &["ready:"])?;
+    for seed in seeds {
+        let round = Round::random(seed);
+        println!("seed {seed}: {round:?}");
+        let played = round.play(&mut site);
+        if played.is_err() {
+            let _unanswered = site.expect("segue upgrade report", 0, &[]);
+        }
+        played.with_context(|| format!("seed {seed}: {round:?}"))?;
+    }
+    Ok(())
+}
+
+macro_rules! rounds {
+    ($($name:ident: $seeds:expr,)*) => {$(
+        #[test]
+        #[ignore = "too long for every change: upgrades three Debian hosts five times, and rolls them back"]
+        fn $name() -> Result<()> {
+            play($seeds)
+        }
+    )*};
+}
+
+rounds! {
+    rounds_0_to_4_lose_nothing: 0..5,
+    rounds_5_to_9_lose_nothing: 5..10,
+    rounds_10_to_14_lose_nothing: 10..15,
+    rounds_15_to_19_lose_nothing: 15..20,
+}

@@ -1,0 +1,218 @@
+//! Somebody who changes hosts without Segue, and the remedies that the operator applies afterwards.
+
+use fastrand::Rng;
+use segue_upgrade::{
+    added::AddedEntry,
+    state::EntryResponse,
+    steps::{Generation, Timestamp},
+    transaction::Phase,
+};
+
+use crate::{
+    checks::Seen,
+    faults::{Fault, Kind, Operation, Trigger},
+    server::Role,
+    world::{Ms, World, note},
+};
+
+/// Time in which the agreed state must reflect a server's new release.
+const NOTICED_WITHIN: Ms = 8000;
+/// Time without a master after which the operator promotes a replica.
+const PROMOTES_AFTER: Ms = 40_000;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Change {
+    /// Installs a release, and usually restarts the server as a package's script does.
+    Install(Generation),
+    /// Restarts a running server, and starts a stopped one.
+    Restart,
+    /// Replaces the host with an empty one that has this release.
+    Rebuild(Generation),
+    Remove,
+}
+
+/// A host that is gone for good.
+#[derive(Clone, Copy, Debug)]
+pub struct Loss {
+    pub node: usize,
+    /// Time from which on the operator drops it without being asked to.
+    noticed_at: Ms,
+    is_dropped: bool,
+}
+
+impl Change {
+    pub fn random_fault(rng: &mut Rng, nodes: usize) -> Fault {
+        let release = if rng.bool() { Generation::New } else { Generation::Old };
+        let changes = [
+            Self::Install(release),
+            Self::Install(release),
+            Self::Restart,
+            Self::Rebuild(release),
+            Self::Remove,
+        ];
+        let fault = Fault::random(rng, nodes);
+        let trigger = match rng.u8(..8) {
+            0..3 => Trigger::After(rng.u64(..25_000)),
+            3 => Trigger::At(Operation::Hook),
+            4 => Trigger::Soak,
+            _ => fault.trigger,
+        };
+        Fault { trigger, kind: Kind::Outside(rng.choice(changes).unwrap()), ..fault }
+    }
+}
+
+impl World {
+    pub fn change_outside(&mut self, at: usize, change: Change, time: Ms) {
+        if self.is_gone(at) {
+            return;
+        }
+        let (shard, has_new_files) =
+            (self.servers[at].shard, self.servers[at].files == Some(Generation::New));
+        match change {
+            // Nobody deletes the data of a master to downgrade it.
+            Change::Install(Generation::Old) if has_new_files && self.ledger.is_master(at) => {}
+            Change::Install(Generation::Old) if has_new_files => {
+                self.servers[at].installed = Generation::Old;
+                self.wipe(at);
+                self.start_outside(at, time / 10);
+            }
+            Change::Install(release) => {
+                (self.servers[at].installed, self.servers[at].is_tampered) = (release, true);
+                if self.rng.u8(..4) > 0 {
+                    self.start_outside(at, time / 10);
+                }
+            }
+            Change::Restart => self.start_outside(at, time / 10),
+            Change::Rebuild(release) => self.rebuild(at, release, time),
+            Change::Remove => {
+                let has_spare = self.servers.iter().filter(|server| server.shard == shard).count() > 2;
+                if has_spare && self.loss.is_none() {
+                    self.remove(at);
+                }
+            }
+        }
+    }
+
+    pub fn is_gone(&self, at: usize) -> bool {
+        self.loss.is_some_and(|loss| loss.node == at)
+    }
+
+    pub fn is_dropped(&self, at: usize) -> bool {
+        self.loss.is_some_and(|loss| loss.node == at && loss.is_dropped)
+    }
+
+    /// Stops a server if it runs, and starts whatever is installed after a while.
+    fn start_outside(&mut self, at: usize, down_for: Ms) {
+        if self.servers[at].files > Some(self.servers[at].installed) {
+            return;
+        }
+        self.stop(at);
+        (self.servers[at].is_crashed, self.servers[at].is_tampered) = (true, true);
+        self.after(down_for, move |world| {
+            if world.servers[at].is_crashed && !world.is_gone(at) {
+                world.start(at);
+            }
+        });
+    }
+
+    fn wipe(&mut self, at: usize) {
+        self.lose_data(at);
+        self.stop(at);
+        self.servers[at].files = None;
+    }
+
+    fn destroy_sidecar(&mut self, at: usize, until: Ms) {
+        let sidecar = &mut self.sidecars[at];
+        (sidecar.kills, sidecar.down_until, sidecar.has_lost_state) = (sidecar.kills + 1, until, true);
+        self.sentinels.iter_mut().for_each(|sentinels| sentinels.forget(at));
+    }
+
+    fn rebuild(&mut self, at: usize, release: Generation, time: Ms) {
+        let (shard, master) = (self.servers[at].shard, self.ledger.master(self.servers[at].shard));
+        let other = (0..self.servers.len())
+            .find(|other| *other != at && !self.is_gone(*other) && self.servers[*other].shard == shard);
+        self.wipe(at);
+        self.servers[at].installed = release;
+        self.servers[at].configured = Role::ReplicaOf(if master == at { other.unwrap() } else { master });
+        self.start_outside(at, time);
+        self.destroy_sidecar(at, self.now + time);
+        self.faults.healed_at = self.faults.healed_at.max(self.now + time);
+    }
+
+    fn remove(&mut self, at: usize) {
+        // Half of the operators act only when the upgrade asks them to.
+        let noticed_at = if self.rng.bool() { Ms::MAX } else { self.now + self.rng.u64(5000..30_000) };
+        self.loss = Some(Loss { node: at, noticed_at, is_dropped: false });
+        self.wipe(at);
+        self.servers[at].is_crashed = true;
+        self.destroy_sidecar(at, Ms::MAX);
+    }
+
+    /// Follows the remedies for a lost host. `is_asked` is true if the upgrade has paused, or has refused a command.
+    pub fn repair(&mut self, at: Timestamp, is_asked: bool) {
+        let Some(Loss { node, noticed_at, is_dropped }) = self.loss else { return };
+        let is_unmanaged = self.sentinels.is_none() && self.setup.shape.shards == 1;
+        let is_calm = self.now > self.faults.healed_at;
+        if is_unmanaged && is_calm && self.now > self.ledger.written_at + PROMOTES_AFTER {
+            note!(self, "the operator promotes a replica");
+            self.fail_over(node);
+            self.faults.healed_at = self.now;
+        }
+        let is_over = self.transaction().is_some_and(|it| it.phase.is_over());
+        if is_over && is_unmanaged && !self.ledger.is_master(node) {
+            let master = self.ledger.master(0);
+            for at in (0..self.servers.len()).filter(|at| *at != master) {
+                if self.servers[at].role == Role::ReplicaOf(node) {
+                    self.reconfigure(at, Role::ReplicaOf(master));
+                }
+            }
+        }
+        if is_dropped || !is_asked && self.now < noticed_at {
+            return;
+        }
+        let forget = AddedEntry::Forget { who: "operator".to_owned(), node: self.names[node].clone() };
+        if self.agree(forget.wrap(at).unwrap()) != EntryResponse::Done {
+            return;
+        }
+        self.seen.insert(Seen::Dropped);
+        self.faults.healed_at = self.faults.healed_at.max(self.now);
+        self.loss = Some(Loss { node, noticed_at, is_dropped: true });
+        if self.rng.u8(..3) == 0 && !self.ledger.is_master(node) {
+            note!(self, "the operator replaces {}", self.names[node]);
+            let (release, time) =
+                (self.rng.choice([Generation::Old, Generation::New]).unwrap(), self.rng.u64(..20_000));
+            (self.loss, self.servers[node].has_joined) = (None, true);
+            self.rebuild(node, release, time);
+        }
+    }
+
+    /// Checks a new phase against the servers. Its claim may miss only a change that is too recent to be known.
+    pub fn check_claim(&mut self, phase: &Phase) {
+        for at in (0..self.servers.len()).filter(|at| !self.is_gone(*at)) {
+            let server = &self.servers[at];
+            let claimed = match phase {
+                Phase::Upgraded { .. } | Phase::Done => Generation::New,
+                // A rollback promises the original release, which a replacement doesn't have.
+                Phase::RolledBack { .. } if server.has_joined => continue,
+                Phase::RolledBack { .. } => self.setup.original(at),
+                Phase::Failed { .. } if !server.is_tampered => self.setup.original(at),
+                _ => continue,
+            };
+            let is_recent = server.is_tampered && self.now < server.changed_at + NOTICED_WITHIN;
+            let is_member = self.transaction().is_some_and(|it| it.nodes.contains_key(&self.names[at]));
+            if server.runs != claimed && !is_recent && is_member {
+                return self
+                    .fail(format!("{phase:?} is claimed while {} runs {:?}", self.names[at], server.runs));
+            }
+        }
+    }
+
+    /// Returns whether the status shows the release that each server runs. Commands derive their claims from that.
+    pub fn is_registered(&self) -> bool {
+        (0..self.servers.len()).filter(|at| !self.is_gone(*at)).all(|at| {
+            let release = self.mesh.state.nodes.get(&self.names[at]).and_then(|node| node.release.as_deref());
+            let expected = if self.servers[at].runs == Generation::New { "redis-8.0" } else { "redis-6.0" };
+            release.is_some_and(|release| release.starts_with(expected))
+        })
+    }
+}
