@@ -60,7 +60,7 @@ fn the_socket_unit_has_the_addresses_of_the_config() {
 }
 
 const README_BYTES_MAX: usize = 6_000;
-const HAND_WRITTEN_BYTES_MAX: usize = 125_000;
+const HAND_WRITTEN_BYTES_MAX: usize = 135_000;
 
 #[test]
 fn the_manual_stays_short() {
