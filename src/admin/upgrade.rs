@@ -128,7 +128,10 @@ pub(super) async fn run_action(
         let (validated, options, transaction) = loop {
             require_reports(&*control).await?;
             let validated = validate(&request, &*control)?;
-            check_dials(&request, &*control)?;
+            // The nodes of a cluster with shards choose their master's address themselves.
+            if !validated.topology.has_shards() {
+                check_dials(&request, &*control)?;
+            }
             let options = control.options(&request.rules, &validated.topology).await.map(Box::new);
             match validated.begin_in(&control.state(), options.clone(), control.now()) {
                 Err(RequestError::Rejected(_))

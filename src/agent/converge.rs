@@ -3,6 +3,9 @@
 //! The agreed state records that a server was stopped, but a reboot or configuration management may have started it since, and with
 //! any release. So each attempt at a later step examines the server first, and begins at the stop again if it has to.
 
+use std::path::PathBuf;
+
+use segue_base::atomic_file;
 use segue_store::cause::StepError;
 use segue_upgrade::steps::{Generation, Step};
 
@@ -10,6 +13,10 @@ use super::{
     Agent,
     steps::{StepContext, StepRun},
 };
+
+/// File in the state directory that exists while steps are being repeated. If one of them fails, the next attempt finds the server
+/// stopped, and would otherwise skip the rest.
+const REPEATING: &str = "restart.repeating";
 
 /// The steps from the stop of a server until its release is confirmed. They are the same in both directions.
 fn restart_steps() -> impl Iterator<Item = Step> {
@@ -33,6 +40,8 @@ impl Agent {
         {
             run.output.push(format!("{why}, so its restart begins again"));
             run.begin(Step::Stop);
+            // Without the file, only a failure in between goes unnoticed.
+            let _unwritable = atomic_file::write(&self.config().state.dir, &self.repeating_file(), &[]);
         }
         while run.step != run.action.step {
             self.do_step(context, run).await?;
@@ -41,7 +50,14 @@ impl Agent {
                 return Err(StepError::not_yet("the step is no longer wanted"));
             }
         }
+        if restart_steps().any(|step| step == run.step) {
+            let _stays = atomic_file::remove(&self.repeating_file());
+        }
         Ok(())
+    }
+
+    fn repeating_file(&self) -> PathBuf {
+        self.config().state.dir.join(REPEATING)
     }
 
     /// Returns why the steps before the action's own have to be repeated.
@@ -49,6 +65,9 @@ impl Agent {
         let step = run.action.step;
         restart_steps().skip(1).find(|later| *later == step)?;
         let Ok(own) = context.driver.status().await else {
+            if self.repeating_file().exists() {
+                return Some("the last attempt has not completed the earlier steps".to_owned());
+            }
             // An operator's hooks may be slow or have side effects, so they are repeated only for a server that is seen running.
             let hooks = &context.upgrade.hooks;
             let is_built_in =

@@ -145,6 +145,7 @@ pub async fn run(args: DeployArgs, operator: Operator, program: PathBuf) -> Resu
             "dry run: nothing was changed\n".to_owned()
         });
     }
+    let next = if deployment.is_upgrading { "explain" } else { "start --to RELEASE --watch" };
     let state = "the servers keep running, and some hosts may have a sidecar: run the command again, or undo it with segue remove";
     let findings = interruptible(move || Ok(deployment.apply(&progress::on_stderr())?), state).await?;
     let is_ready = findings.iter().all(|finding| finding.result != Outcome::Failed);
@@ -156,7 +157,7 @@ pub async fn run(args: DeployArgs, operator: Operator, program: PathBuf) -> Resu
         is_ready.then_some(()).ok_or_else(|| Failure::failed("a check has failed"))
     } else {
         laptop::print_findings(&findings, nodes.len(), false)
-            .and_then(|()| print("next: segue upgrade start --to RELEASE --watch\n"))
+            .and_then(|()| print(&format!("next: segue upgrade {next}\n")))
     };
     checked.map_err(|failure| Failure {
         message: failure.message + "\nsegue: the sidecars are installed; fix that, and run the command again",
@@ -193,6 +194,7 @@ fn plan_text(deployment: &Deployment) -> String {
             Change::AddPeers => "add new nodes",
             Change::ProtectAdmin => "protect admin API",
             Change::RenewCertificate => "renew certificate",
+            Change::DiscardState => "discard old state",
             Change::AddCa => "add this machine's CA",
         });
         let [id, ssh, release] =

@@ -18,7 +18,7 @@ use super::{
     print, progress,
     status::typed,
     table::escape_control,
-    upgrade::author,
+    upgrade::{author, lone_masters},
 };
 
 #[derive(Clone, Debug, Args)]
@@ -60,14 +60,20 @@ pub async fn run(args: ForgetArgs, given: &ArgMatches, operator: &Operator) -> R
         status = post(&sidecar, &node, who).await?;
     }
     drop(connection);
+    let mut steps = remaining_steps(&status);
     if let Some(host) = host {
+        steps.push(format!(
+            "if {} returns, add it again with segue deploy, or run this there as root: {}",
+            host.ssh.host,
+            deploy::manual_removal()
+        ));
         let (inventory, asks) = (Inventory(operator.clusters.clone()), operator.asks);
         let edit_configs = move || {
             Ok(deploy::drop_host((&inventory, &cluster), &host, &Prompts::new(asks), &progress::on_stderr())?)
         };
         interruptible(edit_configs, "the node is dropped: run the command again to complete that").await?;
     }
-    report(&node, &remaining_steps(&status), args.json)
+    report(&node, &steps, args.json)
 }
 
 async fn fetch(sidecar: &Sidecar) -> Result<UpgradeStatus, Failure> {
@@ -90,8 +96,17 @@ fn remaining_steps(status: &UpgradeStatus) -> Vec<String> {
         );
     }
     if status.nodes.iter().any(|node| node.shard.is_some()) {
-        steps.push("run CLUSTER FORGET with its ID on every remaining server".to_owned());
+        steps.push(
+            "find its ID in CLUSTER NODES, and run CLUSTER FORGET with that on every remaining server"
+                .to_owned(),
+        );
     }
+    steps.extend(lone_masters(&status.nodes).map(|master| {
+        format!(
+            "give {} a new replica, and run segue deploy; without one, it can't change its release",
+            master.id
+        )
+    }));
     if status.transaction.as_ref().is_some_and(|transaction| transaction.paused.is_some()) {
         steps.push("continue with segue upgrade resume".to_owned());
     }

@@ -17,6 +17,8 @@ use super::{
 
 /// Number of nodes that are listed, so that the view fits 24 lines.
 const ROWS_MAX: usize = 12;
+/// Number of outside changes and replicas that are shown. `segue upgrade explain` has all.
+const NOTICES_MAX: usize = 2;
 /// Number and age up to which refusals are shown.
 const REFUSALS_MAX: usize = 2;
 const REFUSAL_AGE_S_MAX: u64 = 60;
@@ -46,6 +48,8 @@ pub(super) fn of_cluster(cluster: &UpgradeStatus, own: &Status, now_unix_s: u64)
     if nodes.iter().any(|node| link(node) == Some(LinkState::Bypassing)) {
         text += "A link that is older than the sidecars bypasses them until it reconnects, as it does in an upgrade.\n";
     }
+    let notices = nodes.iter().flat_map(|node| &node.problems).filter(|problem| problem.is_notice());
+    text.extend(notices.take(NOTICES_MAX).map(|notice| format!("{}\n", escape_control(&notice.detail))));
     let obstacles = upgrade::obstacles(cluster).len();
     if obstacles > 0 {
         text += &format!("open problems or decisions: {obstacles}; see segue upgrade explain\n");

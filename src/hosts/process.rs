@@ -85,7 +85,7 @@ impl Process {
     pub fn program(self) -> Option<(u64, u64)> {
         let running = self.link("exe")?;
         let path = running.to_str()?.trim_end_matches(" (deleted)");
-        let file = fs::metadata(self.path(&format!("root{path}"))).ok()?;
+        let file = fs::metadata(self.path(&format!("root{path}"))).ok().filter(fs::Metadata::is_file)?;
         Some((file.dev(), file.ino()))
     }
 

@@ -194,7 +194,7 @@ async fn leave_sidecars(
     let master = config.peer_at(followed).ok_or_else(|| {
         Error::failed(format_args!(
             "the server of {node} replicates from {followed}, which is neither a server nor a dial address in the config; \
-             point it at its master yourself"
+             point it at its master yourself, or wait for a failover if that host is gone"
         ))
     })?;
     let master_status = driver.status_of(&master.store).await.map_err(Error::failed)?;

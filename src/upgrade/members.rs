@@ -1,8 +1,11 @@
 //! Adds nodes to a running transaction, and drops those that are gone for good.
 
+use std::collections::BTreeMap;
+
 use segue_core::PeerName;
 
 use super::{
+    state::NodeRecord,
     topology::{NodeView, Role},
     transaction::{NodeState, Pending, Transaction},
 };
@@ -20,7 +23,7 @@ pub fn start_or_forget(node: &str) -> String {
 pub fn master_is_needed(node: &str) -> String {
     format!(
         "{node} is the master, and no other node has taken over: wait for a failover, or promote the replica with the newest \
-         data, then try again"
+         data and point the others at it, then try again"
     )
 }
 
@@ -45,6 +48,21 @@ impl Transaction {
     pub(super) fn needs_master(&self, name: &PeerName) -> bool {
         let is_empty = self.options().is_some_and(|options| options.empty_masters.contains(name));
         self.topology.is_master(name) && !is_empty
+    }
+
+    /// Returns the server that all others replicate from in place of a lost master. The sidecars don't adopt it by themselves,
+    /// because the lost one might only be cut off.
+    pub(super) fn acting_master(
+        &self,
+        lost: &PeerName,
+        registry: &BTreeMap<PeerName, NodeRecord>,
+    ) -> Option<PeerName> {
+        self.authority()?;
+        let answering = registry.values().filter(|record| record.node != *lost && record.master.is_some());
+        let (masters, replicas): (Vec<_>, Vec<_>) = answering.partition(|record| record.master == Some(true));
+        let [master] = *masters else { return None };
+        let is_followed = replicas.iter().all(|replica| replica.in_sync);
+        (is_followed && self.topology.answers(&master.node)).then(|| master.node.clone())
     }
 
     /// Removes every trace of a node but its losses. Its batch may become empty, so that the others keep their numbers.

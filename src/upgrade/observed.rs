@@ -163,6 +163,23 @@ impl Transaction {
         }
     }
 
+    /// Notes each master in a new topology that no step has asked for.
+    pub(super) fn note_failovers(&mut self, new: &Topology) {
+        let Some(observed) = &mut self.observed else { return };
+        let before = self.topology.masters();
+        for (shard, master) in new.masters() {
+            let (Some(master), Some(Some(old))) = (master, before.get(&shard)) else { continue };
+            let is_planned =
+                self.pending.iter().any(|pending| pending.action.new_master.as_ref() == Some(master));
+            if master != *old && !is_planned {
+                let text = format!(
+                    "it has replaced {old} without a planned switchover, which can lose the last writes"
+                );
+                observed.news.push((master.clone(), text));
+            }
+        }
+    }
+
     /// Lets a copy for a forecast assume that every step succeeds, and every node answers.
     pub(super) fn assume_success(&mut self) {
         if let Some(observed) = &mut self.observed {

@@ -176,6 +176,24 @@ fn replicas_that_can_t_sync_with_their_upgraded_master_wait_for_no_gate() {
 }
 
 #[test]
+fn a_lost_master_is_dropped_once_the_others_follow_another_one() {
+    let mut cluster = Cluster::upgraded();
+    cluster.set_reachable("n2", false);
+    let promote = |cluster: &mut Cluster, is_followed| {
+        let nodes = cluster.state.nodes.clone();
+        cluster.state.apply(Entry::Register(NodeRecord { master: Some(true), ..nodes["n1"].clone() }));
+        cluster.state.apply(Entry::Register(NodeRecord { in_sync: is_followed, ..nodes["n3"].clone() }));
+        cluster.forget("n2")
+    };
+    assert!(matches!(promote(&mut cluster, false), EntryResponse::Rejected(_)));
+    assert_eq!(promote(&mut cluster, true), EntryResponse::Done);
+    assert!(cluster.transaction().topology.is_master(&"n1".into()));
+    let failovers =
+        cluster.state.journal.iter().filter(|line| line.text.contains("without a planned switchover"));
+    assert_eq!(failovers.map(|line| line.node.as_deref()).collect::<Vec<_>>(), [Some("n1")]);
+}
+
+#[test]
 fn finalize_is_refused_until_a_lost_node_is_dropped() {
     let mut cluster = Cluster::upgraded();
     let stale = cluster.transaction().topology.members["n3"].clone();

@@ -317,6 +317,9 @@ impl Transaction {
             topology.members.retain(|name, _| self.nodes.contains_key(name));
         }
         let is_moved = topology.masters() != self.topology.masters();
+        if is_moved {
+            self.note_failovers(&topology);
+        }
         topology.master_moves = self.topology.master_moves + u64::from(is_moved);
         self.topology = topology;
         if is_moved {

@@ -501,7 +501,9 @@ impl State {
     }
 
     pub(super) fn forget(&mut self, who: &str, node: &PeerName, at: Timestamp) -> EntryResponse {
-        if self.running().is_some_and(|running| running.needs_master(node)) {
+        let running = self.running().filter(|running| running.needs_master(node));
+        let successor = running.and_then(|running| running.acting_master(node, &self.nodes));
+        if running.is_some() && successor.is_none() {
             return EntryResponse::Rejected(master_is_needed(node));
         }
         if self.nodes.remove(node).is_none() {
@@ -510,6 +512,9 @@ impl State {
         self.claimed.remove(node);
         self.journal(at, None, None, &format!("{who}: {FORGET}{node}"));
         self.change(at, |transaction| {
+            if let Some(successor) = successor {
+                transaction.change_role(transaction.term(), RoleChange::Appoint(successor));
+            }
             transaction.forget(node);
             transaction.handle(Event::Tick, at);
             EntryResponse::Done

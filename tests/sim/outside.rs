@@ -152,13 +152,16 @@ impl World {
     pub fn repair(&mut self, at: Timestamp, is_asked: bool) {
         let Some(Loss { node, noticed_at, is_dropped }) = self.loss else { return };
         let is_unmanaged = self.sentinels.is_none() && self.setup.shape.shards == 1;
+        let is_over = self.transaction().is_some_and(|it| it.phase.is_over());
         let is_calm = self.now > self.faults.healed_at;
-        if is_unmanaged && is_calm && self.now > self.ledger.written_at + PROMOTES_AFTER {
+        let is_still_agreed =
+            !is_over && self.is_agreed(node) && self.now > self.faults.healed_at + PROMOTES_AFTER;
+        let lacks_master = is_still_agreed || self.now > self.ledger.written_at + PROMOTES_AFTER;
+        if is_unmanaged && is_calm && lacks_master {
             note!(self, "the operator promotes a replica");
             self.fail_over(node);
             self.faults.healed_at = self.now;
         }
-        let is_over = self.transaction().is_some_and(|it| it.phase.is_over());
         if is_over && is_unmanaged && !self.ledger.is_master(node) {
             let master = self.ledger.master(0);
             for at in (0..self.servers.len()).filter(|at| *at != master) {

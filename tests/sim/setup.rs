@@ -87,7 +87,11 @@ impl Setup {
             seed,
             shape,
             // Earlier levels are those of a mesh with older sidecars.
-            format: if rng.u8(..8) == 0 { format::FENCING - u32::from(seed % 3 > 0) } else { format::NEWEST },
+            format: if rng.u8(..8) == 0 {
+                format::FENCING - u32::from(!seed.is_multiple_of(3))
+            } else {
+                format::NEWEST
+            },
             down_after: is_watched.then(|| rng.choice([3000, 5000, 30_000]).unwrap()),
             failover_time_max: if seed.is_multiple_of(4) { 8000 } else { 1500 },
             is_durable: rng.u8(..3) > 0,

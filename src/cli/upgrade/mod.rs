@@ -35,6 +35,7 @@ pub use arguments::{
     ActionArgs, LongActionArgs, RequestArgs, RollbackArgs, ShowArgs, StartArgs, UpgradeArgs, UpgradeCommand,
     WaitArgs,
 };
+pub(super) use problems::lone_masters;
 pub(super) use render::{alarm, headline, obstacles};
 use view::View;
 use wait::{Goal, Waiting};

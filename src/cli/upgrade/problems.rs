@@ -2,7 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use segue_api::upgrade::{NodeProblem, NodeRole, UpgradeNode, UpgradeStatus};
+use segue_api::{
+    code::Code,
+    upgrade::{NodeProblem, NodeRole, StepState, UpgradeNode, UpgradeStatus},
+};
+use segue_upgrade::steps::Step;
 
 use super::{
     super::{advice, brief::names, table::escape_control},
@@ -12,7 +16,9 @@ use super::{
 
 /// Returns a single finding if a sidecar reports that there is no master, or if the status shows none that answers.
 pub(super) fn no_master(status: &UpgradeStatus) -> Option<Cause> {
-    const PROMOTE: &str = "promote the replica with the newest data (REPLICAOF NO ONE)";
+    let has_shards = status.nodes.iter().any(|node| node.shard.is_some());
+    let command = if has_shards { "CLUSTER FAILOVER FORCE" } else { "REPLICAOF NO ONE" };
+    let promote = format!("promote the replica with the newest data ({command})");
     let reports = status.nodes.iter().flat_map(|node| &node.problems);
     let reports = reports.filter(|problem| problem.reason == NodeProblem::NO_MASTER);
     let (problem, remedy) = match reports.min_by_key(|problem| problem.peer.is_none()) {
@@ -21,11 +27,11 @@ pub(super) fn no_master(status: &UpgradeStatus) -> Option<Cause> {
             match peer.as_deref().map(escape_control) {
                 Some(peer) => format!(
                     "start or reconnect the server and the sidecar of {peer}; if you can't, and accept losing the writes that \
-                     only {peer} has, keep its server down and {PROMOTE}"
+                     only {peer} has, keep its server down and {promote}"
                 ),
                 None => format!(
                     "wait a few seconds for the sidecars to restore a master; if they don't, start the servers and sidecars \
-                     that are down, and only as a last resort {PROMOTE}"
+                     that are down, and only as a last resort {promote}"
                 ),
             },
         ),
@@ -33,7 +39,7 @@ pub(super) fn no_master(status: &UpgradeStatus) -> Option<Cause> {
             unreachable_masters(status)?,
             format!(
                 "check the master's server and sidecar, and start whichever is down; if the server is lost and no failover \
-                 replaces it, {PROMOTE}"
+                 replaces it, {promote}"
             ),
         ),
     };
@@ -63,6 +69,31 @@ fn unreachable_masters(status: &UpgradeStatus) -> Option<String> {
              has taken over"
         )
     })
+}
+
+/// Returns the masters that have no replica at all, so that their role can't move.
+pub(in crate::cli) fn lone_masters(nodes: &[UpgradeNode]) -> impl Iterator<Item = &UpgradeNode> {
+    let replicas = nodes.iter().filter(|node| node.role == NodeRole::Secondary);
+    let replicated: BTreeSet<_> = replicas.map(|node| node.shard).collect();
+    nodes.iter().filter(move |node| node.role == NodeRole::Master && !replicated.contains(&node.shard))
+}
+
+/// Explains each move of a role that can't begin for lack of a replica.
+pub(super) fn missing_successors(status: &UpgradeStatus) -> Vec<Cause> {
+    let is_moving = |node: &&UpgradeNode| {
+        let next =
+            node.part.as_ref().and_then(|part| part.steps.iter().find(|it| it.state != StepState::Done));
+        next.is_some_and(|next| next.step == Step::MoveMaster.label())
+    };
+    let cause = |node: &UpgradeNode| {
+        let id = escape_control(&node.id);
+        Cause::new(
+            Code::GateReplica.label(),
+            format!("{id} can't be restarted, because it has no replica that could take over"),
+            format!("start a replica of {id} on another host, and add it with segue deploy"),
+        )
+    };
+    lone_masters(&status.nodes).filter(is_moving).map(cause).collect()
 }
 
 /// Returns every reported problem with its remedy, except those that [`no_master`] covers.
@@ -114,7 +145,7 @@ fn explain(node: &str, NodeProblem { reason, peer, detail }: &NodeProblem) -> (S
         return (capitalized(&escape_control(detail)), remedy.to_owned());
     }
     if reason == NodeProblem::OUTSIDE_REPLICA {
-        let remedy = "upgrade it yourself, or add it with segue deploy: an older replica can't sync once Segue is removed, \
+        let remedy = "upgrade it yourself, or add it with segue deploy (in a Redis Cluster, after CLUSTER MEET): an older replica can't sync once Segue is removed, \
                       and after finalize it stops at the first content that it can't hold";
         return (escape_control(detail), remedy.to_owned());
     }
@@ -186,6 +217,20 @@ mod tests {
             found[3].problem.ends_with("n1, the new master: the hook master_moved failed: no route"),
             "{found:?}"
         );
+    }
+
+    #[test]
+    fn a_master_that_has_lost_its_last_replica_is_named_when_its_turn_comes() {
+        let mut status = upgrading();
+        let moving =
+            status.nodes.iter().find_map(|node| node.part.clone().filter(|part| part.heading.is_some()));
+        let mut moving = moving.unwrap();
+        moving.steps.retain(|it| it.step == Step::MoveMaster.label());
+        moving.steps[0].state = StepState::Ahead;
+        status.nodes[0].part = Some(moving);
+        assert!(missing_successors(&status).is_empty());
+        status.nodes.truncate(1);
+        assert!(missing_successors(&status)[0].problem.starts_with("n1 can't be restarted"));
     }
 
     #[test]

@@ -484,6 +484,7 @@ pub(in crate::cli) fn obstacles(status: &UpgradeStatus) -> Vec<Cause> {
             add(code.label(), pending(each, status.at_ms), &format!("nothing yet; {timeout}"));
         }
         found.extend(blocked_nodes(status, transaction));
+        found.extend(problems::missing_successors(status));
     }
     for node in status.nodes.iter().filter(|node| !node.reachable && node.role != NodeRole::Witness) {
         // A node that is being upgraded has no running store for a while, or is listed as blocked.

@@ -42,24 +42,9 @@ pub fn check(config: &Config, search_path: Option<&OsStr>, findings: &mut Findin
     if let Some(obstacle) = preflight::rules_obstacle(config) {
         findings.failed(RULES, node, obstacle.problem, obstacle.remedy);
     }
-    check_dial(config, findings);
     check_programs(config, upgrade, search_path, findings);
     let problem = space_obstacle(existing(&config.state.dir), upgrade).map(|cause| cause.to_string());
     findings.result("disk", node, problem, "state directory and data directory have room", "make room there");
-}
-
-fn check_dial(config: &Config, findings: &mut Findings) {
-    for peer in config.peers_without_dial() {
-        let text = format!(
-            "[[peer]] {} has no dial: while it is master, this server would replicate from {} past all sidecars",
-            peer.id, peer.store
-        );
-        let remedy = format!(
-            "set dial to the address of the [[link]] at which the sidecar of {} accepts replicas",
-            peer.id
-        );
-        findings.failed("dial", &peer.id, text, remedy);
-    }
 }
 
 fn check_programs(config: &Config, upgrade: &Upgrade, search_path: Option<&OsStr>, findings: &mut Findings) {

@@ -33,7 +33,7 @@ pub use node::NO_ACTION;
 pub(crate) const PATHS: [&str; 3] = [STORE, BUS, MESH];
 const STORE: &str = "store";
 const BUS: &str = "bus";
-const MESH: &str = "mesh";
+pub(crate) const MESH: &str = "mesh";
 /// Name of the check that the interception rules are installed.
 pub(crate) const RULES: &str = "rules";
 

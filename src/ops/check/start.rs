@@ -59,3 +59,18 @@ pub fn check_master(config: &Config, servers: &[Seen], to: Option<&Release>, fin
         findings.failed(CHECK, &config.node.id, why, remedy);
     }
 }
+
+/// Checks that the server of a replication set would replicate through a sidecar, whichever peer is master.
+pub fn check_dials(config: &Config, findings: &mut Findings) {
+    for peer in config.peers_without_dial() {
+        let text = format!(
+            "[[peer]] {} has no dial: while it is master, this server would replicate from {} past all sidecars",
+            peer.id, peer.store
+        );
+        let remedy = format!(
+            "set dial to the address of the [[link]] at which the sidecar of {} accepts replicas",
+            peer.id
+        );
+        findings.failed("dial", &peer.id, text, remedy);
+    }
+}

@@ -65,6 +65,7 @@ pub async fn check(
     let answered =
         stores.iter().zip(&statuses).filter_map(|(store, status)| Some((store, status.as_ref().ok()?)));
     let seen: Vec<_> = answered.map(|(store, status)| seen(servers, store, status)).collect();
+    let is_own_up = statuses.first().is_some_and(Result::is_ok);
     let mut is_watched = false;
     for (store, status) in stores.into_iter().zip(statuses) {
         match status {
@@ -94,9 +95,10 @@ pub async fn check(
     if let Some(to) = to {
         start::check_releases(config, &seen, to, findings);
     }
-    if check_cluster(config, &*driver, is_complete, findings).await {
+    if is_own_up && check_cluster(config, &*driver, is_complete, findings).await {
         return Ok(());
     }
+    start::check_dials(config, findings);
     if let Err(why) = preflight::check_address(config, &*driver, is_watched).await {
         findings.failed("sentinels", &config.node.id, why.to_string(), wording.manager_guide);
     }
@@ -112,7 +114,10 @@ pub async fn check(
             }
         }
     }
-    check_masters(config, &*driver, &masters, is_complete, findings);
+    // Only its own server can show that this node belongs to no cluster with several masters.
+    if is_own_up {
+        check_masters(config, &*driver, &masters, is_complete, findings);
+    }
     if is_complete && masters.len() == 1 {
         start::check_master(config, &seen, to, findings);
     }

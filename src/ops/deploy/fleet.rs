@@ -1,6 +1,7 @@
 //! Commands that run on all hosts of a deployed cluster.
 
 use std::{
+    collections::BTreeSet,
     thread,
     time::{Duration, Instant},
 };
@@ -117,12 +118,16 @@ impl Fleet {
 
     /// Returns the view of the first sidecar that answers.
     pub(super) fn status(&mut self) -> Option<UpgradeStatus> {
+        self.status_except(&BTreeSet::new())
+    }
+
+    pub(super) fn status_except(&mut self, nodes: &BTreeSet<String>) -> Option<UpgradeStatus> {
         let ask = |(_, shell): &mut (String, Shell)| {
             let output =
                 shell.run(&format!("{PROGRAM} upgrade status --json --config /etc/segue/segue.toml"));
             serde_json::from_str(&output.ok()?.stdout).ok()
         };
-        self.0.iter_mut().find_map(ask)
+        self.0.iter_mut().filter(|(id, _)| !nodes.contains(id)).find_map(ask)
     }
 
     /// Waits until the replicas have reconnected, because a sidecar that starts to intercept closes their links.

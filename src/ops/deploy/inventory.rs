@@ -3,6 +3,7 @@
 
 use std::{
     fs,
+    net::ToSocketAddrs,
     path::{Path, PathBuf},
 };
 
@@ -35,11 +36,15 @@ pub struct Host {
 }
 
 impl Cluster {
-    /// Returns the host with this node name, SSH name or address.
+    /// Returns the host with this node name, SSH name or address, or to which a name resolves.
     #[must_use]
     pub fn host(&self, name: &str) -> Option<&Host> {
         let by_host = || self.hosts.iter().find(|host| host.ssh.host == name || host.address == name);
-        self.hosts.iter().find(|host| host.id == name).or_else(by_host)
+        let by_address = || {
+            let ips: Vec<_> = (name, 0).to_socket_addrs().ok()?.map(|it| it.ip().to_string()).collect();
+            self.hosts.iter().find(|host| ips.contains(&host.address) || ips.contains(&host.ssh.host))
+        };
+        self.hosts.iter().find(|host| host.id == name).or_else(by_host).or_else(by_address)
     }
 
     /// Returns the cluster without these nodes.

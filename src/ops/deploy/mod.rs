@@ -42,7 +42,7 @@ use serde::Serialize;
 use crate::{
     Error, Event, Progress,
     init::{
-        self, Access, CA_FOLDER, CONFIG_FILE, Context, Node,
+        self, Access, CA_FOLDER, CONFIG_FILE, Context, Node, SYSTEM_STATE_DIR,
         keys::{self, Identity, MeshCa},
         set_up::PROGRAM,
     },
@@ -54,6 +54,7 @@ pub use fleet::{Finding, Fleet};
 pub use inventory::{Cluster, Host, Inventory, parse_name};
 use node::{Login, Request};
 pub use removal::{drop_host, manual_removal, remove};
+use rules::Situation;
 pub use ssh::{Destination, Shell};
 pub use tunnel::Tunnel;
 
@@ -88,6 +89,8 @@ pub struct Deployment {
     pub cluster: Cluster,
     pub nodes: Vec<Planned>,
     pub plan: init::Plan,
+    /// True if an upgrade is running.
+    pub is_upgrading: bool,
     fleet: Fleet,
     jobs: BTreeMap<String, Job>,
     inventory: Inventory,
@@ -116,6 +119,8 @@ pub enum Change {
     RenewCertificate,
     /// The mesh is to accept this machine's CA beside those of others.
     AddCa,
+    /// The sidecar was dropped or skipped, and what it remembers would outvote an empty mesh.
+    DiscardState,
 }
 
 /// The CAs that the mesh accepts. Each machine that deploys has one of its own, whose key never leaves it.
@@ -155,6 +160,7 @@ struct Job {
     token: Token,
     /// True if the host has no sidecar yet.
     is_new: bool,
+    is_left_over: bool,
     intercepts: bool,
 }
 
@@ -209,10 +215,31 @@ pub fn plan(options: &Options, context: &Context<'_>, progress: &Progress) -> Re
     };
     let (plan, trust) = (sidecars(&hosts, &cluster, context)?, Trust::of(&hosts, ca.as_deref()));
     let (fleet, inventory) = (Fleet(Vec::new()), options.inventory.clone());
-    let mut deployment =
-        Deployment { cluster, nodes: Vec::new(), plan, fleet, jobs: BTreeMap::new(), inventory, trust };
-    hosts.into_iter().try_for_each(|(id, address, host)| deployment.add((id, address), host, context))?;
-    deployment.during_upgrade()
+    let mut deployment = Deployment {
+        cluster,
+        nodes: Vec::new(),
+        plan,
+        is_upgrading: false,
+        fleet,
+        jobs: BTreeMap::new(),
+        inventory,
+        trust,
+    };
+    let left_over = left_over(&hosts, known.as_ref());
+    for (id, address, host) in hosts {
+        let is_left_over = left_over.contains(&id);
+        deployment.add((id, address), host, is_left_over, context)?;
+    }
+    deployment.during_upgrade(&left_over)
+}
+
+/// Returns the nodes with a sidecar that neither this machine nor any other host counts as a member.
+fn left_over(hosts: &[(String, String, Visited)], known: Option<&Cluster>) -> BTreeSet<String> {
+    let peers = hosts.iter().flat_map(|(.., host)| &host.members.peer).map(|peer| &peer.id);
+    let remembered = known.iter().flat_map(|cluster| &cluster.hosts).map(|host| &host.id);
+    let members: BTreeSet<_> = peers.chain(remembered).collect();
+    let deployed = hosts.iter().filter(|(.., host)| host.inspection.config.is_some());
+    deployed.map(|(id, ..)| id).filter(|id| !members.contains(id)).cloned().collect()
 }
 
 /// Returns the cluster that the options refer to, if it was deployed before.
@@ -360,6 +387,7 @@ impl Deployment {
         &mut self,
         (id, address): (String, String),
         mut host: Visited,
+        is_left_over: bool,
         context: &Context<'_>,
     ) -> Result<(), Error> {
         let member = self.plan.members.iter().find(|member| member.host == address);
@@ -379,6 +407,7 @@ impl Deployment {
             // The operator may have adapted the scripts.
             files.retain(|(name, _)| !name.ends_with(".sh"));
         }
+        changes.extend(is_left_over.then_some(Change::DiscardState));
         let description = host.server().map(|server| &server.description);
         self.nodes.push(Planned {
             id: id.clone(),
@@ -396,18 +425,25 @@ impl Deployment {
             admin_port,
         });
         let (is_new, intercepts) = (host.inspection.config.is_none(), host.server().is_some());
-        self.jobs.insert(id.clone(), Job { upload: host.upload, files, token, is_new, intercepts });
+        self.jobs
+            .insert(id.clone(), Job { upload: host.upload, files, token, is_new, is_left_over, intercepts });
         self.fleet.0.push((id, host.shell));
         Ok(())
     }
 
     /// Limits the deployment to what a running upgrade allows.
-    fn during_upgrade(mut self) -> Result<Intent, Error> {
+    fn during_upgrade(mut self, left_over: &BTreeSet<String>) -> Result<Intent, Error> {
         let plans = |change| self.nodes.iter().any(|node| node.changes.contains(&change));
-        let (adds_ca, adds_peers, installs) =
-            (plans(Change::AddCa), plans(Change::AddPeers), plans(Change::Install));
-        let status = if adds_ca || adds_peers { self.fleet.status() } else { None };
-        let running = status.filter(|status| status.transaction.as_ref().is_some_and(|it| !it.over));
+        let (adds_ca, adds_peers, installs) = (
+            plans(Change::AddCa),
+            plans(Change::AddPeers),
+            plans(Change::Install) || plans(Change::DiscardState),
+        );
+        let running = self
+            .fleet
+            .status_except(left_over)
+            .filter(|status| status.transaction.as_ref().is_some_and(|it| !it.over));
+        self.is_upgrading = running.is_some();
         match running {
             Some(status) if adds_peers && status.format_level < format::OBSERVED => Err(Error::failed(
                 "the running upgrade began with an earlier Segue, so no node can join: finalize it or roll it back first",
@@ -448,11 +484,14 @@ impl Deployment {
             job.files.sort_by_key(|(name, _)| name == CONFIG_FILE);
         }
         let install = |id: &str, shell: &mut Shell| {
-            let Some(Job { upload, files, is_new, intercepts, .. }) = self.jobs.get(id) else {
+            let Some(Job { upload, files, is_new, is_left_over, intercepts, .. }) = self.jobs.get(id) else {
                 return Ok(());
             };
             progress(Event::Step(format!("{id}: installing")));
-            if *is_new && *intercepts {
+            if *is_left_over {
+                shell.succeed(&format!("systemctl stop segue && rm -rf {SYSTEM_STATE_DIR}"))?;
+            }
+            if (*is_new || *is_left_over) && *intercepts {
                 rules::withhold(shell)?;
             }
             upload
@@ -473,7 +512,12 @@ impl Deployment {
         }
         progress(Event::Step("checking all nodes and the paths between them".to_owned()));
         let releases: BTreeSet<_> = self.nodes.iter().filter_map(|node| node.release.as_ref()).collect();
-        let mut findings = rules::check_and_install(&mut self.fleet, releases.len() > 1)?;
+        let situation = match releases.len() {
+            _ if self.is_upgrading => Situation::Upgrading,
+            0 | 1 => Situation::Uniform,
+            _ => Situation::Mixed,
+        };
+        let mut findings = rules::check_and_install(&mut self.fleet, situation)?;
         if findings.iter().all(|finding| finding.result != crate::check::Outcome::Failed) {
             findings.extend(self.fleet.await_mesh());
         }

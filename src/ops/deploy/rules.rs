@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use super::{Finding, Fleet, Shell};
 use crate::{
     Error,
-    check::{Outcome, PATHS, RULES},
+    check::{MESH, Outcome, PATHS, RULES},
     init::{
         CONFIG_FILE,
         hooks::SYSTEM_FOLDER,
@@ -38,14 +38,43 @@ fn withdraw(shell: &mut Shell) -> Result<(), Error> {
     shell.succeed("systemctl daemon-reload && systemctl restart segue")
 }
 
-/// Checks all nodes, and installs the rules of those whose rules are withheld unless that would do harm. In a mixed cluster, some
-/// checks pass only after the translation has begun, so only a broken path counts there.
-pub fn check_and_install(fleet: &mut Fleet, is_mixed: bool) -> Result<Vec<Finding>, Error> {
-    let forbids_rules = |finding: &Finding| {
-        finding.result == Outcome::Failed
-            && finding.check != RULES
-            && (!is_mixed || PATHS.contains(&&*finding.check))
-    };
+/// What the cluster is doing, which decides the meaning of a failed check.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Situation {
+    Uniform,
+    /// Some checks pass only once the translation has begun, so only a broken path counts.
+    Mixed,
+    /// Servers restart while they are checked, and a new node needs its rules at once, so only the mesh counts.
+    Upgrading,
+}
+
+impl Situation {
+    fn check(self, fleet: &mut Fleet) -> Vec<Finding> {
+        fleet.await_replicas();
+        let mut findings = fleet.check(None);
+        for finding in &mut findings {
+            if self == Self::Upgrading
+                && finding.result == Outcome::Failed
+                && ![MESH, RULES].contains(&&*finding.check)
+            {
+                finding.result = Outcome::Note;
+                finding.remedy = Some(
+                    "nothing if the upgrade is restarting that node; see segue upgrade explain".to_owned(),
+                );
+            }
+        }
+        findings
+    }
+
+    fn forbids_rules(self, finding: &Finding) -> bool {
+        let counts = self != Self::Mixed || PATHS.contains(&&*finding.check);
+        finding.result == Outcome::Failed && finding.check != RULES && counts
+    }
+}
+
+/// Checks all nodes, and installs the rules of those whose rules are withheld unless that would do harm.
+pub fn check_and_install(fleet: &mut Fleet, situation: Situation) -> Result<Vec<Finding>, Error> {
+    let forbids_rules = |finding: &Finding| situation.forbids_rules(finding);
     let mut new = BTreeSet::new();
     for (id, shell) in &mut fleet.0 {
         new.extend(are_withheld(shell)?.then(|| id.clone()));
@@ -54,8 +83,7 @@ pub fn check_and_install(fleet: &mut Fleet, is_mixed: bool) -> Result<Vec<Findin
         let results = fleet.each(|id, shell| if new.contains(id) { step(shell) } else { Ok(()) });
         results.into_iter().collect::<Result<(), Error>>()
     };
-    fleet.await_replicas();
-    let mut findings = fleet.check(None);
+    let mut findings = situation.check(fleet);
     if new.is_empty() {
         return Ok(findings);
     }
@@ -63,8 +91,7 @@ pub fn check_and_install(fleet: &mut Fleet, is_mixed: bool) -> Result<Vec<Findin
         if let Err(error) = on_new(fleet, install) {
             return on_new(fleet, withdraw).and(Err(error));
         }
-        fleet.await_replicas();
-        findings = fleet.check(None);
+        findings = situation.check(fleet);
         if !findings.iter().any(forbids_rules) {
             return Ok(findings);
         }

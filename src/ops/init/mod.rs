@@ -45,7 +45,7 @@ use keys::MeshCa;
 pub const CONFIG_FILE: &str = "segue.toml";
 pub const CA_FOLDER: &str = "ca";
 /// Directory of the sidecar's state that `segue.service` provides.
-const SYSTEM_STATE_DIR: &str = "/var/lib/segue";
+pub(crate) const SYSTEM_STATE_DIR: &str = "/var/lib/segue";
 /// Name of the file with the managers' password, beside the config.
 const MANAGER_PASSWORD_FILE: &str = "sentinel.password";
 const WITNESS: &str = "w1";

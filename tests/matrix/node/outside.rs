@@ -58,6 +58,7 @@ fn a_rollback_returns_a_master_that_somebody_else_has_upgraded() -> Result<()> {
     master.stop()?;
     master.start(RELEASES[1], &[])?;
     await_text(&site, "upgrade explain", "[changed-outside]")?;
+    await_text(&site, "status", "somebody else has changed n")?;
     master.ask::<()>("SET late 1")?;
     site.await_links()?;
     site.upgrade("rollback")?;

@@ -17,6 +17,7 @@ const OLD: &str = "redis-7.0";
 const STEPS: [&str; 7] = ["move-master", "stop", "set-aside", "install", "install", "start", "catch-up"];
 /// Time in which an upgrade or a rollback reaches its goal, with all repairs.
 const GOAL_TIME_MAX: Duration = Duration::from_secs(420);
+const POLL_PERIOD: Duration = Duration::from_millis(150);
 
 #[derive(Clone, Copy, Debug)]
 enum Event {
@@ -56,7 +57,11 @@ impl Round {
     }
 
     fn play(&self, site: &mut Site) -> Result<()> {
-        let writers = site.write()?;
+        // Each round's writers use the same keys.
+        let master =
+            site.machines.iter().find(|machine| machine.is_master()).context("there is no master")?;
+        master.run("redis-cli flushall")?;
+        let writers = site.write_at(WRITES_PER_S / 4)?;
         let start = format!("segue upgrade start --to {}", self.release);
         command(site, &start)?;
         if !self.is_in_rollback {
@@ -85,17 +90,17 @@ impl Round {
     fn disturb(&self, site: &mut Site) -> Result<()> {
         let begins = format!("{} begins", self.step);
         let watcher = &site.machines[0];
-        let journal = || anyhow::Ok(status(watcher)?["journal"].as_array().cloned().unwrap_or_default());
         let since = status(watcher)?["at_ms"].as_u64();
         let found = wait_for(GOAL_TIME_MAX, || {
+            std::thread::sleep(POLL_PERIOD);
+            let status = status(watcher)?;
             let is_wanted = |line: &&Value| line["text"] == *begins && line["at_ms"].as_u64() >= since;
-            let lines = journal()?;
-            let nodes: Vec<_> =
-                lines.iter().filter(is_wanted).filter_map(|line| line["node"].as_str()).collect();
-            let is_late = ["upgraded", "rolled-back"]
-                .contains(&status(watcher)?["transaction"]["phase"].as_str().unwrap_or_default());
-            Ok((nodes.len() >= self.nodes || is_late)
-                .then(|| nodes.first().map_or("n1", |node| node).to_owned()))
+            let lines = status["journal"].as_array().into_iter().flatten();
+            let nodes: Vec<_> = lines.filter(is_wanted).filter_map(|line| line["node"].as_str()).collect();
+            let is_late =
+                ["upgraded", "rolled-back"].iter().any(|phase| status["transaction"]["phase"] == *phase);
+            let newest = nodes.first().copied().unwrap_or("n1");
+            Ok((nodes.len() >= self.nodes || is_late).then(|| newest.to_owned()))
         })?;
         let actor: usize = found.context("the step never begins")?.trim_start_matches('n').parse()?;
         std::thread::sleep(self.delay);
@@ -136,7 +141,7 @@ fn drive(site: &Site, goal: &str, start: &str) -> Result<()> {
     const STABLE_FOR: Duration = Duration::from_secs(4);
     let (node, mut reached_at) = (&site.machines[0], None);
     let reached = wait_for(GOAL_TIME_MAX, || {
-        std::thread::sleep(Duration::from_millis(500));
+        std::thread::sleep(POLL_PERIOD * 4);
         let Ok(status) = status(node) else { return Ok(None) };
         let transaction = &status["transaction"];
         if transaction["phase"] == goal && transaction["paused"].is_null() {

@@ -87,3 +87,22 @@ fn a_host_is_lost_and_replaced_during_an_upgrade_that_a_colleague_takes_over() -
     ensure!(site.machines.iter().all(|machine| !machine.path("/etc/segue").exists()), "files are left");
     site.machines[0].await_secondaries()
 }
+
+#[test]
+#[ignore = "too long for every change: boots four Debian hosts"]
+fn a_dropped_host_brings_no_old_upgrade_into_a_new_deployment() -> Result<()> {
+    let mut site = Site::start()?;
+    site.expect(DEPLOY, 0, &["ready:"])?;
+    site.expect("segue upgrade start --to redis-8.0 --first n2 && segue upgrade pause", 0, &[])?;
+    site.await_status("paused")?;
+    wait_for(SETTLE_TIME_MAX, || Ok(site.laptop.run("segue upgrade status | grep 'after resume'").ok()))?;
+    site.machines[2].cut_power()?;
+    site.await_status("2 of 3 sidecars answer")?;
+    site.expect("segue upgrade forget n3", 0, &["if db3 returns"])?;
+    site.expect("segue upgrade rollback && segue remove", 0, &["Segue is removed"])?;
+
+    site.boot(2, site.disk(2))?;
+    site.machines[0].await_secondaries()?;
+    site.expect(DEPLOY, 0, &["discard old state", "ready:"])?;
+    site.expect("segue upgrade status", 0, &["no upgrade was started yet"]).map(drop)
+}

@@ -68,7 +68,8 @@ impl Machine {
     }
 
     fn reboot(&mut self, root: &Path, folder: PathBuf) -> Result<()> {
-        let _cut_off = self.run("systemctl poweroff");
+        // apt inhibits a shutdown while it installs.
+        let _cut_off = self.run("systemctl poweroff --check-inhibitors=no");
         wait_for(BOOT_TIME_MAX, || self.unshare.exited())?.context("the machine does not shut down")?;
         *self = Self::boot(&self.host, root, folder)?;
         Ok(())

@@ -68,10 +68,11 @@ impl Settings {
 /// The host has no server, several, or one that systemd doesn't run.
 pub async fn inspect(search: &Search) -> Result<Found> {
     let is_ours = |process: &Process| {
-        let program = process.link("exe").unwrap_or_default();
-        PRODUCTS.iter().any(|product| {
-            program.file_name().is_some_and(|name| name.to_string_lossy().starts_with(product))
-        })
+        // Some file systems no longer show the name of a binary that a package has replaced.
+        let title = process.title();
+        let programs = [process.link("exe"), title.split(' ').next().map(PathBuf::from)];
+        let mut names = programs.iter().flatten().filter_map(|program| program.file_name()?.to_str());
+        names.any(|name| PRODUCTS.iter().any(|product| name.starts_with(product)))
     };
     let listening = Process::all().filter(is_ours).filter(|process| !process.addresses().is_empty());
     let (sentinels, servers): (Vec<_>, Vec<_>) = listening.partition(|process| is_sentinel(*process));
