@@ -23,7 +23,7 @@ use super::{
 
 #[derive(Clone, Debug, Args)]
 #[command(after_help = "\
-It refuses while the node's server or sidecar answers, and for a master that nobody has replaced. On the machine that deployed the
+It refuses while the node's server or sidecar answers, and for a master that nobody has replaced. On the machine that deployed the \
 cluster, it also removes the node from the other hosts' configs. A rerun of segue deploy adds a rebuilt host again.")]
 pub struct ForgetArgs {
     /// Name of the node, or of its host in a deployed cluster.
