@@ -239,6 +239,9 @@ impl World {
                 let lost = self.ledger.missing(server.shard, self.servers[master].data);
                 if lost > 0 && self.has_raced(sent_at) {
                     self.forgive(at, self.servers[master].data);
+                } else if lost > 0 && self.sentinels.as_ref().is_some_and(|it| it.has_promoted(master)) {
+                    // Sentinel would demote it too.
+                    self.accept(master);
                 } else if lost > 0 {
                     self.fail(format!("{} is demoted with {lost} writes that only it has", self.names[at]));
                 }

@@ -96,6 +96,7 @@ fn a_dropped_host_brings_no_old_upgrade_into_a_new_deployment() -> Result<()> {
     site.expect("segue upgrade start --to redis-8.0 --first n2 && segue upgrade pause", 0, &[])?;
     site.await_status("paused")?;
     wait_for(SETTLE_TIME_MAX, || Ok(site.laptop.run("segue upgrade status | grep 'after resume'").ok()))?;
+    site.machines[2].run("redis-cli config rewrite")?;
     site.machines[2].cut_power()?;
     site.await_status("2 of 3 sidecars answer")?;
     site.expect("segue upgrade forget n3", 0, &["if db3 returns"])?;
