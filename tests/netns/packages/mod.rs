@@ -68,8 +68,8 @@ impl Machine {
     }
 
     fn reboot(&mut self, root: &Path, folder: PathBuf) -> Result<()> {
-        // apt inhibits a shutdown while it installs.
-        let _cut_off = self.run("systemctl poweroff --check-inhibitors=no");
+        // logind refuses a shutdown while apt installs, so this goes to systemd itself.
+        let _cut_off = self.run("systemctl start --no-block --job-mode=replace-irreversibly poweroff.target");
         wait_for(BOOT_TIME_MAX, || self.unshare.exited())?.context("the machine does not shut down")?;
         *self = Self::boot(&self.host, root, folder)?;
         Ok(())
