@@ -363,7 +363,7 @@ fn named(id: &Located<String>, other: &str, peers: &[PeerName], problems: &mut P
 fn pin(mode: &Located<Mode>, protocol: KnownProtocol<'_>, problems: &mut Problems) {
     let (Mode::Pin(release) | Mode::Shadow(release)) = &mode.value else { return };
     let stores_ok = of_protocol(release, mode, protocol, problems);
-    let known = |known: &Release| known == release || known.short() == *release;
+    let known = |known: &Release| known.belongs_to(release);
     if stores_ok && !protocol.releases.iter().any(known) {
         let names: Vec<_> = protocol.releases.iter().map(ToString::to_string).collect();
         mode.problem(problems, format!("unknown release; expected auto, off or one of {}", names.join(", ")));

@@ -380,7 +380,7 @@ impl NodeDirectory {
             return asked.known(&*self.protocol);
         }
         let Asked { release: reported, capabilities, .. } = asked;
-        let is_other = |reported: &Release| reported != configured && reported.short() != *configured;
+        let is_other = |reported: &Release| !reported.belongs_to(configured);
         Some(ResolvedRelease {
             reported: reported.filter(is_other),
             ..ResolvedRelease::new(&*self.protocol, configured.clone(), ReleaseSource::Config, capabilities)

@@ -126,7 +126,7 @@ impl UpgradeRequest {
             Some(from) => release(from)?,
             None => source_release(&running, &to)?,
         };
-        let is_upgraded = |release: &Release| *release == to || release.short() == to;
+        let is_upgraded = |release: &Release| release.belongs_to(&to);
         if from == to || from.short() != to && !running.is_empty() && running.iter().all(is_upgraded) {
             return Err(RequestError::Already(to));
         }

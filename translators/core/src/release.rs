@@ -46,6 +46,13 @@ impl Release {
     pub fn short(&self) -> Self {
         Self { patch: None, ..self.clone() }
     }
+
+    /// Returns whether this is `other`, or one of its patch levels.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn belongs_to(&self, other: &Self) -> bool {
+        self == other || self.short() == *other
+    }
 }
 
 impl fmt::Display for Release {

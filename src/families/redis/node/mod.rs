@@ -118,8 +118,7 @@ pub async fn obtain(config: &Config, options: &ConnectOptions, release: &Release
         .and_then(|upgrade| upgrade.host.as_ref())
         .context("the config has no [upgrade.host]")?;
     let record: Option<Record> = atomic_file::read_json(&state_of(config, host, options).1)?;
-    let is_wanted =
-        |build: &Build| build.release().is_ok_and(|own| own == *release || own.short() == *release);
+    let is_wanted = |build: &Build| build.release().is_ok_and(|own| own.belongs_to(release));
     let build = match record.map(|record| record.old.build).filter(is_wanted) {
         Some(build) => build,
         None => {
