@@ -145,7 +145,7 @@ pub async fn run(args: DeployArgs, operator: Operator, program: PathBuf) -> Resu
             "dry run: nothing was changed\n".to_owned()
         });
     }
-    let next = if deployment.is_upgrading { "explain" } else { "start --to RELEASE --watch" };
+    let next = if deployment.upgrade.is_some() { "explain" } else { "start --to RELEASE --watch" };
     let state = "the servers keep running, and some hosts may have a sidecar: run the command again, or undo it with segue remove";
     let findings = interruptible(move || Ok(deployment.apply(&progress::on_stderr())?), state).await?;
     let is_ready = findings.iter().all(|finding| finding.result != Outcome::Failed);
@@ -214,6 +214,10 @@ fn plan_text(deployment: &Deployment) -> String {
     if deployment.nodes.iter().any(|node| node.changes.contains(&Change::ProtectAdmin)) {
         text += "From now on, changes and values need root on a host, this machine, or the token\n\
                  that [admin] token_file in /etc/segue/segue.toml specifies.\n";
+    }
+    if let Some(upgrade) = &deployment.upgrade {
+        let (from, to) = (escape_control(&upgrade.from), escape_control(&upgrade.to));
+        text += &format!("The upgrade from {from} to {to} is open, and new nodes join it.\n");
     }
     if rows.len() == 2 {
         text += "Two sidecars can't agree on anything while one is down: consider --witness HOST.\n";

@@ -111,7 +111,7 @@ impl Discovery<'_> {
     fn with_way_out(&self, error: Error, neighbour: &Neighbour) -> Error {
         let Some(host) = self.known.and_then(|cluster| cluster.host(&neighbour.host)) else { return error };
         Error::failed(format_args!(
-            "{error}; if that host is gone for good, run segue upgrade forget {}",
+            "{error}; if an upgrade is restarting that server, wait for it, and if the host is gone for good, run segue upgrade forget {}",
             host.id
         ))
     }

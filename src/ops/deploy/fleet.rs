@@ -45,7 +45,7 @@ pub struct Finding {
 }
 
 impl Finding {
-    fn failure(node: &str, check: &str, text: String) -> Self {
+    pub(super) fn failure(node: &str, check: &str, text: String) -> Self {
         let (from, node, check) = (node.to_owned(), node.to_owned(), check.to_owned());
         Self { from, check, node, result: Outcome::Failed, text, remedy: None }
     }
@@ -58,6 +58,12 @@ impl Finding {
         let remedy = Some(admin::OPEN_REMEDY.to_owned());
         Self { remedy, ..Self::note(node, ACCESS, &admin::exposure(ADMIN_DEFAULT)) }
     }
+}
+
+/// Returns the view of a host's sidecar, if it answers.
+pub(super) fn status_on(shell: &mut Shell) -> Option<UpgradeStatus> {
+    let output = shell.run(&format!("{PROGRAM} upgrade status --json --config /etc/segue/segue.toml"));
+    serde_json::from_str(&output.ok()?.stdout).ok()
 }
 
 impl Fleet {
@@ -122,12 +128,7 @@ impl Fleet {
     }
 
     pub(super) fn status_except(&mut self, nodes: &BTreeSet<String>) -> Option<UpgradeStatus> {
-        let ask = |(_, shell): &mut (String, Shell)| {
-            let output =
-                shell.run(&format!("{PROGRAM} upgrade status --json --config /etc/segue/segue.toml"));
-            serde_json::from_str(&output.ok()?.stdout).ok()
-        };
-        self.0.iter_mut().filter(|(id, _)| !nodes.contains(id)).find_map(ask)
+        self.0.iter_mut().filter(|(id, _)| !nodes.contains(id)).find_map(|(_, shell)| status_on(shell))
     }
 
     /// Waits until the replicas have reconnected, because a sidecar that starts to intercept closes their links.

@@ -34,7 +34,9 @@ use std::{
     path::PathBuf,
 };
 
+use segue_api::upgrade::TransactionStatus;
 use segue_config::{ADMIN_DEFAULT, Credentials, Secret, StoreAddress, admin::TOKEN_FILE};
+use segue_core::Release;
 use segue_hosts::command::{run, tool};
 use segue_upgrade::format;
 use serde::Serialize;
@@ -89,8 +91,8 @@ pub struct Deployment {
     pub cluster: Cluster,
     pub nodes: Vec<Planned>,
     pub plan: init::Plan,
-    /// True if an upgrade is running.
-    pub is_upgrading: bool,
+    /// The upgrade that is open.
+    pub upgrade: Option<TransactionStatus>,
     fleet: Fleet,
     jobs: BTreeMap<String, Job>,
     inventory: Inventory,
@@ -148,8 +150,7 @@ impl Trust {
 
     /// Returns the content of a host's CA file.
     fn bundle(&self, own: &str) -> String {
-        let others = self.accepted.iter().map(String::as_str).filter(|pem| *pem != own.trim());
-        let all: BTreeSet<_> = others.chain([own.trim()]).collect();
+        let all: BTreeSet<_> = self.accepted.iter().map(String::as_str).chain([own.trim()]).collect();
         all.into_iter().map(|pem| format!("{pem}\n")).collect()
     }
 }
@@ -219,7 +220,7 @@ pub fn plan(options: &Options, context: &Context<'_>, progress: &Progress) -> Re
         cluster,
         nodes: Vec::new(),
         plan,
-        is_upgrading: false,
+        upgrade: None,
         fleet,
         jobs: BTreeMap::new(),
         inventory,
@@ -230,6 +231,7 @@ pub fn plan(options: &Options, context: &Context<'_>, progress: &Progress) -> Re
         let is_left_over = left_over.contains(&id);
         deployment.add((id, address), host, is_left_over, context)?;
     }
+    deployment.check_discarding(&left_over)?;
     deployment.during_upgrade(&left_over)
 }
 
@@ -431,6 +433,30 @@ impl Deployment {
         Ok(())
     }
 
+    /// Refuses to discard state that may be the only record of an open upgrade.
+    fn check_discarding(&mut self, left_over: &BTreeSet<String>) -> Result<(), Error> {
+        let keeps_state = |job: &Job| !job.is_new && !job.is_left_over;
+        if self.jobs.values().any(keeps_state) {
+            return Ok(());
+        }
+        for (id, shell) in self.fleet.0.iter_mut().filter(|(id, _)| left_over.contains(id)) {
+            let doubt = match fleet::status_on(shell).map(|status| status.transaction) {
+                None => "doesn't answer, and may have the only record of an open upgrade".to_owned(),
+                Some(Some(TransactionStatus { over: false, from, to, .. })) => {
+                    format!("has the only record of an open upgrade from {from} to {to}")
+                }
+                Some(_) => continue,
+            };
+            return Err(Error::failed(format_args!(
+                "the sidecar of {id} {doubt}. To continue that upgrade, deploy from the machine that deployed {id}. \
+                 To start afresh, run this as root on {}, and deploy again:\n  {}",
+                shell.destination.host,
+                manual_removal()
+            )));
+        }
+        Ok(())
+    }
+
     /// Limits the deployment to what a running upgrade allows.
     fn during_upgrade(mut self, left_over: &BTreeSet<String>) -> Result<Intent, Error> {
         let plans = |change| self.nodes.iter().any(|node| node.changes.contains(&change));
@@ -443,7 +469,7 @@ impl Deployment {
             .fleet
             .status_except(left_over)
             .filter(|status| status.transaction.as_ref().is_some_and(|it| !it.over));
-        self.is_upgrading = running.is_some();
+        self.upgrade = running.as_ref().and_then(|status| status.transaction.clone());
         match running {
             Some(status) if adds_peers && status.format_level < format::OBSERVED => Err(Error::failed(
                 "the running upgrade began with an earlier Segue, so no node can join: finalize it or roll it back first",
@@ -511,9 +537,10 @@ impl Deployment {
             });
         }
         progress(Event::Step("checking all nodes and the paths between them".to_owned()));
-        let releases: BTreeSet<_> = self.nodes.iter().filter_map(|node| node.release.as_ref()).collect();
+        let releases = self.nodes.iter().filter_map(|node| node.release.as_ref()?.parse::<Release>().ok());
+        let releases: BTreeSet<_> = releases.map(|release| release.short()).collect();
         let situation = match releases.len() {
-            _ if self.is_upgrading => Situation::Upgrading,
+            _ if self.upgrade.is_some() => Situation::Upgrading,
             0 | 1 => Situation::Uniform,
             _ => Situation::Mixed,
         };

@@ -25,7 +25,11 @@ pub fn manual_removal() -> String {
 
 /// Returns a host's config without these peers.
 fn config_without(shell: &mut Shell, peers: &[&Host]) -> Result<String, Error> {
-    let mut config = shell.run(&format!("cat {SYSTEM_FOLDER}/{CONFIG_FILE}"))?.stdout;
+    let output = shell.run(&format!("cat {SYSTEM_FOLDER}/{CONFIG_FILE}"))?;
+    if output.code != 0 {
+        return Err(Error::failed(format_args!("{}: {}", shell.destination.host, output.reason())));
+    }
+    let mut config = output.stdout;
     for Host { id, address, .. } in peers {
         let resolved = shell.run(&format!("timeout 2 getent ahosts {}", quote(address)))?.stdout;
         let ips = resolved.lines().filter_map(|line| line.split_whitespace().next());
@@ -58,8 +62,11 @@ pub fn drop_host(
             "the node is dropped, but that host still lists it: run the command again once it answers";
         return Err(Error::Aborted { cause: failure.text, state });
     }
-    fleet.await_mesh();
-    inventory.save(&remaining)
+    inventory.save(&remaining)?;
+    match fleet.await_mesh() {
+        Some(failure) => Err(Error::Aborted { cause: failure.text, state: "the node is dropped" }),
+        None => Ok(()),
+    }
 }
 
 /// Links the servers directly again, removes Segue from all hosts but the `skipped` ones, and forgets the cluster. Returns the nodes

@@ -44,32 +44,47 @@ pub enum Situation {
     Uniform,
     /// Some checks pass only once the translation has begun, so only a broken path counts.
     Mixed,
-    /// Servers restart while they are checked, and a new node needs its rules at once, so only the mesh counts.
+    /// As `Mixed`, but the upgrade also restarts servers while they are checked.
     Upgrading,
 }
 
 impl Situation {
     fn check(self, fleet: &mut Fleet) -> Vec<Finding> {
         fleet.await_replicas();
+        if self != Self::Upgrading {
+            return fleet.check(None);
+        }
+        let mut restarting = restarting_nodes(fleet);
         let mut findings = fleet.check(None);
-        for finding in &mut findings {
-            if self == Self::Upgrading
-                && finding.result == Outcome::Failed
-                && ![MESH, RULES].contains(&&*finding.check)
-            {
-                finding.result = Outcome::Note;
-                finding.remedy = Some(
-                    "nothing if the upgrade is restarting that node; see segue upgrade explain".to_owned(),
-                );
-            }
+        restarting.extend(restarting_nodes(fleet));
+        for finding in findings.iter_mut().filter(|finding| is_due_to_upgrade(finding, &restarting)) {
+            finding.result = Outcome::Note;
+            finding.remedy =
+                Some("probably none while the upgrade runs; see segue upgrade explain".to_owned());
         }
         findings
     }
 
     fn forbids_rules(self, finding: &Finding) -> bool {
-        let counts = self != Self::Mixed || PATHS.contains(&&*finding.check);
+        let counts = self == Self::Uniform || PATHS.contains(&&*finding.check);
         finding.result == Outcome::Failed && finding.check != RULES && counts
     }
+}
+
+/// Returns the nodes that the upgrade is working on, or whose server is down.
+fn restarting_nodes(fleet: &mut Fleet) -> BTreeSet<String> {
+    let Some(status) = fleet.status() else { return BTreeSet::new() };
+    let pending = status.transaction.into_iter().flat_map(|transaction| transaction.pending);
+    let down = status.nodes.into_iter().filter(|node| !node.reachable);
+    pending.map(|step| step.node).chain(down.map(|node| node.id)).collect()
+}
+
+/// Returns whether an open upgrade explains a failed check. It explains a broken path only to a server that it restarts.
+fn is_due_to_upgrade(finding: &Finding, restarting: &BTreeSet<String>) -> bool {
+    if finding.result != Outcome::Failed || [MESH, RULES].contains(&&*finding.check) {
+        return false;
+    }
+    !PATHS.contains(&&*finding.check) || restarting.contains(&finding.node)
 }
 
 /// Checks all nodes, and installs the rules of those whose rules are withheld unless that would do harm.
@@ -101,4 +116,26 @@ pub fn check_and_install(fleet: &mut Fleet, situation: Situation) -> Result<Vec<
     let text = "the sidecar intercepts nothing until all checks pass, so replication doesn't depend on it";
     findings.extend(new.iter().map(|id| Finding::note(id, RULES, text)));
     Ok(findings)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_upgrade_excuses_a_broken_path_only_to_a_server_that_it_restarts() {
+        let restarting = BTreeSet::from(["n2".to_owned()]);
+        let cases = [
+            ("store", "n2", true),
+            ("bus", "n2", true),
+            ("store", "n3", false),
+            ("bus", "n3", false),
+            ("mesh", "n2", false),
+        ];
+        for (check, node, is_excused) in cases {
+            let finding = Finding::failure(node, check, "timed out".to_owned());
+            assert_eq!(is_due_to_upgrade(&finding, &restarting), is_excused, "{check} of {node}");
+            assert!(Situation::Upgrading.forbids_rules(&finding));
+        }
+    }
 }

@@ -104,6 +104,8 @@ fn a_dropped_host_brings_no_old_upgrade_into_a_new_deployment() -> Result<()> {
 
     site.boot(2, site.disk(2))?;
     site.machines[0].await_secondaries()?;
-    site.expect(DEPLOY, 0, &["discard old state", "ready:"])?;
+    let said = site.expect(DEPLOY, 1, &["only record of an open upgrade"])?;
+    site.machines[2].run(said.lines().find(|line| line.contains("set-up.sh")).context("no command")?)?;
+    site.expect(DEPLOY, 0, &["ready:"])?;
     site.expect("segue upgrade status", 0, &["no upgrade was started yet"]).map(drop)
 }
