@@ -80,7 +80,7 @@ impl Agent {
     }
 
     /// Returns whether a replica's links are up to date and its server is in sync again. It need not come back here: the master
-    /// may have moved, also to that replica, and one that is no node of the cluster may have ended.
+    /// may have moved, also to that replica, and one outside the deployment may have stopped.
     async fn is_reconnected(
         &self,
         context: &StepContext,
@@ -103,7 +103,7 @@ impl Agent {
                 if has_left {
                     tracing::warn!(
                         replica = replica.as_deref(),
-                        "a replica that is no node of the cluster has not reconnected: the upgrade continues"
+                        "a replica outside the deployment has not reconnected: the upgrade continues"
                     );
                 }
                 return true;

@@ -19,7 +19,7 @@
 //! | `roles` | corrects the roles of the servers, as `segue_upgrade::roles` decides |
 //! | `followers` | keeps a server running until the other replicas receive the master's stream |
 //! | `members` | drops a node that is gone for good |
-//! | `outside_replicas` | finds replicas that are no nodes, so that they get a translation too |
+//! | `outside_replicas` | finds replicas outside the deployment, so that they get a translation too |
 //! | `events` | passes the events of an upgrade to the operator's hook |
 //! | `traffic` | reports the links that pass this sidecar, and its share of an upgrade's report |
 //! | `master_moved` | runs the operator's hook when this node's server has become master, and waits for that of another node |
@@ -158,7 +158,7 @@ pub struct Agent {
     last_step: SyncMutex<Option<Step>>,
     /// True once this process has compared the agreed time with its time of day.
     has_compared_clock: AtomicBool,
-    /// Addresses of the servers that replicate from this node's, and are no nodes.
+    /// Addresses of the servers that replicate from this node's, and are outside the deployment.
     outside_replicas: SyncMutex<BTreeSet<String>>,
     recent: RecentChanges,
     upgrade_clock: UpgradeClock,
@@ -325,5 +325,5 @@ impl Agent {
 
 /// Returns whether a release is the expected one. A name without a patch level stands for all patches.
 fn is_release(release: &Release, expected: &Release) -> bool {
-    release == expected || release.short() == *expected || *release == expected.short()
+    release.belongs_to(expected) || expected.belongs_to(release)
 }

@@ -1,4 +1,4 @@
-//! Finds replicas that are no nodes of the deployment, for as long as an upgrade runs.
+//! Finds replicas outside the deployment, for as long as an upgrade runs.
 //!
 //! With `[intercept] include`, other hosts reach a server directly, so an old replica there would get the snapshot of a newer
 //! master. Each sidecar therefore adds the hosts that it sees replicating, from its own server or from its master, to its rules.
@@ -52,7 +52,7 @@ impl Agent {
                 );
             }
             Ok(Err(error)) if self.log_allowed("outside replicas").is_some() => {
-                tracing::warn!(%error, "a replica that is no node can't be intercepted, and gets no translation");
+                tracing::warn!(%error, "a replica outside the deployment can't be intercepted, and gets no translation");
             }
             _ => {}
         }
@@ -63,7 +63,7 @@ impl Agent {
             reason: NodeProblem::OUTSIDE_REPLICA.to_owned(),
             peer: Some(address.clone()),
             detail: format!(
-                "{address} replicates from {}, and is not upgraded because it is no node",
+                "{address} replicates from {}, but is outside the deployment, so Segue doesn't upgrade it",
                 self.node
             ),
         };

@@ -147,7 +147,7 @@ impl NodeProblem {
     /// Somebody else has changed the release of the node's server during the upgrade.
     #[doc(hidden)]
     pub const CHANGED_OUTSIDE: &str = "changed-outside";
-    /// A server that is no node replicates from the node's server. `peer` is its address.
+    /// A server outside the deployment replicates from the node's server. `peer` is its address.
     #[doc(hidden)]
     pub const OUTSIDE_REPLICA: &str = "outside-replica";
 
@@ -286,6 +286,12 @@ pub struct JournalLine {
     pub node: Option<String>,
     pub action: Option<String>,
     pub text: String,
+}
+
+impl JournalLine {
+    /// End of the text that records a failover which no step has asked for.
+    #[doc(hidden)]
+    pub const UNPLANNED_FAILOVER: &str = "without a planned switchover, which can lose the last writes";
 }
 
 /// Response of `POST /v1/upgrade/plan`: all steps of an upgrade, in order.

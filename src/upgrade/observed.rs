@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use segue_api::code::Code;
+use segue_api::{code::Code, upgrade::JournalLine};
 use segue_core::{PeerName, Release};
 use serde::{Deserialize, Serialize};
 
@@ -50,10 +50,7 @@ enum Runs {
 }
 
 fn classify(release: &Release, from: &Release, to: &Release) -> Runs {
-    let is = |expected: &Release| {
-        let patches = release.patch().zip(expected.patch());
-        release.short() == expected.short() && patches.is_none_or(|(own, expected)| own == expected)
-    };
+    let is = |expected: &Release| release.belongs_to(expected) || expected.belongs_to(release);
     match (is(from), is(to)) {
         (true, false) => Runs::Known(Generation::Old),
         (false, true) => Runs::Known(Generation::New),
@@ -172,9 +169,7 @@ impl Transaction {
             let is_planned =
                 self.pending.iter().any(|pending| pending.action.new_master.as_ref() == Some(master));
             if master != *old && !is_planned {
-                let text = format!(
-                    "it has replaced {old} without a planned switchover, which can lose the last writes"
-                );
+                let text = format!("it has replaced {old} {}", JournalLine::UNPLANNED_FAILOVER);
                 observed.news.push((master.clone(), text));
             }
         }

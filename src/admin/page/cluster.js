@@ -13,7 +13,7 @@ const NO_REFUSAL = {
   "foreign-orders": "receives REPLICAOF from elsewhere",
   "no-master": "sees no master",
   "changed-outside": "was changed by somebody else",
-  "outside-replica": "has a replica that is no node",
+  "outside-replica": "has a replica outside the deployment",
 };
 /** Verdict and text for each state of a link that the sidecars report. */
 const LINKS = {

@@ -109,6 +109,10 @@ function state(transaction, mesh) {
         ? `All nodes run ${transaction.to}, and clients use content that ${transaction.from} can't hold. A rollback would lose it.`
         : `All nodes run ${transaction.to}, but still send each other only what ${transaction.from} understands. A rollback is possible.`,
   };
+  const isFailover = (line) => line.transaction === transaction.id && line.text.includes("without a planned switchover");
+  if (mesh.journal?.some(isFailover)) {
+    meanings["rolled-back"] = `All nodes run ${transaction.from} as before. An unplanned failover may have lost writes.`;
+  }
   const short = (release) => release.split(".").slice(0, 2).join(".");
   const expected = short(BACK.includes(phase) || phase === "failed" ? transaction.from : transaction.to);
   const others = mesh.nodes.filter((node) => node.release && short(node.release) !== expected);

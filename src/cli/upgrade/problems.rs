@@ -145,8 +145,9 @@ fn explain(node: &str, NodeProblem { reason, peer, detail }: &NodeProblem) -> (S
         return (capitalized(&escape_control(detail)), remedy.to_owned());
     }
     if reason == NodeProblem::OUTSIDE_REPLICA {
-        let remedy = "upgrade it yourself, or add it with segue deploy (in a Redis Cluster, after CLUSTER MEET): an older replica can't sync once Segue is removed, \
-                      and after finalize it stops at the first content that it can't hold";
+        let remedy = "before you finalize, upgrade it yourself, or add it with segue deploy (in a Redis Cluster, after CLUSTER \
+                      MEET). Otherwise it stops at the first content that it can't hold, and can't sync at all once Segue \
+                      is removed";
         return (escape_control(detail), remedy.to_owned());
     }
     let remedy = advice::for_refused_link(reason, detail).unwrap_or("see segue status there");

@@ -345,9 +345,19 @@ pub(super) fn end(status: &UpgradeStatus) -> Option<String> {
     let took = status.journal.iter().find(is_end).map(|line| since(transaction.started_at_ms, line.at_ms));
     let took = took.map(|took| format!(" It took {took}.")).unwrap_or_default();
     let expected = if transaction.phase == "done" { &transaction.to } else { &transaction.from };
+    let is_failover = |line: &JournalLine| {
+        line.transaction == transaction.id && line.text.ends_with(JournalLine::UNPLANNED_FAILOVER)
+    };
+    let has_failed_over = status.journal.iter().any(is_failover);
     Some(match (transaction.phase.as_str(), other_releases(status, expected)) {
         ("done", None) => format!("Success: all nodes run {to}, and all links use it.{took}"),
         ("done", Some(running)) => format!("The upgrade to {to} was completed, but now {running}."),
+        ("rolled-back", running) if has_failed_over => {
+            let running = running.unwrap_or_else(|| format!("all nodes run {from} as before"));
+            format!(
+                "Rolled back: {running}. An unplanned failover may have lost writes; see segue upgrade report."
+            )
+        }
         ("rolled-back", None) => {
             format!("Rolled back: all nodes run {from} as before, with the newest writes.")
         }

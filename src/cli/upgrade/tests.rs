@@ -1,6 +1,6 @@
 use clap::Parser;
 use segue_agent::control::UpgradeControl;
-use segue_api::upgrade::{NodeProblem, RehearsalStatus};
+use segue_api::upgrade::{JournalLine, NodeProblem, RehearsalStatus};
 use segue_upgrade::{
     plan::Command as PlanCommand,
     request::{FinalizeOverride, StrategyOverride, UpgradeRequest},
@@ -242,6 +242,24 @@ fn the_operators_choice_is_explained() {
     assert!(text.contains("clients use content that redis-6.0 can't hold: a rollback is possible"), "{text}");
     let end = render::end(&finalized(&control)).unwrap();
     assert!(end.starts_with("Success: all nodes run redis-8.0, and all links use it. It took "), "{end}");
+}
+
+#[test]
+fn a_rollback_claims_the_newest_writes_only_without_an_unplanned_failover() {
+    let mut status = status_of(&started());
+    let transaction = status.transaction.as_mut().unwrap();
+    "rolled-back".clone_into(&mut transaction.phase);
+    let failover = JournalLine {
+        at_ms: 0,
+        transaction: transaction.id,
+        node: Some("n2".to_owned()),
+        action: None,
+        text: format!("it has replaced n1 {}", JournalLine::UNPLANNED_FAILOVER),
+    };
+    assert!(render::end(&status).unwrap().ends_with("with the newest writes."));
+    status.journal.push(failover);
+    let end = render::end(&status).unwrap();
+    assert!(end.contains("may have lost writes") && !end.contains("newest writes"), "{end}");
 }
 
 #[test]

@@ -49,7 +49,7 @@ pub fn check_master(config: &Config, servers: &[Seen], to: Option<&Release>, fin
         let release = servers.iter().find(|server| server.node == *node).and_then(|it| it.release.as_ref());
         // Without a target, the master of a mixed cluster may be where it should be.
         release.is_some_and(|release| match to {
-            Some(to) => release == to || release.short() == *to,
+            Some(to) => release.belongs_to(to),
             None => servers.iter().any(|other| other.release.as_ref() != Some(release)),
         })
     };
@@ -61,7 +61,7 @@ pub fn check_master(config: &Config, servers: &[Seen], to: Option<&Release>, fin
 }
 
 /// Checks that the server of a replication set would replicate through a sidecar, whichever peer is master.
-pub fn check_dials(config: &Config, findings: &mut Findings) {
+pub fn check_missing_dials(config: &Config, findings: &mut Findings) {
     for peer in config.peers_without_dial() {
         let text = format!(
             "[[peer]] {} has no dial: while it is master, this server would replicate from {} past all sidecars",

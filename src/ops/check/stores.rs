@@ -59,26 +59,25 @@ pub async fn check(
         credentials: peer.credentials.as_ref(),
         table: format!("[[peer]] {}", peer.id),
     });
-    let (mut masters, mut is_complete, mut run_ids) = (Vec::new(), true, HashMap::new());
+    let mut run_ids = HashMap::new();
     let stores: Vec<_> = std::iter::once(own).chain(peers).collect();
     let statuses = join_all(stores.iter().map(|store| driver.status_of(store.address))).await;
     let answered =
         stores.iter().zip(&statuses).filter_map(|(store, status)| Some((store, status.as_ref().ok()?)));
     let seen: Vec<_> = answered.map(|(store, status)| seen(servers, store, status)).collect();
+    let masters: Vec<_> =
+        seen.iter().filter(|server| server.is_master).map(|server| server.node.to_string()).collect();
+    let is_complete = statuses.iter().all(Result::is_ok);
     let is_own_up = statuses.first().is_some_and(Result::is_ok);
     let mut is_watched = false;
     for (store, status) in stores.into_iter().zip(statuses) {
         match status {
             Ok(status) => {
-                if status.is_master {
-                    masters.push(store.node.to_owned());
-                }
                 check_status(servers, &store, &status, &seen, findings);
                 run_ids.extend(status.run_id.map(|run_id| (store.address, run_id)));
                 is_watched |= check_survey(config, &*driver, &store, wording, findings).await;
             }
             Err(error) => {
-                is_complete = false;
                 let remedy = format!("check username, password_file and tls in {}", store.table);
                 match net::dial(&store.address.to_string(), DIAL_TIME_MAX).await {
                     Ok(_) => findings.failed(STORE, store.node, error, remedy),
@@ -98,7 +97,7 @@ pub async fn check(
     if is_own_up && check_cluster(config, &*driver, is_complete, findings).await {
         return Ok(());
     }
-    start::check_dials(config, findings);
+    start::check_missing_dials(config, findings);
     if let Err(why) = preflight::check_address(config, &*driver, is_watched).await {
         findings.failed("sentinels", &config.node.id, why.to_string(), wording.manager_guide);
     }
