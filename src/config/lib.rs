@@ -374,7 +374,10 @@ impl Config {
     pub fn peers_without_dial(&self) -> impl Iterator<Item = &Peer> {
         // With links of the bus, the servers announce the addresses of their sidecars themselves.
         let is_explicit = self.intercept.is_none() && !self.links.iter().any(|link| link.bus);
-        let is_needed = is_explicit && self.upgrade.is_some() && self.node.store.is_some();
+        // A master that is restarted in place keeps its role, so no server is given another source.
+        let moves_role =
+            self.upgrade.as_ref().is_some_and(|upgrade| upgrade.strategy.master_restart.is_none());
+        let is_needed = is_explicit && moves_role && self.node.store.is_some();
         let peers = self.peers.iter().filter(move |_| is_needed);
         // Of several links to a peer, the first one counts.
         let outbound: BTreeMap<_, _> = self.outbound_links().rev().collect();

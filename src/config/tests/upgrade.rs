@@ -40,6 +40,17 @@ fn replaced(from: &str, to: &str) -> String {
 }
 
 #[test]
+fn a_dial_is_needed_only_if_the_master_role_can_move() {
+    let lacks_dial = |text: &str| {
+        let mut config = parse(text).unwrap();
+        config.links.retain(|link| link.to == crate::LinkTarget::Store);
+        config.peers_without_dial().count() > 0
+    };
+    assert!(lacks_dial(&with(TABLES)));
+    assert!(!lacks_dial(&replaced("first = [\"n2\"]", "restart_master_within = \"30s\"")));
+}
+
+#[test]
 fn the_example_loads_and_its_comments_are_the_defaults() {
     let folder = folder_with_keys();
     let parse_in = |text: &str| parse_in(&folder, text);
