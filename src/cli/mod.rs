@@ -511,7 +511,7 @@ impl AdminArgs {
         let address =
             self.admin.clone().unwrap_or_else(|| AdminAddress::Tcp(segue_config::ADMIN_DEFAULT.into()));
         let Some(file) = &self.token_file else {
-            let configs = [SYSTEM_CONFIG, segue_family_redis::container::inject::CONFIG];
+            let configs = [SYSTEM_CONFIG, segue_container::inject::CONFIG];
             return Ok(local_sidecar(&configs, &address).unwrap_or(Sidecar::at(address, None)));
         };
         let token = Secret::from_file(file).map_err(|reason| Failure {

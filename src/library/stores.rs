@@ -33,7 +33,8 @@ pub mod no_driver {
 
 /// The probe and the driver of Redis, Valkey and Redict.
 pub mod redis {
-    pub use segue_family_redis::{RedisDriver, RedisProbe, fuzz_answer, same_address};
+    pub use segue_container::fuzz_answer;
+    pub use segue_family_redis::{RedisDriver, RedisProbe, same_address};
 
     pub mod rehearsal {
         pub use segue_family_redis::rehearsal::{

@@ -6,7 +6,7 @@ use std::{
 };
 
 use clap::{Args, ValueEnum};
-use segue_family_redis::container::inject;
+use segue_container::inject;
 use segue_ops::Error;
 
 use crate::cli::{Failure, print};

@@ -24,12 +24,9 @@ use clap::Args;
 use parking_lot::Mutex;
 use segue_api::Status;
 use segue_config::{Config, KnownProtocol, StoreAddress, time::time};
+use segue_container::{Environment, ServerCommand, prepare, ready};
 use segue_core::Protocol;
-use segue_family_redis::container::{
-    Environment, ServerCommand,
-    hand_over::{self, Outcome},
-    prepare, ready,
-};
+use segue_family_redis::hand_over::{self, Outcome};
 use segue_ops::{Error, Event, Progress, client};
 use segue_redis::Redis;
 use segue_store::directory::{DriverOptions, NodeDirectory};

@@ -18,7 +18,7 @@ use segue_config::{
     Config, KnownProtocol, METRICS_DEFAULT, Secret, StoreAddress, admin::TOKEN_FILE,
     intercept::INBOUND_LISTEN_PORT_DEFAULT,
 };
-use segue_family_redis::container::{Environment, ServerCommand, front};
+use segue_container::{Environment, ServerCommand, front};
 use segue_ops::{Error, client, token};
 use toml::{Table, Value, toml};
 

@@ -2,13 +2,12 @@
 
 use super::{
     cluster::{View, unserved},
-    container::{ServerCommand, inject},
     files::{header, join, split},
     info::Info,
     sentinels::Hello,
 };
 
-/// Reads a server's answer as each of those that are texts, and as a line of a config file, a command and a manifest.
+/// Reads a server's answer as each of those that are texts, and as a line of a config file.
 pub fn fuzz_answer(text: &str) {
     let info = Info::from(text.to_owned());
     drop((info.status(), info.replicas(), info.databases(), info.calls(), unserved(&info)));
@@ -17,12 +16,7 @@ pub fn fuzz_answer(text: &str) {
     {
         assert_eq!(split(&join(&words)), Some(words));
     }
-    let words: Vec<_> = text.split('\0').map(Into::into).collect();
-    // Only words that specify no file, so that nothing is read.
-    if !text.contains(['/', '.']) {
-        drop(ServerCommand::parse(&words, "/nowhere".as_ref()));
-    }
-    drop((header::in_head(text.as_bytes()), inject::filter(text, "segue", false)));
+    drop(header::in_head(text.as_bytes()));
     let view = View::parse(text);
     drop((view.myself(), view.masters()));
     if let Ok(hello) = text.parse::<Hello>() {

@@ -6,8 +6,7 @@ mod acl;
 mod bounded;
 mod cluster;
 mod compare;
-mod connection;
-pub mod container;
+pub mod connection;
 pub mod convert;
 mod describe;
 mod driver;
@@ -15,7 +14,8 @@ mod effective;
 pub mod files;
 mod foreign_orders;
 mod fuzz;
-mod info;
+pub mod hand_over;
+pub mod info;
 pub mod init;
 pub mod leave;
 #[doc(hidden)]
@@ -53,6 +53,12 @@ pub use driver::RedisDriver;
 pub use fuzz::fuzz_answer;
 pub use probe::RedisProbe;
 use wording::WORDING;
+
+/// The released signatures of the container commands have this path.
+pub mod container {
+    /// Function that returns an environment variable, unless it is empty.
+    pub type Environment<'a> = &'a dyn Fn(&str) -> Option<String>;
+}
 
 /// Redis, Valkey and Redict.
 pub struct RedisFamily;

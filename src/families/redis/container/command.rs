@@ -11,16 +11,15 @@ use segue_ops::Error;
 use segue_redis::releases::settings::portable_name;
 use segue_store::upkeep::Settings;
 
-use crate::files::{ConfigFiles, Word, path_of};
+use segue_family_redis::files::{ConfigFiles, Word, path_of};
+
+use crate::Environment;
 
 /// Names of the server's binary. The forks come first, because their images also have a link named after Redis.
 pub(super) const PROGRAMS: [&str; 3] = ["valkey-server", "redict-server", "redis-server"];
 const PORT_DEFAULT: u16 = 6379;
 /// Variables that hold the password, in the order in which they are tried. Each may name a file instead, with `_FILE`.
 const PASSWORDS: [&str; 4] = ["REDIS_PASSWORD", "VALKEY_PASSWORD", "AUTH", "REDISCLI_AUTH"];
-
-/// Function that returns an environment variable, unless it is empty.
-pub type Environment<'a> = &'a dyn Fn(&str) -> Option<String>;
 
 /// The parts of a command that concern the server. A start script hides them all.
 #[derive(Debug, Default)]

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use segue_store::directory::NodeDirectory;
 
-use crate::connection::{Connection, StoreError};
+use segue_family_redis::connection::{Connection, StoreError};
 
 const LOOPBACK: &str = "127.0.0.1 -::1";
 /// Time between two attempts to reach a server that is starting. Until one succeeds, connections bypass the sidecar.

@@ -26,8 +26,8 @@ use super::{
     swap::Swap,
     writer::{self, Note},
 };
-use crate::files::header;
-use crate::{
+use segue_family_redis::files::header;
+use segue_family_redis::{
     convert::{self, Report},
     files::{ConfigFiles, DataFiles, fit_nodes},
     node::Build,

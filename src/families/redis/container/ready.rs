@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use segue_store::driver::ConnectOptions;
 
-use crate::{
+use segue_family_redis::{
     connection::{Connection, StoreError},
     info::Info,
 };
@@ -44,6 +44,6 @@ fn serves(info: &Info) -> bool {
     info.status().is_some_and(|status| status.is_master || status.link_up)
 }
 
-pub(super) async fn read(options: &ConnectOptions) -> Result<Info, StoreError> {
+async fn read(options: &ConnectOptions) -> Result<Info, StoreError> {
     Connection::open(options).await?.info().await
 }

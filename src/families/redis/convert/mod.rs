@@ -25,7 +25,7 @@ use segue_redis::{
 };
 use tokio::sync::oneshot;
 
-pub(crate) use self::output::copy_permissions;
+pub use self::output::copy_permissions;
 pub use self::rewrite::Report;
 use self::{
     output::{Output, Sink},

@@ -193,7 +193,7 @@ impl Sink {
 }
 
 /// Gives a file the permissions of another, and its owner if this process is allowed to.
-pub(crate) fn copy_permissions(
+pub fn copy_permissions(
     file: &File,
     model: &Metadata,
     path: &Path,

@@ -12,7 +12,7 @@ mod config;
 mod data;
 mod fit;
 mod grammar;
-pub(crate) mod header;
+pub mod header;
 
 pub use config::{ConfigFiles, Directive, Edit, LineEdit};
 pub use data::{DataFiles, Fitted, verify_snapshot, written_bytes};

@@ -44,7 +44,8 @@ use crate::{
     effective::is_ignored,
     files::{Fitted, fit_nodes},
 };
-pub(crate) use builds::{Build, PRODUCTS};
+pub use builds::Build;
+pub(crate) use builds::PRODUCTS;
 use carry::Changes;
 use record::{Record, Side};
 use server::{Running, Server};

@@ -1,6 +1,8 @@
 //! A server in a container, whose image somebody else replaces. There is no mesh here: each part sees only its own server and
 //! that server's peers.
 //!
+//! Internal crate. It may depend on the Redis family, and only the root crate may depend on it.
+//!
 //! | module | holds |
 //! |---|---|
 //! | `command` | what the container's command and environment reveal about the server |
@@ -8,17 +10,18 @@
 //! | `writer` | the release that wrote the files in it |
 //! | `swap` | replaces those files, however often it is killed |
 //! | [`ready`] | whether a rollout may go on |
-//! | [`hand_over`] | moves the master role away before the server stops |
 //! | [`front`] | frees the server's address for the sidecar, where connections can't be intercepted |
 //! | [`inject`] | adds all this to a pod |
 
 mod command;
 pub mod front;
-pub mod hand_over;
+mod fuzz;
 pub mod inject;
 pub mod prepare;
 pub mod ready;
 mod swap;
-pub(crate) mod writer;
+mod writer;
 
-pub use command::{Access, Environment, ServerCommand};
+pub use command::{Access, ServerCommand};
+pub use fuzz::fuzz_answer;
+pub use segue_family_redis::container::Environment;

@@ -19,8 +19,11 @@ use segue_store::{
 };
 use tokio::time::Instant;
 
-use super::ready::read;
-use crate::{RedisDriver, cluster, connection::same_address, info::Info};
+use crate::{
+    RedisDriver, cluster,
+    connection::{Connection, StoreError, same_address},
+    info::Info,
+};
 
 /// Time for which an observation of the Sentinels justifies a command.
 const LEASE: Duration = Duration::from_secs(2);
@@ -205,6 +208,10 @@ impl HandOver<'_> {
     fn options_of(&self, address: &StoreAddress) -> ConnectOptions {
         ConnectOptions { address: address.clone(), ..self.own.clone() }
     }
+}
+
+async fn read(options: &ConnectOptions) -> Result<Info, StoreError> {
+    Connection::open(options).await?.info().await
 }
 
 /// Chooses by priority, as Sentinel does, and then the replica that started last. In a rollout, that one has been replaced already,

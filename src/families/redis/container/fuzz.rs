@@ -1,0 +1,14 @@
+//! Entry point of the fuzz target `answers`.
+
+use crate::{ServerCommand, inject};
+
+/// Reads a text as each answer of a server, and as a container's command and a manifest.
+pub fn fuzz_answer(text: &str) {
+    segue_family_redis::fuzz_answer(text);
+    let words: Vec<_> = text.split('\0').map(Into::into).collect();
+    // Only words that specify no file, so that nothing is read.
+    if !text.contains(['/', '.']) {
+        drop(ServerCommand::parse(&words, "/nowhere".as_ref()));
+    }
+    drop(inject::filter(text, "segue", false));
+}
