@@ -39,7 +39,11 @@ use tracing_subscriber::{
 /// Runs the `segue` command with the arguments and the environment of this process.
 #[must_use]
 pub fn main() -> ExitCode {
-    match route(&laptop::command().get_matches()) {
+    let result = match cli::container::as_stand_in(&variable) {
+        Some(start) => wait(start),
+        None => route(&laptop::command().get_matches()),
+    };
+    match result {
         Ok(()) => ExitCode::SUCCESS,
         Err(failure) => failure.report(),
     }

@@ -2,70 +2,40 @@
 //!
 //! | module | holds |
 //! |---|---|
-//! | this file | `segue prepare`, `ready`, `hand-over` and `set-up-pod` |
+//! | this file | `segue ready`, `hand-over` and `set-up-pod` |
+//! | `preparation` | `segue prepare` |
 //! | [`inject`] | `segue inject` |
 //! | [`server`] | the config of a sidecar that has no config file |
 
 pub mod inject;
+mod preparation;
 pub mod server;
 
 use std::{
     ffi::OsString,
     fs::{self, File},
-    io::{self, IsTerminal, Write},
+    io::{self, Write},
     os::unix::process::CommandExt,
     path::{Path, PathBuf},
     process::Command,
     sync::Arc,
-    time::{Duration, Instant},
+    time::Duration,
 };
 
 use clap::Args;
-use parking_lot::Mutex;
 use segue_api::Status;
 use segue_config::{Config, KnownProtocol, StoreAddress, time::time};
-use segue_container::{Environment, ServerCommand, prepare, ready};
+use segue_container::{Environment, ready};
 use segue_core::Protocol;
 use segue_family_redis::hand_over::{self, Outcome};
 use segue_ops::{Error, Event, Progress, client};
 use segue_redis::Redis;
 use segue_store::directory::{DriverOptions, NodeDirectory};
-use tokio::signal::unix::{SignalKind, signal};
 
-use super::{Failure, LossChoice, progress, store_access};
+use super::{Failure, progress, store_access};
+pub(crate) use preparation::as_stand_in;
+pub use preparation::{PrepareArgs, prepare};
 use server::ServerArgs;
-
-/// Time between two lines of progress in a log.
-const PROGRESS_PERIOD: Duration = Duration::from_secs(2);
-
-#[derive(Clone, Debug, Args)]
-#[command(after_help = "\
-Examples:
-  segue prepare /data -- valkey-server --appendonly yes    as a container's entrypoint
-  segue prepare /data --program redis-server               in an init container
-
-Files that the server can load are left alone. Others are converted, and their originals are kept in DIR.
-If content would be lost, nothing changes and the command is not run.")]
-pub struct PrepareArgs {
-    /// Data directory of the server.
-    #[arg(value_name = "DIR")]
-    pub dir: PathBuf,
-    /// Binary of the server [default: the one in COMMAND, or else in PATH].
-    #[arg(long, value_name = "FILE")]
-    pub program: Option<PathBuf>,
-    /// Handling of content that the server can't hold [default: $SEGUE_LOSS, or refuse].
-    #[arg(long)]
-    pub loss: Option<LossChoice>,
-    /// Modules that the server loads, such as `ReJSON,bf` [default: all for Redis 8 or with loadmodule, otherwise none].
-    #[arg(long, value_name = "NAMES", value_delimiter = ',')]
-    pub modules: Option<Vec<String>>,
-    /// Read the server's settings from COMMAND, but don't run it.
-    #[arg(long)]
-    pub only: bool,
-    /// Command that starts the server.
-    #[arg(last = true, value_name = "COMMAND")]
-    pub command: Vec<OsString>,
-}
 
 /// The server that a command works on.
 #[derive(Clone, Debug, Args)]
@@ -119,72 +89,14 @@ pub struct SetUpPodArgs {
     pub intercept: Option<u16>,
 }
 
-/// Makes the data directory fit the server, and replaces this process with the command.
-///
-/// # Errors
-/// The files can't be made to fit, or the command can't be run.
-pub async fn prepare(args: &PrepareArgs, environment: Environment<'_>) -> Result<(), Failure> {
-    let how_to_accept = match environment("SEGUE_POD") {
-        Some(pod) => {
-            let namespace =
-                environment("SEGUE_NAMESPACE").map(|name| format!("-n {name} ")).unwrap_or_default();
-            format!("To accept the loss, run: kubectl {namespace}annotate pod {pod} segue/loss=degrade")
-        }
-        None => "To accept the loss, set SEGUE_LOSS=degrade or add --loss degrade.".to_owned(),
-    };
-    let options = prepare::Options {
-        dir: args.dir.clone(),
-        program: args.program.clone(),
-        command: ServerCommand::parse(&args.command, &std::env::current_dir().unwrap_or_default()),
-        loss: args.loss.map_or_else(|| server::loss(environment), Ok)?.into(),
-        modules: args.modules.clone(),
-        how_to_accept,
-    };
-    // The first process of a container ignores signals for which it has no handler.
-    let [interrupt, terminate] = [SignalKind::interrupt(), SignalKind::terminate()].map(signal);
-    let (mut interrupt, mut terminate) =
-        (interrupt.map_err(Failure::failed)?, terminate.map_err(Failure::failed)?);
-    let progress = conversion_progress();
-    let prepared = tokio::select! {
-        prepared = prepare::run(&options, &progress) => Some(prepared),
-        _ = interrupt.recv() => None,
-        _ = terminate.recv() => None,
-    };
-    prepared.ok_or_else(|| Failure::failed("interrupted; nothing was changed"))??;
-    if args.only { Ok(()) } else { execute(&args.command) }
-}
-
-/// Shows a bar for each file on a terminal, and otherwise logs the percentage.
-fn conversion_progress() -> Progress {
-    let state = Mutex::new((progress::on_stderr(), 0, 0, Instant::now()));
-    let is_terminal = io::stderr().is_terminal();
-    Arc::new(move |event| {
-        let (shown, done_bytes, total_bytes, logged_at) = &mut *state.lock();
-        match event {
-            Event::ReadStarted(bytes) => {
-                (*shown, *done_bytes, *total_bytes) = (progress::on_stderr(), 0, bytes.unwrap_or(0))
-            }
-            Event::Read(bytes) if !is_terminal => {
-                *done_bytes += bytes;
-                if logged_at.elapsed() >= PROGRESS_PERIOD {
-                    *logged_at = Instant::now();
-                    shown(Event::Warning(format!(
-                        "{} % converted",
-                        *done_bytes * 100 / (*total_bytes).max(1)
-                    )));
-                }
-            }
-            Event::Step(text) => return shown(Event::Warning(text)),
-            _ => {}
-        }
-        shown(event);
-    })
-}
-
 fn execute(command: &[OsString]) -> Result<(), Failure> {
     let Some((program, arguments)) = command.split_first() else { return Ok(()) };
     let error = Command::new(program).args(arguments).exec();
-    Err(Failure::failed(format_args!("cannot run {}: {error}", program.display())))
+    Err(cannot_run(program.as_ref(), &error))
+}
+
+fn cannot_run(program: &Path, error: &io::Error) -> Failure {
+    Failure::failed(format_args!("cannot run {}: {error}", program.display()))
 }
 
 /// Fails while a rollout must not go on.

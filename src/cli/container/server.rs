@@ -19,10 +19,10 @@ use segue_config::{
     intercept::INBOUND_LISTEN_PORT_DEFAULT,
 };
 use segue_container::{Environment, ServerCommand, front};
-use segue_ops::{Error, client, token};
+use segue_ops::{Error, Event, Progress, client, token};
 use toml::{Table, Value, toml};
 
-use crate::cli::{Failure, LossChoice, store_access};
+use crate::cli::{Failure, LossChoice, progress, store_access};
 
 pub(super) const PROTOCOL: &str = "redis";
 const CONFIG: &str = "segue.toml";
@@ -59,11 +59,15 @@ pub struct PodArgs {
     pub command: Vec<OsString>,
 }
 
-/// Returns the policy in `SEGUE_LOSS`.
-pub(super) fn loss(environment: Environment<'_>) -> Result<LossChoice, Error> {
-    let Some(text) = environment("SEGUE_LOSS") else { return Ok(LossChoice::Refuse) };
-    LossChoice::from_str(&text, true)
-        .map_err(|_| Error::invalid(format_args!("SEGUE_LOSS is {text:?}; expected refuse or degrade")))
+/// Returns the policy in `SEGUE_LOSS`. A typing error there must not stop a server that has nothing to lose.
+pub(super) fn loss_or_default(environment: Environment<'_>, progress: &Progress) -> LossChoice {
+    let Some(text) = environment("SEGUE_LOSS") else { return LossChoice::Refuse };
+    LossChoice::from_str(&text, true).unwrap_or_else(|_| {
+        progress(Event::Warning(format!(
+            "SEGUE_LOSS is {text:?}; expected refuse or degrade, so refuse applies"
+        )));
+        LossChoice::Refuse
+    })
 }
 
 impl ServerArgs {
@@ -118,7 +122,11 @@ impl PodArgs {
         }
         let is_ipv6 = environment("SEGUE_POD_IP").is_some_and(|ip| ip.contains(':'));
         let metrics = format!("{}:{}", if is_ipv6 { "[::]" } else { "0.0.0.0" }, METRICS_DEFAULT.port());
-        let loss = if loss(environment)? == LossChoice::Degrade { "degrade" } else { "refuse" };
+        let loss = if loss_or_default(environment, &progress::on_stderr()) == LossChoice::Degrade {
+            "degrade"
+        } else {
+            "refuse"
+        };
         let mut config = toml! { node = node state = { dir = "." } metrics = { listen = metrics } translation = { loss = loss } };
         provide_token(&dir.join(TOKEN_FILE))?;
         config.extend(toml! { admin = { token_file = TOKEN_FILE, hide_keys = true } });

@@ -24,7 +24,17 @@ pub async fn run(args: &ConvertArgs) -> Result<(), Failure> {
 
 async fn convert(args: &ConvertArgs, progress: &Progress) -> Result<String, Failure> {
     let ConvertArgs { to, from, loss, modules, databases, renamed, json, input, output } = args.clone();
-    let options = Options { to, from, loss: loss.into(), modules, databases, renamed, input, output };
+    let options = Options {
+        to,
+        from,
+        loss: loss.into(),
+        modules,
+        lacking_types: Vec::new(),
+        databases,
+        renamed,
+        input,
+        output,
+    };
     // The handlers are registered before the first temporary file exists, so that it is deleted.
     let mut interrupt = signal(SignalKind::interrupt()).map_err(Failure::failed)?;
     let mut terminate = signal(SignalKind::terminate()).map_err(Failure::failed)?;

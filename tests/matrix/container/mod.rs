@@ -1,5 +1,6 @@
 //! The commands for containers, with real servers but without Kubernetes.
 
+mod histories;
 mod prepare;
 mod recorded;
 

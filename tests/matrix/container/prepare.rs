@@ -12,9 +12,10 @@ use anyhow::{Context, Result, ensure};
 use redis::Connection;
 use segue_lab::{
     child::{ChildProcess, wait_for},
-    client, command, port,
+    client, command, forms, port,
     server::START_TIME_MAX,
-    stores::Store,
+    stores::{Store, all_names},
+    tier,
 };
 use tempfile::TempDir;
 
@@ -73,13 +74,15 @@ impl Volume {
     }
 
     pub fn files(&self) -> BTreeMap<PathBuf, Vec<u8>> {
-        fn read(path: PathBuf) -> Vec<(PathBuf, Vec<u8>)> {
-            match fs::read_dir(&path) {
-                Ok(entries) => entries.flatten().flat_map(|entry| read(entry.path())).collect(),
-                Err(_) => vec![(path.clone(), fs::read(path).unwrap_or_default())],
-            }
-        }
-        read(self.0.path().to_owned()).into_iter().collect()
+        contents(self.0.path())
+    }
+}
+
+/// Returns a file, or all files below a directory.
+pub fn contents(path: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
+    match fs::read_dir(path) {
+        Ok(entries) => entries.flatten().flat_map(|entry| contents(&entry.path())).collect(),
+        Err(_) => [(path.to_owned(), fs::read(path).unwrap_or_default())].into(),
     }
 }
 
@@ -170,8 +173,13 @@ fn a_server_never_starts_empty() -> Result<()> {
     ensure!(!is_done && messages.contains("dump.rdb") && volume.files().len() == 1, "{messages}");
     fs::write(&snapshot, &before[&snapshot])?;
     ensure!(volume.add("redis-7.0", true, &APPENDS)? == 2, "a server that appends ignores the snapshot");
-    fs::write(volume.0.path().join("appendonly.aof"), "*1\r\n$4\r\nPING\r\n")?;
-    ensure!(volume.prepare("redis-6.2", &[])?.1.contains("has both appendonly.aof and appendonlydir"));
+    fs::remove_file(&snapshot)?;
+    let before = volume.files();
+    ensure!(
+        volume.add("redis-7.0", true, &[]).is_err(),
+        "a server that doesn't append ignores the only data"
+    );
+    ensure!(volume.files() == before);
     Ok(())
 }
 
@@ -204,5 +212,89 @@ fn a_kill_at_any_point_loses_nothing() -> Result<()> {
                 == 50_000
         );
     }
+    Ok(())
+}
+
+#[test]
+fn a_conversion_waits_for_a_server_that_uses_the_volume() -> Result<()> {
+    // With Segue, the server holds the lock. Without it, only its open append-only file shows.
+    for (has_segue, options) in [(true, &["--save", "60", "1"][..]), (false, &APPENDS)] {
+        let (volume, log) = (Volume::new()?, tempfile::NamedTempFile::new()?);
+        volume.add("redis-8.0", false, options)?;
+        let mut prepare = volume.segue();
+        prepare.arg("--program").arg(Store::want("redis-7.0")?.server).stderr(log.reopen()?);
+        let waiting = volume.run("redis-8.0", has_segue, options, |server| {
+            let waiting = ChildProcess::spawn(&mut prepare).and_then(|process| {
+                let has_explained =
+                    || Ok(fs::read_to_string(log.path())?.contains("another server").then_some(()));
+                wait_for(START_TIME_MAX, has_explained)?.context("it doesn't wait")?;
+                Ok(process)
+            });
+            command!("SADD", "members", "meanwhile").exec(server).map(|()| waiting)
+        })?;
+        let mut waiting = waiting?;
+        ensure!(wait_for(START_TIME_MAX, || waiting.exited())?.is_some_and(|status| status.success()));
+        ensure!(volume.add("redis-7.0", false, options)? == 3, "with {options:?}");
+    }
+    Ok(())
+}
+
+#[test]
+fn what_a_release_has_written_itself_is_left_alone() -> Result<()> {
+    let sample = ["redis-6.2", "redis-8.0"].map(str::to_owned).to_vec();
+    let releases =
+        if tier::is_all() { all_names().iter().map(ToString::to_string).collect() } else { sample };
+    let options = [
+        "--appendonly",
+        "yes",
+        "--save",
+        "60",
+        "1",
+        "--rename-command",
+        "ZLEXCOUNT",
+        "",
+        "--rename-command",
+        "MSETNX",
+        "X7",
+    ];
+    for release in releases {
+        let volume = Volume::new()?;
+        volume.run(&release, false, &options, |server| {
+            command!("X7", "renamed", 1).exec(server)?;
+            let (_, port): (String, u16) = command!("CONFIG", "GET", "port").query(server)?;
+            Ok(forms::all().and_then(|forms| forms.iter().try_for_each(|form| form.run(port).map(drop))))
+        })??;
+        let before = volume.files();
+        ensure!(
+            volume.prepare(&release, &[])? == (true, String::new()),
+            "{release}: {:?}",
+            volume.prepare(&release, &[])
+        );
+        ensure!(volume.files() == before, "{release}");
+    }
+    Ok(())
+}
+
+#[test]
+fn a_volume_returns_from_the_other_product() -> Result<()> {
+    for (first, second) in [("redis-8.0", "valkey-9.1"), ("valkey-9.1", "redis-7.4")] {
+        let volume = Volume::new()?;
+        for (release, expected) in [first, second, first].into_iter().zip(1..) {
+            ensure!(volume.add(release, true, &APPENDS)? == expected, "{first} and {second}");
+        }
+    }
+    Ok(())
+}
+
+#[test]
+fn empty_data_of_a_module_is_dropped_only_if_the_server_lacks_it() -> Result<()> {
+    let modules = Store::want("redis-7.4")?.modules()?;
+    let search =
+        modules.iter().find(|file| file.to_string_lossy().contains("search")).context("no module")?;
+    let (volume, with_module) = (Volume::new()?, ["--loadmodule", search.to_str().context("not text")?]);
+    let originals = volume.0.path().join("segue-originals-1");
+    volume.add("redis-7.4", false, &with_module)?;
+    ensure!(volume.add("redis-7.4", true, &with_module)? == 2 && !originals.exists());
+    ensure!(volume.add("redis-7.4", true, &[])? == 3 && originals.exists());
     Ok(())
 }

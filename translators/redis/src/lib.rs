@@ -56,6 +56,8 @@ mod tapped;
 pub use configuration::{SharedModules, TargetStore};
 #[doc(hidden)]
 pub use fuzz::{fuzz, fuzz_bus};
+#[doc(hidden)]
+pub use modules::widespread_types;
 use segue_core::{
     Capability, Change, Hints, Limits, Protocol, Release, Session, UnknownSetting, Verdict, carry::Carrier,
 };

@@ -170,6 +170,11 @@ pub fn is_widespread(command: &[u8]) -> bool {
     WIDESPREAD.iter().any(|module| module.owns_command(command))
 }
 
+/// Returns the types of the modules in the table.
+pub fn widespread_types() -> impl Iterator<Item = &'static str> {
+    WIDESPREAD.iter().flat_map(|module| module.types).copied()
+}
+
 impl Widespread {
     fn owns_command(&self, name: &[u8]) -> bool {
         let begins = |prefix: &&str| {
@@ -301,6 +306,8 @@ pub struct MasterModules {
     passes_unknown: bool,
     /// The master can have modules that are not listed.
     is_partial: bool,
+    /// Types that the replica is known to lack, whatever is listed.
+    lacking_types: Vec<String>,
 }
 
 impl MasterModules {
@@ -323,7 +330,7 @@ impl MasterModules {
             });
             loaded.collect()
         });
-        Self { listed, passes_unknown: is_same, is_partial: false }
+        Self { listed, passes_unknown: is_same, ..Self::default() }
     }
 
     /// Creates the modules of a server that hands values over to another one, from those of the latter alone. Only
@@ -340,19 +347,28 @@ impl MasterModules {
             };
             judged.map(loaded).collect()
         });
-        Self { listed, passes_unknown, is_partial: true }
+        Self { listed, passes_unknown, is_partial: true, ..Self::default() }
     }
 
     /// Creates the modules of a server that wrote a file, from those that it shares with the one that will load it.
     pub fn told(shared: &SharedModules) -> Self {
         match shared {
-            SharedModules::All => Self { listed: None, passes_unknown: true, is_partial: false },
+            SharedModules::All => Self { passes_unknown: true, ..Self::default() },
             SharedModules::Named(names) => {
                 let loaded = |name: &String| Loaded { name: name.clone(), versions: None, counterpart: None };
                 let listed = names.iter().map(loaded).collect();
-                Self { listed: Some(listed), passes_unknown: false, is_partial: true }
+                Self { listed: Some(listed), is_partial: true, ..Self::default() }
             }
         }
+    }
+
+    /// Records types that the replica lacks. It also lacks the commands of a module if it lacks all of its types.
+    pub(crate) fn exclude(&mut self, types: &[String]) {
+        self.lacking_types = types.to_vec();
+    }
+
+    fn lacks_type(&self, name: &str) -> bool {
+        self.lacking_types.iter().any(|lacking| lacking == name)
     }
 
     /// Returns whether the servers have reported their modules.
@@ -377,10 +393,17 @@ impl MasterModules {
 
     /// Returns whether the replica loads a value of this type in this encoding.
     pub fn of_type(&self, name: &str, encoding: u64) -> Support {
+        if self.lacks_type(name) {
+            return Support::Missing;
+        }
         self.support(|module| module.types.contains(&name), |module| module.reads(name, encoding))
     }
 
     pub fn of_command(&self, name: &[u8]) -> Support {
+        let is_lacking = |module: &Widespread| module.types.iter().all(|name| self.lacks_type(name));
+        if WIDESPREAD.iter().any(|module| is_lacking(module) && module.owns_command(name)) {
+            return Support::Missing;
+        }
         self.support(|module| module.owns_command(name), |module| module.has_command(name))
     }
 

@@ -11,23 +11,29 @@ use segue_ops::Error;
 use segue_redis::releases::settings::portable_name;
 use segue_store::upkeep::Settings;
 
-use segue_family_redis::files::{ConfigFiles, Word, path_of};
+use segue_family_redis::files::{ConfigFiles, Word, path_of, split};
 
 use crate::Environment;
 
 /// Names of the server's binary. The forks come first, because their images also have a link named after Redis.
-pub(super) const PROGRAMS: [&str; 3] = ["valkey-server", "redict-server", "redis-server"];
+pub(crate) const PROGRAMS: [&str; 3] = ["valkey-server", "redict-server", "redis-server"];
 const PORT_DEFAULT: u16 = 6379;
 /// Variables that hold the password, in the order in which they are tried. Each may name a file instead, with `_FILE`.
 const PASSWORDS: [&str; 4] = ["REDIS_PASSWORD", "VALKEY_PASSWORD", "AUTH", "REDISCLI_AUTH"];
 
 /// The parts of a command that concern the server. A start script hides them all.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct ServerCommand {
     pub(super) program: Option<PathBuf>,
     pub(super) config: Option<ConfigFiles>,
     /// The last value of each option, in the config files or on the command line.
     pub(super) settings: Settings,
+    /// Every option with its arguments, in the order in which the server reads them.
+    options: Vec<(String, Vec<Word>)>,
+    /// The server's working directory once it has read its options.
+    pub(super) dir: PathBuf,
+    /// True if a config file could not be read, so that it may set anything.
+    pub(super) is_incomplete: bool,
 }
 
 /// The address, login and TLS files by which the sidecar reaches its server.
@@ -52,31 +58,54 @@ impl ServerCommand {
         let first = program.map(|at| at + 1).or_else(|| words.iter().position(is_argument));
         let mut arguments = words[first.unwrap_or(words.len())..].iter().peekable();
 
-        let mut parsed = Self { program: program.map(|at| path_of(words[at]).to_owned()), ..Self::default() };
-        if let Some(file) = arguments.next_if(|word| !word.starts_with(b"--")) {
-            parsed.config = parsed.include(file, cwd);
+        let program = program.map(|at| path_of(words[at]).to_owned());
+        let mut parsed = Self { program, dir: cwd.to_owned(), ..Self::default() };
+        if let Some(file) = arguments.next_if(|word| !word.starts_with(b"-")) {
+            parsed.config = parsed.include(file);
         }
+        // A server reads its config from standard input if the first or last argument is a dash.
+        parsed.is_incomplete |= words.contains(&&b"-"[..]);
         while let Some(option) = arguments.next() {
-            // Compose files often have an option and its value in one word.
-            let mut words: Vec<Word> = option.splitn(2, |byte| *byte == b' ').map(Word::from).collect();
-            words.extend(
-                std::iter::from_fn(|| arguments.next_if(|word| !word.starts_with(b"--")))
-                    .map(|it| it.to_vec()),
-            );
-            let name = portable_name(String::from_utf8_lossy(&words.remove(0)).trim_start_matches('-'));
-            match &*name {
-                "include" => drop(parsed.include(&words.concat(), cwd)),
-                _ => drop(parsed.settings.insert(name, words.join(&b' '))),
+            // Compose files often have an option and its value in one word, which the server reads like a config line.
+            let mut words = split(option).unwrap_or_default();
+            while let Some(value) = arguments.next_if(|word| !word.starts_with(b"--")) {
+                words.push(value.to_vec());
             }
+            let Some((name, values)) = words.split_first() else { continue };
+            let name = portable_name(String::from_utf8_lossy(name).trim_start_matches('-'));
+            match &*name {
+                "include" => drop(parsed.include(&values.concat())),
+                "dir" => parsed.dir.push(path_of(&values.concat())),
+                _ => {}
+            }
+            parsed.set(name, values);
         }
         parsed
     }
 
-    fn include(&mut self, file: &[u8], cwd: &Path) -> Option<ConfigFiles> {
-        let files = ConfigFiles::read(path_of(file), cwd).ok()?;
-        self.settings
-            .extend(files.directives().map(|line| (line.name.clone(), line.arguments().join(&b' '))));
+    fn include(&mut self, file: &[u8]) -> Option<ConfigFiles> {
+        let Ok(files) = ConfigFiles::read(path_of(file), &self.dir) else {
+            self.is_incomplete = true;
+            return None;
+        };
+        files.directives().for_each(|line| self.set(line.name.clone(), line.arguments()));
+        self.dir.clone_from(&files.dir);
         Some(files)
+    }
+
+    fn set(&mut self, name: String, arguments: &[Word]) {
+        self.settings.insert(name.clone(), arguments.join(&b' '));
+        self.options.push((name, arguments.to_vec()));
+    }
+
+    /// Returns the arguments of each occurrence of an option.
+    pub(super) fn all<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a [Word]> {
+        self.options.iter().filter(move |(option, _)| option == name).map(|(_, arguments)| &**arguments)
+    }
+
+    /// Returns the value of an option that is `yes` or `no`, if it is set.
+    pub(super) fn flag(&self, name: &str) -> Option<bool> {
+        self.text(name).map(|value| value.eq_ignore_ascii_case("yes"))
     }
 
     pub(super) fn text(&self, name: &str) -> Option<String> {
@@ -195,6 +224,26 @@ mod tests {
             assert_eq!(values, ["my data.rdb", "2", "yes"], "{start:?}");
         }
         assert!(parse(&["sh", "-c", "exec redis-server --port 2"], dir.path()).settings.is_empty());
+    }
+
+    #[test]
+    fn options_are_read_as_the_server_reads_them() {
+        for option in [&["--appendonly", "YES"][..], &["--appendonly \"yes\""], &["--APPENDONLY 'yes'"]] {
+            assert_eq!(parse(option, "/".as_ref()).flag("appendonly"), Some(true), "{option:?}");
+        }
+        let command = parse(
+            &["--dir", "a", "--dir b", "--loadmodule x.so 1", "--loadmodule", "y.so"],
+            "/data".as_ref(),
+        );
+        assert_eq!(command.dir, Path::new("/data/a/b"));
+        assert_eq!(
+            command.all("loadmodule").map(|words| words[0].clone()).collect::<Vec<_>>(),
+            [b"x.so", b"y.so"]
+        );
+        assert!(!command.is_incomplete);
+        for hidden in ["missing.conf", "-"] {
+            assert!(parse(&["redis-server", hidden], "/nowhere".as_ref()).is_incomplete, "{hidden}");
+        }
     }
 
     #[test]

@@ -7,8 +7,6 @@
 //! |---|---|
 //! | `command` | what the container's command and environment reveal about the server |
 //! | [`prepare`] | makes the data directory fit the server that is about to start |
-//! | `writer` | the release that wrote the files in it |
-//! | `swap` | replaces those files, however often it is killed |
 //! | [`ready`] | whether a rollout may go on |
 //! | [`front`] | frees the server's address for the sidecar, where connections can't be intercepted |
 //! | [`inject`] | adds all this to a pod |
@@ -19,8 +17,6 @@ mod fuzz;
 pub mod inject;
 pub mod prepare;
 pub mod ready;
-mod swap;
-mod writer;
 
 pub use command::{Access, ServerCommand};
 pub use fuzz::fuzz_answer;

@@ -6,8 +6,10 @@
 //! | `source` | opens IN: a file, or a directory with a manifest |
 //! | `rewrite` | moves bytes from IN through the translator to OUT |
 //! | `output` | writes OUT completely or not at all |
+//! | `inspect` | reads IN to learn whether it needs a conversion |
 //! | `loss_summary` | counts losses by kind |
 
+mod inspect;
 mod loss_summary;
 mod output;
 mod rewrite;
@@ -26,7 +28,10 @@ use segue_redis::{
 use tokio::sync::oneshot;
 
 pub use self::output::copy_permissions;
-pub use self::rewrite::Report;
+pub use self::{
+    inspect::{Inspection, inspect},
+    rewrite::Report,
+};
 use self::{
     output::{Output, Sink},
     rewrite::{Job, Work},
@@ -39,6 +44,8 @@ pub struct Options {
     pub from: Option<Release>,
     pub loss: LossPolicy,
     pub modules: Vec<String>,
+    /// Types of modules that the server lacks, whatever `modules` says. They count only with `from`.
+    pub lacking_types: Vec<String>,
     pub databases: Option<u64>,
     pub renamed: Vec<(String, String)>,
     pub input: PathBuf,
@@ -91,7 +98,7 @@ fn work(options: &Options) -> Result<Work, Error> {
     }
     let rewriter =
         aof::Rewriter::new(from, &options.to, policy, limits).ok_or_else(|| unknown("--to", &options.to))?;
-    let rewriter = Box::new(rewriter.for_store(&store));
+    let rewriter = Box::new(rewriter.for_store(&store).without_module_types(&options.lacking_types));
     Ok(Work::Log { rewriter, is_same: verdict == Verdict::Same })
 }
 

@@ -130,7 +130,7 @@ impl Job {
 }
 
 /// Appends the next bytes of a file to the input, and returns them.
-fn read_chunk<'a>(from: &mut dyn Read, input: &'a mut BytesMut) -> io::Result<&'a [u8]> {
+pub(super) fn read_chunk<'a>(from: &mut dyn Read, input: &'a mut BytesMut) -> io::Result<&'a [u8]> {
     let before = input.len();
     input.resize(before + CHUNK_BYTES, 0);
     let count = loop {

@@ -281,6 +281,7 @@ fn rewrite(input: &Path, output: &Path, to: &Release, work: Work, reporter: &Rep
         from: None,
         loss: LossPolicy::Refuse,
         modules,
+        lacking_types: Vec::new(),
         databases: None,
         renamed: Vec::new(),
         input,

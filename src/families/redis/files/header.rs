@@ -13,10 +13,9 @@ pub fn writer(file: &Path) -> Option<Release> {
     in_head(&head(file)?)
 }
 
-/// Returns whether a file begins with the header that a release writes.
-pub fn is_for(file: &Path, release: &Release) -> bool {
-    let version = || std::str::from_utf8(head(file)?.get(6..9)?).ok()?.parse::<u16>().ok();
-    releases::payload_target(release).is_some_and(|target| version() == Some(target.headers.written()))
+/// Returns whether a file begins like a snapshot.
+pub fn is_snapshot(file: &Path) -> bool {
+    head(file).is_some_and(|head| head.starts_with(b"REDIS0") || head.starts_with(b"VALKEY0"))
 }
 
 fn head(file: &Path) -> Option<Vec<u8>> {

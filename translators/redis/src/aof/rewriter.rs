@@ -4,10 +4,10 @@ use segue_core::{FaultKind, Grade, Limits, Loss, LossPolicy, Refusal, Release, V
 use super::{Layout, layout_at};
 use crate::{
     configuration::TargetStore,
-    rdb::{self, Progress},
+    rdb::{self, Content, Progress},
     releases::{Pair, verdict},
     resp::{self, Command, CommandEnd, CommandReader, Head},
-    rules::{Handling, RESTORE_PAYLOAD_AT, Rewritten, Rules, is_restore, names::Names},
+    rules::{Handling, RESTORE_PAYLOAD_AT, Rewritten, Rules, commands, is_restore, names::Names},
 };
 
 /// Rewrites the files of an AOF to the form that another release loads, while they are read.
@@ -45,6 +45,8 @@ pub struct Rewriter {
     done: Kept,
     /// The same up to the end of the last command outside a transaction.
     kept: Kept,
+    /// Everything but the snapshot that is being read.
+    content: Content,
 }
 
 enum Stage {
@@ -103,6 +105,7 @@ impl Rewriter {
             files_ended: 0,
             done: Kept::default(),
             kept: Kept::default(),
+            content: Content::default(),
         })
     }
 
@@ -114,6 +117,39 @@ impl Rewriter {
         let mut rules = Rules::new(pair, self.policy);
         rules.select(Some(self.db));
         Self { rules, names: Names::of_both(&store.renamed), ..self }
+    }
+
+    /// Takes the types of modules that the server lacks, whatever [`Self::for_store`] was told.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn without_module_types(self, types: &[String]) -> Self {
+        let mut pair = self.rules.pair().clone();
+        pair.rdb.configuration.modules.exclude(types);
+        let mut rules = Rules::new(pair, self.policy);
+        rules.select(Some(self.db));
+        Self { rules, ..self }
+    }
+
+    /// Leaves commands alone that the target executes, although a newer release would give them another result. The target may
+    /// have written them itself.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_targets_meanings(self) -> Self {
+        let of_meaning =
+            commands::rules().filter(|rule| rule.sent_from.is_some() && !rule.form.starts_with("FUNCTION"));
+        let names: Vec<_> = of_meaning.map(|rule| rule.name.to_owned()).collect();
+        Self { rules: self.rules.without(&names), ..self }
+    }
+
+    /// Returns what the input has had so far.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn content(&self) -> Content {
+        let mut content = self.content.clone();
+        if let Stage::Snapshot(rewriter) = &self.stage {
+            content.add(rewriter.content());
+        }
+        content
     }
 
     /// Accepts an RDB file, too. Stores ignore bytes behind its end, such as the end mark of a transfer that a
@@ -209,6 +245,7 @@ impl Rewriter {
                         return Ok(());
                     }
                     self.kept = editor.done;
+                    self.content.add(rewriter.content());
                     self.highest_db = self.highest_db.max(rewriter.database());
                     self.stage = Stage::BehindSnapshot;
                 }
@@ -284,6 +321,7 @@ impl Rewriter {
                 Head::Incomplete => return Ok(false),
                 Head::Command { argc, name, end } => {
                     let is_select = self.names.original(name).eq_ignore_ascii_case(b"SELECT");
+                    self.content.has_data |= !is_select;
                     let Some(passes) = self.passes(name, argc, rest)? else { return Ok(false) };
                     if self.written_db != self.db && !is_select && !self.leaves_out() {
                         editor.pass(std::mem::take(passed));
@@ -402,6 +440,7 @@ impl Rewriter {
         }
         let mut older = BytesMut::new();
         resp::write_together(&mut older, &commands, self.in_transaction);
+        self.content.is_changed |= older != *raw;
         editor.put(&older);
         self.rules.missing_keys().check(&self.limits)
     }

@@ -39,12 +39,14 @@
 //! | `versions`, `modules` | headers; modules that ship with a server |
 //! | `walk`, `strings`, `item_state` | the walk over a layout: numbers and bytes; strings; collected facts |
 //! | [`summary`] | the treatment of each item, described for a person |
+//! | `content` | what a rewriter has noticed |
 //! | `templates` | the field names of hashes made by HIMPORT |
 //! | `editor` | moves input to the output, defers it or omits it |
 //! | `rewriter`, `payload` | a whole snapshot; a single value |
 //! | `convert`, `listpack`, `ziplist` | packed values and their conversion |
 //! | `encoding`, `lzf` | numbers and strings |
 
+mod content;
 mod convert;
 mod editor;
 mod encoding;
@@ -66,6 +68,8 @@ mod versions;
 mod walk;
 mod ziplist;
 
+#[doc(hidden)]
+pub use content::Content;
 #[doc(hidden)]
 pub use fuzzing::fuzz;
 pub use layout::TYPE_MODULE_2;

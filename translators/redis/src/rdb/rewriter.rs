@@ -3,6 +3,7 @@ use crc_fast::{CrcAlgorithm, Digest};
 use segue_core::{FaultKind, Limits, Loss, LossPolicy};
 
 use super::{
+    content::Content,
     editor::{Deferred, Editor},
     layout,
     target::Target,
@@ -126,12 +127,17 @@ impl Rewriter {
             }
             // An unchanged snapshot stays the same up to its last byte.
             let written = self.written.finalize();
+            self.walk.content.is_changed |= written != computed;
             let checksum = if written == computed { sent } else { written };
             out.extend_from_slice(&checksum.to_le_bytes());
             self.emitted += 8;
             self.stage = Stage::Done;
         }
         Ok(if self.stage == Stage::Done { Progress::Done } else { Progress::More })
+    }
+
+    pub(crate) const fn content(&self) -> &Content {
+        &self.walk.content
     }
 
     /// Returns the number of bytes consumed so far.
@@ -197,6 +203,7 @@ fn scan(
                 let malformed = |detail| FaultKind::Malformed { what: "RDB header", detail };
                 let sent = versions::parse(header).map_err(malformed)?;
                 walk.read_as(sent);
+                walk.content.is_changed = !walk.target.accepts(sent);
                 editor.skip(HEADER_BYTES);
                 editor.put(versions::write(walk.target.version_for(sent)).as_bytes());
                 *stage = Stage::BetweenItems;

@@ -2,6 +2,7 @@ use bytes::{BufMut, BytesMut};
 use segue_core::{FaultKind, Grade, Limits, Loss, LossPolicy};
 
 use super::{
+    content::Content,
     editor::{Deferred, Editor},
     encoding::{self, Damage},
     item_state::{ItemState, module_type},
@@ -31,6 +32,7 @@ pub struct Walk {
     /// The string under way.
     pub text: Option<PartialString>,
     pub state: ItemState,
+    pub content: Content,
     pub templates: Templates,
     /// The packed list of [`Self::text`] so far, or the last output of its LZF decoder.
     pub buffer: Vec<u8>,
@@ -98,6 +100,7 @@ impl Walk {
             stack: Vec::new(),
             text: None,
             state: ItemState::default(),
+            content: Content::default(),
             templates: Templates::default(),
             buffer: Vec::new(),
             unpacked: Vec::new(),
@@ -151,6 +154,8 @@ impl Walk {
             },
             Fallback::Hint | Fallback::Lost(_) => Fate::LeftOut,
         };
+        self.content.has_data |= self.item.role == Role::Value || self.item.decided == DecidedBy::Engine;
+        self.content.is_changed |= self.fate != Fate::Native;
         match self.item.role {
             Role::Attribute => editor.defer(),
             Role::Alone => editor.commit(),
@@ -348,6 +353,7 @@ impl Walk {
             }
             FieldKind::ModuleId if self.fate == Fate::Native => {
                 let (name, encoding) = module_type(value);
+                self.content.add_module_type(&name);
                 if self.target.loads_module_type(&name, encoding) {
                     editor.commit();
                 } else {

@@ -1,0 +1,188 @@
+//! `segue prepare`, as an entrypoint, in an init container, or as a stand-in for the server.
+
+use std::{
+    env,
+    ffi::OsString,
+    io::{self, IsTerminal},
+    os::unix::process::CommandExt,
+    path::PathBuf,
+    process::Command,
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use clap::{Args, FromArgMatches, ValueEnum};
+use parking_lot::Mutex;
+use segue_container::{
+    Environment, ServerCommand,
+    prepare::{self, Lock, Start, stand_in},
+};
+use segue_ops::{Event, Progress};
+use tokio::signal::unix::{SignalKind, signal};
+
+use super::{cannot_run, execute, server};
+use crate::cli::{Failure, LossChoice, progress};
+
+/// Time between two lines of progress in a log.
+const PROGRESS_PERIOD: Duration = Duration::from_secs(2);
+
+#[derive(Clone, Debug, Args)]
+#[command(after_help = "\
+Examples:
+  segue prepare /data -- valkey-server --appendonly yes    as a container's entrypoint
+  segue prepare /data --program redis-server               in an init container
+
+Files that the server can load are left alone. Others are converted once no server uses them, and their originals are kept in DIR.
+If content would be lost, nothing changes and the command is not run.")]
+pub struct PrepareArgs {
+    /// Data directory of the server.
+    #[arg(value_name = "DIR")]
+    pub dir: PathBuf,
+    /// Binary of the server [default: the one in COMMAND, or else in PATH].
+    #[arg(long, value_name = "FILE")]
+    pub program: Option<PathBuf>,
+    /// Handling of content that the server can't hold [default: $SEGUE_LOSS, or refuse].
+    #[arg(long)]
+    pub loss: Option<LossChoice>,
+    /// Modules that the server loads, such as `ReJSON,bf` [default: those of its loadmodule options; all if a script hides them].
+    #[arg(long, value_name = "NAMES", value_delimiter = ',')]
+    pub modules: Option<Vec<String>>,
+    /// Read the server's settings from COMMAND, but don't run it.
+    #[arg(long)]
+    pub only: bool,
+    /// Command that starts the server.
+    #[arg(last = true, value_name = "COMMAND")]
+    pub command: Vec<OsString>,
+}
+
+/// Makes the data directory fit the server, and replaces this process with the command.
+///
+/// # Errors
+/// The files can't be made to fit, or the command can't be run.
+pub async fn prepare(args: &PrepareArgs, environment: Environment<'_>) -> Result<(), Failure> {
+    let progress = conversion_progress();
+    let loss = args.loss.unwrap_or_else(|| server::loss_or_default(environment, &progress));
+    let first = args.command.first().filter(|_| !args.only);
+    let start = match first {
+        Some(first) if stand_in::is_server(first) || args.program.as_deref() == Some(first.as_ref()) => {
+            Start::Direct
+        }
+        None if !args.only => Start::None,
+        _ => Start::Indirect,
+    };
+    if let (Some(first), Start::Indirect) = (first, start) {
+        let search_path = OsString::from(environment("PATH").unwrap_or_default());
+        if stand_in::lacks_arguments(&args.command, &search_path) {
+            progress(Event::Warning(format!(
+                "{} has no command to run. An entrypoint replaces the image's default command, so set one too",
+                first.display()
+            )));
+        } else if let Some(search_path) = install_stand_ins(args, loss, &search_path) {
+            let error = Command::new(first).args(&args.command[1..]).env("PATH", search_path).exec();
+            return Err(cannot_run(first.as_ref(), &error));
+        }
+    }
+    let lock = make_fit(args, loss, start, environment, &progress).await?;
+    if first.is_none() {
+        return Ok(());
+    }
+    lock.keep();
+    execute(&args.command)
+}
+
+/// Returns the `PATH` with which the command's script calls `segue` in place of the server, if that works for it.
+fn install_stand_ins(args: &PrepareArgs, loss: LossChoice, search_path: &OsString) -> Option<OsString> {
+    if args.program.is_some() || !stand_in::fits(&args.command, search_path) {
+        return None;
+    }
+    let mut arguments = vec![
+        std::path::absolute(&args.dir).ok()?.to_str()?.to_owned(),
+        format!("--loss={}", loss.to_possible_value()?.get_name()),
+    ];
+    arguments.extend(args.modules.as_ref().map(|names| format!("--modules={}", names.join(","))));
+    stand_in::install(&env::current_exe().ok()?, arguments, search_path).ok()
+}
+
+/// If a start script has called this binary in place of the server, returns the work of preparing for that server and starting it.
+pub(crate) fn as_stand_in(environment: Environment<'_>) -> Option<impl Future<Output = Result<(), Failure>>> {
+    let command: Vec<_> = env::args_os().collect();
+    let call = stand_in::call(command.first()?.as_ref(), &env::var_os("PATH").unwrap_or_default())?;
+    Some(async move {
+        let parser = PrepareArgs::augment_args(clap::Command::new("prepare").no_binary_name(true));
+        let given = parser.try_get_matches_from(&call.arguments).map_err(Failure::failed)?;
+        let args = PrepareArgs::from_arg_matches(&given).map_err(Failure::failed)?;
+        let args = PrepareArgs { program: Some(call.program.clone()), command, ..args };
+        let loss = args.loss.unwrap_or(LossChoice::Refuse);
+        make_fit(&args, loss, Start::Direct, environment, &conversion_progress()).await?.keep();
+
+        let name = call.program.file_name().unwrap_or_default();
+        let error = Command::new(&call.program)
+            .arg0(name)
+            .args(&args.command[1..])
+            .env("PATH", &call.search_path)
+            .exec();
+        Err(cannot_run(&call.program, &error))
+    })
+}
+
+async fn make_fit(
+    args: &PrepareArgs,
+    loss: LossChoice,
+    start: Start,
+    environment: Environment<'_>,
+    progress: &Progress,
+) -> Result<Lock, Failure> {
+    let options = prepare::Options {
+        dir: args.dir.clone(),
+        program: args.program.clone(),
+        command: ServerCommand::parse(&args.command, &env::current_dir().unwrap_or_default()),
+        start,
+        loss: loss.into(),
+        modules: args.modules.clone(),
+        how_to_accept: how_to_accept(environment),
+    };
+    // The first process of a container ignores signals for which it has no handler.
+    let mut interrupt = signal(SignalKind::interrupt()).map_err(Failure::failed)?;
+    let mut terminate = signal(SignalKind::terminate()).map_err(Failure::failed)?;
+    let interrupted = || Err(Failure::failed("interrupted; nothing was changed"));
+    tokio::select! {
+        prepared = prepare::run(&options, progress) => Ok(prepared?),
+        _ = interrupt.recv() => interrupted(),
+        _ = terminate.recv() => interrupted(),
+    }
+}
+
+fn how_to_accept(environment: Environment<'_>) -> String {
+    let Some(pod) = environment("SEGUE_POD") else {
+        return "To accept the loss, set SEGUE_LOSS=degrade or add --loss degrade.".to_owned();
+    };
+    let namespace = environment("SEGUE_NAMESPACE").map(|name| format!("-n {name} ")).unwrap_or_default();
+    format!("To accept the loss, run: kubectl {namespace}annotate pod {pod} segue/loss=degrade")
+}
+
+/// Shows a bar for each file on a terminal, and otherwise logs the percentage.
+fn conversion_progress() -> Progress {
+    let state = Mutex::new((progress::on_stderr(), 0, 0, Instant::now()));
+    let is_terminal = io::stderr().is_terminal();
+    Arc::new(move |event| {
+        let (shown, done_bytes, total_bytes, logged_at) = &mut *state.lock();
+        match event {
+            Event::ReadStarted(bytes) => {
+                (*shown, *done_bytes, *total_bytes) = (progress::on_stderr(), 0, bytes.unwrap_or(0))
+            }
+            Event::Read(bytes) if !is_terminal => {
+                *done_bytes += bytes;
+                if logged_at.elapsed() >= PROGRESS_PERIOD {
+                    *logged_at = Instant::now();
+                    shown(Event::Warning(format!(
+                        "{} % converted",
+                        *done_bytes * 100 / (*total_bytes).max(1)
+                    )));
+                }
+            }
+            Event::Step(text) => return shown(Event::Warning(text)),
+            _ => {}
+        }
+        shown(event);
+    })
+}

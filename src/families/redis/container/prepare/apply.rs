@@ -1,0 +1,218 @@
+//! Writes the new files of a plan to the staging directory.
+
+use std::{
+    fs::{self, File},
+    io::{self, Write},
+    path::{Path, PathBuf},
+};
+
+use indicatif::BinaryBytes;
+use segue_core::LossPolicy;
+use segue_family_redis::{
+    convert::{self, Report},
+    files::{ConfigFiles, fit_nodes},
+};
+use segue_ops::{Error, Event, Progress};
+
+use super::{
+    Options,
+    decide::Conversion,
+    observe::{self, Target},
+    swap::Swap,
+};
+
+/// Size that is set aside for converted files, in percent of the originals. Older encodings are less compact.
+const GROWTH_PERCENT: u64 = 125;
+const UNCHANGED: &str = "nothing was changed";
+
+/// New content for a text file that a newer server may have rewritten.
+pub(super) struct TextEdit {
+    /// Relative to the data directory.
+    name: PathBuf,
+    content: Vec<u8>,
+    warnings: Vec<String>,
+}
+
+/// Returns the edits that `nodes.conf` and the config files inside the directory need.
+pub(super) fn text_edits(options: &Options, target: &Target) -> Vec<TextEdit> {
+    let mut edits = Vec::new();
+    let nodes = target.files().nodes;
+    if let Ok(text) = fs::read_to_string(target.dir.join(&nodes)) {
+        let fitted = fit_nodes(&text, target.level);
+        if fitted != text && nodes.is_relative() {
+            edits.push(TextEdit { name: nodes, content: fitted.into_bytes(), warnings: Vec::new() });
+        }
+    }
+    let config = options.command.config.clone();
+    let users = config.as_ref().and_then(|config| ConfigFiles::read_acl(&config.path("aclfile")?).ok());
+    for mut files in config.into_iter().chain(users).filter(|files| files.main().starts_with(&target.dir)) {
+        let main = files.main().display().to_string();
+        let omitted = files.fit(target.level, &[]);
+        let mut warnings: Vec<_> = omitted
+            .iter()
+            .map(|name| format!("{main}: disabled {name}, which {} lacks", target.release))
+            .collect();
+        for (path, content, is_changed) in files.contents() {
+            if let (Ok(name), true) = (path.strip_prefix(&target.dir), is_changed) {
+                edits.push(TextEdit {
+                    name: name.to_owned(),
+                    content,
+                    warnings: std::mem::take(&mut warnings),
+                });
+            }
+        }
+    }
+    edits
+}
+
+/// Stages all new files, and returns the warnings that hold once they are in place.
+///
+/// # Errors
+/// A required conversion has failed, or would lose content.
+pub(super) async fn stage(
+    options: &Options,
+    target: &Target,
+    conversions: &[Conversion],
+    edits: Vec<TextEdit>,
+    swap: &mut Swap<'_>,
+    progress: &Progress,
+) -> Result<Vec<String>, Error> {
+    let (stager, mut warnings) = (Stager { options, target, progress }, Vec::new());
+    for conversion in conversions {
+        match stager.stage_conversion(conversion, swap).await {
+            Ok(own) => warnings.extend(own),
+            Err(error) if conversion.is_required => return Err(error),
+            Err(error) => warnings.push(format!(
+                "the server starts with {} as it is, and may be unable to load it: {error}",
+                conversion.source.display()
+            )),
+        }
+    }
+    for edit in edits {
+        stager.stage_text(&edit, swap)?;
+        warnings.extend(edit.warnings);
+    }
+    Ok(warnings)
+}
+
+struct Stager<'a> {
+    options: &'a Options,
+    target: &'a Target,
+    progress: &'a Progress,
+}
+
+impl Stager<'_> {
+    async fn stage_conversion(
+        &self,
+        conversion: &Conversion,
+        swap: &mut Swap<'_>,
+    ) -> Result<Vec<String>, Error> {
+        let Target { dir, release, .. } = self.target;
+        let (input, is_in_place) = (dir.join(&conversion.source), conversion.source == conversion.target);
+        let parts = observe::parts(&input);
+        let size_bytes: u64 =
+            parts.iter().filter_map(|part| fs::metadata(part).ok()).map(|file| file.len()).sum();
+        check_space(dir, size_bytes.saturating_mul(GROWTH_PERCENT) / 100)?;
+        let renamed =
+            if is_in_place { String::new() } else { format!(" to {}", conversion.target.display()) };
+        let (name, size) = (input.display(), BinaryBytes(size_bytes));
+        (self.progress)(Event::Step(format!("converting {name} ({size}){renamed} for {release}")));
+
+        let staged = swap.stage(&conversion.target)?;
+        let report = self.convert(conversion, &input, &staged).await?;
+        let mut warnings = Vec::from_iter(self.accept_losses(conversion, &report)?);
+        if report.cut_off.is_some() {
+            warnings.push(format!("dropped the incomplete last command of {name}"));
+        }
+        keep_time(&input, &staged).map_err(Error::cannot("write", &staged))?;
+        if !is_in_place {
+            swap.add(&conversion.target);
+        } else if report.changed {
+            swap.replace(&conversion.target);
+        }
+        if let Some(obsolete) = &conversion.obsolete {
+            swap.set_aside(obsolete, &conversion.target);
+        }
+        Ok(warnings)
+    }
+
+    async fn convert(&self, conversion: &Conversion, input: &Path, output: &Path) -> Result<Report, Error> {
+        let options = convert::Options {
+            to: self.target.release.clone(),
+            from: Some(self.target.source_release(&conversion.source)),
+            // This lists every loss instead of the first.
+            loss: LossPolicy::Degrade,
+            modules: self.options.modules.clone().unwrap_or_else(|| vec!["all".to_owned()]),
+            lacking_types: conversion.lacking_types.clone(),
+            databases: None,
+            renamed: self.target.renamed.clone(),
+            input: input.to_owned(),
+            output: output.to_owned(),
+        };
+        convert::run(&options, std::future::pending::<()>(), self.progress).await.map_err(|error| {
+            let cause = match error {
+                Error::Aborted { cause, .. } => cause,
+                error => error.to_string(),
+            };
+            let cause = match cause.strip_prefix("IN") {
+                Some(rest) => format!("{}{rest}", input.display()),
+                None => format!("{}: {cause}", input.display()),
+            };
+            Error::Aborted { cause, state: UNCHANGED }
+        })
+    }
+
+    /// Returns a warning that lists the losses, or an error unless they are accepted.
+    fn accept_losses(&self, conversion: &Conversion, report: &Report) -> Result<Option<String>, Error> {
+        let Target { dir, release, .. } = self.target;
+        let name = conversion.source.display();
+        let losses: String = report.losses.of_data().map(|loss| format!("\n  {name}: {loss}")).collect();
+        match self.options.loss {
+            _ if losses.is_empty() => Ok(None),
+            LossPolicy::Degrade => Ok(Some(format!(
+                "omitted what {release} can't hold; docs/troubleshooting.md explains each kind of loss:{losses}"
+            ))),
+            LossPolicy::Refuse => Err(Error::failed(format_args!(
+                "{release} can't hold some of the data in {}, so {UNCHANGED}:{losses}\nTo keep it, return to the previous \
+                 image. If you change those keys there, run BGREWRITEAOF afterwards on every server with an append-only file. {}",
+                dir.display(),
+                self.options.how_to_accept
+            ))),
+        }
+    }
+
+    fn stage_text(&self, edit: &TextEdit, swap: &mut Swap<'_>) -> Result<(), Error> {
+        let (original, staged) = (self.target.dir.join(&edit.name), swap.stage(&edit.name)?);
+        let model = fs::metadata(&original).map_err(Error::cannot("read", &original))?;
+        let mut file = File::create(&staged).map_err(Error::cannot("write", &staged))?;
+        convert::copy_permissions(&file, &model, &original, self.progress)?;
+        file.write_all(&edit.content)
+            .and_then(|()| file.sync_all())
+            .map_err(Error::cannot("write", &staged))?;
+        swap.replace(&edit.name);
+        Ok(())
+    }
+}
+
+/// Gives converted files the time of their original, which the next start compares with that of other files.
+fn keep_time(original: &Path, converted: &Path) -> io::Result<()> {
+    let Some(time) = observe::written_at(original) else { return Ok(()) };
+    for part in observe::parts(converted) {
+        let _needs_ownership = File::open(part)?.set_modified(time);
+    }
+    Ok(())
+}
+
+fn check_space(dir: &Path, needed_bytes: u64) -> Result<(), Error> {
+    let disk = rustix::fs::statvfs(dir).map_err(|error| Error::cannot("examine", dir)(error.into()))?;
+    let free_bytes = disk.f_bavail.saturating_mul(disk.f_frsize);
+    if free_bytes >= needed_bytes {
+        return Ok(());
+    }
+    Err(Error::failed(format_args!(
+        "the conversion needs {} in {}, but only {} are free, so {UNCHANGED}: enlarge the volume",
+        BinaryBytes(needed_bytes),
+        dir.display(),
+        BinaryBytes(free_bytes)
+    )))
+}

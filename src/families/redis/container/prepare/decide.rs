@@ -1,0 +1,316 @@
+//! Decides which files to convert, from what was observed. Nothing here reads a file or a clock.
+
+use std::{path::PathBuf, time::SystemTime};
+
+use segue_core::LossPolicy;
+use segue_redis::aof::Layout;
+
+pub(super) struct Server {
+    /// The form of the append-only files that it loads.
+    pub layout: Layout,
+    pub knowledge: Knowledge,
+    /// The value of `appendonly`, if it is known.
+    pub appends: Option<bool>,
+    /// True if it keeps its data on disk, and has no master to get it from.
+    pub relies_on_files: bool,
+}
+
+/// How much of the server's command line was seen.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Knowledge {
+    Exact,
+    /// A script may add to it.
+    Partial,
+    /// A script supplies it.
+    Hidden,
+}
+
+#[derive(Default)]
+pub(super) struct Volume {
+    pub snapshot: Option<DataFile>,
+    pub log_file: Option<DataFile>,
+    pub log_directory: Option<DataFile>,
+    /// Snapshots and append-only files under names that the server doesn't use.
+    pub others: Vec<DataFile>,
+    /// The name of a single append-only file, which every release loads unless it has a directory.
+    pub log_name: PathBuf,
+}
+
+/// A snapshot, or an AOF in either layout.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct DataFile {
+    pub name: PathBuf,
+    pub written_at: SystemTime,
+    pub has_data: bool,
+}
+
+/// What the bytes of a file say about whether the server can load it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Fit {
+    Loadable,
+    /// The release tables know that it can't.
+    TooNew {
+        lacking_types: Vec<String>,
+    },
+    /// The server seems to lack a module, or is newer than the tables.
+    Doubtful {
+        lacking_types: Vec<String>,
+    },
+    /// Segue can't read the file, for this reason.
+    Unreadable(String),
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Plan {
+    pub conversions: Vec<Conversion>,
+    pub warnings: Vec<String>,
+}
+
+#[derive(Debug)]
+pub(super) struct Conversion {
+    pub source: PathBuf,
+    pub target: PathBuf,
+    /// An AOF directory that the target replaces.
+    pub obsolete: Option<PathBuf>,
+    /// True if the server would fail or lose its data without it. Only then does a failure block the start.
+    pub is_required: bool,
+    /// Module types whose content is omitted.
+    pub lacking_types: Vec<String>,
+}
+
+/// The server would start empty although the volume has data. The text says which file it would ignore.
+#[derive(Debug)]
+pub(super) struct Ignored(pub String);
+
+/// Returns the conversions that let the server start with its data. `judge` reads a whole file, so it is called only for those that
+/// the server may load.
+pub(super) fn decide(
+    server: &Server,
+    volume: &Volume,
+    loss: LossPolicy,
+    judge: impl Fn(&DataFile) -> Fit,
+) -> Result<Plan, Ignored> {
+    let log = choose_log(server, volume);
+    let snapshot = volume.snapshot.as_ref().map(Source::in_place);
+    // Without the setting, the file that was written last shows what the previous server used.
+    let is_log_newest = is_newer(log.map(|log| log.file), volume.snapshot.as_ref());
+    let uses_log = server.appends.unwrap_or(is_log_newest || snapshot.is_none());
+    let (main, spare) = if uses_log { (log, snapshot) } else { (snapshot, log) };
+
+    let mut plan = Plan::default();
+    plan.warnings.extend(check_ignored(server, volume, main.map(|main| main.file), loss)?);
+    if let Some(main) = main {
+        plan.add(main, true, judge(main.file), volume);
+    }
+    if let Some(spare) = spare.filter(|_| server.knowledge != Knowledge::Exact) {
+        plan.add(spare, false, judge(spare.file), volume);
+    }
+    Ok(plan)
+}
+
+/// A file that the server may get its data from.
+#[derive(Clone, Copy)]
+struct Source<'a> {
+    file: &'a DataFile,
+    /// True if the server finds it only as its single append-only file.
+    is_misplaced: bool,
+}
+
+impl<'a> Source<'a> {
+    fn in_place(file: &'a DataFile) -> Self {
+        Self { file, is_misplaced: false }
+    }
+}
+
+/// Returns the file from which a server that appends should start. It ignores the snapshot and the other layout, which therefore take
+/// the place of a log that is missing, or empty and older.
+fn choose_log<'a>(server: &Server, volume: &'a Volume) -> Option<Source<'a>> {
+    let (file, directory) = (volume.log_file.as_ref(), volume.log_directory.as_ref());
+    let (loaded, other_layout) = match server.layout {
+        Layout::Folder if directory.is_some() => (directory, file),
+        Layout::Folder => (file, None),
+        Layout::File => (file, directory),
+    };
+    let snapshot = volume.snapshot.as_ref().filter(|_| server.appends == Some(true));
+    let substitute = [other_layout, snapshot].into_iter().flatten().find(|other| supersedes(other, loaded));
+    match substitute {
+        Some(file) => Some(Source { file, is_misplaced: true }),
+        None => loaded.map(Source::in_place),
+    }
+}
+
+/// Returns whether `other` has the only data there is. An empty file that is newer shows that the data was deleted on purpose.
+fn supersedes(other: &DataFile, loaded: Option<&DataFile>) -> bool {
+    is_newer(Some(other), loaded) && !loaded.is_some_and(|loaded| loaded.has_data)
+}
+
+/// Returns whether `file` has data, and was written after `than`.
+fn is_newer(file: Option<&DataFile>, than: Option<&DataFile>) -> bool {
+    file.is_some_and(|file| file.has_data && than.is_none_or(|than| file.written_at > than.written_at))
+}
+
+/// Looks for data that the server would ignore. Returns a warning, or an error if it would certainly start empty.
+fn check_ignored(
+    server: &Server,
+    volume: &Volume,
+    loaded: Option<&DataFile>,
+    loss: LossPolicy,
+) -> Result<Option<String>, Ignored> {
+    if server.appends.is_none() {
+        let has_only_log = volume.snapshot.is_none() && loaded.is_some_and(|log| log.has_data);
+        let is_doubtful = has_only_log && server.knowledge == Knowledge::Partial;
+        let warning =
+            "the only data is in an append-only file, which the server loads only with appendonly yes";
+        return Ok(is_doubtful.then(|| warning.to_owned()));
+    }
+    let logs = || [&volume.log_directory, &volume.log_file].into_iter().flatten();
+    let describe = |file: &DataFile| {
+        let why = match server.appends {
+            _ if volume.others.contains(file) => "its options specify another name",
+            Some(true) => "it loads the other layout",
+            _ => "appendonly is off",
+        };
+        format!("the server would ignore {}, because {why}", file.name.display())
+    };
+    if let Some(only) = logs().chain(&volume.others).find(|file| supersedes(file, loaded)) {
+        let is_certain = server.knowledge == Knowledge::Exact && server.relies_on_files;
+        if is_certain && loss == LossPolicy::Refuse {
+            return Err(Ignored(describe(only)));
+        }
+        return Ok(Some(describe(only) + "; it has the only data in the directory"));
+    }
+    let is_log_loaded = server.appends == Some(true) && loaded == volume.snapshot.as_ref();
+    let newer = logs().find(|log| !is_log_loaded && is_newer(Some(log), loaded));
+    Ok(newer.map(|log| describe(log) + "; it is newer than the file that the server loads"))
+}
+
+impl Plan {
+    fn add(&mut self, Source { file, is_misplaced }: Source<'_>, is_main: bool, fit: Fit, volume: &Volume) {
+        let (is_certain, lacking_types) = match fit {
+            Fit::TooNew { lacking_types } => (true, lacking_types),
+            Fit::Doubtful { lacking_types } => (is_misplaced, lacking_types),
+            Fit::Loadable | Fit::Unreadable(_) if is_misplaced => (true, Vec::new()),
+            Fit::Loadable => return,
+            Fit::Unreadable(why) => {
+                return self
+                    .warnings
+                    .push(format!("cannot check {}, so it stays as it is: {why}", file.name.display()));
+            }
+        };
+        let obsolete = volume.log_directory.as_ref().filter(|_| is_misplaced);
+        self.conversions.push(Conversion {
+            source: file.name.clone(),
+            target: if is_misplaced { volume.log_name.clone() } else { file.name.clone() },
+            obsolete: obsolete.map(|directory| directory.name.clone()),
+            is_required: is_main && is_certain,
+            lacking_types,
+        });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+
+    /// Decides a case. `files` are listed from the oldest to the newest, each with its state after a colon. The result lists the
+    /// conversions, with `?` if a failure doesn't block the start, and `!` for each warning.
+    fn outcome(server: &str, files: &str) -> String {
+        let has = |word: &str| server.split(' ').any(|own| own == word);
+        let knowledge = match () {
+            () if has("hidden") => Knowledge::Hidden,
+            () if has("partial") => Knowledge::Partial,
+            () => Knowledge::Exact,
+        };
+        let described = Server {
+            layout: if has("6.2") { Layout::File } else { Layout::Folder },
+            knowledge,
+            appends: (has("appends") || has("saves") || has("cache")).then_some(has("appends")),
+            relies_on_files: !has("cache"),
+        };
+        let states: Vec<_> = files.split_whitespace().map(|file| file.split_once(':').unwrap()).collect();
+        let mut volume = Volume { log_name: "aof".into(), ..Volume::default() };
+        for (age, (name, state)) in (0..).zip(&states) {
+            let written_at = SystemTime::UNIX_EPOCH + Duration::from_secs(age);
+            let file = DataFile { name: name.into(), written_at, has_data: *state != "empty" };
+            match *name {
+                "rdb" => volume.snapshot = Some(file),
+                "aof" => volume.log_file = Some(file),
+                "dir" => volume.log_directory = Some(file),
+                _ => volume.others.push(file),
+            }
+        }
+        let judge = |file: &DataFile| match states
+            .iter()
+            .find(|(name, _)| file.name == PathBuf::from(name))
+            .unwrap()
+            .1
+        {
+            "new" => Fit::TooNew { lacking_types: Vec::new() },
+            "module" => Fit::Doubtful { lacking_types: Vec::new() },
+            "damaged" => Fit::Unreadable(String::new()),
+            _ => Fit::Loadable,
+        };
+        let loss = if has("degrade") { LossPolicy::Degrade } else { LossPolicy::Refuse };
+        let Ok(plan) = decide(&described, &volume, loss, judge) else { return "refused".to_owned() };
+        let conversions = plan.conversions.iter().map(|conversion| {
+            let (source, target) = (conversion.source.display(), conversion.target.display());
+            let obsolete = conversion.obsolete.as_ref().map(|name| format!("-{}", name.display()));
+            format!(
+                "{source}>{target}{}{}",
+                obsolete.unwrap_or_default(),
+                if conversion.is_required { "" } else { "?" }
+            )
+        });
+        conversions.chain(plan.warnings.iter().map(|_| "!".to_owned())).collect::<Vec<_>>().join(" ")
+    }
+
+    #[test]
+    fn each_case_has_its_decision() {
+        let cases = [
+            // Only the file that the server loads counts.
+            ("saves", "", ""),
+            ("saves", "rdb:ok", ""),
+            ("saves", "rdb:new", "rdb>rdb"),
+            ("saves", "dir:new rdb:ok", ""),
+            ("appends", "dir:ok rdb:new", ""),
+            ("appends", "dir:new rdb:new", "dir>dir"),
+            ("appends", "aof:new", "aof>aof"),
+            ("saves", "rdb:ok backup:new", ""),
+            // In doubt, the server decides.
+            ("saves", "rdb:module", "rdb>rdb?"),
+            ("saves", "rdb:damaged", "!"),
+            // A server that appends gets the only data there is.
+            ("appends", "rdb:ok", "rdb>aof"),
+            ("appends", "rdb:damaged", "rdb>aof"),
+            ("appends", "dir:empty rdb:ok", "rdb>aof-dir"),
+            ("appends", "dir:empty aof:ok", "aof>aof-dir"),
+            ("appends 6.2", "dir:ok rdb:ok", "dir>aof-dir"),
+            ("appends 6.2", "aof:empty dir:new", "dir>aof-dir"),
+            // Data that was deleted stays deleted.
+            ("appends", "rdb:ok dir:empty", ""),
+            ("saves", "dir:ok backup:ok rdb:empty", ""),
+            // Other data is not ignored silently.
+            ("saves", "dir:ok", "refused"),
+            ("saves", "rdb:empty backup:ok", "refused"),
+            ("appends", "backup:ok", "refused"),
+            ("saves degrade", "dir:ok", "!"),
+            ("cache", "dir:ok", "!"),
+            ("saves partial", "dir:ok", "!"),
+            ("partial", "dir:ok", "!"),
+            ("saves", "rdb:ok dir:ok", "!"),
+            ("appends 6.2", "aof:ok dir:ok", "!"),
+            ("appends", "dir:ok aof:ok", "!"),
+            // Behind a script, both files are converted, and only the newer one can block the start.
+            ("hidden", "dir:ok", ""),
+            ("hidden", "rdb:new dir:new", "dir>dir rdb>rdb?"),
+            ("hidden", "dir:new rdb:new", "rdb>rdb dir>dir?"),
+            ("hidden 6.2", "dir:ok rdb:ok", "dir>aof-dir?"),
+            ("appends partial", "dir:new rdb:new", "dir>dir rdb>rdb?"),
+        ];
+        for (server, files, expected) in cases {
+            assert_eq!(outcome(server, files), expected, "a server that is {server:?} with {files:?}");
+        }
+    }
+}

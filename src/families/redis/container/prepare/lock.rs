@@ -1,0 +1,111 @@
+//! Keeps a conversion and a running server apart.
+//!
+//! A server holds a shared `flock` on its directory, and a conversion needs the exclusive one. The kernel releases both when their
+//! process exits, and no file is added to the volume.
+
+use std::{
+    fs::{self, File},
+    os::unix::fs::MetadataExt,
+    path::Path,
+    time::{Duration, Instant},
+};
+
+use rustix::{
+    fs::{FlockOperation, flock},
+    io::{Errno, FdFlags, fcntl_setfd},
+};
+use segue_hosts::account::Account;
+use segue_ops::{Event, Progress};
+
+const POLL_PERIOD: Duration = Duration::from_millis(200);
+/// Time between two explanations of one wait.
+const EXPLAIN_PERIOD: Duration = Duration::from_secs(60);
+/// Time for which files must stay unchanged after a write by an unknown process.
+pub(super) const QUIET_TIME: Duration = Duration::from_secs(10);
+
+/// The lock of a directory. Where it can't be taken, as on NFS, every attempt succeeds.
+pub struct Lock(Option<File>);
+
+impl Lock {
+    #[must_use]
+    pub fn open(dir: &Path) -> Self {
+        Self(File::open(dir).ok())
+    }
+
+    /// Takes the shared lock, after any conversion that is running.
+    pub async fn share(&self, progress: &Progress) {
+        let mut has_explained = false;
+        while !self.try_shared() {
+            if !std::mem::replace(&mut has_explained, true) {
+                progress(Event::Step("waiting for another container to finish its conversion".to_owned()));
+            }
+            tokio::time::sleep(POLL_PERIOD).await;
+        }
+    }
+
+    /// Takes the shared lock, unless a conversion is running.
+    #[must_use]
+    pub fn try_shared(&self) -> bool {
+        self.attempt(FlockOperation::NonBlockingLockShared)
+    }
+
+    /// Leaves the lock with this process for the rest of its life, also after `exec`.
+    pub fn keep(self) {
+        if let Some(dir) = self.0 {
+            let _lasts_until_exec = fcntl_setfd(&dir, FdFlags::empty());
+            std::mem::forget(dir);
+        }
+    }
+
+    /// A failed attempt also releases the shared lock, so two waiting conversions can't block each other.
+    pub(super) fn try_exclusive(&self) -> bool {
+        self.attempt(FlockOperation::NonBlockingLockExclusive)
+    }
+
+    pub(super) fn release(&self) {
+        self.attempt(FlockOperation::Unlock);
+    }
+
+    fn attempt(&self, operation: FlockOperation) -> bool {
+        self.0.as_ref().is_none_or(|dir| flock(dir, operation) != Err(Errno::WOULDBLOCK))
+    }
+}
+
+/// Returns whether a process is known to have a file open for writing, as a server does with its append-only file.
+pub(super) fn has_writer(path: &Path) -> bool {
+    let Some(file) = fs::metadata(path).ok().filter(fs::Metadata::is_file) else { return false };
+    segue_lease::is_open_for_writing(path).unwrap_or_else(|_| {
+        // In a container, root lacks CAP_LEASE, which the owner doesn't need.
+        let owner = Account { uid: file.uid(), gid: file.gid(), groups: Vec::new() };
+        owner.run(|| Ok(segue_lease::is_open_for_writing(path)?)).unwrap_or(false)
+    })
+}
+
+/// A wait for another server to stop.
+pub(super) struct Waiting<'a> {
+    dir: &'a Path,
+    progress: &'a Progress,
+    explained_at: Option<Instant>,
+}
+
+impl<'a> Waiting<'a> {
+    pub fn new(dir: &'a Path, progress: &'a Progress) -> Self {
+        Self { dir, progress, explained_at: None }
+    }
+
+    pub fn explain(&mut self) {
+        if self.explained_at.is_some_and(|at| at.elapsed() < EXPLAIN_PERIOD) {
+            return;
+        }
+        self.explained_at = Some(Instant::now());
+        (self.progress)(Event::Warning(format!(
+            "waiting: the files in {} need a conversion, but another server is using them. Stop that server; \
+             a Deployment needs the strategy Recreate",
+            self.dir.display()
+        )));
+    }
+
+    pub async fn pause(&self) {
+        tokio::time::sleep(POLL_PERIOD).await;
+    }
+}

@@ -1,0 +1,201 @@
+//! `segue prepare`: makes the files of a data directory fit the server that is about to start.
+//!
+//! It observes, decides and applies. A start is blocked only if the server would fail or lose its data anyway; in doubt, the server
+//! starts as it would without Segue.
+//!
+//! | module | holds |
+//! |---|---|
+//! | here | the order of the steps |
+//! | [`stand_in`] | gets the final command line from a start script |
+//! | `observe` | the server, and the files in its directory |
+//! | `modules` | the types that the server's modules provide |
+//! | `decide` | what to convert, as a pure function |
+//! | `apply` | stages the new files |
+//! | `swap` | puts them in place, however often it is killed |
+//! | `lock` | keeps a conversion and a running server apart |
+
+mod apply;
+mod decide;
+mod lock;
+mod modules;
+mod observe;
+pub mod stand_in;
+mod swap;
+
+use std::{
+    fs,
+    path::{Path, PathBuf},
+    sync::Arc,
+    thread,
+};
+
+use segue_core::LossPolicy;
+use segue_ops::{Error, Event, Progress};
+use tokio::sync::oneshot;
+
+use crate::ServerCommand;
+use decide::{Ignored, Plan};
+pub use lock::Lock;
+use lock::Waiting;
+use observe::Target;
+use swap::Swap;
+
+/// File in which Segue 0.4.0 recorded the last release. It would mislead that version once it is out of date.
+const RELEASE_NOTE: &str = ".segue-release";
+
+/// Options of `segue prepare`; its help describes them.
+pub struct Options {
+    pub dir: PathBuf,
+    pub program: Option<PathBuf>,
+    pub command: ServerCommand,
+    pub start: Start,
+    pub loss: LossPolicy,
+    pub modules: Option<Vec<String>>,
+    /// Sentence that explains how to accept a loss where this process runs.
+    pub how_to_accept: String,
+}
+
+/// What follows the preparation.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Start {
+    /// The command is the server's own, with its final arguments, user and working directory.
+    Direct,
+    /// A script or another container starts the server, and may add to the command.
+    Indirect,
+    /// Nothing: a person has asked for the conversion.
+    None,
+}
+
+/// Converts whatever the server could not load, and returns the lock that the server is to hold. Dropping the future leaves the
+/// directory unchanged.
+///
+/// # Errors
+/// The server could not start with its data, and a conversion is impossible or would lose content.
+pub async fn run(options: &Options, progress: &Progress) -> Result<Lock, Error> {
+    let lock = Lock::open(&options.dir);
+    lock.share(progress).await;
+    let target = match Target::observe(options, progress) {
+        Ok(target) => Arc::new(target),
+        Err(error) if options.start == Start::None => return Err(error),
+        Err(error) => {
+            progress(Event::Warning(format!("{error}; the server starts with its files as they are")));
+            return Ok(lock);
+        }
+    };
+    let preparation = Preparation { options, target, lock: &lock, progress };
+    let mut waiting = Waiting::new(&options.dir, progress);
+    while preparation.attempt(&mut waiting).await? == Attempt::Disturbed {
+        waiting.pause().await;
+    }
+    let _absent = fs::remove_file(preparation.target.dir.join(RELEASE_NOTE));
+    lock.share(progress).await;
+    Ok(lock)
+}
+
+struct Preparation<'a> {
+    options: &'a Options,
+    target: Arc<Target>,
+    lock: &'a Lock,
+    progress: &'a Progress,
+}
+
+#[derive(PartialEq, Eq)]
+enum Attempt {
+    Done,
+    /// Another process has used the files, so the observation is out of date.
+    Disturbed,
+}
+
+impl Preparation<'_> {
+    async fn attempt(&self, waiting: &mut Waiting<'_>) -> Result<Attempt, Error> {
+        let Self { options, target, progress, .. } = self;
+        if Swap::is_interrupted(&target.dir) {
+            self.await_exclusive_use(waiting).await;
+            Swap::recover(&target.dir)?.inspect(|originals| self.mention(originals));
+        }
+        let observed = target.fingerprint();
+        let plan = self.plan().await?;
+        let edits = apply::text_edits(options, target);
+        if plan.conversions.is_empty() && edits.is_empty() {
+            if Swap::is_staged(&target.dir) && self.has_exclusive_use() {
+                drop(Swap::new(&target.dir));
+            }
+            self.warn(plan.warnings);
+            return Ok(Attempt::Done);
+        }
+        if !self.has_exclusive_use() {
+            if edits.is_empty() && plan.conversions.iter().all(|conversion| !conversion.is_required) {
+                self.warn(["another server is using the directory, so nothing was converted".to_owned()]);
+                return Ok(Attempt::Done);
+            }
+            self.await_exclusive_use(waiting).await;
+            return Ok(Attempt::Disturbed);
+        }
+
+        let mut swap = Swap::new(&target.dir);
+        let staged = apply::stage(options, target, &plan.conversions, edits, &mut swap, progress).await;
+        if target.fingerprint() != observed || !self.has_exclusive_use() {
+            drop(swap);
+            self.await_quiet(waiting).await;
+            return Ok(Attempt::Disturbed);
+        }
+        self.warn(plan.warnings.into_iter().chain(staged?));
+        swap.commit(&target.release)?.inspect(|originals| self.mention(originals));
+        Ok(Attempt::Done)
+    }
+
+    /// Reads the files on a thread of its own, so that a signal can interrupt that.
+    async fn plan(&self) -> Result<Plan, Error> {
+        let (target, loss) = (self.target.clone(), self.options.loss);
+        let (sender, decision) = oneshot::channel();
+        thread::spawn(move || {
+            let decided = decide::decide(&target.server, &target.volume(), loss, |file| target.judge(file));
+            drop(sender.send(decided));
+        });
+        match decision.await.map_err(Error::failed)? {
+            Ok(plan) => Ok(plan),
+            Err(Ignored(reason)) => Err(Error::failed(format_args!(
+                "{reason}, so it would start empty. Nothing was changed. Correct its options, or move that file out of {}. {}",
+                self.target.dir.display(),
+                self.options.how_to_accept
+            ))),
+        }
+    }
+
+    fn has_exclusive_use(&self) -> bool {
+        self.lock.try_exclusive() && !self.target.paths().iter().any(|path| lock::has_writer(path))
+    }
+
+    async fn await_exclusive_use(&self, waiting: &mut Waiting<'_>) {
+        while !self.has_exclusive_use() {
+            // Meanwhile, the other server must be able to restart.
+            self.lock.release();
+            waiting.explain();
+            waiting.pause().await;
+        }
+    }
+
+    /// Waits for a writer that shows only in its changes, as on a network file system.
+    async fn await_quiet(&self, waiting: &mut Waiting<'_>) {
+        self.lock.release();
+        loop {
+            let before = self.target.fingerprint();
+            waiting.explain();
+            tokio::time::sleep(lock::QUIET_TIME).await;
+            if self.target.fingerprint() == before {
+                return self.await_exclusive_use(waiting).await;
+            }
+        }
+    }
+
+    fn warn(&self, warnings: impl IntoIterator<Item = String>) {
+        warnings.into_iter().for_each(|warning| (self.progress)(Event::Warning(warning)));
+    }
+
+    fn mention(&self, originals: &Path) {
+        (self.progress)(Event::Step(format!(
+            "the originals are in {}; delete them once you have checked the server's data",
+            originals.display()
+        )));
+    }
+}

@@ -1,0 +1,46 @@
+//! Finds out which module types a server lacks. A module contains the names of the types that it registers.
+
+use std::{
+    fs::File,
+    io::{self, Read},
+    path::{Path, PathBuf},
+};
+
+const CHUNK_BYTES: u64 = 1 << 20;
+/// Every type's name has this length.
+const TYPE_NAME_BYTES: usize = 9;
+
+/// Returns those of the `types` that none of the `modules` contains. A module that can't be read might contain any.
+pub(super) fn lacking(mut types: Vec<String>, modules: &[PathBuf]) -> Vec<String> {
+    for module in modules {
+        if remove_contained(&mut types, module).is_err() {
+            return Vec::new();
+        }
+    }
+    types
+}
+
+fn remove_contained(types: &mut Vec<String>, module: &Path) -> io::Result<()> {
+    let (mut file, mut window) = (File::open(module)?, Vec::new());
+    while !types.is_empty() && file.by_ref().take(CHUNK_BYTES).read_to_end(&mut window)? > 0 {
+        types.retain(|name| memchr::memmem::find(&window, name.as_bytes()).is_none());
+        window.drain(..window.len().saturating_sub(TYPE_NAME_BYTES));
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_name_is_found_across_two_chunks_and_an_unreadable_module_may_have_any() {
+        let dir = tempfile::tempdir().unwrap();
+        let module = dir.path().join("json.so");
+        std::fs::write(&module, [&*vec![0; CHUNK_BYTES as usize - 4], b"ReJSON-RL"].concat()).unwrap();
+        let types = || vec!["ReJSON-RL".to_owned(), "ft_index0".to_owned()];
+        assert_eq!(lacking(types(), &[]), types());
+        assert_eq!(lacking(types(), &[module]), ["ft_index0"]);
+        assert!(lacking(types(), &[dir.path().join("missing.so")]).is_empty());
+    }
+}

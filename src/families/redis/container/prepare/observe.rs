@@ -1,0 +1,280 @@
+//! Observes the server that is about to start, and the files in its directory.
+
+use std::{
+    fs,
+    os::unix::fs::MetadataExt,
+    path::{Path, PathBuf},
+    time::SystemTime,
+};
+
+use segue_core::Release;
+use segue_family_redis::{
+    convert::{self, Inspection},
+    files::{DataFiles, header, path_of},
+    node::Build,
+};
+use segue_hosts::account::Account;
+use segue_ops::{Error, Event, Progress};
+use segue_redis::{
+    aof,
+    rdb::Content,
+    releases::{self, StoreVersion},
+};
+
+use super::{
+    Options, Start,
+    decide::{DataFile, Fit, Knowledge, Server, Volume},
+    modules,
+};
+use crate::{ServerCommand, command::PROGRAMS};
+
+/// Options with which a server loads no data.
+const WITHOUT_DATA: [&str; 7] = ["sentinel", "version", "v", "help", "h", "test-memory", "check-system"];
+
+/// The server that is about to start.
+pub(super) struct Target {
+    pub release: Release,
+    pub level: StoreVersion,
+    pub server: Server,
+    /// The directory that it keeps its files in.
+    pub dir: PathBuf,
+    /// Pairs of a command and its new name.
+    pub renamed: Vec<(String, String)>,
+    command: ServerCommand,
+    modules: Modules,
+}
+
+enum Modules {
+    Unknown,
+    /// The operator has listed them with `--modules`.
+    Listed,
+    Files(Vec<PathBuf>),
+}
+
+/// The inode, size and time of the last write of each data file.
+pub(super) type Fingerprint = Vec<(u64, u64, Option<SystemTime>)>;
+
+impl Target {
+    pub fn observe(options: &Options, progress: &Progress) -> Result<Self, Error> {
+        let command = &options.command;
+        let knowledge = match options.start {
+            Start::Direct if !command.is_incomplete => Knowledge::Exact,
+            _ if command.program.is_some() => Knowledge::Partial,
+            _ => Knowledge::Hidden,
+        };
+        let dir = data_dir(options, knowledge, progress)?;
+        let build = identify(options)?;
+        let (release, level) =
+            (build.release().map_err(Error::failed)?, build.level().map_err(Error::failed)?);
+        let layout = aof::layout(&release)
+            .ok_or_else(|| Error::failed(format_args!("Segue doesn't know {release}")))?;
+
+        let appends = command.flag("appendonly").or((knowledge == Knowledge::Exact).then_some(false));
+        let saves = command.all("save").last().is_none_or(|points| !points.concat().is_empty());
+        let is_replica =
+            command.text("replicaof").is_some_and(|master| !master.eq_ignore_ascii_case("no one"));
+        let relies_on_files = (saves || appends == Some(true)) && !is_replica;
+        let server = Server { layout, knowledge, appends, relies_on_files };
+
+        let modules = match knowledge {
+            _ if options.modules.is_some() => Modules::Listed,
+            Knowledge::Exact => {
+                let files = command.all("loadmodule").filter_map(|arguments| arguments.first());
+                Modules::Files(files.map(|file| dir.join(path_of(file))).collect())
+            }
+            Knowledge::Partial | Knowledge::Hidden => Modules::Unknown,
+        };
+        Ok(Self {
+            release,
+            level,
+            server,
+            dir,
+            renamed: renamed_commands(command),
+            command: command.clone(),
+            modules,
+        })
+    }
+
+    /// Returns the names of the server's files. Unless all of its options are known, the directory supplies those that they lack.
+    pub fn files(&self) -> DataFiles {
+        match self.server.knowledge {
+            Knowledge::Exact => DataFiles::of(&self.command.settings),
+            Knowledge::Partial | Knowledge::Hidden => DataFiles::found_in(&self.dir, &self.command.settings),
+        }
+    }
+
+    /// Returns the files that a running server would write.
+    pub fn paths(&self) -> Vec<PathBuf> {
+        let files = self.files();
+        let mut names = files.append_only(&self.dir);
+        names.extend([files.snapshot, files.nodes]);
+        names.sort();
+        names.into_iter().map(|name| self.dir.join(name)).collect()
+    }
+
+    pub fn fingerprint(&self) -> Fingerprint {
+        let files = self.paths().into_iter().filter_map(|path| fs::metadata(path).ok());
+        files.map(|file| (file.ino(), file.len(), file.modified().ok())).collect()
+    }
+
+    pub fn volume(&self) -> Volume {
+        let files = self.files();
+        let mut volume = Volume { log_name: files.append_file.clone(), ..Volume::default() };
+        if WITHOUT_DATA.iter().any(|option| self.command.settings.contains_key(*option)) {
+            return volume;
+        }
+        let manifest =
+            self.dir.join(&files.append_dir).join(format!("{}.manifest", files.append_file.display()));
+        let is_file = |name: &&PathBuf| self.dir.join(name).is_file();
+        volume.snapshot = Some(&files.snapshot).filter(is_file).and_then(|name| self.data_file(name));
+        volume.log_file = Some(&files.append_file).filter(is_file).and_then(|name| self.data_file(name));
+        volume.log_directory =
+            Some(&files.append_dir).filter(|_| manifest.is_file()).and_then(|name| self.data_file(name));
+
+        let own = [&volume.snapshot, &volume.log_file, &volume.log_directory];
+        let is_own = |name: &PathBuf| own.iter().copied().flatten().any(|file| file.name == *name);
+        let others = entries(&self.dir).filter(|path| looks_like_data(path));
+        let others =
+            others.filter_map(|path| path.file_name().map(PathBuf::from)).filter(|name| !is_own(name));
+        volume.others = others.filter_map(|name| self.data_file(&name)).collect();
+        volume
+    }
+
+    fn data_file(&self, name: &Path) -> Option<DataFile> {
+        let Inspection { content, error } = self.inspect(name, |content| content.has_data);
+        let written_at = written_at(&self.dir.join(name))?;
+        Some(DataFile { name: name.to_owned(), written_at, has_data: content.has_data || error.is_some() })
+    }
+
+    /// Reads a file until it is clear whether the server can load it.
+    pub fn judge(&self, file: &DataFile) -> Fit {
+        let Inspection { content, error } = self.inspect(&file.name, |content| content.is_changed);
+        let is_known = releases::is_known(&self.release);
+        let is_from_ancestor = || {
+            let writer = writer(&self.dir.join(&file.name));
+            writer.is_some_and(|writer| releases::reads_snapshots(&writer, &self.release))
+        };
+        let lacking = match &self.modules {
+            Modules::Files(files) => modules::lacking(content.module_types.iter().cloned().collect(), files),
+            Modules::Listed => content.module_types.iter().cloned().collect(),
+            Modules::Unknown => Vec::new(),
+        };
+        match error {
+            _ if content.is_changed && is_known => {
+                Fit::TooNew { lacking_types: self.with_widespread(lacking) }
+            }
+            // The tables only say what an older release lacks.
+            _ if !is_known && is_from_ancestor() => Fit::Loadable,
+            Some(error) => Fit::Unreadable(error.to_string()),
+            None if content.is_changed || !lacking.is_empty() => {
+                Fit::Doubtful { lacking_types: self.with_widespread(lacking) }
+            }
+            None => Fit::Loadable,
+        }
+    }
+
+    /// Adds the missing types of widespread modules, which may come later in a file than it was read.
+    fn with_widespread(&self, lacking: Vec<String>) -> Vec<String> {
+        let Modules::Files(files) = &self.modules else { return Vec::new() };
+        let widespread = segue_redis::widespread_types().map(str::to_owned).collect();
+        [lacking, modules::lacking(widespread, files)].concat()
+    }
+
+    fn inspect(&self, name: &Path, is_enough: fn(&Content) -> bool) -> Inspection {
+        convert::inspect(
+            &self.dir.join(name),
+            (&self.source_release(name), &self.release),
+            &self.renamed,
+            is_enough,
+        )
+    }
+
+    /// Returns the release as which a file is read. A snapshot identifies its writer, but any later release may have appended
+    /// commands to it.
+    pub fn source_release(&self, name: &Path) -> Release {
+        match writer(&self.dir.join(name)) {
+            Some(writer) if name == self.files().snapshot => writer,
+            writer => newest_like(writer.as_ref().unwrap_or(&self.release)),
+        }
+    }
+}
+
+/// Returns the directory that the server will use, as far as its command shows that.
+fn data_dir(options: &Options, knowledge: Knowledge, progress: &Progress) -> Result<PathBuf, Error> {
+    let command = &options.command;
+    let is_stated = command.all("dir").any(|dir| path_of(&dir.concat()).is_absolute());
+    let own = if knowledge == Knowledge::Exact || is_stated { &command.dir } else { &options.dir };
+    let dir = own.canonicalize().map_err(Error::cannot("open", own))?;
+    if !options.dir.canonicalize().is_ok_and(|given| dir.starts_with(given)) {
+        let (own, given) = (dir.display(), options.dir.display());
+        progress(Event::Warning(format!("the server keeps its files in {own}, not in {given}")));
+    }
+    Ok(dir)
+}
+
+/// Runs the server's binary for its version: the one that the options or the command specify, or else the first in `PATH`.
+fn identify(options: &Options) -> Result<Build, Error> {
+    let identify = |program: &Path| Build::identify(program, None, &Account::own());
+    match options.program.as_ref().or(options.command.program.as_ref()) {
+        Some(program) => identify(program).map_err(|error| Error::invalid(format_args!("{error:#}"))),
+        None => PROGRAMS.iter().find_map(|name| identify(name.as_ref()).ok()).ok_or_else(|| {
+            Error::invalid(format_args!(
+                "none of {} is in PATH: specify the server with --program",
+                PROGRAMS.join(", ")
+            ))
+        }),
+    }
+}
+
+fn renamed_commands(command: &ServerCommand) -> Vec<(String, String)> {
+    let text = |word: &[u8]| String::from_utf8_lossy(word).into_owned();
+    let pairs = command.all("rename-command").filter_map(|arguments| match arguments {
+        [original, new] if !new.is_empty() => Some((text(original), text(new))),
+        _ => None,
+    });
+    pairs.collect()
+}
+
+/// Returns the paths in a directory. A file has none.
+fn entries(dir: &Path) -> impl Iterator<Item = PathBuf> + use<> {
+    fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.path())
+}
+
+fn has_extension(path: &Path, extension: &str) -> bool {
+    path.extension().is_some_and(|own| own == extension)
+}
+
+/// Returns whether a path is a snapshot or an AOF, and not one that a server has left unfinished.
+fn looks_like_data(path: &Path) -> bool {
+    let name = path.file_name().unwrap_or_default().to_string_lossy();
+    if name.starts_with("temp-") || name.starts_with('.') {
+        return false;
+    }
+    if path.is_dir() {
+        return entries(path).any(|entry| has_extension(&entry, "manifest"));
+    }
+    path.is_file() && (has_extension(path, "aof") || header::is_snapshot(path))
+}
+
+/// Returns a file, or the files of an AOF directory that have data. A server rewrites the manifest without adding any.
+pub(super) fn parts(path: &Path) -> Vec<PathBuf> {
+    if !path.is_dir() {
+        return vec![path.to_owned()];
+    }
+    entries(path).filter(|entry| entry.is_file() && !has_extension(entry, "manifest")).collect()
+}
+
+pub(super) fn written_at(path: &Path) -> Option<SystemTime> {
+    parts(path).iter().filter_map(|part| fs::metadata(part).ok()?.modified().ok()).max()
+}
+
+/// Returns the release that first wrote the snapshot with which a file or an AOF directory begins.
+fn writer(path: &Path) -> Option<Release> {
+    parts(path).iter().find_map(|part| header::writer(part))
+}
+
+/// Returns the newest known release of the same product, or the release itself if it is newer still.
+fn newest_like(release: &Release) -> Release {
+    let known = releases::RELEASES.iter().filter(|known| known.store() == release.store());
+    known.chain([release]).max_by_key(|known| (known.major(), known.minor())).unwrap_or(release).short()
+}

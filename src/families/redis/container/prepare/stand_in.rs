@@ -1,0 +1,244 @@
+//! Gets the server's final command line from a start script.
+//!
+//! A script may add options, load modules and change the user. So a link to this binary, named like the server, goes first in `PATH`,
+//! and the files are prepared when the script runs it. That requires a script that runs the server by its bare name and doesn't care
+//! where it is. The entrypoint of Redis 8, for example, drops its privileges only for the binary at its usual path.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    env,
+    ffi::{OsStr, OsString},
+    fs::{self, File, Permissions},
+    io::{self, Read},
+    os::unix::fs::{PermissionsExt, symlink},
+    path::{Path, PathBuf},
+};
+
+use serde::{Deserialize, Serialize};
+
+use crate::command::PROGRAMS;
+
+const RECORD: &str = "segue-stand-in.json";
+/// Limits of the scripts that are read. Beyond them, no stand-in is used.
+const SCRIPT_BYTES_MAX: u64 = 64 << 10;
+const SCRIPTS_MAX: usize = 16;
+/// Words that suggest that a script changes `PATH`, or looks at where the server is.
+const DOUBTS: [&str; 14] = [
+    "PATH",
+    "source",
+    "sudo",
+    "su",
+    "runuser",
+    "--reset-env",
+    "-i",
+    "-l",
+    "-lc",
+    "--login",
+    "readlink",
+    "realpath",
+    "which",
+    "command",
+];
+
+/// What a stand-in needs to know. It is a file beside the links, because a script may clear the environment.
+#[derive(Serialize, Deserialize)]
+struct Record {
+    /// The arguments of `segue prepare`, without the command.
+    arguments: Vec<String>,
+    /// The real binary behind each name.
+    programs: BTreeMap<String, PathBuf>,
+}
+
+/// A script's call of a stand-in.
+pub struct Call {
+    pub arguments: Vec<String>,
+    pub program: PathBuf,
+    /// `PATH` without the stand-ins.
+    pub search_path: OsString,
+}
+
+/// Returns whether a word is the server's binary.
+#[must_use]
+pub fn is_server(word: &OsStr) -> bool {
+    PROGRAMS.iter().any(|name| Path::new(word).ends_with(name))
+}
+
+/// Returns whether a command is just a script that runs its arguments, and has none.
+#[must_use]
+pub fn lacks_arguments(command: &[OsString], search_path: &OsStr) -> bool {
+    let [only] = command else { return false };
+    !is_server(only) && script(only.as_ref(), search_path).is_some_and(|text| text.contains("exec \"$@\""))
+}
+
+/// Returns whether a command, as far as it and its scripts show, finds the server through `PATH`.
+#[must_use]
+pub fn fits(command: &[OsString], search_path: &OsStr) -> bool {
+    let line = command.iter().map(|word| word.to_string_lossy()).collect::<Vec<_>>().join("\n");
+    let Some(texts) = with_scripts(line, search_path) else { return false };
+    // An image's entrypoint mentions the server, but runs another command instead if it gets one.
+    let runs_own_default = command.get(1).is_none_or(|word| {
+        let word = word.to_string_lossy();
+        word.starts_with('-') || word.ends_with(".conf")
+    });
+    let entrypoint = command.first().and_then(|word| script(word.as_ref(), search_path));
+    let mut deciding = texts.iter().filter(|text| runs_own_default || Some(*text) != entrypoint.as_ref());
+    deciding.any(|text| words(text).any(|word| PROGRAMS.contains(&word)))
+        && !texts.iter().any(|text| raises_doubt(text))
+}
+
+fn raises_doubt(text: &str) -> bool {
+    let is_path_of_server = |word: &str| word.contains('/') && is_server(word.as_ref());
+    let sources_file = text.split(['\n', ';', '&']).any(|command| command.trim_start().starts_with(". "));
+    sources_file || words(text).any(|word| DOUBTS.contains(&word) || is_path_of_server(word))
+}
+
+fn words(text: &str) -> impl Iterator<Item = &str> {
+    text.split(|letter: char| !letter.is_alphanumeric() && !"_-./".contains(letter))
+        .filter(|word| !word.is_empty())
+}
+
+/// Returns a command line and all scripts that it leads to, unless they exceed the limits.
+fn with_scripts(line: String, search_path: &OsStr) -> Option<Vec<String>> {
+    let (mut texts, mut seen, mut next) = (vec![line], BTreeSet::new(), 0);
+    while let Some(text) = texts.get(next).cloned() {
+        // Within a script, other words are ordinary tools.
+        let may_be_script = |word: &&str| next == 0 || word.contains('/') || word.ends_with(".sh");
+        for word in words(&text).filter(may_be_script).filter(|word| !is_server(word.as_ref())) {
+            if seen.insert(word.to_owned()) {
+                texts.extend(script(word.as_ref(), search_path));
+            }
+        }
+        if texts.len() > SCRIPTS_MAX + 1 || text.len() as u64 > SCRIPT_BYTES_MAX {
+            return None;
+        }
+        next += 1;
+    }
+    Some(texts)
+}
+
+/// Returns the text of a script without its comments.
+fn script(word: &Path, search_path: &OsStr) -> Option<String> {
+    let path = find(word, search_path).or_else(|| word.is_file().then(|| word.to_owned()))?;
+    let mut bytes = Vec::new();
+    File::open(&path).ok()?.take(SCRIPT_BYTES_MAX + 1).read_to_end(&mut bytes).ok()?;
+    if !bytes.starts_with(b"#!") && path.extension().is_none_or(|extension| extension != "sh") {
+        return None;
+    }
+    let text = String::from_utf8_lossy(&bytes);
+    if bytes.len() as u64 > SCRIPT_BYTES_MAX {
+        return Some(text.into_owned());
+    }
+    Some(text.lines().filter(|line| !line.trim_start().starts_with('#')).collect::<Vec<_>>().join("\n"))
+}
+
+fn find(name: &Path, search_path: &OsStr) -> Option<PathBuf> {
+    let is_executable = |path: &PathBuf| {
+        fs::metadata(path).is_ok_and(|file| file.is_file() && file.permissions().mode() & 0o111 != 0)
+    };
+    env::split_paths(search_path).map(|dir| dir.join(name)).find(is_executable)
+}
+
+/// Creates links to `segue`, and returns a `PATH` that begins with them. They run `segue prepare` with these arguments.
+///
+/// # Errors
+/// No temporary directory can be written, or the server's user might be unable to run this binary.
+pub fn install(segue: &Path, arguments: Vec<String>, search_path: &OsStr) -> io::Result<OsString> {
+    let is_public = |path: &Path| fs::metadata(path).is_ok_and(|file| file.permissions().mode() & 0o001 != 0);
+    let found =
+        PROGRAMS.iter().filter_map(|name| Some(((*name).to_owned(), find(name.as_ref(), search_path)?)));
+    let record = Record { arguments, programs: found.collect() };
+    if record.programs.is_empty() || rustix::process::geteuid().is_root() && !segue.ancestors().all(is_public)
+    {
+        return Err(io::ErrorKind::Unsupported.into());
+    }
+    // Unlike /tmp, this is writable in a read-only container, and empty again after a restart.
+    let create = |parent: &Path| tempfile::Builder::new().prefix("segue-").tempdir_in(parent);
+    let dir = create("/dev/shm".as_ref()).or_else(|_| create(&env::temp_dir()))?;
+    fs::write(dir.path().join(RECORD), serde_json::to_vec(&record)?)?;
+    fs::set_permissions(dir.path().join(RECORD), Permissions::from_mode(0o644))?;
+    fs::set_permissions(dir.path(), Permissions::from_mode(0o755))?;
+    record.programs.keys().try_for_each(|name| symlink(segue, dir.path().join(name)))?;
+    env::join_paths([dir.keep()].into_iter().chain(env::split_paths(search_path))).map_err(io::Error::other)
+}
+
+/// Returns the call if this process was started as a stand-in, under the name `called_as`.
+#[must_use]
+pub fn call(called_as: &Path, search_path: &OsStr) -> Option<Call> {
+    let name = called_as.file_name()?.to_str().filter(|name| PROGRAMS.contains(name))?;
+    let link =
+        if called_as == Path::new(name) { find(called_as, search_path)? } else { called_as.to_owned() };
+    let dir = link.parent()?;
+    let Record { arguments, mut programs } =
+        serde_json::from_slice(&fs::read(dir.join(RECORD)).ok()?).ok()?;
+    let search_path = env::join_paths(env::split_paths(search_path).filter(|other| other != dir)).ok()?;
+    Some(Call { arguments, program: programs.remove(name)?, search_path })
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    const ENTRYPOINT: &str =
+        "#!/bin/sh\n# which user?\nif [ \"$1\" = redis-server ]; then chown -R redis .; fi\nexec \"$@\"\n";
+
+    /// Judges a command, with these scripts in `PATH`.
+    fn fits_with(command: &[&str], scripts: &[(&str, &str)]) -> bool {
+        let dir = tempfile::tempdir().unwrap();
+        for (name, text) in [("entry", ENTRYPOINT)].iter().chain(scripts) {
+            fs::write(dir.path().join(name), text).unwrap();
+            fs::set_permissions(dir.path().join(name), Permissions::from_mode(0o755)).unwrap();
+        }
+        fits(&command.iter().map(OsString::from).collect::<Vec<_>>(), dir.path().as_os_str())
+    }
+
+    #[test]
+    fn a_stand_in_is_used_only_if_the_server_is_run_by_its_bare_name() {
+        for command in [
+            &["entry", "valkey-server", "--port", "1"][..],
+            &["entry", "--appendonly", "yes"],
+            &["entry", "sh", "-c", "exec redis-server --port 1"],
+            &["tini", "--", "redis-server"],
+        ] {
+            assert!(fits_with(command, &[]), "{command:?}");
+        }
+        for command in [
+            &["entry", "/usr/local/bin/redis-server"][..],
+            &["entry", "supervisord"],
+            &["bash", "-lc", "redis-server"],
+            &["sh", "-c", "PATH=/opt/bin redis-server"],
+        ] {
+            assert!(!fits_with(command, &[]), "{command:?}");
+        }
+        for (text, expected) in [
+            ("exec redis-server", true),
+            (". /opt/env\nexec redis-server", false),
+            ("test $(readlink -f x) = y && exec redis-server", false),
+            ("echo starting redis-server; exec inner.sh", false),
+        ] {
+            let scripts = [("start.sh", text), ("inner.sh", "exec /opt/redis-server")];
+            assert_eq!(fits_with(&["entry", "start.sh"], &scripts), expected, "{text}");
+        }
+    }
+
+    #[test]
+    fn scripts_are_read_up_to_their_limits() {
+        let long = |bytes: u64| format!("redis-server{}", " ".repeat(bytes as usize - "redis-server".len()));
+        assert!(fits_with(&["a.sh"], &[("a.sh", &long(SCRIPT_BYTES_MAX))]));
+        assert!(!fits_with(&["a.sh"], &[("a.sh", &long(SCRIPT_BYTES_MAX + 1))]));
+        for (count, expected) in [(SCRIPTS_MAX, true), (SCRIPTS_MAX + 1, false)] {
+            let names: Vec<_> = (0..count).map(|number| format!("{number}.sh")).collect();
+            let scripts: Vec<_> = names.iter().map(|name| (&**name, "redis-server")).collect();
+            assert_eq!(fits_with(&names.iter().map(String::as_str).collect::<Vec<_>>(), &scripts), expected);
+        }
+    }
+
+    proptest! {
+        #[test]
+        fn a_path_of_the_server_is_noticed_in_any_text(before in "\\PC{0,20}", after in "\\PC{0,20}") {
+            let text = format!("{before} /bin/redis-server {after}");
+            prop_assert!(raises_doubt(&text));
+        }
+    }
+}

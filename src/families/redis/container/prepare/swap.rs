@@ -1,0 +1,326 @@
+//! Puts new files in place, and keeps the originals.
+//!
+//! Each name is exchanged atomically, so a server finds a complete file under it whenever this process is killed. If a move fails,
+//! the earlier ones are undone. Where the file system can't exchange two names, that takes two renames, and a plan in the staging
+//! directory lets the next run complete them.
+
+use std::{
+    fs::{self, File},
+    io,
+    path::{Path, PathBuf},
+    time::SystemTime,
+};
+
+use rustix::fs::{CWD, RenameFlags, renameat_with};
+use segue_base::atomic_file;
+use segue_core::Release;
+use segue_ops::Error;
+use serde::{Deserialize, Serialize};
+
+use super::observe::written_at;
+
+const STAGING: &str = ".segue-staging";
+const PLAN: &str = "plan.json";
+
+/// A replacement that is being staged. Names are relative to the directory.
+pub(super) struct Swap<'a> {
+    dir: &'a Path,
+    renames: Vec<Rename>,
+}
+
+#[derive(Serialize, Deserialize)]
+struct Plan {
+    /// Only Segue 0.4.0 reads this.
+    release: String,
+    originals: PathBuf,
+    renames: Vec<Rename>,
+}
+
+/// A file or directory that is set aside, and the one that takes its place.
+#[derive(Serialize, Deserialize)]
+struct Rename {
+    old: Option<PathBuf>,
+    new: PathBuf,
+}
+
+impl<'a> Swap<'a> {
+    pub fn is_staged(dir: &Path) -> bool {
+        dir.join(STAGING).exists()
+    }
+
+    pub fn is_interrupted(dir: &Path) -> bool {
+        dir.join(STAGING).join(PLAN).exists()
+    }
+
+    /// Completes the renames that an interruption has left half done, and discards the others. Returns where the originals are.
+    pub fn recover(dir: &Path) -> Result<Option<PathBuf>, Error> {
+        let (staging, file) = (dir.join(STAGING), dir.join(STAGING).join(PLAN));
+        let Some(plan) = atomic_file::read_json::<Plan>(&file).map_err(Error::cannot("read", &file))? else {
+            return Ok(None);
+        };
+        let originals = dir.join(&plan.originals);
+        for rename in &plan.renames {
+            rename.complete(dir, &originals, written_at(&file))?;
+        }
+        finish(dir).map_err(Error::cannot("delete", &staging))?;
+        let _has_originals = fs::remove_dir(&originals);
+        Ok(originals.exists().then_some(originals))
+    }
+
+    /// Begins a replacement, and deletes what an earlier one has staged. The caller needs exclusive use of the directory.
+    pub fn new(dir: &'a Path) -> Self {
+        let swap = Self { dir, renames: Vec::new() };
+        swap.discard();
+        swap
+    }
+
+    /// Returns the path at which the new content of a name is to be written.
+    pub fn stage(&self, name: &Path) -> Result<PathBuf, Error> {
+        let path = staged(self.dir, name);
+        make_parent(&path).map_err(Error::cannot("write", self.dir))?;
+        Ok(path)
+    }
+
+    /// Replaces a file that the server may need with its staged content.
+    pub fn replace(&mut self, name: &Path) {
+        self.renames.push(Rename { old: Some(name.to_owned()), new: name.to_owned() });
+    }
+
+    /// Adds a staged file. One that already has its name is of no use to the server, and is set aside.
+    pub fn add(&mut self, name: &Path) {
+        self.renames.push(Rename { old: None, new: name.to_owned() });
+    }
+
+    /// Sets a name aside once its successor is in place.
+    pub fn set_aside(&mut self, name: &Path, successor: &Path) {
+        self.renames.push(Rename { old: Some(name.to_owned()), new: successor.to_owned() });
+    }
+
+    /// Replaces the files. Returns where the originals are, if there are any.
+    pub fn commit(mut self, release: &Release) -> Result<Option<PathBuf>, Error> {
+        if self.renames.is_empty() {
+            return Ok(None);
+        }
+        let (dir, staging) = (self.dir, self.dir.join(STAGING));
+        let plan = self.write_plan(release).map_err(Error::cannot("write", &staging))?;
+        let (originals, mut moves) = (dir.join(&plan.originals), Moves::default());
+        for rename in &plan.renames {
+            let Err(error) = rename.carry_out(dir, &originals, &mut moves) else { continue };
+            let cause = explain(&dir.join(rename.old.as_ref().unwrap_or(&rename.new)), &error);
+            if moves.undo().is_err() {
+                return Err(Error::Aborted { cause, state: "the next start completes the conversion" });
+            }
+            let _harmless = remove(&originals).and_then(|()| finish(dir));
+            return Err(Error::Aborted { cause, state: "nothing was changed" });
+        }
+        let _deleted_by_the_next_run = finish(dir);
+        Ok(originals.exists().then_some(originals))
+    }
+
+    fn write_plan(&mut self, release: &Release) -> io::Result<Plan> {
+        // Earlier originals may be the only copy of content whose loss was accepted.
+        let mut names = (1..).map(|number| PathBuf::from(format!("segue-originals-{number}")));
+        let originals = names.find(|name| !self.dir.join(name).exists()).unwrap_or_default();
+        let plan =
+            Plan { release: release.to_string(), originals, renames: std::mem::take(&mut self.renames) };
+        let staging = self.dir.join(STAGING);
+        sync(self.dir)?;
+        atomic_file::write_json(&staging, &staging.join(PLAN), &plan)?;
+        Ok(plan)
+    }
+
+    fn discard(&self) {
+        if !Self::is_interrupted(self.dir) {
+            let _deleted_by_the_next_run = remove(&self.dir.join(STAGING));
+        }
+    }
+}
+
+impl Drop for Swap<'_> {
+    fn drop(&mut self) {
+        self.discard();
+    }
+}
+
+impl Rename {
+    fn carry_out(&self, dir: &Path, originals: &Path, moves: &mut Moves) -> io::Result<()> {
+        let (staged, live, kept) = (staged(dir, &self.new), dir.join(&self.new), originals.join(&self.new));
+        match &self.old {
+            Some(old) if *old != self.new => return moves.rename(&dir.join(old), &originals.join(old)),
+            Some(_) => {
+                moves.rename(&staged, &kept)?;
+                match moves.exchange(&kept, &live) {
+                    Err(error) if lacks_exchange(&error) => moves.rename(&kept, &staged)?,
+                    exchanged => return exchanged,
+                }
+            }
+            None => {}
+        }
+        if live.exists() {
+            moves.rename(&live, &kept)?;
+        }
+        moves.rename(&staged, &live)
+    }
+
+    fn complete(&self, dir: &Path, originals: &Path, planned_at: Option<SystemTime>) -> Result<(), Error> {
+        let Some(old) = &self.old else { return Ok(()) };
+        let (staged, live, kept) = (staged(dir, &self.new), dir.join(&self.new), originals.join(old));
+        let is_written_since = |name: &Path| written_at(&dir.join(name)) > planned_at;
+        let mut moves = Moves::default();
+        if staged.exists() && kept.exists() {
+            if let Some(name) = [old, &self.new].into_iter().find(|name| is_written_since(name)) {
+                return Err(Error::failed(format_args!(
+                    "a conversion was interrupted, and a server has written {} since: move back what it lacks from {}, then delete {}",
+                    dir.join(name).display(),
+                    originals.display(),
+                    dir.join(STAGING).display()
+                )));
+            }
+            return moves.rename(&staged, &live).map_err(Error::cannot("move", &staged));
+        }
+        let is_superseded = *old != self.new && !staged.exists() && live.exists();
+        if is_superseded && dir.join(old).exists() && !is_written_since(old) {
+            return moves.rename(&dir.join(old), &kept).map_err(Error::cannot("move", &dir.join(old)));
+        }
+        Ok(())
+    }
+}
+
+/// The moves that were made, so that they can be undone.
+#[derive(Default)]
+struct Moves(Vec<(PathBuf, PathBuf, RenameFlags)>);
+
+impl Moves {
+    fn rename(&mut self, from: &Path, to: &Path) -> io::Result<()> {
+        make_parent(to)?;
+        self.make(from, to, RenameFlags::empty())
+    }
+
+    fn exchange(&mut self, one: &Path, other: &Path) -> io::Result<()> {
+        self.make(one, other, RenameFlags::EXCHANGE)
+    }
+
+    fn make(&mut self, from: &Path, to: &Path, flags: RenameFlags) -> io::Result<()> {
+        renameat_with(CWD, from, CWD, to, flags)?;
+        self.0.push((from.to_owned(), to.to_owned(), flags));
+        to.parent().map_or(Ok(()), sync)
+    }
+
+    fn undo(self) -> io::Result<()> {
+        let mut reverse = Self::default();
+        self.0.iter().rev().try_for_each(|(from, to, flags)| reverse.make(to, from, *flags))
+    }
+}
+
+fn lacks_exchange(error: &io::Error) -> bool {
+    matches!(error.kind(), io::ErrorKind::InvalidInput | io::ErrorKind::Unsupported)
+}
+
+fn explain(path: &Path, error: &io::Error) -> String {
+    let path = path.display();
+    match error.kind() {
+        io::ErrorKind::ResourceBusy | io::ErrorKind::CrossesDevices => format!(
+            "cannot replace {path}, because it is mounted: mount its directory instead, or edit it for this release yourself"
+        ),
+        _ => format!("cannot replace {path}: {error}"),
+    }
+}
+
+fn staged(dir: &Path, name: &Path) -> PathBuf {
+    dir.join(STAGING).join("new").join(name)
+}
+
+/// Deletes the plan, and then the staged files that it refers to.
+fn finish(dir: &Path) -> io::Result<()> {
+    let staging = dir.join(STAGING);
+    fs::remove_file(staging.join(PLAN))?;
+    remove(&staging)?;
+    sync(dir)
+}
+
+fn make_parent(path: &Path) -> io::Result<()> {
+    path.parent().map_or(Ok(()), fs::create_dir_all)
+}
+
+fn sync(dir: &Path) -> io::Result<()> {
+    File::open(dir)?.sync_all()
+}
+
+fn remove(dir: &Path) -> io::Result<()> {
+    if dir.exists() { fs::remove_dir_all(dir) } else { Ok(()) }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+
+    const KEPT: &str = "segue-originals-1";
+
+    fn release() -> Release {
+        "redis-7.0".parse().unwrap()
+    }
+
+    fn read(dir: &Path, name: &str) -> String {
+        fs::read_to_string(dir.join(name)).unwrap_or_default()
+    }
+
+    /// Stages new content for the files `a` and `b`.
+    fn staged_pair(dir: &Path) -> Swap<'_> {
+        let mut swap = Swap::new(dir);
+        for name in ["a", "b"].map(Path::new) {
+            fs::write(dir.join(name), "old").unwrap();
+            fs::write(swap.stage(name).unwrap(), "new").unwrap();
+            swap.replace(name);
+        }
+        swap
+    }
+
+    /// Carries out the first `count` of the four renames that a file system without an exchange needs.
+    fn interrupted(count: usize) -> tempfile::TempDir {
+        let temporary = tempfile::tempdir().unwrap();
+        let dir = temporary.path();
+        staged_pair(dir).write_plan(&release()).unwrap();
+        let renames = ["a", "b"]
+            .map(Path::new)
+            .map(|name| [(dir.join(name), dir.join(KEPT).join(name)), (staged(dir, name), dir.join(name))]);
+        for (from, to) in renames.as_flattened().iter().take(count) {
+            Moves::default().rename(from, to).unwrap();
+        }
+        temporary
+    }
+
+    #[test]
+    fn after_an_interruption_each_file_is_either_old_or_new_with_its_original() {
+        let expected = ["old old  ", "new old old ", "new old old ", "new new old old", "new new old old"];
+        for (count, expected) in expected.into_iter().enumerate() {
+            let dir = interrupted(count);
+            assert_eq!(Swap::recover(dir.path()).unwrap().is_some(), count > 0);
+            let contents =
+                ["a", "b", "segue-originals-1/a", "segue-originals-1/b"].map(|name| read(dir.path(), name));
+            assert_eq!(contents.join(" "), expected, "after {count}");
+            assert!(!Swap::is_staged(dir.path()));
+        }
+    }
+
+    #[test]
+    fn what_a_server_wrote_after_the_interruption_is_not_replaced() {
+        let dir = interrupted(1);
+        let file = dir.path().join("a");
+        fs::write(&file, "later").unwrap();
+        File::open(&file).unwrap().set_modified(SystemTime::now() + Duration::from_secs(1)).unwrap();
+        assert!(Swap::recover(dir.path()).unwrap_err().to_string().contains("/a since"));
+        assert_eq!(read(dir.path(), "a"), "later");
+    }
+
+    #[test]
+    fn a_failed_move_undoes_the_earlier_ones() {
+        let dir = tempfile::tempdir().unwrap();
+        let mut swap = staged_pair(dir.path());
+        swap.set_aside("missing".as_ref(), "a".as_ref());
+        assert!(swap.commit(&release()).unwrap_err().to_string().contains("nothing was changed"));
+        assert_eq!(["a", "b"].map(|name| read(dir.path(), name)), ["old", "old"]);
+        assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 2);
+    }
+}

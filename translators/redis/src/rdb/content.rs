@@ -1,0 +1,44 @@
+//! What a rewriter has noticed about its input, for a caller that must decide whether to convert a file.
+
+use std::collections::BTreeSet;
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Content {
+    /// The input has a key, a function library, or a command other than `SELECT`.
+    pub has_data: bool,
+    /// The target doesn't load some of the input as it is.
+    pub is_changed: bool,
+    /// Types of modules that don't ship with a server, at most [`Self::MODULE_TYPES_MAX`].
+    pub module_types: BTreeSet<String>,
+}
+
+impl Content {
+    pub const MODULE_TYPES_MAX: usize = 64;
+
+    pub(crate) fn add_module_type(&mut self, name: &str) {
+        let is_new = !super::is_bundled(name) && !self.module_types.contains(name);
+        if is_new && self.module_types.len() < Self::MODULE_TYPES_MAX {
+            self.module_types.insert(name.to_owned());
+        }
+    }
+
+    pub(crate) fn add(&mut self, other: &Self) {
+        self.has_data |= other.has_data;
+        self.is_changed |= other.is_changed;
+        other.module_types.iter().for_each(|name| self.add_module_type(name));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn module_types_are_collected_up_to_their_limit() {
+        let mut content = Content::default();
+        content.add_module_type("vectorset");
+        assert!(content.module_types.is_empty(), "it ships with the server");
+        (0..=Content::MODULE_TYPES_MAX).for_each(|number| content.add_module_type(&number.to_string()));
+        assert_eq!(content.module_types.len(), Content::MODULE_TYPES_MAX);
+    }
+}
