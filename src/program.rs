@@ -173,13 +173,13 @@ fn verdicts(args: &VerdictsArgs) -> Result<(), Failure> {
 }
 
 fn run(args: RunArgs, known: &[KnownProtocol<'_>]) -> Result<(), Failure> {
-    let config_file = match args.lacks_config(variable("KUBERNETES_SERVICE_HOST").is_some())? {
-        true => args.pod.write_config(&variable)?,
-        false => args.config.config,
-    };
+    let is_derived = args.lacks_config(variable("KUBERNETES_SERVICE_HOST").is_some())?;
+    let config_file = if is_derived { args.pod.write_config(&variable)? } else { args.config.config };
     let Settings { config, additions } = Settings::load(&config_file, known)?;
     let set_log_level = log_to_stderr(&config.log);
-    args.pod.start_front(&config, &config_file)?;
+    if is_derived {
+        args.pod.start_upkeep(&config, &config_file, variable)?;
+    }
     let family = registry::family(&config.node.protocol)
         .ok_or_else(|| Failure::failed("[node] protocol is not a protocol that this Segue knows"))?;
     let passed = inherit::from_service_manager(ListenFd::from_env()).map_err(|error| {

@@ -192,8 +192,8 @@ pub(super) const PORTS: std::ops::RangeInclusive<u64> = 1..=65_535;
 pub(super) fn read(mut section: Section<'_>, problems: &mut Problems) -> RawIntercept {
     let line = section.line();
     let port = |n: u64| u16::try_from(n).ok();
-    let listen_port = |section: &mut Section<'_>, key, default, problems: &mut Problems| {
-        section.integer(key, "a port", PORTS, problems).and_then(port).unwrap_or(default)
+    let listen_port = |section: &mut Section<'_>, key, range, default, problems: &mut Problems| {
+        section.integer(key, "a port", range, problems).and_then(port).unwrap_or(default)
     };
     let ports = |section: &mut Section<'_>, key, problems: &mut Problems| {
         let numbers = section.numbers(key, "ports", PORTS, problems)?;
@@ -206,8 +206,14 @@ pub(super) fn read(mut section: Section<'_>, problems: &mut Problems) -> RawInte
         place: "[intercept]".to_owned(),
         mode: section.required_text("mode", MODE_EXPECTED, mode, problems).map(|mode| mode.value),
         listen_ports: [
-            listen_port(&mut section, "inbound_listen_port", INBOUND_LISTEN_PORT_DEFAULT, problems),
-            listen_port(&mut section, "outbound_listen_port", OUTBOUND_LISTEN_PORT_DEFAULT, problems),
+            listen_port(
+                &mut section,
+                "inbound_listen_port",
+                0..=*PORTS.end(),
+                INBOUND_LISTEN_PORT_DEFAULT,
+                problems,
+            ),
+            listen_port(&mut section, "outbound_listen_port", PORTS, OUTBOUND_LISTEN_PORT_DEFAULT, problems),
         ],
         inbound_ports: ports(&mut section, "inbound_ports", problems),
         outbound_ports: ports(&mut section, "outbound_ports", problems),
@@ -303,6 +309,9 @@ pub(super) fn check(
     };
     if raw.mark == 0 && mode == Some(InterceptMode::Tproxy) {
         wrong("mark", "tproxy needs a mark; choose one above 0");
+    }
+    if inbound == 0 && raw.mark != 0 {
+        wrong("inbound_listen_port", "0 opens no port, but the rules need one; choose one above 0");
     }
     if store.is_none() && !outbound_ports.is_empty() && raw.mark != 0 {
         wrong(

@@ -4,7 +4,11 @@ use segue_config::intercept::{OUTBOUND_LISTEN_PORT_DEFAULT, POD_GROUP};
 
 use super::{InterceptError, apply::nft};
 
-/// Redirects the connections of this network namespace to these ports on other hosts, except those of the sidecar's group.
+/// The users of Istio's and Linkerd's proxies. They forward the sidecar's own connections, which would otherwise loop.
+const MESH_PROXY_USERS: &str = "1337, 2102";
+
+/// Redirects the connections of this network namespace to these ports on other hosts, except those of the sidecar's group. The rule
+/// precedes that of a service mesh, so a link passes through the sidecar first and then through the mesh.
 ///
 /// # Errors
 /// `nft` is missing, or this process lacks CAP_NET_ADMIN.
@@ -16,7 +20,8 @@ pub fn install(ports: &[u16]) -> Result<(), InterceptError> {
         table inet segue {{
             chain outbound {{
                 type nat hook output priority -101; policy accept;
-                oifname != \"lo\" tcp dport {{ {ports} }} meta skgid != {POD_GROUP} redirect to :{OUTBOUND_LISTEN_PORT_DEFAULT}
+                oifname != \"lo\" tcp dport {{ {ports} }} meta skgid != {POD_GROUP} meta skuid != {{ {MESH_PROXY_USERS} }} \
+                    redirect to :{OUTBOUND_LISTEN_PORT_DEFAULT}
             }}
         }}\n"
     );

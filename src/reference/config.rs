@@ -82,7 +82,7 @@ const TABLES: &[Table] = &[
         ("include", Like("all"), "Address ranges whose incoming connections are intercepted."),
         ("exclude", Unset, "Address ranges to leave alone, such as `[\"10.9.0.0/16\"]`."),
         ("ipv4 ipv6", Is("true"), "Address families to intercept."),
-        ("inbound_listen_port", Is("15001"), "Where the sidecar receives incoming connections."),
+        ("inbound_listen_port", Is("15001"), "Where the sidecar receives incoming connections. With `mark = 0`, `0` opens no such port."),
         ("outbound_listen_port", Is("15002"), "Where it receives outgoing ones."),
         ("mark", Is("0x6d"), "Firewall mark of the sidecar's own connections. The next number is used too, also as a routing table, which rules out 252 to 254. Only the bytes that these two occupy are changed. `0` sets no mark."),
     ] },

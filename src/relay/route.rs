@@ -117,7 +117,9 @@ impl ListenerKind {
                 continue;
             }
             let listen = SocketAddr::new(transparent::unspecified(ipv6), intercept.inbound_listen_port);
-            all.push((Self::Intercepted { listen, direction: Direction::Inbound }, is_transparent));
+            if intercept.inbound_listen_port != 0 {
+                all.push((Self::Intercepted { listen, direction: Direction::Inbound }, is_transparent));
+            }
             if !intercept.outbound_ports.is_empty() {
                 let listen = SocketAddr::new(transparent::loopback(ipv6), intercept.outbound_listen_port);
                 all.push((Self::Intercepted { listen, direction: Direction::Outbound }, false));

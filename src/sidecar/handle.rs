@@ -189,6 +189,7 @@ impl admin::AdminBackend for SidecarHandle {
 
     fn gather_metrics(&self) -> Vec<MetricFamily> {
         let mut metrics = self.relay.gather_metrics();
+        self.process_metrics.translation_off.set((self.relay.translation().mode == "off").into());
         metrics.extend(self.process_metrics.gather());
         metrics.extend(self.mesh_metrics.iter().flat_map(raft::Metrics::gather));
         metrics.extend(self.agent_metrics.iter().flat_map(agent::Metrics::gather));

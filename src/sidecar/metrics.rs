@@ -13,6 +13,7 @@ const TICKS_PER_S: f64 = 100.0;
 pub struct ProcessMetrics {
     registry: Registry,
     pub intercept_repairs: IntCounter,
+    pub(crate) translation_off: IntGauge,
     cpu_seconds: Counter,
     memory_bytes: IntGauge,
     started: IntGauge,
@@ -27,6 +28,10 @@ impl ProcessMetrics {
             intercept_repairs: IntCounter::new(
                 "segue_intercept_repairs_total",
                 "Repairs of interception rules that somebody else had removed",
+            )?,
+            translation_off: IntGauge::new(
+                "segue_translation_off",
+                "1 while links pass unchanged because the mode is off, as in a pod whose server refuses the sidecar's login",
             )?,
             cpu_seconds: Counter::new(
                 "process_cpu_seconds_total",
@@ -48,6 +53,7 @@ impl ProcessMetrics {
     pub(crate) fn collectors(&self) -> Vec<Box<dyn Collector>> {
         vec![
             Box::new(self.intercept_repairs.clone()),
+            Box::new(self.translation_off.clone()),
             Box::new(self.cpu_seconds.clone()),
             Box::new(self.memory_bytes.clone()),
             Box::new(self.started.clone()),

@@ -22,8 +22,10 @@ Annotations of a pod:
   segue/hand-over: \"false\"    don't move the master role; \"true\" does so even under an operator
   segue/mode                  intercept or front
   segue/loss                  degrade drops content that the release can't hold
-  segue/container             the server's container [default: the one with a Redis or Valkey image and the port]
-  segue/port                  [default: 6379]
+  segue/container             the server's container [default: the one with a Redis or Valkey image]
+  segue/port                  [default: 6379, or else the first that the container declares]
+  segue/cpu, segue/memory     the sidecar's request and limit [default: 10m to 250m, and 32Mi to 128Mi]
+  segue/metrics-port          [default: 9464, or 29464 beside other applications]
   segue/data-dir              [default: the mount that ends in /data, or else that of the first claim]")]
 pub struct InjectArgs {
     /// Image with the segue binary and nft.

@@ -6,10 +6,12 @@
 //! | `preparation` | `segue prepare` |
 //! | [`inject`] | `segue inject` |
 //! | [`server`] | the config of a sidecar that has no config file |
+//! | `upkeep` | adapts that config while the sidecar runs |
 
 pub mod inject;
 mod preparation;
 pub mod server;
+mod upkeep;
 
 use std::{
     ffi::OsString,
@@ -24,8 +26,11 @@ use std::{
 
 use clap::Args;
 use segue_api::Status;
-use segue_config::{Config, KnownProtocol, StoreAddress, time::time};
-use segue_container::{Environment, ready};
+use segue_config::{Config, KnownProtocol, StoreAddress, admin::TOKEN_FILE, time::time};
+use segue_container::{
+    Environment,
+    ready::{self, Readiness},
+};
 use segue_core::Protocol;
 use segue_family_redis::hand_over::{self, Outcome};
 use segue_ops::{Error, Event, Progress, client};
@@ -36,6 +41,9 @@ use super::{Failure, progress, store_access};
 pub(crate) use preparation::as_stand_in;
 pub use preparation::{PrepareArgs, prepare};
 use server::ServerArgs;
+
+/// Time for which a pod waits for its server to listen. After that, there may be none, and the pod's own probes decide.
+const SERVER_WAIT: Duration = Duration::from_secs(30);
 
 /// The server that a command works on.
 #[derive(Clone, Debug, Args)]
@@ -109,7 +117,17 @@ pub async fn ready(
     environment: Environment<'_>,
 ) -> Result<(), Failure> {
     let (config, directory, _state) = load(&args.target, known, environment)?;
-    let mut checked = ready::check(&directory.own_options().await.map_err(Failure::failed)?).await;
+    let mut checked = match ready::check(&directory.own_options().await.map_err(Failure::failed)?).await {
+        Readiness::Ready => Ok(()),
+        Readiness::NotReady(reason) => Err(reason),
+        Readiness::NoServer(reason) if environment("SEGUE_POD").is_none() || is_starting(&config) => {
+            Err(reason)
+        }
+        Readiness::NoServer(reason) | Readiness::Unknown(reason) => {
+            progress::on_stderr()(Event::Warning(format!("{reason}; Segue doesn't hold up the rollout")));
+            Ok(())
+        }
+    };
     if let (Err(reason), Some(file)) = (&mut checked, &args.target.config) {
         let status =
             client::get(&client::Sidecar::of_config(Config::admin_client(file)?), "/v1/status").await;
@@ -128,6 +146,12 @@ pub async fn ready(
         let _only_a_copy = fs::write(file, checked.clone().err().unwrap_or_default());
     }
     checked.map_err(Failure::failed)
+}
+
+/// Returns whether a pod's server may still be starting. The token is as old as the pod's first sidecar.
+fn is_starting(config: &Config) -> bool {
+    let created = fs::metadata(config.state.dir.join(TOKEN_FILE)).and_then(|token| token.modified());
+    created.is_ok_and(|created| created.elapsed().unwrap_or_default() < SERVER_WAIT)
 }
 
 /// Moves the master role away, and replaces this process with the command if there is one.

@@ -5,24 +5,22 @@
 use std::{
     ffi::OsString,
     fs,
-    net::{IpAddr, Ipv6Addr, SocketAddr, TcpListener},
+    net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener},
     os::unix::fs::DirBuilderExt,
     path::{Path, PathBuf},
-    thread,
 };
 
 use clap::{Args, ValueEnum};
-use hyper::Method;
 use segue_base::atomic_file;
 use segue_config::{
-    Config, KnownProtocol, METRICS_DEFAULT, Secret, StoreAddress, admin::TOKEN_FILE,
-    intercept::INBOUND_LISTEN_PORT_DEFAULT,
+    ADMIN_DEFAULT, Config, KnownProtocol, METRICS_DEFAULT, Secret, StoreAddress, admin::TOKEN_FILE,
 };
-use segue_container::{Environment, ServerCommand, front};
-use segue_ops::{Error, Event, Progress, client, token};
+use segue_container::{Access, Environment, Given, Login, ServerCommand};
+use segue_ops::{Error, Event, Progress, token};
 use toml::{Table, Value, toml};
 
-use crate::cli::{Failure, LossChoice, progress, store_access};
+use super::upkeep;
+use crate::cli::{Failure, LossChoice, progress};
 
 pub(super) const PROTOCOL: &str = "redis";
 const CONFIG: &str = "segue.toml";
@@ -86,51 +84,30 @@ impl PodArgs {
     /// Writes the config, the passwords and the token, and returns the config's path.
     ///
     /// # Errors
-    /// A password can't be read, the server's TLS files are unknown, or the state directory can't be written.
+    /// The given password file can't be read, or the state directory can't be written.
     pub fn write_config(&self, environment: Environment<'_>) -> Result<PathBuf, Failure> {
-        let Self { server, front, command, .. } = self;
         let dir = &self.state_dir.clone().unwrap_or_else(|| std::env::temp_dir().join("segue"));
         fs::DirBuilder::new()
             .recursive(true)
             .mode(0o700)
             .create(dir)
             .map_err(Error::cannot("create", dir))?;
-        let cwd = std::env::current_dir().unwrap_or_default();
-        let access = ServerCommand::parse(command, &cwd).access(
-            server.store.clone(),
-            server.password_file.as_deref(),
-            environment,
-        )?;
+        let (access, progress) = (self.access(environment)?, progress::on_stderr());
+        access.warnings.iter().for_each(|warning| progress(Event::Warning(warning.clone())));
 
         let (store, port) = (access.address.to_string(), access.address.port());
         let id: String =
             environment("SEGUE_POD").map_or("local".into(), |pod| pod.chars().take(63).collect());
         let mut node = toml! { id = id protocol = PROTOCOL store = store };
-        node.extend(
-            server
-                .user
-                .clone()
-                .or_else(|| environment("SEGUE_USER"))
-                .map(|user| ("username".into(), user.into())),
-        );
-        for (key, secret) in
-            [("password_file", &access.password), ("sentinel_password_file", &access.sentinel_password)]
-        {
-            let Some(secret) = secret else { continue };
-            write(&dir.join(key), secret.reveal())?;
-            node.insert(key.into(), key.into());
-        }
-        let is_ipv6 = environment("SEGUE_POD_IP").is_some_and(|ip| ip.contains(':'));
-        let metrics = format!("{}:{}", if is_ipv6 { "[::]" } else { "0.0.0.0" }, METRICS_DEFAULT.port());
-        let loss = if loss_or_default(environment, &progress::on_stderr()) == LossChoice::Degrade {
-            "degrade"
-        } else {
-            "refuse"
-        };
+        set_login(&mut node, dir, access.logins.first(), access.sentinel_password.as_ref())?;
+        let [metrics, admin] = listen_addresses(environment).map(|address| address.to_string());
+        let loss =
+            if loss_or_default(environment, &progress) == LossChoice::Degrade { "degrade" } else { "refuse" };
         let mut config = toml! { node = node state = { dir = "." } metrics = { listen = metrics } translation = { loss = loss } };
         provide_token(&dir.join(TOKEN_FILE))?;
-        config.extend(toml! { admin = { token_file = TOKEN_FILE, hide_keys = true } });
+        config.extend(toml! { admin = { listen = admin, token_file = TOKEN_FILE, hide_keys = true } });
         if let Some(tls) = access.tls {
+            let cwd = std::env::current_dir().unwrap_or_default();
             let value = |key: &str, text: String| {
                 if key.ends_with("_file") { cwd.join(text).display().to_string() } else { text }
             };
@@ -139,15 +116,26 @@ impl PodArgs {
                 Table::from_iter(tls.map(|(key, text)| (key.into(), value(key, text).into()))).into(),
             );
         }
-        if front.is_some() {
-            config.insert("link".into(), link(([127, 0, 0, 1], INBOUND_LISTEN_PORT_DEFAULT).into()));
+        if self.front.is_some() {
+            // A config needs a link, so it waits at a port that nobody uses.
+            config.insert("link".into(), link(free_address((Ipv4Addr::LOCALHOST, 0).into())));
         } else {
             let ipv6 = TcpListener::bind((Ipv6Addr::LOCALHOST, 0)).is_ok();
-            config.extend(toml! { intercept = { mode = "redirect", on_failure = "closed", mark = 0, outbound_ports = [port], bus = true, ipv6 = ipv6 } });
+            config.extend(toml! {
+                intercept = { mode = "redirect", on_failure = "closed", mark = 0, inbound_listen_port = 0, outbound_ports = [port], bus = true, ipv6 = ipv6 }
+            });
         }
         let file = dir.join(CONFIG);
         write(&file, &config.to_string())?;
         Ok(file)
+    }
+
+    pub(super) fn access(&self, environment: Environment<'_>) -> Result<Access, Error> {
+        let ServerArgs { store, user, password_file } = &self.server;
+        let given =
+            Given { address: store.clone(), user: user.clone(), password_file: password_file.as_deref() };
+        ServerCommand::parse(&self.command, &std::env::current_dir().unwrap_or_default())
+            .access(given, environment)
     }
 
     /// With `--front`, starts a thread that moves the sidecar's link to the server's address whenever the server runs.
@@ -155,49 +143,59 @@ impl PodArgs {
     /// # Errors
     /// The thread can't be started.
     pub fn start_front(&self, config: &Config, file: &Path) -> Result<(), Failure> {
-        let (Some(ip), Some(store), Some(directory)) =
-            (self.front, &config.node.store, store_access::directory(config)?)
-        else {
-            return Ok(());
-        };
-        let text = fs::read_to_string(file).map_err(Error::cannot("read", file))?;
-        let mut listener = Front {
-            sidecar: client::Sidecar::of_config(Config::admin_client(file)?),
-            closed: text.parse().map_err(Failure::failed)?,
-            file: file.to_owned(),
-            address: SocketAddr::new(ip, store.port()),
-            is_open: false,
-        };
-        let runtime =
-            tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(Failure::failed)?;
-        let keep = move || runtime.block_on(front::keep(&directory, &mut listener));
-        thread::Builder::new().name("front".to_owned()).spawn(keep).map(drop).map_err(Failure::failed)
+        upkeep::start(self, config, file, None)
+    }
+
+    /// Starts the thread that adapts a derived config to its server.
+    pub(crate) fn start_upkeep(
+        &self,
+        config: &Config,
+        file: &Path,
+        environment: fn(&str) -> Option<String>,
+    ) -> Result<(), Failure> {
+        upkeep::start(self, config, file, Some(environment))
     }
 }
 
-/// The sidecar's link, which a reload of its config moves.
-struct Front {
-    sidecar: client::Sidecar,
-    /// The config in which the link is out of the server's way.
-    closed: Table,
-    file: PathBuf,
-    address: SocketAddr,
-    is_open: bool,
-}
-
-impl front::Listener for Front {
-    async fn set(&mut self, is_open: bool) -> Result<(), String> {
-        if is_open != self.is_open {
-            let mut config = self.closed.clone();
-            config.extend(is_open.then(|| ("link".to_owned(), link(self.address))));
-            write(&self.file, &config.to_string()).map_err(|error| error.to_string())?;
-            client::request(&self.sidecar, Method::PUT, "/v1/config/reload", Vec::new())
-                .await
-                .map_err(|error| error.to_string())?;
-            self.is_open = is_open;
+/// Writes the passwords to the state directory, and sets the keys of `[node]` that refer to them.
+pub(super) fn set_login(
+    node: &mut Table,
+    dir: &Path,
+    login: Option<&Login>,
+    sentinel_password: Option<&Secret>,
+) -> Result<(), Error> {
+    node.remove("username");
+    node.extend(login.and_then(|login| login.user.clone()).map(|user| ("username".into(), user.into())));
+    let password = login.map(|login| &login.password);
+    for (key, secret) in
+        [("password_file", password), ("sentinel_password_file", sentinel_password.or(password))]
+    {
+        node.remove(key);
+        if let Some(secret) = secret {
+            write(&dir.join(key), secret.reveal())?;
+            node.insert(key.into(), key.into());
         }
-        Ok(())
     }
+    Ok(())
+}
+
+/// Returns the addresses of the metrics and of the admin API. If the metrics leave their default port, so does the API, whose default
+/// is also Envoy's.
+fn listen_addresses(environment: Environment<'_>) -> [SocketAddr; 2] {
+    let given = environment("SEGUE_METRICS_PORT").and_then(|text| text.parse::<u16>().ok());
+    let (metrics_port, admin_port) = match given.filter(|port| *port != METRICS_DEFAULT.port()) {
+        Some(port) => (port, port.wrapping_add(1)),
+        None => (METRICS_DEFAULT.port(), ADMIN_DEFAULT.port()),
+    };
+    let is_ipv6 = environment("SEGUE_POD_IP").is_some_and(|ip| ip.contains(':'));
+    let any: IpAddr = if is_ipv6 { Ipv6Addr::UNSPECIFIED.into() } else { Ipv4Addr::UNSPECIFIED.into() };
+    [SocketAddr::new(any, metrics_port), SocketAddr::new(ADMIN_DEFAULT.ip(), admin_port)].map(free_address)
+}
+
+/// Returns this address, or one with a free port if its own is 0 or in use.
+fn free_address(wanted: SocketAddr) -> SocketAddr {
+    let bind = |port| TcpListener::bind((wanted.ip(), port)).and_then(|listener| listener.local_addr());
+    bind(wanted.port()).or_else(|_| bind(0)).unwrap_or(wanted)
 }
 
 /// Generates a token, unless an earlier start has: its clients keep working when the sidecar restarts.
@@ -208,12 +206,12 @@ fn provide_token(file: &Path) -> Result<(), Error> {
     write(file, token::generate().map_err(Error::failed)?.reveal())
 }
 
-fn link(listen: SocketAddr) -> Value {
+pub(super) fn link(listen: SocketAddr) -> Value {
     let listen = listen.to_string();
     vec![toml! { listen = listen to = "store" }].into()
 }
 
-fn write(file: &Path, text: &str) -> Result<(), Error> {
+pub(super) fn write(file: &Path, text: &str) -> Result<(), Error> {
     atomic_file::write(file.parent().unwrap_or(file), file, text.as_bytes())
         .map(drop)
         .map_err(Error::cannot("write", file))

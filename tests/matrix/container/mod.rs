@@ -3,6 +3,7 @@
 mod histories;
 mod prepare;
 mod recorded;
+mod sidecar;
 
 use std::process::Command;
 

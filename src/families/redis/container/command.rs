@@ -36,14 +36,31 @@ pub struct ServerCommand {
     pub(super) is_incomplete: bool,
 }
 
-/// The address, login and TLS files by which the sidecar reaches its server.
+/// The address, logins and TLS files by which the sidecar may reach its server.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Access {
     pub address: StoreAddress,
-    pub password: Option<Secret>,
+    /// Every login that the container reveals, the most likely first.
+    pub logins: Vec<Login>,
+    /// Without it, Sentinel gets the server's password.
     pub sentinel_password: Option<Secret>,
-    /// The keys of a `[tls]` table, if the port uses TLS.
+    /// The keys of a `[tls]` table, if the port uses TLS and its files are known.
     pub tls: Option<[(&'static str, String); 4]>,
+    pub warnings: Vec<String>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Login {
+    pub user: Option<String>,
+    pub password: Secret,
+}
+
+/// What the operator has specified. It overrides the command, which overrides the environment.
+#[derive(Default)]
+pub struct Given<'a> {
+    pub address: Option<StoreAddress>,
+    pub user: Option<String>,
+    pub password_file: Option<&'a Path>,
 }
 
 impl ServerCommand {
@@ -115,16 +132,12 @@ impl ServerCommand {
             .map(|it| String::from_utf8_lossy(it).into_owned())
     }
 
-    /// Returns how to reach the server. `address` and `password_file` override the command, which overrides the environment.
+    /// Returns how to reach the server.
     ///
     /// # Errors
-    /// A password file can't be read, or a file for TLS is unknown.
-    pub fn access(
-        &self,
-        address: Option<StoreAddress>,
-        password_file: Option<&Path>,
-        environment: Environment<'_>,
-    ) -> Result<Access, Error> {
+    /// The given password file can't be read.
+    pub fn access(&self, given: Given<'_>, environment: Environment<'_>) -> Result<Access, Error> {
+        let Given { address, user, password_file } = given;
         let variable =
             |name: &str| ["REDIS", "VALKEY"].iter().find_map(|it| environment(&format!("{it}_{name}")));
         let setting = |option: &str, name: &str| self.text(option).or_else(|| variable(name));
@@ -144,16 +157,14 @@ impl ServerCommand {
         let address =
             address.unwrap_or_else(|| std::net::SocketAddr::from(([127, 0, 0, 1], own_port)).into());
 
+        let mut warnings = Vec::new();
         let file = |option: &str, name: &str| {
-            let unknown = || {
-                Error::invalid(format_args!(
-                    "the server uses TLS, but its {option} is unknown: set REDIS_{name}"
-                ))
-            };
-            setting(option, name).ok_or_else(unknown)
+            setting(option, name).ok_or_else(|| format!(
+            "the server uses TLS, but its {option} is unknown, so nothing is translated; if it replicates over TLS, set REDIS_{name}"
+        ))
         };
         let tls = || {
-            Ok::<_, Error>([
+            Ok([
                 ("certificate_file", file("tls-cert-file", "TLS_CERT_FILE")?),
                 ("key_file", file("tls-key-file", "TLS_KEY_FILE")?),
                 ("ca_file", file("tls-ca-cert-file", "TLS_CA_FILE")?),
@@ -164,31 +175,38 @@ impl ServerCommand {
                 ),
             ])
         };
-        let password = match password_file {
-            Some(file) => Some(read_secret(file)?),
-            None => secret(&["SEGUE_PASSWORD"], environment)?,
+        let tls = if tls_port == Some(address.port()) {
+            tls().map_err(|why| warnings.push(why)).ok()
+        } else {
+            None
         };
-        let password = match password.or_else(|| self.text("requirepass").map(Secret::new)) {
-            None => secret(&PASSWORDS, environment)?,
-            password => password,
-        };
-        Ok(Access {
-            tls: (tls_port == Some(address.port())).then(tls).transpose()?,
-            sentinel_password: secret(&["SEGUE_SENTINEL_PASSWORD", "SENTINELAUTH"], environment)?
-                .or_else(|| password.clone()),
-            address,
-            password,
-        })
+
+        let mut from_environment = |names: &[&str]| secrets(names, environment, &mut warnings);
+        let mut passwords = Vec::from_iter(password_file.map(read_secret).transpose()?);
+        passwords.extend(from_environment(&["SEGUE_PASSWORD"]));
+        passwords.extend(self.text("requirepass").map(Secret::new));
+        passwords.extend(from_environment(&PASSWORDS));
+        let sentinel_password =
+            from_environment(&["SEGUE_SENTINEL_PASSWORD", "SENTINELAUTH"]).into_iter().next();
+
+        let user = user.or_else(|| environment("SEGUE_USER"));
+        let mut logins: Vec<_> =
+            passwords.into_iter().map(|password| Login { user: user.clone(), password }).collect();
+        // The servers of a set have the same users, so the login for the master usually works here too.
+        let for_master = self.text("masterauth").map(Secret::new);
+        logins.extend(for_master.map(|password| Login { user: self.text("masteruser"), password }));
+        logins.dedup();
+        Ok(Access { address, logins, sentinel_password, tls, warnings })
     }
 }
 
-/// Returns the value of the first of these variables that is set, or the content of the file that its `_FILE` form specifies.
-fn secret(names: &[&str], environment: Environment<'_>) -> Result<Option<Secret>, Error> {
+/// Returns the value of each of these variables that is set, or the content of the file that its `_FILE` form specifies.
+fn secrets(names: &[&str], environment: Environment<'_>, warnings: &mut Vec<String>) -> Vec<Secret> {
     let read = |name: &&str| match environment(&format!("{name}_FILE")) {
-        Some(file) => Some(read_secret(file.as_ref())),
-        None => environment(name).map(|text| Ok(Secret::new(text))),
+        Some(file) => read_secret(file.as_ref()).map_err(|error| warnings.push(error.to_string())).ok(),
+        None => environment(name).map(Secret::new),
     };
-    names.iter().find_map(read).transpose()
+    names.iter().filter_map(read).collect()
 }
 
 fn read_secret(file: &Path) -> Result<Secret, Error> {
@@ -208,7 +226,7 @@ mod tests {
 
     fn access(words: &[&str], variables: &[(&str, &str)]) -> Result<Access, Error> {
         let environment = |name: &str| variables.iter().find(|it| it.0 == name).map(|it| it.1.to_owned());
-        parse(words, "/".as_ref()).access(None, None, &environment)
+        parse(words, "/".as_ref()).access(Given::default(), &environment)
     }
 
     #[test]
@@ -250,18 +268,23 @@ mod tests {
     fn the_variables_of_the_charts_supply_what_a_start_script_hides() {
         let plain = access(&["start.sh"], &[("REDIS_PORT", "tcp://10.0.0.1:7000"), ("AUTH", "a")]).unwrap();
         assert_eq!((plain.address.port(), plain.tls), (6379, None));
-        assert_eq!(plain.password.unwrap().reveal(), "a");
-        let own = access(&["--requirepass", "b"], &[("AUTH", "a")]).unwrap();
-        assert_eq!(own.sentinel_password.unwrap().reveal(), "b");
+        assert_eq!(plain.logins[0].password.reveal(), "a");
+        let words = ["--requirepass", "b", "--masteruser", "replica", "--masterauth", "c"];
+        let own = access(&words, &[("AUTH", "a"), ("REDIS_PASSWORD_FILE", "/nowhere")]).unwrap();
+        let logins: Vec<_> =
+            own.logins.iter().map(|login| (login.user.as_deref(), login.password.reveal())).collect();
+        assert_eq!(logins, [(None, "b"), (None, "a"), (Some("replica"), "c")]);
+        assert!(own.warnings[0].contains("/nowhere"));
 
         let mut tls =
             vec![("VALKEY_TLS_ENABLED", "yes"), ("VALKEY_TLS_CERT_FILE", "c"), ("VALKEY_TLS_KEY_FILE", "k")];
-        assert!(access(&[], &tls).unwrap_err().to_string().ends_with("set REDIS_TLS_CA_FILE"));
+        assert!(access(&[], &tls).unwrap().warnings[0].ends_with("set REDIS_TLS_CA_FILE"));
         tls.push(("VALKEY_TLS_CA_FILE", "a"));
         assert_eq!(access(&[], &tls).unwrap().tls.unwrap().map(|it| it.1), ["c", "k", "a", "yes"]);
         assert_eq!(access(&["--tls-port", "7000"], &tls).unwrap().tls, None, "replicas use the plain port");
         let variable = |name: &str| tls.iter().find(|it| it.0 == name).map(|it| it.1.to_owned());
-        let given = parse(&[], "/".as_ref()).access("db1:7000".parse().ok(), None, &variable).unwrap();
+        let given = Given { address: "db1:7000".parse().ok(), ..Given::default() };
+        let given = parse(&[], "/".as_ref()).access(given, &variable).unwrap();
         assert!(given.tls.is_some(), "the password would be sent in the clear");
     }
 

@@ -7,6 +7,7 @@
 //! |---|---|
 //! | `command` | what the container's command and environment reveal about the server |
 //! | [`prepare`] | makes the data directory fit the server that is about to start |
+//! | [`login`] | finds the login that the server accepts |
 //! | [`ready`] | whether a rollout may go on |
 //! | [`front`] | frees the server's address for the sidecar, where connections can't be intercepted |
 //! | [`inject`] | adds all this to a pod |
@@ -15,9 +16,10 @@ mod command;
 pub mod front;
 mod fuzz;
 pub mod inject;
+pub mod login;
 pub mod prepare;
 pub mod ready;
 
-pub use command::{Access, ServerCommand};
+pub use command::{Access, Given, Login, ServerCommand};
 pub use fuzz::fuzz_answer;
 pub use segue_family_redis::container::Environment;

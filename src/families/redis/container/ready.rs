@@ -1,42 +1,92 @@
 //! Decides whether a rollout may go on to the next server.
+//!
+//! It may, unless a replica is seen to lack its master's data, and may soon be the only server that is left. Whatever Segue can't
+//! find out is left to the pod's own probes.
 
 use std::time::Duration;
-
-use segue_store::driver::ConnectOptions;
 
 use segue_family_redis::{
     connection::{Connection, StoreError},
     info::Info,
 };
+use segue_store::driver::ConnectOptions;
 
-/// Time after its start for which a replica waits for a silent master. The name of a pod that has just moved may not resolve yet.
+/// Time after its start for which a replica may be without a link for no visible reason. The name of a pod that has just moved may not
+/// resolve yet, and a master delays a full sync.
 const MASTER_WAIT: Duration = Duration::from_secs(15);
 
-/// Fails while the server loads its data, or lacks that of a master that could supply it. A replica whose master is down is
-/// ready, because in a cold start that master may be waiting for it.
-///
-/// # Errors
-/// The reason, for an operator.
-pub async fn check(own: &ConnectOptions) -> Result<(), String> {
-    let info = read(own).await.map_err(|error| match error.is_refused_login() {
-        true => format!("the server refuses the login ({error}): set SEGUE_PASSWORD in its container"),
-        false => format!("the server at {} does not answer: {error}", own.address),
-    })?;
-    if info.is_set("loading") {
-        return Err("the server is loading its data".to_owned());
-    }
-    let Some(address) = info.follows().filter(|_| !serves(&info)) else { return Ok(()) };
-    let version =
-        |info: &Info| info.version().map(|it| format!(" ({} {})", it.store, it.version)).unwrap_or_default();
-    let master = match read(&ConnectOptions { address: address.clone(), ..own.clone() }).await {
-        Ok(master) if serves(&master) => version(&master),
-        Err(error) if error.is_refused_login() => String::new(),
-        _ if info.number("uptime_in_seconds") < MASTER_WAIT.as_secs() => {
-            return Err(format!("the replica is waiting for its master {address}"));
+#[derive(Debug, PartialEq, Eq)]
+pub enum Readiness {
+    Ready,
+    /// The rollout must wait, for this reason.
+    NotReady(String),
+    /// The server doesn't listen, with the error.
+    NoServer(String),
+    /// Segue has no evidence either way, for this reason.
+    Unknown(String),
+}
+
+/// The state of a replica's master.
+enum Master {
+    Serves(Info),
+    /// It is down, has no data itself, or refuses the login.
+    Unavailable,
+}
+
+pub async fn check(own: &ConnectOptions) -> Readiness {
+    let info = match read(own).await {
+        Ok(info) => info,
+        Err(error @ StoreError::Dial(_)) => {
+            return Readiness::NoServer(format!("the server at {} does not answer: {error}", own.address));
         }
-        _ => return Ok(()),
+        Err(error) if error.is_refused_login() => {
+            return Readiness::Unknown(format!(
+                "the server refuses the login ({error}): set SEGUE_PASSWORD in its container"
+            ));
+        }
+        Err(error) => {
+            return Readiness::Unknown(format!("the server at {} can't be queried: {error}", own.address));
+        }
     };
-    Err(format!("the replica{} is not in sync with its master {address}{master}", version(&info)))
+    let Some(address) = info.follows().filter(|_| info.is_set("loading") || !serves(&info)) else {
+        return Readiness::Ready;
+    };
+    let master = match read(&ConnectOptions { address, ..own.clone() }).await {
+        Ok(master) if serves(&master) => Master::Serves(master),
+        _ => Master::Unavailable,
+    };
+    judge(&info, &master)
+}
+
+/// Judges a replica that lacks its master's data.
+fn judge(replica: &Info, master: &Master) -> Readiness {
+    let address = replica.follows().map(|address| address.to_string()).unwrap_or_default();
+    let release =
+        |info: &Info| info.version().map(|it| format!("{} {}", it.store, it.version)).unwrap_or_default();
+    let is_starting = replica.number("uptime_in_seconds") < MASTER_WAIT.as_secs();
+    match master {
+        _ if replica.is_set("loading") => Readiness::NotReady("the replica is loading its data".to_owned()),
+        Master::Serves(master) if is_starting || release(master) != release(replica) => {
+            Readiness::NotReady(format!(
+                "the replica ({}) is not in sync with its master {address} ({})",
+                release(replica),
+                release(master)
+            ))
+        }
+        _ if replica.is_set("master_sync_in_progress") => {
+            Readiness::NotReady(format!("the replica is not in sync with its master {address} yet"))
+        }
+        Master::Unavailable if is_starting => {
+            Readiness::NotReady(format!("the replica is waiting for its master {address}"))
+        }
+        // In a cold start, the master may be waiting for this pod. During a change of password, it is the next to be replaced.
+        Master::Unavailable => {
+            Readiness::Unknown(format!("the master {address} is down or refuses the login"))
+        }
+        Master::Serves(_) => {
+            Readiness::Unknown(format!("the replica can't sync with {address}, which runs the same release"))
+        }
+    }
 }
 
 /// Returns whether a server can supply a replica: it is a master, or has its master's data.
@@ -44,6 +94,34 @@ fn serves(info: &Info) -> bool {
     info.status().is_some_and(|status| status.is_master || status.link_up)
 }
 
-async fn read(options: &ConnectOptions) -> Result<Info, StoreError> {
+pub(crate) async fn read(options: &ConnectOptions) -> Result<Info, StoreError> {
     Connection::open(options).await?.info().await
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_rollout_waits_only_for_a_sync_that_is_under_way_or_that_the_releases_prevent() {
+        let master =
+            |version: &str| Master::Serves(Info::from(format!("redis_version:{version}\nrole:master\n")));
+        let cases = [
+            ("uptime_in_seconds:99", master("8.0.6"), true),
+            ("uptime_in_seconds:99", master("7.0.15"), false),
+            ("uptime_in_seconds:99", Master::Unavailable, false),
+            ("uptime_in_seconds:14", master("7.0.15"), true),
+            ("uptime_in_seconds:14", Master::Unavailable, true),
+            ("uptime_in_seconds:15", Master::Unavailable, false),
+            ("uptime_in_seconds:99\nmaster_sync_in_progress:1", Master::Unavailable, true),
+            ("uptime_in_seconds:99\nloading:1", master("7.0.15"), true),
+        ];
+        for (state, master, waits) in cases {
+            let replica = Info::from(format!(
+                "redis_version:7.0.15\nrole:slave\nmaster_host:db\nmaster_port:1\n{state}\n"
+            ));
+            let readiness = judge(&replica, &master);
+            assert_eq!(matches!(readiness, Readiness::NotReady(_)), waits, "{state}: {readiness:?}");
+        }
+    }
 }

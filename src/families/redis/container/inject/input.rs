@@ -2,8 +2,12 @@
 
 use serde_json::{Value, json};
 
-const PORT_DEFAULT: &str = "6379";
-const PRODUCTS: [&str; 3] = ["redis", "valkey", "redict"];
+use super::{recognize, resources};
+
+const METRICS_PORT_DEFAULT: u16 = segue_config::METRICS_DEFAULT.port();
+/// Replaces the default beside other applications, because OpenTelemetry has the same one.
+const METRICS_PORT_RARE: u16 = 29464;
+
 /// Labels that operators put on their pods, apart from `managed-by`.
 const OPERATOR_LABELS: [&str; 2] = ["redis_setup_type", "redisfailovers.databases.spotahome.com/name"];
 const MANAGED_BY: &str = "app.kubernetes.io/managed-by";
@@ -23,12 +27,14 @@ pub(super) enum Input {
     EnvFrom,
     Mounts,
     Resources,
-    Limits,
     Command,
     Lifecycle,
     /// The container's own hook, as a command.
     PreStop,
     Port,
+    SidecarResources,
+    MetricsPort,
+    MetricsPortText,
     DataDir,
     HasData,
     IsFront,
@@ -43,11 +49,11 @@ pub(super) struct Pod<'a> {
     is_front: bool,
 }
 
-fn annotation<'a>(pod: &'a Value, name: &str) -> Option<&'a str> {
+pub(super) fn annotation<'a>(pod: &'a Value, name: &str) -> Option<&'a str> {
     pod["metadata"]["annotations"][format!("segue/{name}")].as_str()
 }
 
-fn cel_annotation(name: &str, default: &str) -> String {
+pub(super) fn cel_annotation(name: &str, default: &str) -> String {
     format!("object.metadata.?annotations[?'segue/{name}'].orValue({default})")
 }
 
@@ -55,22 +61,12 @@ pub(super) fn items(list: &Value) -> &[Value] {
     list.as_array().map_or(&[], Vec::as_slice)
 }
 
-/// Returns the condition under which a container `c` is the server's.
-fn cel_is_server() -> String {
-    let (name, port) = (cel_annotation("container", "''"), Input::Port.cel());
-    let products = PRODUCTS.join("|");
-    format!(
-        "({name} != '' ? c.name == {name} : c.image.matches('({products})[^/]*$') && \
-         c.?ports.orValue([]).exists(p, string(p.containerPort) == {port}))"
-    )
-}
-
 /// Returns the condition under which a pod is changed. Rules in the network namespace of a host would affect the whole host.
 pub(super) fn cel_is_wanted() -> String {
     format!(
-        "{} != 'false' && !object.spec.?hostNetwork.orValue(false) && object.spec.containers.exists(c, {})",
+        "{} != 'false' && !object.spec.?hostNetwork.orValue(false) && {}",
         cel_annotation("inject", "''"),
-        cel_is_server()
+        recognize::cel_has_server()
     )
 }
 
@@ -88,7 +84,7 @@ pub(super) fn cel_variables(is_front: bool) -> [(&'static str, String); 4] {
         format!("{level} in ['baseline', 'restricted'] ? 'front' : ''")
     };
     [
-        ("index", format!("object.spec.containers.map(c, {}).indexOf(true)", cel_is_server())),
+        ("index", recognize::cel_index()),
         ("server", "dyn(object.spec.containers[variables.index])".to_owned()),
         ("dir", cel_annotation("data-dir", &format!("({dirs})[0]"))),
         ("front", format!("{} == 'front'", cel_annotation("mode", &mode))),
@@ -111,14 +107,23 @@ impl Input {
             Self::EnvFrom => field("envFrom", "[]"),
             Self::Mounts => field("volumeMounts", "[]"),
             Self::Resources => field("resources", "{}"),
-            Self::Limits => field("resources.limits", "{}"),
             Self::Command => format!("({} + {})", field("command", "[]"), field("args", "[]")),
             Self::Lifecycle => field("lifecycle", "{}"),
             Self::PreStop => field(
                 "lifecycle.preStop.sleep.seconds.optMap(s, ['sleep', string(s)])",
                 &field("lifecycle.preStop.exec.command", "[]"),
             ),
-            Self::Port => cel_annotation("port", &format!("'{PORT_DEFAULT}'")),
+            Self::Port => recognize::cel_port(),
+            Self::SidecarResources => resources::cel(),
+            Self::MetricsPort => {
+                let given = cel_annotation("metrics-port", "''");
+                let is_alone = recognize::cel_has_only_products();
+                format!(
+                    "({given}.matches('^[1-9][0-9]{{0,4}}$') && int({given}) < 65535 ? int({given}) : \
+                     ({is_alone} ? {METRICS_PORT_DEFAULT} : {METRICS_PORT_RARE}))"
+                )
+            }
+            Self::MetricsPortText => format!("string({})", Self::MetricsPort.cel()),
             Self::DataDir => "variables.dir".to_owned(),
             Self::HasData => "variables.dir != ''".to_owned(),
             Self::IsFront => "variables.front".to_owned(),
@@ -138,19 +143,7 @@ impl Input {
 impl<'a> Pod<'a> {
     /// Returns `None` for a pod that is not to be changed.
     pub fn of(pod: &'a Value, is_front: bool) -> Option<Self> {
-        let port = annotation(pod, "port").unwrap_or(PORT_DEFAULT).parse::<u64>().ok();
-        let is_server = |container: &Value| match annotation(pod, "container") {
-            Some(name) => container["name"] == name,
-            None => {
-                let image = container["image"]
-                    .as_str()
-                    .and_then(|image| image.rsplit('/').next())
-                    .unwrap_or_default();
-                PRODUCTS.iter().any(|product| image.contains(product))
-                    && items(&container["ports"]).iter().any(|it| it["containerPort"].as_u64() == port)
-            }
-        };
-        let index = items(&pod["spec"]["containers"]).iter().position(is_server)?;
+        let index = recognize::index(pod)?;
         let is_front = annotation(pod, "mode").map_or(is_front, |mode| mode == "front");
         (annotation(pod, "inject") != Some("false") && pod["spec"]["hostNetwork"] != true).then_some(Self {
             pod,
@@ -178,14 +171,16 @@ impl<'a> Pod<'a> {
             Input::EnvFrom => server["envFrom"].clone(),
             Input::Mounts => items(&server["volumeMounts"]).into(),
             Input::Resources => server["resources"].clone(),
-            Input::Limits => server["resources"]["limits"].clone(),
             Input::Command => [items(&server["command"]), items(&server["args"])].concat().into(),
             Input::Lifecycle => object(&server["lifecycle"]),
             Input::PreStop => match hook["sleep"]["seconds"].as_u64() {
                 Some(seconds) => json!(["sleep", seconds.to_string()]),
                 None => items(&hook["exec"]["command"]).into(),
             },
-            Input::Port => annotation(pod, "port").unwrap_or(PORT_DEFAULT).into(),
+            Input::Port => recognize::port(pod, server).into(),
+            Input::SidecarResources => resources::of_sidecar(pod, server),
+            Input::MetricsPort => self.metrics_port().into(),
+            Input::MetricsPortText => self.metrics_port().to_string().into(),
             Input::DataDir => self.data_dir().into(),
             Input::HasData => (!self.data_dir().is_empty()).into(),
             Input::IsFront => self.is_front.into(),
@@ -197,6 +192,13 @@ impl<'a> Pod<'a> {
                 (is_wanted && hook["httpGet"].is_null()).into()
             }
         }
+    }
+
+    fn metrics_port(&self) -> u16 {
+        let given = annotation(self.pod, "metrics-port").filter(|text| !text.starts_with(['0', '+']));
+        let default =
+            if recognize::has_only_products(self.pod) { METRICS_PORT_DEFAULT } else { METRICS_PORT_RARE };
+        given.and_then(|text| text.parse().ok()).filter(|port| *port < u16::MAX).unwrap_or(default)
     }
 
     fn data_dir(&self) -> &str {

@@ -6,6 +6,8 @@
 mod filter;
 mod input;
 mod policy;
+mod recognize;
+mod resources;
 
 pub use filter::filter;
 pub use policy::policy;
@@ -89,10 +91,14 @@ fn patch(image: &str) -> Vec<Add> {
         from_pod("SEGUE_POD_IP", "status.podIP"),
         from_pod("SEGUE_LOSS", "metadata.annotations['segue/loss']"),
     ]);
+    let settings = list![
+        object! { "name": "SEGUE_DATA_DIR", "value": DataDir },
+        object! { "name": "SEGUE_METRICS_PORT", "value": MetricsPortText },
+    ];
     let like_server = |own: Term| {
         let shared = object! {
             "image": Image, "imagePullPolicy": PullPolicy, "workingDir": WorkingDir, "securityContext": Security,
-            "env": join![Env, variables.clone()], "envFrom": EnvFrom, "volumeMounts": join![Mounts, mounts.clone()],
+            "env": join![Env, variables.clone(), settings.clone()], "envFrom": EnvFrom, "volumeMounts": join![Mounts, mounts.clone()],
             "terminationMessagePolicy": "FallbackToLogsOnError",
         };
         match (own, shared) {
@@ -125,8 +131,8 @@ fn patch(image: &str) -> Vec<Add> {
             list!["--"],
             Command,
         ],
-        "ports": json!([{ "name": "segue-metrics", "containerPort": 9464 }]),
-        "resources": object! { "requests": json!({ "cpu": "10m", "memory": "32Mi" }), "limits": Limits },
+        "ports": list![object! { "name": "segue-metrics", "containerPort": MetricsPort }],
+        "resources": SidecarResources,
         "readinessProbe": json!({ "exec": { "command": ready }, "periodSeconds": 3, "timeoutSeconds": 15 }),
     });
     let hand_over =

@@ -1,0 +1,177 @@
+//! Adapts the config of a pod's sidecar to its server, by editing the file and reloading it.
+
+use std::{
+    fs,
+    net::SocketAddr,
+    path::{Path, PathBuf},
+    thread,
+    time::Duration,
+};
+
+use hyper::Method;
+use segue_config::{Config, KnownProtocol, Secret};
+use segue_container::{
+    front,
+    login::{self, Found},
+    prepare::Lock,
+};
+use segue_core::Protocol;
+use segue_ops::client;
+use segue_redis::Redis;
+use segue_store::directory::NodeDirectory;
+use tokio::sync::Mutex;
+use toml::{Table, Value};
+
+use super::server::{PodArgs, link, set_login, write};
+use crate::cli::{Failure, store_access};
+
+/// Time between two checks of the login while the server is down, and while it runs.
+const START_PERIOD: Duration = Duration::from_millis(250);
+const LOGIN_PERIOD: Duration = Duration::from_secs(3);
+
+/// Starts the thread. With an `environment`, it also keeps the login up to date, and holds the lock of the server's directory.
+pub(super) fn start(
+    args: &PodArgs,
+    config: &Config,
+    file: &Path,
+    environment: Option<fn(&str) -> Option<String>>,
+) -> Result<(), Failure> {
+    let is_needed = args.front.is_some() || environment.is_some();
+    let Some(store) = config.node.store.as_ref().filter(|_| is_needed) else { return Ok(()) };
+    let Some(directory) = store_access::directory(config)? else { return Ok(()) };
+    let sidecar = client::Sidecar::of_config(Config::admin_client(file)?);
+    let live = LiveConfig { file: file.to_owned(), sidecar, directory, editing: Mutex::default() };
+    let front_address = args.front.map(|ip| SocketAddr::new(ip, store.port()));
+    let args = args.clone();
+    let keep = async move || {
+        let front = async {
+            let Some(address) = front_address else { return };
+            let closed = live.read().ok().and_then(|mut config| config.remove("link"));
+            front::keep(&live.directory, &mut Front { live: &live, address, closed, is_open: false }).await;
+        };
+        let rest = async {
+            let Some(environment) = environment else { return };
+            tokio::join!(keep_login(&live, &args, environment), hold_lock(environment("SEGUE_DATA_DIR")));
+        };
+        tokio::join!(front, rest);
+    };
+    let runtime =
+        tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(Failure::failed)?;
+    let spawned = thread::Builder::new().name("upkeep".to_owned()).spawn(move || runtime.block_on(keep()));
+    spawned.map(drop).map_err(Failure::failed)
+}
+
+/// Keeps another pod from converting the server's files. The sidecar starts before the server, and stops after it.
+async fn hold_lock(dir: Option<String>) {
+    let Some(lock) = dir.map(|dir| Lock::open(dir.as_ref())) else { return };
+    while !lock.try_shared() {
+        tokio::time::sleep(START_PERIOD).await;
+    }
+    std::future::pending().await
+}
+
+/// Uses whichever of the container's logins works. While none does, links pass unchanged, as they would without Segue.
+async fn keep_login(live: &LiveConfig, args: &PodArgs, environment: fn(&str) -> Option<String>) {
+    let mut applied = None;
+    while let Ok(own) = live.directory.own_options().await {
+        let Ok(access) = args.access(&environment) else {
+            tokio::time::sleep(LOGIN_PERIOD).await;
+            continue;
+        };
+        let found = login::find(&own, &access.logins).await;
+        if found == Found::NoServer {
+            tokio::time::sleep(START_PERIOD).await;
+            continue;
+        }
+        let wanted = (found, access.sentinel_password);
+        if applied.as_ref() != Some(&wanted) {
+            match live.edit(|config, dir| apply(config, dir, &wanted.0, wanted.1.as_ref())).await {
+                Ok(()) => {
+                    if let Found::Refused(why) = &wanted.0 {
+                        tracing::warn!(
+                            "nothing is translated, because {why}; set SEGUE_PASSWORD in the server's container"
+                        );
+                    }
+                    applied = Some(wanted);
+                }
+                Err(error) => tracing::debug!(error, "the login can't be changed yet"),
+            }
+        }
+        tokio::time::sleep(LOGIN_PERIOD).await;
+    }
+}
+
+fn apply(
+    config: &mut Table,
+    dir: &Path,
+    found: &Found,
+    sentinel_password: Option<&Secret>,
+) -> Result<(), String> {
+    if let Some(Value::Table(translation)) = config.get_mut("translation") {
+        translation.remove("mode");
+        translation.extend(matches!(found, Found::Refused(_)).then(|| ("mode".to_owned(), "off".into())));
+    }
+    if let (Found::Accepted(login), Some(Value::Table(node))) = (found, config.get_mut("node")) {
+        set_login(node, dir, login.as_ref(), sentinel_password).map_err(|error| error.to_string())?;
+    }
+    Ok(())
+}
+
+/// The config of the running sidecar.
+struct LiveConfig {
+    file: PathBuf,
+    sidecar: client::Sidecar,
+    /// Follows the file, for this thread's own connections.
+    directory: NodeDirectory,
+    editing: Mutex<()>,
+}
+
+impl LiveConfig {
+    fn read(&self) -> Result<Table, String> {
+        let text = fs::read_to_string(&self.file).map_err(|error| error.to_string())?;
+        text.parse().map_err(|error: toml::de::Error| error.to_string())
+    }
+
+    /// Changes the file and reloads it. If the sidecar refuses, the change is taken back, so that it doesn't block later ones.
+    async fn edit(&self, change: impl FnOnce(&mut Table, &Path) -> Result<(), String>) -> Result<(), String> {
+        let _one_at_a_time = self.editing.lock().await;
+        let before = self.read()?;
+        let mut config = before.clone();
+        change(&mut config, self.file.parent().unwrap_or(Path::new(".")))?;
+        write(&self.file, &config.to_string()).map_err(|error| error.to_string())?;
+        if let Err(error) = client::request(&self.sidecar, Method::PUT, "/v1/config/reload", Vec::new()).await
+        {
+            write(&self.file, &before.to_string()).map_err(|error| error.to_string())?;
+            return Err(error.to_string());
+        }
+        let redis: &dyn Protocol = &Redis;
+        let loaded =
+            Config::load(&self.file, &[KnownProtocol::from(redis)]).map_err(|error| error.to_string())?;
+        self.directory.replace(&Config { intercept: None, ..loaded });
+        Ok(())
+    }
+}
+
+/// The sidecar's link in front mode.
+struct Front<'a> {
+    live: &'a LiveConfig,
+    address: SocketAddr,
+    /// The link while it is out of the server's way.
+    closed: Option<Value>,
+    is_open: bool,
+}
+
+impl front::Listener for Front<'_> {
+    async fn set(&mut self, is_open: bool) -> Result<(), String> {
+        if is_open != self.is_open {
+            let wanted = if is_open { Some(link(self.address)) } else { self.closed.clone() };
+            let change = |config: &mut Table, _: &Path| {
+                config.extend(wanted.map(|link| ("link".to_owned(), link)));
+                Ok(())
+            };
+            self.live.edit(change).await?;
+            self.is_open = is_open;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,146 @@
+//! Finds the server's container and its port. Each rule has a form in CEL and one in Rust, which must agree.
+//!
+//! A wrong guess costs a sidecar that has nothing to do, so the rules are generous.
+
+use serde_json::Value;
+
+use super::input::{annotation, cel_annotation, items};
+
+const PORT_DEFAULT: u64 = 6379;
+const SENTINEL_PORT: u64 = 26379;
+const PRODUCTS: [&str; 3] = ["redis", "valkey", "redict"];
+/// What may follow the product in the name of an image that has nothing but a server.
+const VARIANTS: [&str; 5] = ["", "-stack", "-stack-server", "-bundle", "-cluster"];
+
+/// Returns the position of the server's container: the annotated one, one that declares the port, or one that runs a server's image.
+pub(super) fn index(pod: &Value) -> Option<usize> {
+    let containers = items(&pod["spec"]["containers"]);
+    if let Some(name) = annotation(pod, "container").filter(|name| !name.is_empty()) {
+        return containers.iter().position(|container| container["name"] == name);
+    }
+    let port = annotation(pod, "port").map_or(Some(PORT_DEFAULT), |text| text.parse().ok());
+    let has_port =
+        |container: &Value| is_of_product(container) && ports(container).any(|own| Some(own) == port);
+    containers.iter().position(has_port).or_else(|| containers.iter().position(runs_server))
+}
+
+pub(super) fn cel_has_server() -> String {
+    let [preferred, other] = cel_conditions();
+    format!("object.spec.containers.exists(c, {preferred} || {other})")
+}
+
+pub(super) fn cel_index() -> String {
+    let [preferred, other] = cel_conditions();
+    let index = |condition: &str| format!("object.spec.containers.map(c, {condition}).indexOf(true)");
+    format!("object.spec.containers.exists(c, {preferred}) ? {} : {}", index(&preferred), index(&other))
+}
+
+/// Returns the two conditions of [`index`] for a container `c`.
+fn cel_conditions() -> [String; 2] {
+    let (name, port) =
+        (cel_annotation("container", "''"), cel_annotation("port", &format!("'{PORT_DEFAULT}'")));
+    let (products, variants) = (PRODUCTS.join("|"), VARIANTS.join("|"));
+    let (ports, command) =
+        ("c.?ports.orValue([])", "(c.?command.orValue([]) + c.?args.orValue([])).join(' ')");
+    [
+        format!(
+            "({name} != '' ? c.name == {name} : {} && {ports}.exists(p, string(p.containerPort) == {port}))",
+            cel_is_of_product()
+        ),
+        format!(
+            "({name} == '' && c.image.matches('(^|/)({products})({variants})([:@][^/]*)?$') && \
+             !{command}.contains('sentinel') && !{ports}.exists(p, p.containerPort == {SENTINEL_PORT}) && \
+             (size({ports}) > 0 || {command}.matches('^$|^-|^[^ ]*[.]conf|-server')))"
+        ),
+    ]
+}
+
+fn runs_server(container: &Value) -> bool {
+    let name = image_name(container).split([':', '@']).next().unwrap_or_default();
+    let is_plain = PRODUCTS
+        .iter()
+        .any(|product| name.strip_prefix(product).is_some_and(|rest| VARIANTS.contains(&rest)));
+    let words = items(&container["command"]).iter().chain(items(&container["args"]));
+    let command = words.filter_map(Value::as_str).collect::<Vec<_>>().join(" ");
+    let is_sentinel = command.contains("sentinel") || ports(container).any(|port| port == SENTINEL_PORT);
+    let first = command.split(' ').next().unwrap_or_default();
+    let is_for_server = command.is_empty()
+        || first.starts_with('-')
+        || first.contains(".conf")
+        || command.contains("-server");
+    is_plain && !is_sentinel && (ports(container).next().is_some() || is_for_server)
+}
+
+/// Returns the annotated port, the default one if the container declares that or none, or else its first.
+pub(super) fn port(pod: &Value, server: &Value) -> String {
+    let is_default = annotation(pod, "container").is_some() || ports(server).any(|port| port == PORT_DEFAULT);
+    let declared = ports(server).next().filter(|_| !is_default).unwrap_or(PORT_DEFAULT);
+    annotation(pod, "port").map_or_else(|| declared.to_string(), str::to_owned)
+}
+
+pub(super) fn cel_port() -> String {
+    let (ports, name) = ("variables.server.?ports.orValue([])", cel_annotation("container", "''"));
+    let is_default =
+        format!("{name} != '' || size({ports}) == 0 || {ports}.exists(p, p.containerPort == {PORT_DEFAULT})");
+    cel_annotation("port", &format!("{is_default} ? '{PORT_DEFAULT}' : string({ports}[0].containerPort)"))
+}
+
+/// Returns whether every container belongs to the server, as its exporter and its Sentinel do.
+pub(super) fn has_only_products(pod: &Value) -> bool {
+    items(&pod["spec"]["containers"]).iter().all(is_of_product)
+}
+
+pub(super) fn cel_has_only_products() -> String {
+    format!("object.spec.containers.all(c, {})", cel_is_of_product())
+}
+
+fn is_of_product(container: &Value) -> bool {
+    PRODUCTS.iter().any(|product| image_name(container).contains(product))
+}
+
+fn cel_is_of_product() -> String {
+    format!("c.image.matches('({})[^/]*$')", PRODUCTS.join("|"))
+}
+
+fn image_name(container: &Value) -> &str {
+    container["image"].as_str().and_then(|image| image.rsplit('/').next()).unwrap_or_default()
+}
+
+fn ports(container: &Value) -> impl Iterator<Item = u64> {
+    items(&container["ports"]).iter().filter_map(|port| port["containerPort"].as_u64())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_server_is_recognized_with_any_port_or_none() {
+        let cases = [
+            ("{image: 'redis:7.0'}", Some((0, "6379"))),
+            (
+                "{image: 'a/valkey-bundle@sha256:1', args: [--port, '6380'], ports: [{containerPort: 6380}]}",
+                Some((0, "6380")),
+            ),
+            (
+                "{image: redis, command: [sleep, '9']}, {image: redis, command: [sh, -c, redis-server]}",
+                Some((1, "6379")),
+            ),
+            (
+                "{image: redis}, {image: my-redis, ports: [{containerPort: 1}, {containerPort: 6379}]}",
+                Some((1, "6379")),
+            ),
+            ("{image: redis, command: [redis-cli, ping]}", None),
+            ("{image: redis, args: [s.conf, --sentinel]}", None),
+            ("{image: redis, command: [start.sh], ports: [{containerPort: 26379}]}", None),
+            ("{image: redis_exporter, ports: [{containerPort: 9121}]}", None),
+            ("{image: redis/redisinsight}", None),
+        ];
+        for (containers, expected) in cases {
+            let pod: Value =
+                serde_saphyr::from_str(&format!("spec: {{containers: [{containers}]}}")).unwrap();
+            let found = index(&pod).map(|index| (index, port(&pod, &pod["spec"]["containers"][index])));
+            assert_eq!(found, expected.map(|(index, port)| (index, port.to_owned())), "{containers}");
+        }
+    }
+}

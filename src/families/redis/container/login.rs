@@ -1,0 +1,51 @@
+//! Finds out which login the server accepts. Without one, the sidecar can't learn any release, and must pass links unchanged.
+
+use std::path::PathBuf;
+
+use segue_config::Credentials;
+use segue_family_redis::connection::StoreError;
+use segue_store::driver::ConnectOptions;
+
+use crate::{Login, ready::read};
+
+#[derive(Debug, PartialEq, Eq)]
+pub enum Found {
+    /// The server is not running.
+    NoServer,
+    /// `None` if the server needs no login.
+    Accepted(Option<Login>),
+    /// The server or its master can't be queried, for this reason.
+    Refused(String),
+}
+
+/// Tries the logins in their order, and then none.
+pub async fn find(own: &ConnectOptions, logins: &[Login]) -> Found {
+    let mut first_error = None;
+    for login in logins.iter().map(Some).chain([None]) {
+        let credentials = login.cloned().map(|Login { user, password }| Credentials {
+            username: user,
+            password_file: PathBuf::new(),
+            password,
+        });
+        let options = ConnectOptions { credentials, ..own.clone() };
+        match read(&options).await {
+            Ok(info) => {
+                let Some(master) = info.follows() else { return Found::Accepted(login.cloned()) };
+                if !refuses(&ConnectOptions { address: master.clone(), ..options }).await {
+                    return Found::Accepted(login.cloned());
+                }
+                first_error.get_or_insert(format!("the master {master} refuses the server's login"));
+            }
+            Err(StoreError::Dial(_) | StoreError::TimedOut(_)) => return Found::NoServer,
+            Err(error) => drop(first_error.get_or_insert(format!("the server can't be queried: {error}"))),
+        }
+    }
+    Found::Refused(first_error.unwrap_or_default())
+}
+
+/// Returns whether a peer answers, but neither without a login nor with this one. The sidecar tries both.
+async fn refuses(peer: &ConnectOptions) -> bool {
+    let is_refused =
+        async |options: &ConnectOptions| read(options).await.is_err_and(|error| error.is_refused_login());
+    is_refused(peer).await && is_refused(&ConnectOptions { credentials: None, ..peer.clone() }).await
+}

@@ -1,0 +1,124 @@
+//! The sidecar of a pod in front mode, with a second loopback address as the pod's.
+
+use std::{
+    fs::{self, File},
+    io::{Read, Write},
+    net::TcpStream,
+    process::Command,
+};
+
+use anyhow::{Context, Result, ensure};
+use segue_lab::{
+    child::{ChildProcess, wait_for},
+    command, port,
+    server::{Options, SYNC_TIME_MAX, Server},
+    stores::Store,
+};
+use tempfile::TempDir;
+
+const POD_IP: &str = "127.0.0.2";
+
+struct Pod {
+    server: Server,
+    dir: TempDir,
+    metrics_port: u16,
+    _sidecar: ChildProcess,
+}
+
+impl Pod {
+    /// Starts an open server, whose container has a password file nevertheless.
+    fn start(arguments: &[&str]) -> Result<Self> {
+        let options = Options::new().arguments(&[
+            "--repl-diskless-sync-delay",
+            "0",
+            "--protected-mode",
+            "no",
+            "--enable-debug-command",
+            "no",
+        ]);
+        let server = Server::start(&Store::want("redis-8.0")?, options.arguments(arguments))?;
+        let (dir, metrics_port) = (tempfile::tempdir()?, port::free()?);
+        fs::write(dir.path().join("secret"), "unused")?;
+        let mut command = Command::new(env!("CARGO_BIN_EXE_segue"));
+        command.args(["run", "--store", &server.address(), "--front", POD_IP, "--state-dir", "state"]);
+        command.env("REDIS_PASSWORD_FILE", "secret").env("SEGUE_METRICS_PORT", metrics_port.to_string());
+        command.current_dir(dir.path()).stderr(File::create(dir.path().join("log"))?);
+        Ok(Self { _sidecar: ChildProcess::spawn(&mut command)?, server, dir, metrics_port })
+    }
+
+    fn read(&self, name: &str) -> String {
+        fs::read_to_string(self.dir.path().join(name)).unwrap_or_default()
+    }
+
+    fn await_that(&self, what: &str, holds: impl Fn(&Self) -> bool) -> Result<()> {
+        let held = wait_for(SYNC_TIME_MAX, || Ok(holds(self).then_some(())))?;
+        held.with_context(|| format!("expected that {what}:\n{}", self.read("log")))
+    }
+
+    fn is_in_front(&self) -> bool {
+        TcpStream::connect((POD_IP, self.server.port())).is_ok()
+    }
+
+    fn has_metric(&self, sample: &str) -> bool {
+        let fetch = || {
+            let (mut stream, mut text) =
+                (TcpStream::connect(("127.0.0.1", self.metrics_port))?, String::new());
+            stream.write_all(b"GET /metrics HTTP/1.0\r\n\r\n")?;
+            stream.read_to_string(&mut text).map(|_| text)
+        };
+        fetch().is_ok_and(|text| text.lines().any(|line| line == sample))
+    }
+
+    fn is_ready(&self) -> Result<bool> {
+        let mut ready = Command::new(env!("CARGO_BIN_EXE_segue"));
+        Ok(ready
+            .args(["ready", "--config", "state/segue.toml"])
+            .current_dir(self.dir.path())
+            .output()?
+            .status
+            .success())
+    }
+}
+
+#[test]
+fn the_sidecar_follows_the_password_and_steps_aside_without_it() -> Result<()> {
+    let pod = Pod::start(&[])?;
+    pod.await_that("the sidecar is in front", Pod::is_in_front)?;
+    let older = super::start("redis-7.0")?;
+    command!("REPLICAOF", POD_IP, pod.server.port()).exec(&mut older.client()?)?;
+    older.await_link_up()?;
+    drop(older);
+
+    command!("CONFIG", "SET", "requirepass", "rotated").exec(&mut pod.server.client()?)?;
+    pod.await_that("translation is off", |pod| pod.has_metric("segue_translation_off 1"))?;
+    pod.await_that("the log explains it", |pod| pod.read("log").contains("SEGUE_PASSWORD"))?;
+    ensure!(pod.is_ready()?, "a healthy server is not ready");
+
+    fs::write(pod.dir.path().join("secret"), "rotated")?;
+    pod.await_that("translation is on again", |pod| pod.has_metric("segue_translation_off 0"))?;
+    ensure!(pod.read("state/password_file") == "rotated" && pod.is_ready()?);
+    Ok(())
+}
+
+#[test]
+fn remote_clients_never_count_as_local() -> Result<()> {
+    let pod = Pod::start(&["--enable-protected-configs", "local"])?;
+    pod.await_that("the log explains it", |pod| {
+        pod.read("log").contains("every client would count as local")
+    })?;
+    ensure!(!pod.is_in_front() && pod.is_ready()?);
+    Ok(())
+}
+
+#[test]
+fn a_server_that_announces_no_address_gets_its_own_back_when_a_sentinel_appears() -> Result<()> {
+    let pod = Pod::start(&[])?;
+    pod.await_that("the sidecar is in front", Pod::is_in_front)?;
+    let mut sentinel = pod.server.client()?;
+    let mut subscription = sentinel.as_pubsub();
+    subscription.subscribe("__sentinel__:hello")?;
+    pod.await_that("the log explains it", |pod| pod.read("log").contains("replica-announce-ip"))?;
+    let (_, bound): (String, String) = command!("CONFIG", "GET", "bind").query(&mut pod.server.client()?)?;
+    ensure!(!pod.is_in_front() && bound == "127.0.0.1", "{bound}");
+    Ok(())
+}
