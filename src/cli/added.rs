@@ -7,13 +7,20 @@ use clap::{ArgMatches, FromArgMatches, Subcommand};
 
 use super::{
     Failure,
+    container::pods::{self, DescribePodArgs, PodsArgs},
     forget::{self, ForgetArgs},
     laptop::Operator,
 };
 
 /// `segue NAME`.
 #[derive(Debug, Subcommand)]
-pub enum TopLevel {}
+pub enum TopLevel {
+    /// Show the servers of a Kubernetes namespace, and check a rollout before it begins.
+    Pods(PodsArgs),
+    /// Describe this pod's server for `segue pods`.
+    #[command(hide = true)]
+    DescribePod(DescribePodArgs),
+}
 
 /// `segue upgrade NAME`.
 #[derive(Debug, Subcommand)]
@@ -57,6 +64,8 @@ impl<T: Subcommand, U: Subcommand> Added<T, U> {
 impl Added {
     pub async fn run(self, given: &ArgMatches, operator: &Operator) -> Result<(), Failure> {
         match self {
+            Self::TopLevel(TopLevel::Pods(args)) => pods::run(args),
+            Self::TopLevel(TopLevel::DescribePod(args)) => pods::describe(&args).await,
             Self::OfUpgrade(OfUpgrade::Forget(args)) => forget::run(args, given, operator).await,
         }
     }

@@ -6,7 +6,7 @@
 
 use std::{
     collections::{HashMap, HashSet, VecDeque},
-    net::{IpAddr, SocketAddr},
+    net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket},
     path::PathBuf,
     sync::Arc,
     time::{Duration, Instant},
@@ -115,6 +115,15 @@ pub struct NodeDirectory {
     hosts: Hosts,
     /// Unlisted peers that need this node's login, most recent first.
     shared_logins: Mutex<VecDeque<StoreAddress>>,
+}
+
+/// Returns whether the kernel routes an address to this host. Nothing is sent.
+fn is_of_this_host(address: SocketAddr) -> bool {
+    let any: IpAddr =
+        if address.is_ipv6() { Ipv6Addr::UNSPECIFIED.into() } else { Ipv4Addr::UNSPECIFIED.into() };
+    let source = UdpSocket::bind((any, 0))
+        .and_then(|socket| socket.connect(address).and_then(|()| socket.local_addr()));
+    source.is_ok_and(|source| source.ip() == address.ip())
 }
 
 /// When a server was last asked whether it keeps strangers out, and its answer.
@@ -284,7 +293,13 @@ impl NodeDirectory {
                 Err(_) => {}
             }
         }
-        self.release_at(address).await
+        let known = self.release_at(address).await;
+        // Another server on this host may listen only on loopback.
+        let is_other_port = self.own_store().is_some_and(|own| own.port() != address.port());
+        if known.is_some() || !is_other_port || address.ip().is_loopback() || !is_of_this_host(address) {
+            return known;
+        }
+        self.release_at((Ipv4Addr::LOCALHOST, address.port()).into()).await
     }
 
     /// Uses this node's login for a server that the config does not list.

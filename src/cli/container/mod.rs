@@ -4,11 +4,13 @@
 //! |---|---|
 //! | this file | `segue ready`, `hand-over` and `set-up-pod` |
 //! | `preparation` | `segue prepare` |
+//! | `pods` | `segue pods` |
 //! | [`inject`] | `segue inject` |
 //! | [`server`] | the config of a sidecar that has no config file |
 //! | `upkeep` | adapts that config while the sidecar runs |
 
 pub mod inject;
+pub(super) mod pods;
 mod preparation;
 pub mod server;
 mod upkeep;

@@ -77,7 +77,12 @@ pub async fn prepare(args: &PrepareArgs, environment: Environment<'_>) -> Result
                 "{} has no command to run. An entrypoint replaces the image's default command, so set one too",
                 first.display()
             )));
-        } else if let Some(search_path) = install_stand_ins(args, loss, &search_path) {
+            return execute(&args.command);
+        }
+        if stand_in::is_tool(&args.command) {
+            return execute(&args.command);
+        }
+        if let Some(search_path) = install_stand_ins(args, loss, &search_path) {
             let error = Command::new(first).args(&args.command[1..]).env("PATH", search_path).exec();
             return Err(cannot_run(first.as_ref(), &error));
         }

@@ -126,6 +126,13 @@ impl Kubernetes {
         self.run(kubectl.args(arguments.split(' ')), input)
     }
 
+    /// Runs a program that uses `kubectl`, and returns its output whether or not it succeeds.
+    pub fn run_client(&self, command: &mut Command) -> Result<std::process::Output> {
+        command.env("KUBECONFIG", self.dir.path().join("kubeconfig")).env("HOME", self.dir.path());
+        command.env("PATH", self.tools.join("usr/bin"));
+        self.enter(|| Ok(command.output()?))
+    }
+
     /// Kills a container by its ID in a pod's status.
     pub fn kill(&self, container: &str) -> Result<()> {
         let mut ctr = Command::new(self.tools.join("usr/bin/ctr"));

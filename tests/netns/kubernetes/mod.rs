@@ -1,5 +1,6 @@
 //! Rollouts on a real Kubernetes, under constant writes. Each test starts a cluster.
 
+mod catalogue;
 mod client;
 mod set;
 
@@ -276,6 +277,11 @@ fn the_policy_and_the_filter_make_the_same_pod() -> Result<()> {
              resources: {{limits: {{memory: 1Gi}}, requests: {{memory: 1Gi}}}}, volumeMounts: [{{name: v, mountPath: /srv}}], \
              lifecycle: {{postStart: {{exec: {{command: [a]}}}}, preStop: {{sleep: {{seconds: 3}}}}}}}}]}}"
         ),
+        ", annotations: {segue/memory: 64Mi, segue/metrics-port: '9000'}}, spec: {containers: [{name: db, image: redis}]}".to_owned(),
+        ", annotations: {segue/metrics-port: many}}, spec: {containers: [{name: app, image: redis, command: [sleep, '9']}, \
+         {name: web, image: shop}, {name: db, image: 'valkey:8', ports: [{containerPort: 7000}], \
+         resources: {limits: {cpu: 1, memory: 1Gi}}}]}".to_owned(),
+        "}, spec: {containers: [{name: db, image: redis, args: [s.conf, --sentinel]}]}".to_owned(),
         ", annotations: {segue/container: db, segue/port: '7000', segue/data-dir: /db}}, spec: {containers: [{name: db, image: own}]}".to_owned(),
     ];
     for pod in pods {

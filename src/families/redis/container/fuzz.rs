@@ -1,8 +1,8 @@
 //! Entry point of the fuzz target `answers`.
 
-use crate::{ServerCommand, inject};
+use crate::{ServerCommand, inject, survey::admission::quantity};
 
-/// Reads a text as each answer of a server, and as a container's command and a manifest.
+/// Reads a text as each answer of a server, and as a container's command, a manifest and a quantity.
 pub fn fuzz_answer(text: &str) {
     segue_family_redis::fuzz_answer(text);
     let words: Vec<_> = text.split('\0').map(Into::into).collect();
@@ -10,5 +10,5 @@ pub fn fuzz_answer(text: &str) {
     if !text.contains(['/', '.']) {
         drop(ServerCommand::parse(&words, "/nowhere".as_ref()));
     }
-    drop(inject::filter(text, "segue", false));
+    drop((inject::filter(text, "segue", false), quantity(text)));
 }

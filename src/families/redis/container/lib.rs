@@ -11,6 +11,7 @@
 //! | [`ready`] | whether a rollout may go on |
 //! | [`front`] | frees the server's address for the sidecar, where connections can't be intercepted |
 //! | [`inject`] | adds all this to a pod |
+//! | [`survey`] | checks a namespace before a rollout |
 
 mod command;
 pub mod front;
@@ -19,6 +20,7 @@ pub mod inject;
 pub mod login;
 pub mod prepare;
 pub mod ready;
+pub mod survey;
 
 pub use command::{Access, Given, Login, ServerCommand};
 pub use fuzz::fuzz_answer;

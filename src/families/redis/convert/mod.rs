@@ -7,11 +7,13 @@
 //! | `rewrite` | moves bytes from IN through the translator to OUT |
 //! | `output` | writes OUT completely or not at all |
 //! | `inspect` | reads IN to learn whether it needs a conversion |
+//! | [`preview`] | lists what a conversion of a running server's data would lose |
 //! | `loss_summary` | counts losses by kind |
 
 mod inspect;
 mod loss_summary;
 mod output;
+pub mod preview;
 mod rewrite;
 mod source;
 

@@ -57,7 +57,7 @@ pub(super) fn cel_annotation(name: &str, default: &str) -> String {
     format!("object.metadata.?annotations[?'segue/{name}'].orValue({default})")
 }
 
-pub(super) fn items(list: &Value) -> &[Value] {
+pub(crate) fn items(list: &Value) -> &[Value] {
     list.as_array().map_or(&[], Vec::as_slice)
 }
 

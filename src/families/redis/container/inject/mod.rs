@@ -8,21 +8,24 @@ mod input;
 mod policy;
 mod recognize;
 mod resources;
+mod summary;
 
 pub use filter::filter;
 pub use policy::policy;
 use serde_json::{Value, json};
 
 use input::Input;
+pub(crate) use input::items;
+pub(crate) use summary::Summary;
 
 /// Names of the added containers and volumes. The sidecar and the binary's volume share the first.
-const NAME: &str = "segue";
+pub(crate) const NAME: &str = "segue";
 const INIT: &str = "segue-init";
 const PREPARE: &str = "segue-prepare";
 const STATE_VOLUME: &str = "segue-state";
 /// Directory in the pod with the binary and the sidecar's state.
 const HOME: &str = "/segue";
-const BINARY: &str = "/segue/segue";
+pub(crate) const BINARY: &str = "/segue/segue";
 const STATE: &str = "/segue/state";
 /// The sidecar's config, in every container that has its volume.
 pub const CONFIG: &str = "/segue/state/segue.toml";

@@ -40,7 +40,7 @@ use lock::Waiting;
 use observe::Target;
 use swap::Swap;
 
-/// File in which Segue 0.4.0 recorded the last release. It would mislead that version once it is out of date.
+/// File in which Segue 0.3.0 recorded the last release. It would mislead that version once it is out of date.
 const RELEASE_NOTE: &str = ".segue-release";
 
 /// Options of `segue prepare`; its help describes them.

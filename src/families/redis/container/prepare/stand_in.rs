@@ -63,6 +63,18 @@ pub fn is_server(word: &OsStr) -> bool {
     PROGRAMS.iter().any(|name| Path::new(word).ends_with(name))
 }
 
+/// Returns whether a command runs a client or another tool of the image, as after `docker compose run`.
+#[must_use]
+pub fn is_tool(command: &[OsString]) -> bool {
+    let is_tool = |word: &OsString| {
+        let name = Path::new(word).file_name().unwrap_or_default().to_string_lossy();
+        let job = PROGRAMS.iter().find_map(|server| name.strip_prefix(server.trim_end_matches("server")));
+        job.is_some_and(|job| ["cli", "benchmark", "check-aof", "check-rdb"].contains(&job))
+    };
+    // The image's entrypoint may precede it.
+    command.iter().take(2).any(is_tool)
+}
+
 /// Returns whether a command is just a script that runs its arguments, and has none.
 #[must_use]
 pub fn lacks_arguments(command: &[OsString], search_path: &OsStr) -> bool {
@@ -220,6 +232,16 @@ mod tests {
             let scripts = [("start.sh", text), ("inner.sh", "exec /opt/redis-server")];
             assert_eq!(fits_with(&["entry", "start.sh"], &scripts), expected, "{text}");
         }
+    }
+
+    #[test]
+    fn a_client_needs_no_preparation() {
+        let is = |command: [&str; 2]| is_tool(&command.map(OsString::from));
+        assert!(
+            is(["entry", "valkey-cli"])
+                && is(["/bin/redis-check-aof", "a"])
+                && !is(["entry", "redis-server"])
+        );
     }
 
     #[test]

@@ -30,7 +30,7 @@ pub(super) struct Swap<'a> {
 
 #[derive(Serialize, Deserialize)]
 struct Plan {
-    /// Only Segue 0.4.0 reads this.
+    /// Only Segue 0.3.0 reads this.
     release: String,
     originals: PathBuf,
     renames: Vec<Rename>,

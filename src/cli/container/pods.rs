@@ -1,0 +1,139 @@
+//! `segue pods`, and the command that it runs in each sidecar.
+
+use std::path::PathBuf;
+
+use clap::Args;
+use segue_config::KnownProtocol;
+use segue_container::survey::{
+    self, Kubectl, Problem, Server, Survey, Target,
+    in_pod::{self, Question, Role},
+};
+use segue_core::{Protocol, Release};
+use segue_ops::Error;
+use segue_redis::{Redis, releases};
+use serde_json::json;
+
+use super::{TargetArgs, load};
+use crate::cli::{
+    Failure, print, progress,
+    table::{Align, escape_control, table},
+};
+
+#[derive(Clone, Debug, Args)]
+#[command(after_help = "\
+Examples:
+  segue pods -n cache                    each server, and what would stop its next pod
+  segue pods -n cache --to redis-7.0     also whether that release can hold the data
+
+It uses your kubectl, and changes nothing. With --to, each master makes one snapshot, as for a backup.
+The exit code is 0 if no problem was found, and otherwise 1.")]
+pub struct PodsArgs {
+    /// Namespace of the servers [default: that of the context].
+    #[arg(short, long, value_name = "NAME")]
+    namespace: Option<String>,
+    /// Context of kubectl [default: the current one].
+    #[arg(long, value_name = "NAME")]
+    context: Option<String>,
+    #[command(flatten)]
+    release: ReleaseArgs,
+    /// Print JSON.
+    #[arg(long)]
+    json: bool,
+}
+
+#[derive(Clone, Debug, Args)]
+struct ReleaseArgs {
+    /// Release of the next image, such as `redis-7.0`.
+    #[arg(long, value_name = "RELEASE")]
+    to: Option<Release>,
+    /// Modules that the next image loads, such as `ReJSON,bf`, or `all` [default: none].
+    #[arg(long, value_name = "NAMES", value_delimiter = ',', requires = "to")]
+    modules: Vec<String>,
+}
+
+#[derive(Clone, Debug, Args)]
+pub struct DescribePodArgs {
+    #[command(flatten)]
+    target: TargetArgs,
+    #[command(flatten)]
+    release: ReleaseArgs,
+    /// Check a snapshot too, not only the append-only file.
+    #[arg(long)]
+    memory: bool,
+}
+
+pub fn run(args: PodsArgs) -> Result<(), Failure> {
+    let ReleaseArgs { to, modules } = args.release;
+    if let Some(unknown) = to.as_ref().filter(|to| releases::payload_target(to).is_none()) {
+        let message = format!("--to {unknown}: unknown release; `segue verdicts redis` lists the known ones");
+        return Err(Error::invalid(message).into());
+    }
+    let target = to.map(|release| Target { release, modules });
+    let kubectl = Kubectl { namespace: args.namespace, context: args.context };
+    let survey = survey::run(&kubectl, target.as_ref(), &progress::on_stderr())?;
+    let Survey { servers, problems, notes } = &survey;
+    if args.json {
+        let answer =
+            json!({ "ok": problems.is_empty(), "servers": servers, "problems": problems, "notes": notes });
+        print(&format!("{answer:#}\n"))?;
+    } else {
+        print(&text(&survey, target.as_ref()))?;
+    }
+    match problems.len() {
+        0 => Ok(()),
+        1 => Err(Failure::failed("1 problem was found")),
+        count => Err(Failure::failed(format_args!("{count} problems were found"))),
+    }
+}
+
+fn text(survey: &Survey, target: Option<&Target>) -> String {
+    let rows: Vec<_> = survey.servers.iter().map(row).collect();
+    let mut text = table(["POD", "ROLE", "RELEASE", "SYNC", "SEGUE"].map(|name| (name, Align::Left)), &rows);
+    let mut lines = Vec::new();
+    for Server { pod, why_without_segue, .. } in &survey.servers {
+        lines.extend(why_without_segue.map(|why| format!("{pod} has no Segue: {why}")));
+    }
+    lines.extend(survey.notes.iter().map(|note| format!("note: {note}")));
+    for Problem { object, text, remedy, .. } in &survey.problems {
+        let mut own = text.lines();
+        lines.push(format!("problem: {object}: {}", own.next().unwrap_or_default()));
+        lines.extend(own.map(|line| format!("  {line}")));
+        lines.push(format!("  what to do: {remedy}"));
+    }
+    if survey.problems.is_empty() {
+        let data = target.map(|target| format!(", and {} can hold the data", target.release));
+        lines.push(format!(
+            "ready: nothing was found that would stop the next pod{}",
+            data.unwrap_or_default()
+        ));
+    }
+    text.push('\n');
+    text.extend(lines.iter().map(|line| escape_control(line) + "\n"));
+    text
+}
+
+fn row(server: &Server) -> [String; 5] {
+    let (role, release, sync) = match &server.state {
+        None => ("unknown", "-", "-"),
+        Some(state) if state.role == Role::Master => ("master", &*state.release, "-"),
+        Some(state) => ("replica", &*state.release, if state.in_sync { "in sync" } else { "not in sync" }),
+    };
+    [&*server.pod, role, release, sync, if server.has_segue { "yes" } else { "no" }].map(escape_control)
+}
+
+/// Prints what this pod's server runs, and what its data would lose in another release, as JSON.
+pub async fn describe(args: &DescribePodArgs) -> Result<(), Failure> {
+    let environment = |name: &str| std::env::var(name).ok().filter(|value| !value.is_empty());
+    let redis: &dyn Protocol = &Redis;
+    let (_, directory, _state) = load(&args.target, &[KnownProtocol::from(redis)], &environment)?;
+    let data_dir = environment("SEGUE_DATA_DIR").map(PathBuf::from);
+    let modules: Vec<_> = args.release.modules.iter().filter(|name| !name.is_empty()).cloned().collect();
+    let question = args.release.to.as_ref().map(|to| Question {
+        to,
+        modules: &modules,
+        includes_memory: args.memory,
+        data_dir: data_dir.as_deref(),
+    });
+    let report = in_pod::report(&directory.own_options().await.map_err(Failure::failed)?, question).await?;
+    print(&format!("{}\n", json!(report)))
+}

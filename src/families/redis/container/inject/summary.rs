@@ -1,0 +1,49 @@
+//! What the injection sees in a pod, for a command that explains it.
+
+use serde_json::Value;
+
+use super::{
+    NAME,
+    input::{Input, Pod, annotation, items},
+    recognize, resources,
+};
+
+/// A pod that has a server.
+pub(crate) struct Summary {
+    pub container: String,
+    pub port: String,
+    pub has_segue: bool,
+    /// The reason why the injection leaves the pod alone.
+    pub exemption: Option<&'static str>,
+    pub sidecar_resources: Value,
+    /// True if the server's data is on a PersistentVolumeClaim that the pod specifies.
+    pub has_claim: bool,
+}
+
+impl Summary {
+    pub fn of(pod: &Value) -> Option<Self> {
+        let spec = &pod["spec"];
+        let server = &spec["containers"][recognize::index(pod)?];
+        let exemption = if annotation(pod, "inject") == Some("false") {
+            Some("it has the annotation segue/inject=false")
+        } else {
+            (spec["hostNetwork"] == true).then_some("it uses the host's network")
+        };
+        let data_dir = Pod::of(pod, false).map(|pod| pod.value(Input::DataDir));
+        let mount = items(&server["volumeMounts"])
+            .iter()
+            .find(|mount| Some(&mount["mountPath"]) == data_dir.as_ref());
+        let is_claim = |volume: &Value| {
+            mount.is_some_and(|mount| mount["name"] == volume["name"])
+                && volume["persistentVolumeClaim"].is_object()
+        };
+        Some(Self {
+            container: server["name"].as_str().unwrap_or_default().to_owned(),
+            port: recognize::port(pod, server),
+            has_segue: items(&spec["initContainers"]).iter().any(|container| container["name"] == NAME),
+            exemption,
+            sidecar_resources: resources::of_sidecar(pod, server),
+            has_claim: items(&spec["volumes"]).iter().any(is_claim),
+        })
+    }
+}

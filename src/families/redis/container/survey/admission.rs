@@ -1,0 +1,167 @@
+//! Finds what would stop the next pod of a workload.
+
+use serde_json::{Value, json};
+
+use super::{Problem, ProblemKind, kubectl::Kubectl, name_of};
+use crate::inject::{Summary, items};
+
+/// The resources of a quota that a sidecar uses, each with its place in a container.
+const COUNTED: [(&str, [&str; 2]); 6] = [
+    ("limits.cpu", ["limits", "cpu"]),
+    ("limits.memory", ["limits", "memory"]),
+    ("requests.cpu", ["requests", "cpu"]),
+    ("requests.memory", ["requests", "memory"]),
+    ("cpu", ["requests", "cpu"]),
+    ("memory", ["requests", "memory"]),
+];
+/// Covers the rounding of quantities, the smallest of which is a thousandth.
+const TOLERANCE: f64 = 1e-6;
+
+/// Returns the pod that a StatefulSet or a Deployment would create next.
+pub(super) fn next_pod(workload: &Value) -> Value {
+    let template = &workload["spec"]["template"];
+    let claims = items(&workload["spec"]["volumeClaimTemplates"]).iter().map(name_of);
+    let claims = claims.map(|name| json!({ "name": name, "persistentVolumeClaim": { "claimName": name } }));
+    let volumes: Vec<_> = items(&template["spec"]["volumes"]).iter().cloned().chain(claims).collect();
+    let mut spec = template["spec"].as_object().cloned().unwrap_or_default();
+    spec.insert("volumes".to_owned(), volumes.into());
+    let own = &template["metadata"];
+    let metadata =
+        json!({ "generateName": "segue-check-", "labels": own["labels"], "annotations": own["annotations"] });
+    json!({ "apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": spec })
+}
+
+/// The API server's answer to a pod.
+pub(super) enum Admission {
+    Admitted {
+        has_segue: bool,
+    },
+    Rejected(Problem),
+    /// A quota counts the pod that this one would replace too, or the operator may not create pods.
+    Unknown,
+}
+
+pub(super) fn dry_run(kubectl: &Kubectl, workload: &Value) -> Admission {
+    let created =
+        kubectl.json(&["create", "--dry-run=server", "--filename=-"], &next_pod(workload).to_string());
+    let error = match created {
+        Ok(pod) => {
+            return Admission::Admitted { has_segue: Summary::of(&pod).is_some_and(|pod| pod.has_segue) };
+        }
+        Err(error) => error.to_string(),
+    };
+    if error.contains("exceeded quota") || error.contains("cannot create resource") {
+        return Admission::Unknown;
+    }
+    let remedy = if error.contains("NET_ADMIN") {
+        "annotate its pod template with segue/mode=front"
+    } else {
+        "correct its pod template; segue inject --help lists the annotations for Segue's part"
+    };
+    let text = format!("its next pod would be rejected: {error}");
+    Admission::Rejected(Problem::new(ProblemKind::Rejected, label(workload), text, remedy))
+}
+
+/// Reports a Deployment whose next pod would start while the previous one still uses the same files.
+pub(super) fn check_strategy(workload: &Value, pod: &Summary) -> Option<Problem> {
+    let strategy = &workload["spec"]["strategy"];
+    let surge = &strategy["rollingUpdate"]["maxSurge"];
+    let overlaps = strategy["type"] != "Recreate" && *surge != 0 && *surge != "0%";
+    (workload["kind"] == "Deployment" && overlaps && pod.has_claim).then(|| {
+        let text = "its next pod would wait for the claim that the running one uses".to_owned();
+        Problem::new(ProblemKind::SharedClaim, label(workload), text, "set its strategy to Recreate")
+    })
+}
+
+/// Reports each resource of a quota that has no room for the sidecars that are still to be added.
+pub(super) fn check_quota(quota: &Value, sidecars: &[&Value]) -> Vec<Problem> {
+    // Which pods a scope covers is the API server's business.
+    if !quota["spec"]["scopes"].is_null() || !quota["spec"]["scopeSelector"].is_null() {
+        return Vec::new();
+    }
+    let check = |(name, [kind, resource]): (&str, [&str; 2])| {
+        let (hard, used) = (quota["status"]["hard"][name].as_str()?, quota["status"]["used"][name].as_str()?);
+        let own: Vec<_> = sidecars.iter().filter_map(|sidecar| sidecar[kind][resource].as_str()).collect();
+        let needed: f64 = own.iter().filter_map(|text| quantity(text)).sum();
+        let is_exceeded = !own.is_empty() && quantity(used)? + needed > quantity(hard)? + TOLERANCE;
+        is_exceeded.then(|| {
+            let text = format!(
+                "{used} of {hard} of {name} are in use, and the sidecars need {} more",
+                own.join(" + ")
+            );
+            let remedy =
+                format!("raise the quota, or give the sidecars less with the annotation segue/{resource}");
+            Problem::new(ProblemKind::Quota, label(quota), text, &remedy)
+        })
+    };
+    COUNTED.into_iter().filter_map(check).collect()
+}
+
+/// Returns the name by which `kubectl` addresses an object.
+pub(super) fn label(object: &Value) -> String {
+    format!("{}/{}", object["kind"].as_str().unwrap_or_default().to_lowercase(), name_of(object))
+}
+
+/// Reads a quantity such as `250m`, `1.5Gi` or `1e3`.
+pub(crate) fn quantity(text: &str) -> Option<f64> {
+    for (exponent, prefix) in (1..).zip(["K", "M", "G", "T", "P", "E"]) {
+        if let Some(number) = text.strip_suffix('i').and_then(|rest| rest.strip_suffix(prefix)) {
+            return Some(number.parse::<f64>().ok()? * 1024f64.powi(exponent));
+        }
+    }
+    for (exponent, suffix) in [(-1, "m"), (1, "k"), (2, "M"), (3, "G"), (4, "T"), (5, "P"), (6, "E")] {
+        if let Some(number) = text.strip_suffix(suffix) {
+            return Some(number.parse::<f64>().ok()? * 1000f64.powi(exponent));
+        }
+    }
+    text.parse().ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    #[test]
+    fn a_quota_may_be_used_up_exactly() {
+        let sidecar = json!({ "limits": { "cpu": "100m", "memory": "128Mi" } });
+        let problems = |memory: &str| {
+            let status = json!({
+                "hard": { "limits.memory": memory, "limits.cpu": "300m", "requests.cpu": "0" },
+                "used": { "limits.memory": "768Mi", "limits.cpu": "100m", "requests.cpu": "0" },
+            });
+            check_quota(&json!({ "status": status }), &[&sidecar, &sidecar])
+        };
+        assert!(problems("1Gi").is_empty());
+        assert_eq!(problems("1023Mi").len(), 1);
+    }
+
+    #[test]
+    fn only_overlapping_pods_on_one_claim_are_a_problem() {
+        let is_problem = |kind: &str, strategy: Value, volume: &str| {
+            let server = json!({ "image": "redis", "volumeMounts": [{ "name": "v", "mountPath": "/data" }] });
+            let spec = json!({ "containers": [server], "volumes": [{ "name": "v", volume: {} }] });
+            let workload =
+                json!({ "kind": kind, "spec": { "strategy": strategy, "template": { "spec": spec } } });
+            check_strategy(&workload, &Summary::of(&next_pod(&workload)).unwrap()).is_some()
+        };
+        let (rolling, claim) = (json!({ "type": "RollingUpdate" }), "persistentVolumeClaim");
+        assert!(is_problem("Deployment", rolling.clone(), claim));
+        assert!(!is_problem("Deployment", rolling, "emptyDir"));
+        assert!(!is_problem("Deployment", json!({ "type": "Recreate" }), claim));
+        assert!(!is_problem("Deployment", json!({ "rollingUpdate": { "maxSurge": 0 } }), claim));
+        assert!(!is_problem("StatefulSet", Value::Null, claim));
+    }
+
+    proptest! {
+        #[test]
+        fn a_quantity_has_one_value_in_every_notation(number in 0..100_000u32) {
+            let value = f64::from(number);
+            prop_assert_eq!(quantity(&format!("{number}Mi")), Some(value * 1_048_576.0));
+            prop_assert_eq!(quantity(&format!("{number}k")), quantity(&format!("{number}e3")));
+            let thousandths = quantity(&format!("{number}000m")).unwrap();
+            prop_assert!((thousandths - value).abs() < TOLERANCE);
+        }
+    }
+}

@@ -1,0 +1,49 @@
+//! Runs the operator's own `kubectl`, so that its configuration and its logins apply.
+
+use std::{
+    io::{self, Write},
+    process::{Command, Stdio},
+};
+
+use segue_ops::Error;
+use serde_json::Value;
+
+/// The namespace and the context, where the operator has specified them.
+#[derive(Default)]
+pub struct Kubectl {
+    pub namespace: Option<String>,
+    pub context: Option<String>,
+}
+
+impl Kubectl {
+    /// Returns the standard output. If the command fails, the error is what it has printed.
+    pub(super) fn run(&self, arguments: &[&str], input: &str) -> Result<String, Error> {
+        let mut command = Command::new("kubectl");
+        command.args(self.namespace.iter().map(|name| format!("--namespace={name}")));
+        command.args(self.context.iter().map(|name| format!("--context={name}")));
+        command.args(arguments).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
+        let cannot_run = |error: io::Error| Error::failed(format_args!("cannot run kubectl: {error}"));
+        let mut child = command.spawn().map_err(cannot_run)?;
+        // If it exits before it has read this, its own message says why.
+        let _unread = child.stdin.take().map(|mut stdin| stdin.write_all(input.as_bytes()));
+        let output = child.wait_with_output().map_err(cannot_run)?;
+        if !output.status.success() {
+            return Err(Error::failed(segue_hosts::command::tail(&String::from_utf8_lossy(&output.stderr))));
+        }
+        Ok(String::from_utf8_lossy(&output.stdout).into_owned())
+    }
+
+    pub(super) fn json(&self, arguments: &[&str], input: &str) -> Result<Value, Error> {
+        let text = self.run(&[arguments, &["--output=json"]].concat(), input)?;
+        serde_json::from_str(&text)
+            .map_err(|error| Error::failed(format_args!("kubectl has printed no JSON: {error}")))
+    }
+
+    pub(super) fn list(&self, kinds: &str) -> Result<Vec<Value>, Error> {
+        Ok(crate::inject::items(&self.json(&["get", kinds], "")?["items"]).to_vec())
+    }
+
+    pub(super) fn exec(&self, pod: &str, container: &str, command: &[&str]) -> Result<String, Error> {
+        self.run(&[&["exec", pod, &format!("--container={container}"), "--"], command].concat(), "")
+    }
+}
