@@ -44,7 +44,7 @@ pub struct PrepareArgs {
     /// Handling of content that the server can't hold [default: $SEGUE_LOSS, or refuse].
     #[arg(long)]
     pub loss: Option<LossChoice>,
-    /// Modules that the server loads, such as `ReJSON,bf` [default: those of its loadmodule options; all if a script hides them].
+    /// Modules that the server loads, such as `ReJSON,bf` [default: those of its loadmodule options, or behind a script those of the image].
     #[arg(long, value_name = "NAMES", value_delimiter = ',')]
     pub modules: Option<Vec<String>>,
     /// Read the server's settings from COMMAND, but don't run it.
@@ -140,7 +140,7 @@ async fn make_fit(
     let options = prepare::Options {
         dir: args.dir.clone(),
         program: args.program.clone(),
-        command: ServerCommand::parse(&args.command, &env::current_dir().unwrap_or_default()),
+        command: ServerCommand::parse_with_script(&args.command, &env::current_dir().unwrap_or_default()),
         start,
         loss: loss.into(),
         modules: args.modules.clone(),

@@ -100,7 +100,7 @@ impl PodArgs {
             environment("SEGUE_POD").map_or("local".into(), |pod| pod.chars().take(63).collect());
         let mut node = toml! { id = id protocol = PROTOCOL store = store };
         set_login(&mut node, dir, access.logins.first(), access.sentinel_password.as_ref())?;
-        let [metrics, admin] = listen_addresses(environment).map(|address| address.to_string());
+        let [metrics, admin] = listen_addresses(environment).map(|address| free_address(address).to_string());
         let loss =
             if loss_or_default(environment, &progress) == LossChoice::Degrade { "degrade" } else { "refuse" };
         let mut config = toml! { node = node state = { dir = "." } metrics = { listen = metrics } translation = { loss = loss } };
@@ -153,6 +153,15 @@ impl PodArgs {
         file: &Path,
         environment: fn(&str) -> Option<String>,
     ) -> Result<(), Failure> {
+        for (wanted, used) in
+            listen_addresses(&environment).into_iter().zip([config.metrics, config.admin.listen])
+        {
+            if wanted != used {
+                tracing::warn!(
+                    "{wanted} is in use, so the sidecar listens at {used}; set the annotation segue/metrics-port"
+                );
+            }
+        }
         upkeep::start(self, config, file, Some(environment))
     }
 }
@@ -189,7 +198,7 @@ fn listen_addresses(environment: Environment<'_>) -> [SocketAddr; 2] {
     };
     let is_ipv6 = environment("SEGUE_POD_IP").is_some_and(|ip| ip.contains(':'));
     let any: IpAddr = if is_ipv6 { Ipv6Addr::UNSPECIFIED.into() } else { Ipv4Addr::UNSPECIFIED.into() };
-    [SocketAddr::new(any, metrics_port), SocketAddr::new(ADMIN_DEFAULT.ip(), admin_port)].map(free_address)
+    [SocketAddr::new(any, metrics_port), SocketAddr::new(ADMIN_DEFAULT.ip(), admin_port)]
 }
 
 /// Returns this address, or one with a free port if its own is 0 or in use.

@@ -79,8 +79,8 @@ async fn keep_login(live: &LiveConfig, args: &PodArgs, environment: fn(&str) -> 
             continue;
         };
         let found = login::find(&own, &access.logins).await;
-        if found == Found::NoServer {
-            tokio::time::sleep(START_PERIOD).await;
+        if matches!(found, Found::NoServer | Found::NoAnswer) {
+            tokio::time::sleep(if found == Found::NoServer { START_PERIOD } else { LOGIN_PERIOD }).await;
             continue;
         }
         let wanted = (found, access.sentinel_password);

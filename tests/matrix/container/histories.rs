@@ -298,7 +298,9 @@ fn check_history(seed: u64, segue: &Path) -> Result<()> {
             control.as_ref().is_none_or(|control| served.is_superset(control))
                 && has_changed_settings(&starts, &last)
         }
-        Some(_) => !last.is_seen() && control.as_ref().is_none_or(Keys::is_empty),
+        Some(_) => {
+            (!last.is_seen() || log.contains("would ignore")) && control.as_ref().is_none_or(Keys::is_empty)
+        }
     };
     ensure!(
         is_right,

@@ -296,5 +296,39 @@ fn empty_data_of_a_module_is_dropped_only_if_the_server_lacks_it() -> Result<()>
     volume.add("redis-7.4", false, &with_module)?;
     ensure!(volume.add("redis-7.4", true, &with_module)? == 2 && !originals.exists());
     ensure!(volume.add("redis-7.4", true, &[])? == 3 && originals.exists());
+
+    // An init container doesn't see the modules, and must not keep what stops the older release.
+    volume.add("redis-7.4", false, &with_module)?;
+    ensure!(volume.prepare("redis-7.0", &["--only"])?.0 && volume.add("redis-7.0", false, &[])? == 5);
+    Ok(())
+}
+
+#[test]
+fn deleted_data_stays_deleted_in_a_copy_with_other_times() -> Result<()> {
+    let volume = Volume::new()?;
+    volume.run("redis-8.0", false, &APPENDS, |server| {
+        for words in [&["SADD", "members", "deleted"][..], &["SAVE"], &["DEL", "members"], &["BGREWRITEAOF"]]
+        {
+            redis::cmd(words[0]).arg(&words[1..]).exec(server)?;
+        }
+        while command!("INFO").query::<String>(server)?.contains("aof_rewrite_in_progress:1") {
+            std::thread::sleep(Duration::from_millis(10));
+        }
+        Ok(())
+    })?;
+    let later = std::time::SystemTime::now() + Duration::from_secs(60);
+    fs::File::open(volume.0.path().join("dump.rdb"))?.set_modified(later)?;
+    ensure!(volume.add("redis-8.0", true, &APPENDS)? == 1);
+    Ok(())
+}
+
+#[test]
+fn a_link_to_another_disk_is_never_replaced() -> Result<()> {
+    let (volume, disk) = (Volume::new()?, tempfile::tempdir()?);
+    let link = volume.0.path().join("appendonlydir");
+    std::os::unix::fs::symlink(disk.path(), &link)?;
+    volume.add("redis-8.0", false, &APPENDS)?;
+    let (is_done, messages) = volume.prepare("redis-7.0", &[])?;
+    ensure!(!is_done && messages.contains("symbolic link") && link.is_symlink(), "{messages}");
     Ok(())
 }

@@ -2,7 +2,7 @@
 
 use std::{
     ffi::OsString,
-    os::unix::ffi::OsStrExt,
+    os::unix::ffi::{OsStrExt, OsStringExt},
     path::{Path, PathBuf},
 };
 
@@ -98,6 +98,26 @@ impl ServerCommand {
             parsed.set(name, values);
         }
         parsed
+    }
+
+    /// Same as [`Self::parse`], but also reads the server's call in an inline script, as after `sh -c`. Options that depend on a
+    /// variable stay unknown.
+    #[must_use]
+    pub fn parse_with_script(command: &[OsString], cwd: &Path) -> Self {
+        let parsed = Self::parse(command, cwd);
+        let lines: Vec<_> = command.iter().map(|word| word.to_string_lossy().replace("\\\n", " ")).collect();
+        let statements = lines.iter().flat_map(|line| line.split(['\n', ';', '&', '|']));
+        let calls: Vec<_> = statements
+            .filter_map(|statement| split(statement.as_bytes()))
+            .map(|words| words.into_iter().map(OsString::from_vec).collect::<Vec<_>>())
+            .map(|words| Self::parse(&words, cwd))
+            .filter(|call| call.program.is_some())
+            .collect();
+        let (None, Ok([mut call])) = (&parsed.program, <[Self; 1]>::try_from(calls)) else { return parsed };
+        call.settings.retain(|_, value| !value.contains(&b'$'));
+        call.options.retain(|(_, arguments)| !arguments.concat().contains(&b'$'));
+        // Other options may come from variables, and the script may find the binary elsewhere.
+        Self { program: call.program.filter(|program| program.is_absolute() && program.exists()), ..call }
     }
 
     fn include(&mut self, file: &[u8]) -> Option<ConfigFiles> {
@@ -242,6 +262,20 @@ mod tests {
             assert_eq!(values, ["my data.rdb", "2", "yes"], "{start:?}");
         }
         assert!(parse(&["sh", "-c", "exec redis-server --port 2"], dir.path()).settings.is_empty());
+    }
+
+    #[test]
+    fn an_inline_script_reveals_the_literal_options_of_its_only_call() {
+        let settings = |script: &str| {
+            let command =
+                ServerCommand::parse_with_script(&["sh", "-c", script].map(OsString::from), "/".as_ref());
+            command.settings.into_keys().collect::<Vec<_>>()
+        };
+        assert_eq!(
+            settings("cd /data && exec redis-server --appendonly yes \\\n --dbfilename \"$NAME\""),
+            ["appendonly"]
+        );
+        assert!(settings("if a; then redis-server --port 1; else redis-server --port 2; fi").is_empty());
     }
 
     #[test]

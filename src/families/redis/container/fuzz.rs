@@ -8,7 +8,7 @@ pub fn fuzz_answer(text: &str) {
     let words: Vec<_> = text.split('\0').map(Into::into).collect();
     // Only words that specify no file, so that nothing is read.
     if !text.contains(['/', '.']) {
-        drop(ServerCommand::parse(&words, "/nowhere".as_ref()));
+        drop(ServerCommand::parse_with_script(&words, "/nowhere".as_ref()));
     }
     drop((inject::filter(text, "segue", false), quantity(text)));
 }

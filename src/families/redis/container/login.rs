@@ -12,6 +12,8 @@ use crate::{Login, ready::read};
 pub enum Found {
     /// The server is not running.
     NoServer,
+    /// The server is busy or stopping, which says nothing about the login.
+    NoAnswer,
     /// `None` if the server needs no login.
     Accepted(Option<Login>),
     /// The server or its master can't be queried, for this reason.
@@ -36,11 +38,19 @@ pub async fn find(own: &ConnectOptions, logins: &[Login]) -> Found {
                 }
                 first_error.get_or_insert(format!("the master {master} refuses the server's login"));
             }
-            Err(StoreError::Dial(_) | StoreError::TimedOut(_)) => return Found::NoServer,
-            Err(error) => drop(first_error.get_or_insert(format!("the server can't be queried: {error}"))),
+            Err(StoreError::Dial(_)) => return Found::NoServer,
+            Err(error) if is_lasting(&error) => {
+                first_error.get_or_insert(format!("the server can't be queried: {error}"));
+            }
+            Err(_) => return Found::NoAnswer,
         }
     }
     Found::Refused(first_error.unwrap_or_default())
+}
+
+/// Returns whether the server has refused the login, or has no `INFO`.
+fn is_lasting(error: &StoreError) -> bool {
+    error.is_refused_login() || error.to_string().contains("unknown command")
 }
 
 /// Returns whether a peer answers, but neither without a login nor with this one. The sidecar tries both.

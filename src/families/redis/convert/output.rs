@@ -201,7 +201,11 @@ pub fn copy_permissions(
 ) -> Result<(), Error> {
     let current = file.metadata().map_err(Error::failed)?;
     let same_owner = (current.uid(), current.gid()) == (model.uid(), model.gid());
-    if !same_owner && fchown(file, Some(model.uid()), Some(model.gid())).is_err() {
+    // The owner can read the file whatever its group is.
+    if !same_owner
+        && fchown(file, Some(model.uid()), Some(model.gid())).is_err()
+        && current.uid() != model.uid()
+    {
         let (path, uid, gid) = (path.display(), model.uid(), model.gid());
         progress(Event::Warning(format!(
             "cannot give {path} to user {uid} and group {gid}: not permitted; check that the server can read it"

@@ -5,12 +5,20 @@ use std::{fs::File, io::Read, path::Path};
 use segue_core::Release;
 use segue_redis::releases::{self, StoreKind};
 
-/// Length of the start of a snapshot that has its writer's version.
-const HEAD_BYTES: u64 = 64;
+/// Length of the start of a snapshot that has its writer's version and its time.
+const HEAD_BYTES: u64 = 128;
 
 /// Returns the writer of a file that begins with a snapshot.
 pub fn writer(file: &Path) -> Option<Release> {
     in_head(&head(file)?)
+}
+
+/// Returns when the snapshot with which a file begins was saved, in Unix time. Unlike the file's own times, a copy keeps that.
+pub fn saved_at_s(file: &Path) -> Option<u32> {
+    const FIELD: &[u8] = b"\xfa\x05ctime\xc2";
+    let head = head(file)?;
+    let at = head.windows(FIELD.len()).position(|window| window == FIELD)?;
+    head.get(at + FIELD.len()..)?.first_chunk().copied().map(u32::from_le_bytes)
 }
 
 /// Returns whether a file begins like a snapshot.

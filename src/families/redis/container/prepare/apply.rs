@@ -50,7 +50,7 @@ pub(super) fn text_edits(options: &Options, target: &Target) -> Vec<TextEdit> {
         let omitted = files.fit(target.level, &[]);
         let mut warnings: Vec<_> = omitted
             .iter()
-            .map(|name| format!("{main}: disabled {name}, which {} lacks", target.release))
+            .map(|name| format!("{main} or an include: disabled {name}, which {} lacks", target.release))
             .collect();
         for (path, content, is_changed) in files.contents() {
             if let (Ok(name), true) = (path.strip_prefix(&target.dir), is_changed) {
@@ -83,7 +83,7 @@ pub(super) async fn stage(
             Ok(own) => warnings.extend(own),
             Err(error) if conversion.is_required => return Err(error),
             Err(error) => warnings.push(format!(
-                "the server starts with {} as it is, and may be unable to load it: {error}",
+                "{} stays as it is, which matters only if the server loads it: {error}",
                 conversion.source.display()
             )),
         }
@@ -109,6 +109,14 @@ impl Stager<'_> {
     ) -> Result<Vec<String>, Error> {
         let Target { dir, release, .. } = self.target;
         let (input, is_in_place) = (dir.join(&conversion.source), conversion.source == conversion.target);
+        let mut replaced =
+            [&conversion.target].into_iter().chain(&conversion.obsolete).map(|name| dir.join(name));
+        if let Some(link) = replaced.find(|path| path.is_symlink()) {
+            return Err(Error::failed(format_args!(
+                "{} needs a conversion for {release}, but is a symbolic link, so {UNCHANGED}: convert its target with segue convert",
+                link.display()
+            )));
+        }
         let parts = observe::parts(&input);
         let size_bytes: u64 =
             parts.iter().filter_map(|part| fs::metadata(part).ok()).map(|file| file.len()).sum();
@@ -172,6 +180,9 @@ impl Stager<'_> {
             LossPolicy::Degrade => Ok(Some(format!(
                 "omitted what {release} can't hold; docs/troubleshooting.md explains each kind of loss:{losses}"
             ))),
+            LossPolicy::Refuse if !conversion.is_required => {
+                Err(Error::failed(format_args!("{release} can't hold some of its data:{losses}")))
+            }
             LossPolicy::Refuse => Err(Error::failed(format_args!(
                 "{release} can't hold some of the data in {}, so {UNCHANGED}:{losses}\nTo keep it, return to the previous \
                  image. If you change those keys there, run BGREWRITEAOF afterwards on every server with an append-only file. {}",

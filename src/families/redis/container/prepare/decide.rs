@@ -40,7 +40,10 @@ pub(super) struct Volume {
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct DataFile {
     pub name: PathBuf,
+    /// A copy of the volume may have changed this.
     pub written_at: SystemTime,
+    /// The time in the file's own bytes, if a server has saved all of it at once.
+    pub saved_at_s: Option<u32>,
     pub has_data: bool,
 }
 
@@ -100,7 +103,8 @@ pub(super) fn decide(
     let mut plan = Plan::default();
     plan.warnings.extend(check_ignored(server, volume, main.map(|main| main.file), loss)?);
     if let Some(main) = main {
-        plan.add(main, true, judge(main.file), volume);
+        // A server ignores a misplaced file, which is no failure if it gets its data elsewhere.
+        plan.add(main, !main.is_misplaced || server.relies_on_files, judge(main.file), volume);
     }
     if let Some(spare) = spare.filter(|_| server.knowledge != Knowledge::Exact) {
         plan.add(spare, false, judge(spare.file), volume);
@@ -139,8 +143,14 @@ fn choose_log<'a>(server: &Server, volume: &'a Volume) -> Option<Source<'a>> {
     }
 }
 
-/// Returns whether `other` has the only data there is. An empty file that is newer shows that the data was deleted on purpose.
+/// Returns whether `other` is known to have the only data there is. An empty file that was saved later shows that the data was deleted
+/// on purpose.
 fn supersedes(other: &DataFile, loaded: Option<&DataFile>) -> bool {
+    let emptied_at_s = loaded.and_then(|loaded| loaded.saved_at_s);
+    seems_only_data(other, loaded) && (emptied_at_s.is_none() || other.saved_at_s > emptied_at_s)
+}
+
+fn seems_only_data(other: &DataFile, loaded: Option<&DataFile>) -> bool {
     is_newer(Some(other), loaded) && !loaded.is_some_and(|loaded| loaded.has_data)
 }
 
@@ -167,13 +177,16 @@ fn check_ignored(
     let describe = |file: &DataFile| {
         let why = match server.appends {
             _ if volume.others.contains(file) => "its options specify another name",
+            Some(true) if volume.snapshot.as_ref() == Some(file) => "appendonly is on",
             Some(true) => "it loads the other layout",
             _ => "appendonly is off",
         };
         format!("the server would ignore {}, because {why}", file.name.display())
     };
-    if let Some(only) = logs().chain(&volume.others).find(|file| supersedes(file, loaded)) {
-        let is_certain = server.knowledge == Knowledge::Exact && server.relies_on_files;
+    let candidates = || logs().chain(&volume.snapshot).chain(&volume.others);
+    if let Some(only) = candidates().find(|file| seems_only_data(file, loaded)) {
+        let is_superseded = candidates().any(|file| supersedes(file, loaded));
+        let is_certain = is_superseded && server.knowledge == Knowledge::Exact && server.relies_on_files;
         if is_certain && loss == LossPolicy::Refuse {
             return Err(Ignored(describe(only)));
         }
@@ -185,7 +198,7 @@ fn check_ignored(
 }
 
 impl Plan {
-    fn add(&mut self, Source { file, is_misplaced }: Source<'_>, is_main: bool, fit: Fit, volume: &Volume) {
+    fn add(&mut self, Source { file, is_misplaced }: Source<'_>, is_needed: bool, fit: Fit, volume: &Volume) {
         let (is_certain, lacking_types) = match fit {
             Fit::TooNew { lacking_types } => (true, lacking_types),
             Fit::Doubtful { lacking_types } => (is_misplaced, lacking_types),
@@ -202,7 +215,7 @@ impl Plan {
             source: file.name.clone(),
             target: if is_misplaced { volume.log_name.clone() } else { file.name.clone() },
             obsolete: obsolete.map(|directory| directory.name.clone()),
-            is_required: is_main && is_certain,
+            is_required: is_needed && is_certain,
             lacking_types,
         });
     }
@@ -233,7 +246,13 @@ mod tests {
         let mut volume = Volume { log_name: "aof".into(), ..Volume::default() };
         for (age, (name, state)) in (0..).zip(&states) {
             let written_at = SystemTime::UNIX_EPOCH + Duration::from_secs(age);
-            let file = DataFile { name: name.into(), written_at, has_data: *state != "empty" };
+            // A copy has made such a snapshot look newer than it is.
+            let saved_at_s = [("copied", 1), ("emptied", 2), ("later", 3)]
+                .iter()
+                .find(|(own, _)| own == state)
+                .map(|(_, at)| *at);
+            let file =
+                DataFile { name: name.into(), written_at, saved_at_s, has_data: !state.starts_with("empt") };
             match *name {
                 "rdb" => volume.snapshot = Some(file),
                 "aof" => volume.log_file = Some(file),
@@ -284,6 +303,7 @@ mod tests {
             // A server that appends gets the only data there is.
             ("appends", "rdb:ok", "rdb>aof"),
             ("appends", "rdb:damaged", "rdb>aof"),
+            ("appends cache", "rdb:damaged", "rdb>aof?"),
             ("appends", "dir:empty rdb:ok", "rdb>aof-dir"),
             ("appends", "dir:empty aof:ok", "aof>aof-dir"),
             ("appends 6.2", "dir:ok rdb:ok", "dir>aof-dir"),
@@ -291,6 +311,9 @@ mod tests {
             // Data that was deleted stays deleted.
             ("appends", "rdb:ok dir:empty", ""),
             ("saves", "dir:ok backup:ok rdb:empty", ""),
+            ("appends", "dir:emptied rdb:copied", "!"),
+            ("saves", "rdb:emptied backup:copied", "!"),
+            ("appends", "dir:emptied rdb:later", "rdb>aof-dir"),
             // Other data is not ignored silently.
             ("saves", "dir:ok", "refused"),
             ("saves", "rdb:empty backup:ok", "refused"),

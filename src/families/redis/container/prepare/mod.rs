@@ -155,7 +155,8 @@ impl Preparation<'_> {
         match decision.await.map_err(Error::failed)? {
             Ok(plan) => Ok(plan),
             Err(Ignored(reason)) => Err(Error::failed(format_args!(
-                "{reason}, so it would start empty. Nothing was changed. Correct its options, or move that file out of {}. {}",
+                "{reason}, so it would start empty, and nothing was changed in {}. Correct its options if that file has its data. \
+                 Otherwise accept the loss for one start, which leaves the file as it is. {}",
                 self.target.dir.display(),
                 self.options.how_to_accept
             ))),

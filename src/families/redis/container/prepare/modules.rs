@@ -1,7 +1,7 @@
 //! Finds out which module types a server lacks. A module contains the names of the types that it registers.
 
 use std::{
-    fs::File,
+    fs::{self, File},
     io::{self, Read},
     path::{Path, PathBuf},
 };
@@ -9,6 +9,24 @@ use std::{
 const CHUNK_BYTES: u64 = 1 << 20;
 /// Every type's name has this length.
 const TYPE_NAME_BYTES: usize = 9;
+
+/// The directories in which the images of Redis, Redis Stack, Valkey and Bitnami have their modules.
+const IMAGE_DIRS: [&str; 6] = [
+    "/usr/local/lib/redis/modules",
+    "/usr/lib/redis/modules",
+    "/opt/redis-stack/lib",
+    "/usr/lib/valkey",
+    "/opt/bitnami/redis/lib/redis/modules",
+    "/opt/bitnami/valkey/modules",
+];
+
+/// Returns the modules that a start script of this image might load.
+pub(super) fn of_image() -> impl Iterator<Item = PathBuf> {
+    let entries = IMAGE_DIRS.into_iter().filter_map(|dir| fs::read_dir(dir).ok()).flatten().flatten();
+    entries
+        .map(|entry| entry.path())
+        .filter(|path| path.extension().is_some_and(|extension| extension == "so"))
+}
 
 /// Returns those of the `types` that none of the `modules` contains. A module that can't be read might contain any.
 pub(super) fn lacking(mut types: Vec<String>, modules: &[PathBuf]) -> Vec<String> {

@@ -31,6 +31,8 @@ use crate::{ServerCommand, command::PROGRAMS};
 /// Options with which a server loads no data.
 const WITHOUT_DATA: [&str; 7] = ["sentinel", "version", "v", "help", "h", "test-memory", "check-system"];
 
+const FIRST_BASE: &str = ".1.base.rdb";
+
 /// The server that is about to start.
 pub(super) struct Target {
     pub release: Release,
@@ -45,7 +47,8 @@ pub(super) struct Target {
 }
 
 enum Modules {
-    Unknown,
+    /// The files that the command or the image has. A script may load others, so they count only if a file needs a conversion anyway.
+    Guessed(Vec<PathBuf>),
     /// The operator has listed them with `--modules`.
     Listed,
     Files(Vec<PathBuf>),
@@ -76,13 +79,14 @@ impl Target {
         let relies_on_files = (saves || appends == Some(true)) && !is_replica;
         let server = Server { layout, knowledge, appends, relies_on_files };
 
+        let loaded = command.all("loadmodule").filter_map(|arguments| arguments.first());
+        let loaded = loaded.map(|file| dir.join(path_of(file)));
         let modules = match knowledge {
             _ if options.modules.is_some() => Modules::Listed,
-            Knowledge::Exact => {
-                let files = command.all("loadmodule").filter_map(|arguments| arguments.first());
-                Modules::Files(files.map(|file| dir.join(path_of(file))).collect())
+            Knowledge::Exact => Modules::Files(loaded.collect()),
+            Knowledge::Partial | Knowledge::Hidden => {
+                Modules::Guessed(loaded.chain(modules::of_image()).collect())
             }
-            Knowledge::Partial | Knowledge::Hidden => Modules::Unknown,
         };
         Ok(Self {
             release,
@@ -142,8 +146,12 @@ impl Target {
 
     fn data_file(&self, name: &Path) -> Option<DataFile> {
         let Inspection { content, error } = self.inspect(name, |content| content.has_data);
-        let written_at = written_at(&self.dir.join(name))?;
-        Some(DataFile { name: name.to_owned(), written_at, has_data: content.has_data || error.is_some() })
+        let (path, has_data) = (self.dir.join(name), content.has_data || error.is_some());
+        let is_log = name != self.files().snapshot && (path.is_dir() || has_extension(&path, "aof"));
+        // A server creates the first base when it starts, whatever the other files have.
+        let mut saved = parts(&path).into_iter().filter(|part| !part.to_string_lossy().ends_with(FIRST_BASE));
+        let saved_at_s = saved.find_map(|part| header::saved_at_s(&part)).filter(|_| !is_log || !has_data);
+        Some(DataFile { name: name.to_owned(), written_at: written_at(&path)?, saved_at_s, has_data })
     }
 
     /// Reads a file until it is clear whether the server can load it.
@@ -154,30 +162,32 @@ impl Target {
             let writer = writer(&self.dir.join(&file.name));
             writer.is_some_and(|writer| releases::reads_snapshots(&writer, &self.release))
         };
-        let lacking = match &self.modules {
-            Modules::Files(files) => modules::lacking(content.module_types.iter().cloned().collect(), files),
-            Modules::Listed => content.module_types.iter().cloned().collect(),
-            Modules::Unknown => Vec::new(),
+        let lacks_module = || match &self.modules {
+            Modules::Files(files) => {
+                !modules::lacking(content.module_types.iter().cloned().collect(), files).is_empty()
+            }
+            Modules::Listed => !content.module_types.is_empty(),
+            Modules::Guessed(_) => false,
         };
         match error {
             _ if content.is_changed && is_known => {
-                Fit::TooNew { lacking_types: self.with_widespread(lacking) }
+                Fit::TooNew { lacking_types: self.lacking_types(&content) }
             }
             // The tables only say what an older release lacks.
             _ if !is_known && is_from_ancestor() => Fit::Loadable,
             Some(error) => Fit::Unreadable(error.to_string()),
-            None if content.is_changed || !lacking.is_empty() => {
-                Fit::Doubtful { lacking_types: self.with_widespread(lacking) }
+            None if content.is_changed || lacks_module() => {
+                Fit::Doubtful { lacking_types: self.lacking_types(&content) }
             }
             None => Fit::Loadable,
         }
     }
 
-    /// Adds the missing types of widespread modules, which may come later in a file than it was read.
-    fn with_widespread(&self, lacking: Vec<String>) -> Vec<String> {
-        let Modules::Files(files) = &self.modules else { return Vec::new() };
-        let widespread = segue_redis::widespread_types().map(str::to_owned).collect();
-        [lacking, modules::lacking(widespread, files)].concat()
+    /// Returns the module types that a conversion omits. Those of widespread modules may come later in a file than it was read.
+    fn lacking_types(&self, content: &Content) -> Vec<String> {
+        let (Modules::Files(files) | Modules::Guessed(files)) = &self.modules else { return Vec::new() };
+        let widespread = segue_redis::widespread_types().map(str::to_owned);
+        modules::lacking(content.module_types.iter().cloned().chain(widespread).collect(), files)
     }
 
     fn inspect(&self, name: &Path, is_enough: fn(&Content) -> bool) -> Inspection {

@@ -251,7 +251,8 @@ mod tests {
         assert!(!fits_with(&["a.sh"], &[("a.sh", &long(SCRIPT_BYTES_MAX + 1))]));
         for (count, expected) in [(SCRIPTS_MAX, true), (SCRIPTS_MAX + 1, false)] {
             let names: Vec<_> = (0..count).map(|number| format!("{number}.sh")).collect();
-            let scripts: Vec<_> = names.iter().map(|name| (&**name, "redis-server")).collect();
+            let mut scripts: Vec<_> = names.iter().map(|name| (&**name, "exec redis-server")).collect();
+            scripts[0].1 = "exec \"$@\"";
             assert_eq!(fits_with(&names.iter().map(String::as_str).collect::<Vec<_>>(), &scripts), expected);
         }
     }

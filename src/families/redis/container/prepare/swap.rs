@@ -220,7 +220,7 @@ fn explain(path: &Path, error: &io::Error) -> String {
     let path = path.display();
     match error.kind() {
         io::ErrorKind::ResourceBusy | io::ErrorKind::CrossesDevices => format!(
-            "cannot replace {path}, because it is mounted: mount its directory instead, or edit it for this release yourself"
+            "cannot replace {path}, because it is mounted: mount the directory that contains it instead"
         ),
         _ => format!("cannot replace {path}: {error}"),
     }
