@@ -19,6 +19,9 @@ use rustix::net::{self, AddressFamily, SocketFlags, SocketType};
 const PORTS: Range<u16> = 10_000..32_700;
 /// Number of consecutive ports that a process claims at once.
 const BLOCK_PORTS: u16 = 50;
+/// Defaults within [`PORTS`] that tests in a namespace use beside free ports: those of interception, the cluster bus, Sentinel and a
+/// pod's metrics. Their blocks are never claimed.
+const DEFAULT_PORTS: [u16; 4] = [15_001, 16_379, 26_379, 29_464];
 
 /// The blocks that this process has claimed, by number.
 static BLOCKS: Mutex<BTreeMap<u16, Block>> = Mutex::new(BTreeMap::new());
@@ -69,6 +72,9 @@ fn first_free(offsets: &[u16]) -> Result<u16> {
 
 /// Marks a port as returned, unless it is in use, was returned before, or belongs to another process.
 fn take(blocks: &mut BTreeMap<u16, Block>, port: u16) -> Option<()> {
+    if DEFAULT_PORTS.iter().any(|default| default / BLOCK_PORTS == port / BLOCK_PORTS) {
+        return None;
+    }
     let block = match blocks.entry(port / BLOCK_PORTS) {
         Entry::Occupied(block) => block.into_mut(),
         Entry::Vacant(vacant) => {
@@ -115,6 +121,13 @@ mod tests {
         BLOCKS.lock().get_mut(&(port / BLOCK_PORTS)).unwrap().returned.retain(|other| *other != port);
         let ports: [u16; 500] = free_ports().unwrap();
         assert!(!ports.contains(&port));
+    }
+
+    #[test]
+    fn defaults_and_their_neighbours_are_not_returned() {
+        for port in [15_001, 15_002, 16_379, 16_380, 26_379, 26_380, 29_464, 29_465] {
+            assert_eq!(take(&mut BTreeMap::new(), port), None, "{port}");
+        }
     }
 
     #[test]
