@@ -401,7 +401,8 @@ impl MasterModules {
 
     pub fn of_command(&self, name: &[u8]) -> Support {
         let is_lacking = |module: &Widespread| module.types.iter().all(|name| self.lacks_type(name));
-        if WIDESPREAD.iter().any(|module| is_lacking(module) && module.owns_command(name)) {
+        let lacks_any = !self.lacking_types.is_empty();
+        if lacks_any && WIDESPREAD.iter().any(|module| is_lacking(module) && module.owns_command(name)) {
             return Support::Missing;
         }
         self.support(|module| module.owns_command(name), |module| module.has_command(name))

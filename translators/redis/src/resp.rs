@@ -35,6 +35,7 @@ pub enum Head<'a> {
     Foreign,
 }
 
+#[inline]
 pub fn head(input: &[u8]) -> Result<Head<'_>, FaultKind> {
     match input {
         [] | [b'\r'] => return Ok(Head::Incomplete),
@@ -58,6 +59,14 @@ pub fn head(input: &[u8]) -> Result<Head<'_>, FaultKind> {
     let Some(body) = rest.get(start..start + len + 2) else { return Ok(Head::Incomplete) };
     let Some(name) = body.strip_suffix(b"\r\n") else { return Err(unterminated()) };
     Ok(Head::Command { argc: argc.unsigned_abs(), name, end: argc_end + start + len + 2 })
+}
+
+/// Splits the first argument off the rest of a command; `None` unless it is complete and well-formed.
+#[inline]
+pub fn split_argument(input: &[u8]) -> Option<(&[u8], &[u8])> {
+    let (len, start) = bulk_length(input).ok()??;
+    let (argument, rest) = input.get(start..)?.split_at_checked(len)?;
+    Some((argument, rest.strip_prefix(b"\r\n")?))
 }
 
 /// Returns the first byte of an argument of the first command; `None` if the input ends before it.
@@ -407,6 +416,7 @@ fn write_number(out: &mut BytesMut, kind: u8, number: usize) {
     out.put_slice(b"\r\n");
 }
 
+#[inline]
 fn bulk_length(input: &[u8]) -> Result<Option<(usize, usize)>, FaultKind> {
     match number(input, b'$')? {
         None => Ok(None),
@@ -419,7 +429,21 @@ fn bulk_length(input: &[u8]) -> Result<Option<(usize, usize)>, FaultKind> {
 
 /// Reads `<kind><number>\r\n` and returns the number and the end of the line; `None` while the line is
 /// incomplete.
+#[inline]
 fn number(input: &[u8], kind: u8) -> Result<Option<(i64, usize)>, FaultKind> {
+    let value = |digit: u8| i64::from(digit - b'0');
+    // Most lengths have one or two digits.
+    match *input {
+        [first, ones @ b'0'..=b'9', b'\r', b'\n', ..] if first == kind => Ok(Some((value(ones), 4))),
+        [first, tens @ b'0'..=b'9', ones @ b'0'..=b'9', b'\r', b'\n', ..] if first == kind => {
+            Ok(Some((value(tens) * 10 + value(ones), 5)))
+        }
+        _ => any_number(input, kind),
+    }
+}
+
+#[inline(never)]
+fn any_number(input: &[u8], kind: u8) -> Result<Option<(i64, usize)>, FaultKind> {
     let Some((&first, rest)) = input.split_first() else { return Ok(None) };
     if first != kind {
         return Err(malformed(format!(

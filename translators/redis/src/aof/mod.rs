@@ -9,10 +9,12 @@
 //! | this one | [`Layout`]: the form in which a release keeps its AOF |
 //! | `manifest` | the manifest of a directory |
 //! | `rewriter` | the files, rewritten as a stream |
+//! | `familiar` | its shortcut for commands that pass |
 //!
 //! Sources: `aof.c` of the releases 5.0 to 8.0, and the files that their servers were observed to write and
 //! to load.
 
+mod familiar;
 mod fuzzing;
 mod manifest;
 mod rewriter;

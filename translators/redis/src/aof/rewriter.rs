@@ -1,7 +1,11 @@
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use segue_core::{FaultKind, Grade, Limits, Loss, LossPolicy, Refusal, Release, Verdict};
 
-use super::{Layout, layout_at};
+use super::{
+    Layout,
+    familiar::{self, Familiar, Form},
+    layout_at,
+};
 use crate::{
     configuration::TargetStore,
     rdb::{self, Content, Progress},
@@ -34,6 +38,7 @@ pub struct Rewriter {
     ignored_bytes: u64,
     stage: Stage,
     reader: CommandReader,
+    familiar: Familiar,
     in_transaction: bool,
     /// The current database of the commands that were read.
     db: u64,
@@ -98,6 +103,7 @@ impl Rewriter {
             limits,
             stage: Stage::Start,
             reader: CommandReader::default(),
+            familiar: Familiar::default(),
             in_transaction: false,
             db: 0,
             highest_db: 0,
@@ -194,6 +200,14 @@ impl Rewriter {
         }
         let whole = left.is_empty() && self.reader.is_idle() && !self.in_transaction;
         let ending = if whole { Ending::Whole } else { Ending::CutOff(self.kept) };
+        self.leave_file();
+        Ok(ending)
+    }
+
+    /// Continues with the next file, wherever the current one stands.
+    #[doc(hidden)]
+    pub fn leave_file(&mut self) {
+        self.content = self.content();
         // Every file is loaded by a client of its own, which begins in database 0.
         (self.stage, self.reader, self.in_transaction, self.db) =
             (Stage::Start, CommandReader::default(), false, 0);
@@ -203,7 +217,6 @@ impl Rewriter {
         }
         self.files_ended = self.files_ended.saturating_add(1);
         (self.done, self.kept) = (Kept::default(), Kept::default());
-        Ok(ending)
     }
 
     /// Returns the highest database that was selected so far.
@@ -278,6 +291,7 @@ impl Rewriter {
         losses: &mut Vec<Loss>,
     ) -> Result<(), FaultKind> {
         loop {
+            self.pass_familiar(editor, passed);
             let is_annotation = self.reader.is_idle() && editor.input.get(*passed) == Some(&b'#');
             let ended = if is_annotation {
                 self.annotation(editor, passed)?
@@ -291,6 +305,22 @@ impl Rewriter {
                 self.kept = editor.after(*passed);
             }
         }
+    }
+
+    /// Passes the familiar commands that follow, unless something other than their kind matters now.
+    fn pass_familiar(&mut self, editor: &Editor<'_>, passed: &mut usize) {
+        let is_plain =
+            self.written_db == self.db && !self.leaves_out() && self.rules.missing_keys().is_empty();
+        if !is_plain || !self.reader.is_idle() {
+            return;
+        }
+        let rest = editor.input.get(*passed..).unwrap_or_default();
+        let run = self.familiar.run(rest, self.in_transaction, self.limits.held_bytes_max);
+        if let Some(stop) = run.last_stop {
+            self.kept = editor.after(*passed + stop);
+        }
+        self.in_transaction = run.in_transaction;
+        *passed += run.bytes;
     }
 
     /// Passes an annotation, or drops it for a release without annotations. Returns false while it is
@@ -323,6 +353,9 @@ impl Rewriter {
                     let is_select = self.names.original(name).eq_ignore_ascii_case(b"SELECT");
                     self.content.has_data |= !is_select;
                     let Some(passes) = self.passes(name, argc, rest)? else { return Ok(false) };
+                    if passes && !is_restore(self.names.original(name)) {
+                        self.familiar.learn(name, argc, Form::Any);
+                    }
                     if self.written_db != self.db && !is_select && !self.leaves_out() {
                         editor.pass(std::mem::take(passed));
                         editor.put(&select(self.db));
@@ -388,9 +421,15 @@ impl Rewriter {
         losses: &mut Vec<Loss>,
     ) -> Result<(), FaultKind> {
         let name = command.first().cloned().unwrap_or_default();
-        match &*self.names.original(&name).to_ascii_uppercase() {
-            b"MULTI" => self.in_transaction = true,
-            b"EXEC" => self.in_transaction = false,
+        let form = match &*self.names.original(&name).to_ascii_uppercase() {
+            b"MULTI" => {
+                self.in_transaction = true;
+                Some(Form::Multi)
+            }
+            b"EXEC" => {
+                self.in_transaction = false;
+                Some(Form::Exec)
+            }
             b"SELECT" => {
                 let db = command.get(1).and_then(|db| resp::integer(db));
                 self.db = db.and_then(|db| u64::try_from(db).ok()).unwrap_or(self.db);
@@ -401,11 +440,15 @@ impl Rewriter {
                     return Ok(());
                 }
                 self.written_db = self.db;
+                None
             }
             _ => return self.rewrite(raw, command, editor, losses),
-        }
+        };
         if !self.names.is_kept(&name) {
             return self.rewrite(raw, command, editor, losses);
+        }
+        if let Some(form) = form {
+            self.familiar.learn(&name, 1, form);
         }
         editor.put(raw);
         Ok(())
@@ -423,10 +466,13 @@ impl Rewriter {
         editor: &mut Editor<'_>,
         losses: &mut Vec<Loss>,
     ) -> Result<(), FaultKind> {
-        let left_out = self.leaves_out();
+        let (left_out, is_timed_set) = (self.leaves_out(), familiar::is_timed_set(&command));
         let Rewritten { commands, rules, losses: lost, .. } =
             self.names.rewrite(&mut self.rules, command, &self.limits, self.in_transaction, left_out);
         if rules.is_empty() {
+            if is_timed_set {
+                self.familiar.learn(b"SET", 0, Form::TimedSet);
+            }
             editor.put(raw);
             return Ok(());
         }

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use super::item_state::module_type;
+
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Content {
     /// The input has a key, a function library, or a command other than `SELECT`.
@@ -14,6 +16,20 @@ pub struct Content {
 
 impl Content {
     pub const MODULE_TYPES_MAX: usize = 64;
+
+    /// Adds the types of the modules that have saved data behind the keys of a snapshot. `tail` is its last bytes, which are searched
+    /// rather than parsed, so a value that looks like such data counts too.
+    pub fn add_trailing_modules(&mut self, tail: &[u8]) {
+        // `MODULE_AUX` with an ID of 64 bits, and the number that means "after the keys".
+        const BEFORE_ID: &[u8] = b"\xf7\x81";
+        const AFTER_ID: &[u8] = b"\x02\x02";
+        for window in tail.windows(BEFORE_ID.len() + size_of::<u64>() + AFTER_ID.len()) {
+            let id = window.strip_prefix(BEFORE_ID).and_then(|rest| rest.strip_suffix(AFTER_ID));
+            if let Some(id) = id.and_then(<[u8]>::first_chunk) {
+                self.add_module_type(&module_type(u64::from_be_bytes(*id)).0);
+            }
+        }
+    }
 
     pub(crate) fn add_module_type(&mut self, name: &str) {
         let is_new = !super::is_bundled(name) && !self.module_types.contains(name);
@@ -32,6 +48,15 @@ impl Content {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_data_behind_the_keys_is_found_in_a_tail() {
+        for (when, count) in [(1, 0), (2, 1)] {
+            let mut content = Content::default();
+            content.add_trailing_modules(&[b"v\xf7\x81abcdefgh\x02", &[when][..], b"\0\xff"].concat());
+            assert_eq!(content.module_types.len(), count);
+        }
+    }
 
     #[test]
     fn module_types_are_collected_up_to_their_limit() {

@@ -96,6 +96,25 @@ proptest! {
         fuzz(&files[..=len.index(files.len())]);
     }
 
+    /// A command that arrives byte by byte is never skipped as a familiar one.
+    #[test]
+    fn repeated_commands_are_treated_like_the_first(
+        log in proptest::collection::vec(proptest::sample::select(LOG), 0..60),
+        to in proptest::sample::select(&["redis-6.0", "redis-7.0", "redis-8.0"][..]),
+    ) {
+        let log = commands(&log);
+        let [whole, bytewise] = [log.len().max(1), 1].map(|piece_bytes| {
+            let mut rewriter = rewriter(to, LossPolicy::Degrade, Limits::default());
+            let (mut input, mut out, mut losses) = (BytesMut::new(), BytesMut::new(), Vec::new());
+            for piece in log.as_bytes().chunks(piece_bytes) {
+                input.extend_from_slice(piece);
+                rewriter.feed(&mut input, &mut out, &mut losses).unwrap();
+            }
+            (out, losses, rewriter.end_file(&input).unwrap())
+        });
+        prop_assert_eq!(whole, bytewise);
+    }
+
     #[test]
     fn changed_bytes_never_panic(
         files in files(),

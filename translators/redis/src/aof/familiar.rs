@@ -1,0 +1,136 @@
+//! Skips over commands of a kind that has passed unchanged before.
+//!
+//! A log repeats a few kinds of command millions of times, and looking each one up in the rules would take longer than reading it.
+
+use crate::resp::{self, Command, Head};
+
+/// Most kinds that are remembered. Further ones are looked up every time.
+const KINDS_MAX: usize = 32;
+
+#[derive(Default)]
+pub struct Familiar {
+    kinds: Vec<Kind>,
+}
+
+struct Kind {
+    /// As the log spells it.
+    name: Vec<u8>,
+    argc_max: u64,
+    form: Form,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Form {
+    /// It passes whatever its arguments are, and with fewer of them too.
+    Any,
+    /// `SET key value PXAT ms`, which a server writes for every `SET` with a time to live.
+    TimedSet,
+    Multi,
+    Exec,
+}
+
+/// The familiar commands at the front of some input.
+#[derive(Default)]
+pub struct Run {
+    pub bytes: usize,
+    /// The end of the last command after which no transaction is open.
+    pub last_stop: Option<usize>,
+    pub in_transaction: bool,
+}
+
+const TIMED_SET_ARGC: u64 = 5;
+const TIMED_SET_OPTION_AT: usize = 3;
+const TIMED_SET_OPTION: &[u8] = b"PXAT";
+
+pub fn is_timed_set(command: &Command) -> bool {
+    let has_word = |at: usize, word: &[u8]| command.get(at).is_some_and(|own| own == word);
+    command.len() as u64 == TIMED_SET_ARGC
+        && has_word(0, b"SET")
+        && has_word(TIMED_SET_OPTION_AT, TIMED_SET_OPTION)
+}
+
+impl Familiar {
+    pub fn learn(&mut self, name: &[u8], argc: u64, form: Form) {
+        if let Some(kind) = self.kinds.iter_mut().find(|kind| kind.form == form && kind.name == name) {
+            kind.argc_max = kind.argc_max.max(argc);
+        } else if self.kinds.len() < KINDS_MAX {
+            self.kinds.push(Kind { name: name.to_owned(), argc_max: argc, form });
+        }
+    }
+
+    /// Reads up to the first command that is unfamiliar, incomplete, damaged, or longer than `command_bytes_max`.
+    pub fn run(&self, input: &[u8], in_transaction: bool, command_bytes_max: usize) -> Run {
+        let mut run = Run { in_transaction, ..Run::default() };
+        while let Some((bytes, form)) = input.get(run.bytes..).and_then(|rest| self.first(rest))
+            && bytes <= command_bytes_max
+        {
+            run.bytes += bytes;
+            match form {
+                Form::Multi => run.in_transaction = true,
+                Form::Exec => run.in_transaction = false,
+                Form::Any | Form::TimedSet => {}
+            }
+            if !run.in_transaction {
+                run.last_stop = Some(run.bytes);
+            }
+        }
+        run
+    }
+
+    /// Returns the length and the form of the first command.
+    fn first(&self, input: &[u8]) -> Option<(usize, Form)> {
+        let Ok(Head::Command { argc, name, end }) = resp::head(input) else { return None };
+        let (mut rest, mut has_timed_option) = (input.get(end..)?, false);
+        for at in 1..argc {
+            let argument;
+            (argument, rest) = resp::split_argument(rest)?;
+            has_timed_option |= at == TIMED_SET_OPTION_AT as u64 && argument == TIMED_SET_OPTION;
+        }
+        let covers = |kind: &&Kind| match kind.form {
+            Form::TimedSet => argc == TIMED_SET_ARGC && has_timed_option,
+            Form::Any | Form::Multi | Form::Exec => argc <= kind.argc_max,
+        };
+        // Names are too short for a call of `memcmp` to pay off.
+        let has_name = |kind: &&Kind| kind.name.len() == name.len() && kind.name.iter().eq(name);
+        let kind = self.kinds.iter().filter(has_name).find(covers)?;
+        Some((input.len() - rest.len(), kind.form))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use bytes::BytesMut;
+
+    use super::*;
+
+    fn log(commands: &[&str]) -> BytesMut {
+        let mut log = BytesMut::new();
+        commands.iter().for_each(|text| resp::write(&mut log, &text.split(' ').collect::<Vec<_>>()));
+        log
+    }
+
+    #[test]
+    fn a_run_ends_at_the_first_unfamiliar_command() {
+        let mut familiar = Familiar::default();
+        familiar.learn(b"SET", 3, Form::Any);
+        familiar.learn(b"SET", 5, Form::TimedSet);
+        familiar.learn(b"MULTI", 1, Form::Multi);
+        let known = ["SET k v", "SET k v PXAT 9", "MULTI", "SET k v"];
+        for other in ["SET k v NX", "SET k v IFEQ PXAT", "SET k v PXAT 9 GET", "set k v", "EXEC"] {
+            let run = familiar.run(&[log(&known), log(&[other])].concat(), false, usize::MAX);
+            assert_eq!(run.bytes, log(&known).len(), "{other}");
+            assert_eq!((run.last_stop, run.in_transaction), (Some(log(&known[..2]).len()), true));
+        }
+        let one = log(&known[..1]);
+        assert_eq!(familiar.run(&one, false, one.len()).bytes, one.len());
+        assert_eq!(familiar.run(&one, false, one.len() - 1).bytes, 0);
+    }
+
+    #[test]
+    fn kinds_are_remembered_up_to_their_limit() {
+        let mut familiar = Familiar::default();
+        (0..=KINDS_MAX).for_each(|number| familiar.learn(number.to_string().as_bytes(), 1, Form::Any));
+        let is_familiar = |number: usize| familiar.first(&log(&[&number.to_string()])).is_some();
+        assert!(is_familiar(KINDS_MAX - 1) && !is_familiar(KINDS_MAX));
+    }
+}
