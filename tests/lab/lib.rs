@@ -33,6 +33,7 @@ pub mod programs;
 pub mod progress;
 pub mod prometheus;
 pub mod recorder;
+pub mod sandbox;
 pub mod sentinel;
 pub mod server;
 pub mod shard_writes;

@@ -1,0 +1,105 @@
+//! A machine for a container engine: namespaces of every kind, and no route out. It needs root and cgroup v2.
+//!
+//! Its root is an unprivileged user of the host, so the daemons in it can't change the host's settings.
+
+use std::{
+    fs::{self, File},
+    io::Write,
+    os::unix::fs::chown,
+    path::{Path, PathBuf},
+    process::Command,
+    time::Duration,
+};
+
+use anyhow::{Context, Result, ensure};
+use tempfile::TempDir;
+
+use crate::{
+    child::{ChildProcess, wait_for},
+    netns, read_log, tail,
+};
+
+/// The host's ID of the machine's root.
+pub const ROOT: u32 = 3_000_000;
+const START_TIME_MAX: Duration = Duration::from_secs(240);
+
+/// A running machine. Dropping it kills all of its processes.
+pub struct Sandbox {
+    /// Parent of the first process, which is in all of its namespaces except that for PIDs.
+    parent: ChildProcess,
+    cgroup: PathBuf,
+    dir: TempDir,
+}
+
+impl Sandbox {
+    /// Runs `node.sh` in `dir` as the first process, with `tools` mounted below that directory. The script creates the file `ready`, or
+    /// lists the daemons that have exited in `failed`.
+    pub fn start(dir: TempDir, tools: &Path, variables: &[(&str, &str)]) -> Result<Self> {
+        let at = dir.path();
+        let own = fs::read_to_string("/proc/self/cgroup")?;
+        let own = own.lines().find_map(|line| line.strip_prefix("0::/")).context("no cgroup v2")?;
+        let cgroup = netns::cgroups()?.join(own).join(at.file_name().unwrap_or_default());
+        fs::create_dir(&cgroup)?;
+        for owned in [at, &cgroup] {
+            let entries = fs::read_dir(owned)?.flatten().map(|entry| entry.path());
+            entries.chain([owned.to_owned()]).try_for_each(|path| chown(path, Some(ROOT), Some(ROOT)))?;
+        }
+
+        // The host's root mounts the tools, because the node's may not be able to enter the workspace. The node begins once it has
+        // read a line, which is sent when its users are mapped.
+        let script = "mkdir tools && mount --bind \"$1\" tools && echo $$ >\"$2/cgroup.procs\" && exec unshare --user --keep-caps sh -c '\
+             read -r _ && exec setpriv --reuid=0 --regid=0 --clear-groups \
+             unshare --mount --net --pid --uts --ipc --cgroup --mount-proc --fork --kill-child sh node.sh'";
+        let (reader, mut go) = std::io::pipe()?;
+        let log = File::create(at.join("node.log"))?;
+        let mut start = Command::new("unshare");
+        start.args(["--mount", "sh", "-c", script, "sh"]).args([tools, &cgroup]).current_dir(at).env_clear();
+        start.env(
+            "PATH",
+            format!(
+                "{0}/tools/usr/bin:{0}/tools/usr/sbin:{0}/tools/net:/usr/sbin:/usr/bin:/sbin:/bin",
+                at.display()
+            ),
+        );
+        start.env("HOME", at).envs(variables.iter().copied());
+        let parent = ChildProcess::spawn(start.stdin(reader).stdout(log.try_clone()?).stderr(log))?;
+        let sandbox = Self { parent, cgroup, dir };
+
+        let map =
+            |name: &str| fs::write(format!("/proc/{}/{name}", sandbox.pid()), format!("0 {ROOT} 65536"));
+        wait_for(START_TIME_MAX, || Ok(map("uid_map").ok()))?.context("the node has no user namespace")?;
+        map("gid_map").and_then(|()| go.write_all(b"\n"))?;
+        let has = |file: &str| sandbox.dir().join(file).exists();
+        wait_for(START_TIME_MAX, || Ok((has("ready") || has("failed")).then_some(())))?;
+        ensure!(has("ready"), "the node does not start:\n{}", sandbox.logs());
+        Ok(sandbox)
+    }
+
+    pub fn dir(&self) -> &Path {
+        self.dir.path()
+    }
+
+    pub fn pid(&self) -> u32 {
+        self.parent.pid()
+    }
+
+    /// Returns the end of each daemon's log.
+    fn logs(&self) -> String {
+        let files = fs::read_dir(self.dir()).into_iter().flatten().flatten().map(|entry| entry.path());
+        let logs = files.filter(|file| file.extension().is_some_and(|extension| extension == "log"));
+        logs.map(|log| format!("{}:\n{}\n", log.display(), tail(&read_log(&log)))).collect()
+    }
+}
+
+impl Drop for Sandbox {
+    fn drop(&mut self) {
+        let _gone = self.parent.kill();
+        let _left = wait_for(Duration::from_secs(30), || Ok(remove_cgroup(&self.cgroup).ok()));
+    }
+}
+
+fn remove_cgroup(cgroup: &Path) -> std::io::Result<()> {
+    let children = fs::read_dir(cgroup)?.flatten().map(|entry| entry.path()).filter(|path| path.is_dir());
+    children.into_iter().try_for_each(|child| remove_cgroup(&child))?;
+    fs::remove_dir(cgroup)
+}
