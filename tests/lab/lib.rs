@@ -18,6 +18,7 @@ pub mod damage;
 pub mod data;
 pub mod debian_root;
 pub mod dns;
+pub mod docker;
 pub mod earlier;
 pub mod forms;
 pub mod grammar;

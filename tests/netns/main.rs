@@ -4,6 +4,7 @@
 
 mod clients;
 mod cluster;
+mod compose;
 mod dual_channel;
 mod etcd;
 mod failure;

@@ -49,7 +49,7 @@ pub fn fetch(arguments: &Arguments) -> Result<Vec<Skip>> {
         can_nest().and_then(|()| if runs(Part::Hosts) { debian_root::prepare().map(drop) } else { Ok(()) });
     let pods =
         can_nest().and_then(|()| if runs(Part::Kubernetes) { kubernetes::fetch().map(drop) } else { Ok(()) });
-    needs.extend([("packages::", hosts), ("kubernetes::", pods)]);
+    needs.extend([("packages::", hosts), ("kubernetes::", pods), ("compose::", can_nest())]);
     if arguments.all && (runs(Part::Upgrades) || runs(Part::Servers) || runs(Part::Hosts)) {
         for release in earlier::RELEASES {
             earlier::segue(release.commit)?;

@@ -32,7 +32,7 @@ pub enum Part {
     Switchovers,
     /// The tests that measure pauses
     Pauses,
-    /// Rollouts on Kubernetes, one at a time
+    /// Rollouts on Kubernetes, one at a time, and Docker Compose
     Kubernetes,
 }
 
@@ -83,7 +83,7 @@ impl Suites {
     }
 
     pub fn part_of(&self, test: &str) -> Part {
-        if test.starts_with("kubernetes::") {
+        if test.starts_with("kubernetes::") || test.starts_with("compose::") {
             Part::Kubernetes
         } else if test.starts_with("packages::") {
             Part::Hosts

@@ -1,0 +1,93 @@
+//! The guide for Compose, on a real Docker engine.
+
+use std::{fs, process::Command, time::Duration};
+
+use anyhow::{Context, Result, ensure};
+use segue_lab::{build, child::wait_for, docker::Docker};
+
+const GUIDE: &str = include_str!("../../docs/compose.md");
+const NEW_IMAGE: &str = "valkey/valkey:8.1";
+const OLD_IMAGE: &str = "redis:8.0";
+const START_TIME_MAX: Duration = Duration::from_secs(60);
+
+/// Returns the lines of the guide's code blocks in a language.
+fn code(language: &str) -> Vec<&'static str> {
+    let blocks = GUIDE.split("```").skip(1).step_by(2).filter_map(|block| block.strip_prefix(language));
+    blocks.flat_map(str::lines).filter_map(|line| line.strip_prefix("   ")).collect()
+}
+
+fn without_segue(file: &str) -> String {
+    file.lines().filter(|line| !line.contains("segue")).map(|line| format!("{line}\n")).collect()
+}
+
+fn with_old_image(file: &str) -> String {
+    file.replace(NEW_IMAGE, OLD_IMAGE).replace("valkey-server", "redis-server")
+}
+
+struct Service(Docker);
+
+impl Service {
+    /// Runs the guide's commands with this file, and returns the output of the last one once the server answers or has exited.
+    fn up(&self, file: &str) -> Result<String> {
+        fs::write(self.0.dir().join("compose.yaml"), file)?;
+        let mut output = String::new();
+        for arguments in code("sh").iter().filter_map(|line| line.strip_prefix("docker ")) {
+            output = self.0.docker(arguments)?;
+            let has_settled = || {
+                let has_exited = self.0.docker("compose ps --quiet")?.trim().is_empty();
+                Ok((has_exited || self.keys().is_some()).then_some(()))
+            };
+            wait_for(START_TIME_MAX, has_settled)?.context("the container hangs")?;
+        }
+        Ok(output)
+    }
+
+    fn ask(&self, command: &str) -> Result<String> {
+        self.0.docker(&format!("compose exec --no-TTY cache redis-cli {command}"))
+    }
+
+    fn keys(&self) -> Option<u64> {
+        self.ask("DBSIZE").ok()?.trim().parse().ok()
+    }
+}
+
+#[test]
+fn the_guide_moves_a_volume_to_valkey_and_back() -> Result<()> {
+    let docker = Docker::start()?;
+    docker.add_server(OLD_IMAGE, "redis-8.0.2")?;
+    docker.add_server(NEW_IMAGE, "valkey-8.1.1")?;
+    let mut install = Command::new("install");
+    ensure!(install.arg(build::static_test_sidecar()?).arg(docker.dir().join("segue")).status()?.success());
+    let (service, guide) = (Service(docker), code("yaml").join("\n"));
+    let before = with_old_image(&without_segue(&guide));
+
+    service.up(&before)?;
+    service.ask("HSETEX session EX 9999 FIELDS 1 user 7")?;
+    let control = service.up(&without_segue(&guide))?;
+    ensure!(service.keys().is_none() && control.contains("Can't handle RDB format"), "{control}");
+    let refusal = service.up(&guide)?;
+    ensure!(service.keys().is_none() && refusal.contains("\"session\""), "{refusal}");
+
+    service.up(&before)?;
+    service.ask("HPERSIST session FIELDS 1 user").and_then(|_| service.ask("BGREWRITEAOF"))?;
+    let is_rewritten =
+        || Ok(service.ask("INFO persistence")?.contains("rewrite_in_progress:0").then_some(()));
+    wait_for(START_TIME_MAX, is_rewritten)?.context("the rewrite doesn't finish")?;
+
+    // A one-off container beside the running server must leave its files alone.
+    fs::write(service.0.dir().join("compose.yaml"), &guide)?;
+    service.0.docker("compose run --rm --no-TTY cache valkey-server --version")?;
+    service.ask("SET meanwhile 1")?;
+
+    let log = service.up(&guide)?;
+    ensure!(service.keys() == Some(2) && log.contains("converting"), "{log}");
+    let first_process = service.0.docker("compose exec --no-TTY cache cat /proc/1/status")?;
+    ensure!(
+        first_process.contains("valkey-server") && first_process.contains("Uid:\t999"),
+        "{first_process}"
+    );
+    service.ask("SET afterwards 1")?;
+    let log = service.up(&before)?;
+    ensure!(service.keys() == Some(3), "{log}");
+    Ok(())
+}
