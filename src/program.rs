@@ -198,7 +198,8 @@ fn run(args: RunArgs, known: &[KnownProtocol<'_>]) -> Result<(), Failure> {
         search_path: env::var_os("PATH"),
         set_log_level,
     };
-    sidecar::run_with(options, additions)
+    let origin = if is_derived { sidecar::Origin::Derived } else { sidecar::Origin::Written };
+    sidecar::run_with(options, additions, origin)
 }
 
 fn own_program() -> Result<PathBuf, Failure> {

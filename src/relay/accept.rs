@@ -143,7 +143,7 @@ async fn establish(
     // Registered by the link's own thread, which the listener would otherwise wake twice: for the socket, and for the task.
     let dialer =
         TcpStream::from_std(dialer).inspect_err(|error| on_accept_error(context, kind, error)).ok()?;
-    let route = match kind.route(context, &dialer).await {
+    let mut route = match kind.route(context, &dialer).await {
         Ok(route) => route,
         Err(error) => {
             context.refuse(
@@ -156,6 +156,12 @@ async fn establish(
             return None;
         }
     };
+    if context.step_aside.is_due_for_tls() {
+        (route.dialer_tls, route.listener_tls) = (false, false);
+        if let Some(unsaid) = context.log_allowed("without tls") {
+            tracing::warn!(to = %route.target, unsaid, "TLS keeps failing, so this link is not translated");
+        }
+    }
     let streams = match route.connect(context, dialer).await {
         Ok(streams) => streams,
         Err(ConnectError::Stopped) => return None,

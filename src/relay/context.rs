@@ -32,6 +32,7 @@ use super::{
     refusals::Refusals,
     role_order::RoleOrders,
     settings::Settings,
+    step_aside::StepAside,
     stream_state::StreamStates,
     tap::Taps,
     translation::Translation,
@@ -65,6 +66,7 @@ pub struct RelayContext {
     pub(super) empty_masters: EmptyMasters,
     /// True if clients stay connected when the relay stops.
     pub(super) keeps_clients: AtomicBool,
+    pub(super) step_aside: StepAside,
     /// Ends every link, and each that is about to open.
     pub(super) stop: CancellationToken,
 }
@@ -121,6 +123,7 @@ impl RelayContext {
             started: Instant::now(),
             empty_masters: EmptyMasters::default(),
             keeps_clients: AtomicBool::new(false),
+            step_aside: StepAside::default(),
             stop: CancellationToken::new(),
             config: ArcSwap::from_pointee(config),
         })
@@ -233,6 +236,10 @@ impl RelayContext {
         }
         match error.label() {
             Some(reason) => {
+                // Other links are dialed by strangers, whose failures say nothing about the config.
+                if matches!(configured.to, config::LinkTarget::Peer(_)) {
+                    self.step_aside.on_tls_failure();
+                }
                 self.refuse(link, configured, peer, reason, format!("{side} {address}: {error}"));
             }
             None => {

@@ -28,6 +28,7 @@
 //! | `pin_file`, `temporary_file` | keep the pin, and what holds for a while, over a restart |
 //! | `upgrade_pin` | pins links to the release that an upgrade comes from |
 //! | `reload`, `toggle` | apply a new config, and an operator's settings, while links are up |
+//! | `step_aside` | passes links that a guessed config would refuse for good |
 //! | `drain` | ends links, those with a snapshot under way last |
 //! | `status`, `metrics`, `loss_report` | reported to operators |
 //! | `stream_state` | saved for a replica's next link |
@@ -62,6 +63,7 @@ mod session_host;
 mod setting;
 mod settings;
 mod status;
+mod step_aside;
 pub mod stream_state;
 mod tap;
 mod temporary_file;
@@ -417,6 +419,14 @@ impl RelayContext {
     /// See [`upgrade_pin::reconnect_replica`].
     pub fn reconnect_replica(self: &Arc<Self>, replica: Option<PeerName>) {
         upgrade_pin::reconnect_replica(self, replica);
+    }
+
+    /// Lets replication pass unchanged, as it would without Segue, where a server can't be queried or TLS fails. The node's own server
+    /// is expected to start later.
+    #[doc(hidden)]
+    pub fn distrust_config(&self) {
+        self.step_aside.allow();
+        self.directory.expect_own_start();
     }
 
     /// Makes [`Relay::run`] leave the connections of clients open when it stops. [`Self::serve_clients`] has to follow.

@@ -164,7 +164,8 @@ impl<'a, 's> SessionPump<'a, 's> {
         streams: &'s mut [Stream; 2],
     ) -> Self {
         // With the translation off, a link may carry anything, even TLS from end to end.
-        let expects_plain = !host.context.sessions.translation.is_off();
+        let expects_plain =
+            !host.context.sessions.translation.is_off() && !host.context.step_aside.is_due_for_tls();
         Self {
             link,
             host,

@@ -14,6 +14,8 @@ use parking_lot::Mutex;
 use segue_api::{REFUSALS_KEPT_MAX, RefusalStatus};
 use segue_core::{Capabilities, Held, PeerName, Refusal, Release};
 
+use super::step_aside::Streak;
+
 /// First backoff of a refused peer. Each further attempt that is refused doubles it.
 const BACKOFF_MIN: Duration = Duration::from_secs(2);
 /// Longest backoff: while the refused content stays, a peer costs its master at most one full sync in this time. A peer
@@ -35,7 +37,20 @@ struct Inner {
     recent: VecDeque<RefusalStatus>,
     backoffs: HashMap<PeerName, Backoff>,
     /// The newest refusal of each peer. Refusals of unknown dialers don't displace it.
-    by_peer: HashMap<PeerName, (Instant, RefusalStatus)>,
+    by_peer: HashMap<PeerName, Newest>,
+}
+
+impl Inner {
+    fn streak(&self, peer: &PeerName, reason: &str) -> Option<Streak> {
+        self.by_peer.get(peer).filter(|newest| newest.status.reason == reason).map(|newest| newest.streak)
+    }
+}
+
+#[derive(Debug)]
+struct Newest {
+    status: RefusalStatus,
+    /// The peer's refusals in a row that had this reason.
+    streak: Streak,
 }
 
 #[derive(Debug)]
@@ -69,7 +84,8 @@ impl Refusals {
             if inner.by_peer.len() >= PEERS_MAX {
                 inner.by_peer.clear();
             }
-            inner.by_peer.insert(peer, (now, status.clone()));
+            let streak = Streak::after(inner.streak(&peer, &status.reason), now);
+            inner.by_peer.insert(peer, Newest { status: status.clone(), streak });
         }
         let is_equal = |known: &RefusalStatus| {
             let key =
@@ -143,6 +159,11 @@ impl Refusals {
         Some(if now < backoff.until { LastRefusal::Repeated(refusal) } else { LastRefusal::Due(refusal) })
     }
 
+    /// Returns a peer's latest refusals, if they had this reason.
+    pub(crate) fn streak(&self, peer: &PeerName, reason: &str) -> Option<Streak> {
+        self.inner.lock().streak(peer, reason)
+    }
+
     /// Returns true if a peer's backoff has not passed yet.
     pub fn is_backing_off(&self, peer: &PeerName, now: Instant) -> bool {
         matches!(self.last(peer, None, now), Some(LastRefusal::Repeated(_)))
@@ -174,10 +195,12 @@ impl Refusals {
     ) -> Vec<RefusalStatus> {
         let mut inner = self.inner.lock();
         // The link that shows that the peer has recovered may end before the next call.
-        inner.by_peer.retain(|peer, (at, refusal)| !is_linked_since(peer, &refusal.listen, *at));
-        let is_recent = |(at, _): &&(Instant, RefusalStatus)| now.saturating_duration_since(*at) <= age_max;
+        inner
+            .by_peer
+            .retain(|peer, newest| !is_linked_since(peer, &newest.status.listen, newest.streak.last));
+        let is_recent = |newest: &&Newest| now.saturating_duration_since(newest.streak.last) <= age_max;
         let mut found: Vec<_> =
-            inner.by_peer.values().filter(is_recent).map(|(_, refusal)| refusal.clone()).collect();
+            inner.by_peer.values().filter(is_recent).map(|newest| newest.status.clone()).collect();
         found.sort_by(|a, b| a.peer.cmp(&b.peer));
         found
     }

@@ -12,8 +12,8 @@ use segue_api::ReleaseSource;
 use segue_config as config;
 use segue_config::LinkTarget;
 use segue_core::{
-    Answer, Capabilities, End, Grade, Note, PeerName, PeerSettings, Question, Refusal, Release, RoleMessage,
-    Side, StreamKey, Verdict,
+    Answer, Capabilities, End, Grade, LossPolicy, Mode, Note, PeerName, PeerSettings, Question, Refusal,
+    Release, RoleMessage, Side, StreamKey, Verdict,
 };
 use segue_store::directory::ResolvedRelease;
 
@@ -127,7 +127,9 @@ impl SessionHost {
             refuse_early,
             refused_before,
             joined: None,
-            settings: self.settings_for([&dialer.0, &listener.0]),
+            settings: self
+                .settings_for_unknown([&dialer, &listener])
+                .or_else(|| self.settings_for([&dialer.0, &listener.0])),
         };
         set_ends(link, [dialer, listener]);
         answer
@@ -184,6 +186,25 @@ impl SessionHost {
         let TranslationSettings { mode, loss, without_rules } = translation.effective(Some(peer));
         let differs = has_own || !without_rules.is_empty();
         differs.then(|| Box::new(PeerSettings { mode, on_loss: loss, without_rules }))
+    }
+
+    /// Returns the settings that pass a link unchanged, if the relay gives up learning the release of one of these servers.
+    fn settings_for_unknown(&self, stores: [&NamedStore; 2]) -> Option<Box<PeerSettings>> {
+        let context = &self.context;
+        let (unknown, _) = stores.into_iter().find(|(_, known)| known.is_none())?;
+        let (peer, _) = stores.into_iter().find(|(name, _)| name != context.directory.own_name())?;
+        let reason = Refusal::UnknownRelease { side: Side::Dialer }.label();
+        if !context.step_aside.is_due(context.sessions.refusals.streak(peer, reason)) {
+            return None;
+        }
+        if let Some(unsaid) = context.log_allowed(&format!("unknown {unknown}")) {
+            tracing::warn!(server = %unknown, unsaid, "a server can't be queried, so its link is not translated");
+        }
+        Some(Box::new(PeerSettings {
+            mode: Mode::Off,
+            on_loss: LossPolicy::Refuse,
+            without_rules: Vec::new(),
+        }))
     }
 
     /// Sends a message to the session of the link that this one belongs to.

@@ -102,20 +102,29 @@ pub struct SidecarOptions {
 pub fn run(options: impl Into<SidecarOptions>) -> Result<(), Failure> {
     let options = options.into();
     let additions = Additions::in_file(&options.config_file);
-    run_with(options, additions)
+    run_with(options, additions, Origin::Written)
+}
+
+/// Where a sidecar's config comes from.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Origin {
+    /// An operator has described the servers.
+    Written,
+    /// The sidecar has guessed it from its pod, and steps aside where it turns out wrong.
+    Derived,
 }
 
 /// Same as [`run`], with the additions that were read together with the config.
-pub(crate) fn run_with(options: SidecarOptions, additions: Additions) -> Result<(), Failure> {
+pub(crate) fn run_with(options: SidecarOptions, additions: Additions, origin: Origin) -> Result<(), Failure> {
     let main = runtime::Builder::new_current_thread().enable_all().build();
     let main = main.map_err(|error| Failure::failed(format_args!("cannot start the runtime: {error}")))?;
-    let served = main.block_on(serve(options, additions));
+    let served = main.block_on(serve(options, additions, origin));
     // A takeover or a disk may hang; the exit does not wait for them.
     main.shutdown_timeout(END_TIME_MAX);
     served
 }
 
-async fn serve(options: SidecarOptions, additions: Additions) -> Result<(), Failure> {
+async fn serve(options: SidecarOptions, additions: Additions, origin: Origin) -> Result<(), Failure> {
     let mut signals = Signals::new().map_err(Failure::failed)?;
     let SidecarOptions { config, notifier, .. } = options;
     let (node, state_dir) = (config.node.id.clone(), config.state.dir.clone());
@@ -151,6 +160,9 @@ async fn serve(options: SidecarOptions, additions: Additions) -> Result<(), Fail
     let probe = registry::probe(&config, probe);
     let relay = Relay::bind(config, protocol, probe, sockets.clone()).map_err(Failure::failed)?;
     close_unclaimed(&sockets, takeover.is_some())?;
+    if origin == Origin::Derived {
+        relay.context().distrust_config();
+    }
     if let Some(pin) = relay.context().translation().spoken.filter(|pin| pin.orphaned) {
         tracing::error!(
             release = pin.release,

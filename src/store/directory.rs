@@ -318,6 +318,12 @@ impl NodeDirectory {
         self.own_login().filter(|_| self.shared_logins.lock().contains(store))
     }
 
+    /// Omits the warning that this node's server can't be queried, until it has answered once.
+    #[doc(hidden)]
+    pub fn expect_own_start(&self) {
+        self.unreachable.write().extend(self.own_store());
+    }
+
     /// Asks this node's server for its release.
     pub async fn own_release(&self) -> Option<ResolvedRelease> {
         self.release(&self.own_name).await

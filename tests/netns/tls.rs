@@ -1,10 +1,15 @@
 //! Intercepted links between servers that use TLS.
 
-use std::{fs, os::unix::fs::PermissionsExt};
+use std::{
+    fs::{self, File},
+    os::unix::{fs::PermissionsExt, process::CommandExt},
+    process::Command,
+};
 
 use anyhow::{Result, ensure};
 use segue_lab::{
-    netns::Host,
+    child::ChildProcess,
+    netns::{self, Host},
     server::{Options, Server},
     stores::Store,
     test_ca::{Certificate, TestCa},
@@ -76,4 +81,38 @@ fn a_tproxy_at_the_master_translates_tls_links() -> Result<()> {
 #[test]
 fn a_redirect_at_the_replica_translates_tls_links() -> Result<()> {
     assert_intercepted("redirect", false)
+}
+
+#[test]
+fn a_pod_whose_sidecar_lacks_the_right_certificates_syncs_as_without_it() -> Result<()> {
+    let (authority, other) = (authority()?, authority()?);
+    for known_files in [Vec::new(), other.issue("wrong")?.store_arguments().to_vec()] {
+        let (network, dir) = (lab::network(2)?, tempfile::tempdir()?);
+        let [pod, of_master] = &network.hosts[..] else { unreachable!("two hosts were asked for") };
+        let master = store(of_master, "redis-8.0", &authority.issue("master")?, &[])?;
+        let replica = store(pod, "redis-8.0", &authority.issue("replica")?, &[])?;
+        lab::fill(of_master, &master)?;
+
+        let port = TLS_PORT.to_string();
+        let segue = |arguments: &[&str]| {
+            let mut segue = Command::new(env!("CARGO_BIN_EXE_segue"));
+            segue.args(arguments).current_dir(dir.path()).env("PATH", netns::search_path());
+            segue
+        };
+        pod.output(&mut segue(&["set-up-pod", ".", "--intercept", &port]))?;
+        let mut run = segue(&["run", "--state-dir", "state", "--store", &format!("127.0.0.1:{port}"), "--"]);
+        run.args(["redis-server", "--tls-port", &port]).args(known_files);
+        run.gid(segue_config::intercept::POD_GROUP).stderr(File::create(dir.path().join("log"))?);
+        let _sidecar = pod.enter(|| ChildProcess::spawn(&mut run))?;
+
+        let log = || fs::read_to_string(dir.path().join("log")).unwrap_or_default();
+        redis::cmd("REPLICAOF")
+            .arg(of_master.ipv4())
+            .arg(TLS_PORT)
+            .exec(&mut pod.enter(|| replica.client())?)?;
+        lab::await_link_up(pod, &replica, log)?;
+        lab::assert_equal((of_master, &master), (pod, &replica))?;
+        ensure!(log().contains("TLS keeps failing"), "{}", log());
+    }
+    Ok(())
 }

@@ -1,0 +1,80 @@
+//! Lets a link pass unchanged that a sidecar with a guessed config would otherwise refuse for good.
+//!
+//! Such a link is first refused for a while, because the cause may be a server that is starting, or a secret that has just changed.
+
+use std::{
+    sync::atomic::{AtomicBool, Ordering::Relaxed},
+    time::{Duration, Instant},
+};
+
+use parking_lot::Mutex;
+
+/// Time for which failures must go on.
+const PATIENCE: Duration = Duration::from_secs(4);
+/// Time without a failure after which the earlier ones no longer count.
+const GAP_MAX: Duration = Duration::from_secs(60);
+
+/// Failures in a row.
+#[derive(Clone, Copy, Debug)]
+pub struct Streak {
+    first: Instant,
+    pub last: Instant,
+}
+
+impl Streak {
+    /// Returns the streak that ends with a failure `now`.
+    pub fn after(previous: Option<Self>, now: Instant) -> Self {
+        let first = previous.filter(|streak| streak.is_current(now)).map_or(now, |streak| streak.first);
+        Self { first, last: now }
+    }
+
+    fn is_current(self, now: Instant) -> bool {
+        now.saturating_duration_since(self.last) < GAP_MAX
+    }
+
+    fn is_lasting(self, now: Instant) -> bool {
+        self.is_current(now) && self.last.saturating_duration_since(self.first) >= PATIENCE
+    }
+}
+
+#[derive(Debug, Default)]
+pub struct StepAside {
+    is_allowed: AtomicBool,
+    tls_failures: Mutex<Option<Streak>>,
+}
+
+impl StepAside {
+    pub fn allow(&self) {
+        self.is_allowed.store(true, Relaxed);
+    }
+
+    /// Returns whether to give up after these failures.
+    pub fn is_due(&self, failures: Option<Streak>) -> bool {
+        self.is_allowed.load(Relaxed) && failures.is_some_and(|streak| streak.is_lasting(Instant::now()))
+    }
+
+    pub fn on_tls_failure(&self) {
+        let mut failures = self.tls_failures.lock();
+        *failures = Some(Streak::after(*failures, Instant::now()));
+    }
+
+    /// Returns whether the servers are to negotiate TLS with each other, if they use it.
+    pub fn is_due_for_tls(&self) -> bool {
+        self.is_allowed.load(Relaxed) && self.is_due(*self.tls_failures.lock())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn failures_last_from_the_patience_until_a_gap() {
+        let (start, tick) = (Instant::now(), Duration::from_millis(1));
+        let until = |last: Instant| Streak::after(Some(Streak::after(None, start)), last);
+        let end = start + PATIENCE;
+        assert!(!until(end - tick).is_lasting(end) && until(end).is_lasting(end));
+        assert!(until(end).is_lasting(end + GAP_MAX - tick) && !until(end).is_lasting(end + GAP_MAX));
+        assert!(!until(start + GAP_MAX).is_lasting(start + GAP_MAX));
+    }
+}
