@@ -5,7 +5,7 @@ use std::{
     net::SocketAddr,
     path::{Path, PathBuf},
     thread,
-    time::Duration,
+    time::{Duration, Instant},
 };
 
 use hyper::Method;
@@ -47,7 +47,7 @@ pub(super) fn start(
         let front = async {
             let Some(address) = front_address else { return };
             let closed = live.read().ok().and_then(|mut config| config.remove("link"));
-            front::keep(&live.directory, &mut Front { live: &live, address, closed, is_open: false }).await;
+            front::keep(&live.directory, Front { live: &live, address, closed, is_open: false }).await;
         };
         let rest = async {
             let Some(environment) = environment else { return };
@@ -72,7 +72,7 @@ async fn hold_lock(dir: Option<String>) {
 
 /// Uses whichever of the container's logins works. While none does, links pass unchanged, as they would without Segue.
 async fn keep_login(live: &LiveConfig, args: &PodArgs, environment: fn(&str) -> Option<String>) {
-    let mut applied = None;
+    let (mut applied, mut warn_at) = (None, Some(Instant::now() + super::SERVER_WAIT));
     while let Ok(own) = live.directory.own_options().await {
         let Ok(access) = args.access(&environment) else {
             tokio::time::sleep(LOGIN_PERIOD).await;
@@ -80,6 +80,9 @@ async fn keep_login(live: &LiveConfig, args: &PodArgs, environment: fn(&str) -> 
         };
         let found = login::find(&own, &access.logins).await;
         if matches!(found, Found::NoServer | Found::NoAnswer) {
+            if applied.is_none() && warn_at.take_if(|at| *at <= Instant::now()).is_some() {
+                tracing::warn!("nothing is translated, because no server answers at {}", own.address);
+            }
             tokio::time::sleep(if found == Found::NoServer { START_PERIOD } else { LOGIN_PERIOD }).await;
             continue;
         }
@@ -162,6 +165,14 @@ struct Front<'a> {
 }
 
 impl front::Listener for Front<'_> {
+    fn address(&self) -> SocketAddr {
+        self.address
+    }
+
+    fn is_open(&self) -> bool {
+        self.is_open
+    }
+
     async fn set(&mut self, is_open: bool) -> Result<(), String> {
         if is_open != self.is_open {
             let wanted = if is_open { Some(link(self.address)) } else { self.closed.clone() };

@@ -4,7 +4,7 @@ use std::{
     fs::{self, File},
     io::{Read, Write},
     net::TcpStream,
-    process::Command,
+    process::{Command, Stdio},
 };
 
 use anyhow::{Context, Result, ensure};
@@ -22,28 +22,26 @@ struct Pod {
     server: Server,
     dir: TempDir,
     metrics_port: u16,
-    _sidecar: ChildProcess,
+    sidecar: ChildProcess,
+}
+
+fn start_sidecar(dir: &TempDir, server: &Server, metrics_port: u16) -> Result<ChildProcess> {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_segue"));
+    command.args(["run", "--store", &server.address(), "--front", POD_IP, "--state-dir", "state"]);
+    command.env("REDIS_PASSWORD_FILE", "secret").env("SEGUE_METRICS_PORT", metrics_port.to_string());
+    ChildProcess::spawn(command.current_dir(dir.path()).stderr(File::create(dir.path().join("log"))?))
 }
 
 impl Pod {
     /// Starts an open server, whose container has a password file nevertheless.
     fn start(arguments: &[&str]) -> Result<Self> {
-        let options = Options::new().arguments(&[
-            "--repl-diskless-sync-delay",
-            "0",
-            "--protected-mode",
-            "no",
-            "--enable-debug-command",
-            "no",
-        ]);
+        let options = Options::new()
+            .arguments(&["--bind", "127.0.0.1", POD_IP, "--repl-diskless-sync-delay", "0"])
+            .arguments(&["--protected-mode", "no", "--enable-debug-command", "no"]);
         let server = Server::start(&Store::want("redis-8.0")?, options.arguments(arguments))?;
         let (dir, metrics_port) = (tempfile::tempdir()?, port::free()?);
         fs::write(dir.path().join("secret"), "unused")?;
-        let mut command = Command::new(env!("CARGO_BIN_EXE_segue"));
-        command.args(["run", "--store", &server.address(), "--front", POD_IP, "--state-dir", "state"]);
-        command.env("REDIS_PASSWORD_FILE", "secret").env("SEGUE_METRICS_PORT", metrics_port.to_string());
-        command.current_dir(dir.path()).stderr(File::create(dir.path().join("log"))?);
-        Ok(Self { _sidecar: ChildProcess::spawn(&mut command)?, server, dir, metrics_port })
+        Ok(Self { sidecar: start_sidecar(&dir, &server, metrics_port)?, server, dir, metrics_port })
     }
 
     fn read(&self, name: &str) -> String {
@@ -55,8 +53,12 @@ impl Pod {
         held.with_context(|| format!("expected that {what}:\n{}", self.read("log")))
     }
 
-    fn is_in_front(&self) -> bool {
+    fn is_reachable(&self) -> bool {
         TcpStream::connect((POD_IP, self.server.port())).is_ok()
+    }
+
+    fn is_in_front(&self) -> bool {
+        self.read("state/segue.toml").contains(POD_IP) && self.is_reachable()
     }
 
     fn has_metric(&self, sample: &str) -> bool {
@@ -101,6 +103,21 @@ fn the_sidecar_follows_the_password_and_steps_aside_without_it() -> Result<()> {
 }
 
 #[test]
+fn a_replica_that_cannot_be_queried_syncs_as_it_would_without_segue() -> Result<()> {
+    let pod = Pod::start(&[])?;
+    pod.await_that("the sidecar is in front", Pod::is_in_front)?;
+    let replica = super::start("redis-8.0")?;
+    let mut client = replica.client()?;
+    command!("CONFIG", "SET", "requirepass", "its own").exec(&mut client)?;
+    command!("SET", "key", 1).exec(&mut pod.server.client()?)?;
+    command!("REPLICAOF", POD_IP, pod.server.port()).exec(&mut client)?;
+    let has_key = || Ok(command!("GET", "key").query::<u8>(&mut client).ok());
+    wait_for(SYNC_TIME_MAX, has_key)?.with_context(|| pod.read("log"))?;
+    ensure!(pod.read("log").contains("its link is not translated"), "{}", pod.read("log"));
+    Ok(())
+}
+
+#[test]
 fn remote_clients_never_count_as_local() -> Result<()> {
     let pod = Pod::start(&["--enable-protected-configs", "local"])?;
     pod.await_that("the log explains it", |pod| {
@@ -119,6 +136,42 @@ fn a_server_that_announces_no_address_gets_its_own_back_when_a_sentinel_appears(
     subscription.subscribe("__sentinel__:hello")?;
     pod.await_that("the log explains it", |pod| pod.read("log").contains("replica-announce-ip"))?;
     let (_, bound): (String, String) = command!("CONFIG", "GET", "bind").query(&mut pod.server.client()?)?;
-    ensure!(!pod.is_in_front() && bound == "127.0.0.1", "{bound}");
+    ensure!(!pod.is_in_front() && bound == format!("127.0.0.1 {POD_IP}"), "{bound}");
     Ok(())
+}
+
+#[test]
+fn a_server_that_listens_only_on_loopback_stays_private() -> Result<()> {
+    let pod = Pod::start(&["--bind", "127.0.0.1"])?;
+    pod.await_that("the log explains it", |pod| pod.read("log").contains("doesn't listen at"))?;
+    ensure!(!pod.is_reachable() && pod.is_ready()?);
+    Ok(())
+}
+
+#[test]
+fn a_sidecar_that_restarts_without_a_login_serves_the_clients_again() -> Result<()> {
+    let mut pod = Pod::start(&[])?;
+    pod.await_that("the sidecar is in front", Pod::is_in_front)?;
+    command!("CONFIG", "SET", "requirepass", "unknown").exec(&mut pod.server.client()?)?;
+    pod.sidecar.kill()?;
+    pod.sidecar = start_sidecar(&pod.dir, &pod.server, pod.metrics_port)?;
+    pod.await_that("the sidecar is in front again", Pod::is_in_front)?;
+    let client = redis::Client::open(format!("redis://:unknown@{POD_IP}:{}", pod.server.port()))?;
+    Ok(command!("PING").exec(&mut client.get_connection()?)?)
+}
+
+#[test]
+fn a_rewritten_config_keeps_the_servers_own_address() -> Result<()> {
+    let mut pod = Pod::start(&[])?;
+    let (file, port) = (pod.dir.path().join("redis.conf"), pod.server.port());
+    let bind = format!("bind 127.0.0.1 {POD_IP}\n");
+    fs::write(&file, format!("port {port}\n{bind}"))?;
+    pod.await_that("the sidecar is in front", Pod::is_in_front)?;
+    pod.server.stop()?;
+    pod.await_that("the address is free", |pod| !pod.is_reachable())?;
+    let mut start = Command::new(Store::want("redis-8.0")?.server);
+    let _server = ChildProcess::spawn(start.arg(&file).current_dir(pod.dir.path()).stdout(Stdio::null()))?;
+    pod.await_that("the sidecar is in front", Pod::is_in_front)?;
+    command!("CONFIG", "REWRITE").exec(&mut pod.server.client()?)?;
+    pod.await_that("the config is repaired", |pod| pod.read("redis.conf").contains(&bind))
 }

@@ -1,14 +1,31 @@
 //! Moves a server to loopback, so that a sidecar without privileges can listen at its address.
 
-use std::time::Duration;
+use std::{
+    fs,
+    io::Write,
+    net::{Ipv4Addr, SocketAddr},
+    path::{Path, PathBuf},
+    time::{Duration, SystemTime},
+};
 
+use segue_family_redis::{
+    connection::{Connection, StoreError},
+    convert::copy_permissions,
+};
+use segue_ops::{Error, Progress};
 use segue_store::directory::NodeDirectory;
+use tokio::{io::AsyncReadExt, net::TcpStream};
 
-use segue_family_redis::connection::{Connection, StoreError};
-
-const LOOPBACK: &str = "127.0.0.1 -::1";
+/// A loopback address that no operator would choose. A server that listens there and not at the pod's address has been moved by a
+/// sidecar, which shows even without a login.
+const MARK: Ipv4Addr = Ipv4Addr::new(127, 73, 46, 1);
+const MOVED_BIND: &str = "127.0.0.1 -::1 127.73.46.1";
+/// A server's default, which stands in for a value that only an earlier sidecar has seen.
+const DEFAULT_BIND: &str = "* -::*";
 /// Time between two attempts to reach a server that is starting. Until one succeeds, connections bypass the sidecar.
 const POLL_PERIOD: Duration = Duration::from_millis(50);
+/// Time between two looks at a server that has been moved.
+const WATCH_PERIOD: Duration = Duration::from_millis(200);
 /// Time between two attempts to take the address of a server that has kept it.
 const RETRY_PERIOD: Duration = Duration::from_secs(1);
 /// Options that can reserve commands for clients on loopback, which all clients would then be.
@@ -19,64 +36,150 @@ const UNANNOUNCED: &str = "in front mode under Sentinel, every server must set r
 
 /// The sidecar's listener at the server's address.
 pub trait Listener {
+    fn address(&self) -> SocketAddr;
+    fn is_open(&self) -> bool;
     /// Opens or closes the listener.
     fn set(&mut self, is_open: bool) -> impl Future<Output = Result<(), String>>;
 }
 
 /// Keeps the listener open whenever the server runs, and closed otherwise, because a server that starts needs the address itself.
-pub async fn keep(directory: &NodeDirectory, listener: &mut impl Listener) {
+pub async fn keep(directory: &NodeDirectory, listener: impl Listener) {
+    let mut keeper = Keeper { listener, original_bind: DEFAULT_BIND.to_owned(), config: None };
     let mut logged = String::new();
     while let Ok(own) = directory.own_options().await {
-        match Connection::open(&own).await {
-            Ok(server) => {
-                let Err(why) = serve(server, listener).await else { continue };
-                if why != logged {
-                    tracing::warn!("replicas of this server are not translated: {why}");
-                }
-                logged = why;
-                tokio::time::sleep(RETRY_PERIOD).await;
-            }
+        let served = match Connection::open(&own).await {
             Err(StoreError::Dial(_)) => {
-                let _tried_again = listener.set(false).await;
-                tokio::time::sleep(POLL_PERIOD).await;
+                let _tried_again = keeper.listener.set(false).await;
+                Ok(())
             }
-            Err(_) => tokio::time::sleep(RETRY_PERIOD).await,
+            server => keeper.serve(server).await,
+        };
+        let Err(why) = served else {
+            tokio::time::sleep(POLL_PERIOD).await;
+            continue;
+        };
+        if why != logged {
+            tracing::warn!("replicas of this server are not translated: {why}");
+        }
+        logged = why;
+        tokio::time::sleep(RETRY_PERIOD).await;
+    }
+}
+
+struct Keeper<L> {
+    listener: L,
+    original_bind: String,
+    config: Option<ConfigFile>,
+}
+
+impl<L: Listener> Keeper<L> {
+    /// Takes the server's address, and keeps it until the server stops.
+    async fn serve(&mut self, server: Result<Connection, StoreError>) -> Result<(), String> {
+        let address = self.listener.address();
+        let is_moved = self.listener.is_open() || !listens_at(address).await && self.watch().await.is_ok();
+        let server = match server {
+            _ if is_moved => server.ok(),
+            Ok(server) => Some(self.move_server(server).await?),
+            Err(error) => return Err(text(error)),
+        };
+        self.listener.set(true).await?;
+
+        let mut watched = match self.watch().await {
+            Ok(watched) => watched,
+            // The server has stopped, or somebody else has bound it.
+            Err(_) => return self.listener.set(false).await,
+        };
+        let mut unannounced = None;
+        if let Some(mut server) = server {
+            self.find_config(&mut server).await;
+            unannounced = (!is_announced(&mut server).await).then_some(server);
+        }
+        loop {
+            let has_closed = tokio::time::timeout(WATCH_PERIOD, watched.read_u8()).await.is_ok();
+            if let Some(config) = &mut self.config {
+                config.restore_bind(&self.original_bind);
+            }
+            if has_closed {
+                return Ok(());
+            }
+            if let Some(server) = &mut unannounced {
+                match has_sentinel(server).await {
+                    Ok(true) => return self.move_back(server).await.and(Err(UNANNOUNCED.to_owned())),
+                    Ok(false) => {}
+                    Err(_) => unannounced = None,
+                }
+            }
+        }
+    }
+
+    /// Opens a connection that needs no login, and closes when the server stops.
+    async fn watch(&self) -> Result<TcpStream, String> {
+        TcpStream::connect((MARK, self.listener.address().port())).await.map_err(|error| error.to_string())
+    }
+
+    async fn move_server(&mut self, mut server: Connection) -> Result<Connection, String> {
+        check(&mut server, self.listener.address()).await?;
+        self.original_bind = server.setting("bind").await.map_err(text)?.unwrap_or_default();
+        bind(&mut server, MOVED_BIND).await?;
+        if let Err(why) = self.listener.set(true).await {
+            bind(&mut server, &self.original_bind).await?;
+            return Err(why);
+        }
+        // Replicas that were quicker than the sidecar connect again, this time through it.
+        reconnect_replicas(&mut server).await?;
+        Ok(server)
+    }
+
+    async fn move_back(&mut self, server: &mut Connection) -> Result<(), String> {
+        self.listener.set(false).await?;
+        bind(server, &self.original_bind).await?;
+        reconnect_replicas(server).await
+    }
+
+    async fn find_config(&mut self, server: &mut Connection) {
+        let Ok(info) = server.info().await else { return };
+        let path = info.get("config_file").filter(|path| !path.is_empty());
+        self.config = path.map(|path| ConfigFile { path: path.into(), checked: None });
+    }
+}
+
+/// The server's config file. `CONFIG REWRITE` stores the sidecar's `bind` there, which would cut off the clients of a later pod that
+/// has no Segue.
+struct ConfigFile {
+    path: PathBuf,
+    /// Its time of modification when it was last read.
+    checked: Option<SystemTime>,
+}
+
+impl ConfigFile {
+    fn restore_bind(&mut self, original: &str) {
+        let modified = fs::metadata(&self.path).and_then(|file| file.modified()).ok();
+        if std::mem::replace(&mut self.checked, modified) == modified {
+            return;
+        }
+        if let Err(error) = replace_in(&self.path, MOVED_BIND, original) {
+            tracing::warn!("{error}; set `bind {original}` there before you remove Segue");
         }
     }
 }
 
-/// Takes the server's address, and keeps it until the connection closes.
-async fn serve(mut server: Connection, listener: &mut impl Listener) -> Result<(), String> {
-    let bound = server.setting("bind").await.map_err(text)?.unwrap_or_default();
-    // A master lists such replicas at 127.0.0.1, where Sentinel would find the master itself.
-    let is_announced = server.announced("replica-announce-ip").await.is_some();
-    if bound == LOOPBACK {
-        listener.set(true).await?;
-    } else {
-        check(&mut server).await?;
-        if !is_announced && has_sentinel(&mut server).await.map_err(text)? {
-            return Err(UNANNOUNCED.to_owned());
-        }
-        take_address(&mut server, listener, &bound).await?;
-    }
-    if is_announced || bound == LOOPBACK {
-        server.closed().await;
-        return Ok(());
-    }
-    while let Ok(has_sentinel) = has_sentinel(&mut server).await {
-        if has_sentinel {
-            listener.set(false).await?;
-            bind(&mut server, &bound).await?;
-            reconnect_replicas(&mut server).await?;
-            return Err(UNANNOUNCED.to_owned());
-        }
-        tokio::time::sleep(POLL_PERIOD * 4).await;
-    }
-    Ok(())
+/// Replaces the first occurrence of a text in a file, atomically.
+fn replace_in(path: &Path, old: &str, new: &str) -> Result<(), Error> {
+    let mut content = fs::read(path).map_err(Error::cannot("read", path))?;
+    let Some(at) = memchr::memmem::find(&content, old.as_bytes()) else { return Ok(()) };
+    content.splice(at..at + old.len(), new.bytes());
+
+    let unwritable = Error::cannot("write", path);
+    let model = fs::metadata(path).map_err(unwritable)?;
+    let mut next = tempfile::NamedTempFile::new_in(path.parent().unwrap_or(path)).map_err(unwritable)?;
+    let unreported: Progress = std::sync::Arc::new(drop);
+    copy_permissions(next.as_file(), &model, path, &unreported)?;
+    next.write_all(&content).and_then(|()| next.as_file().sync_all()).map_err(unwritable)?;
+    next.persist(path).map(drop).map_err(|failure| unwritable(failure.error))
 }
 
 /// Fails if the server would be worse off on loopback.
-async fn check(server: &mut Connection) -> Result<(), String> {
+async fn check(server: &mut Connection, address: SocketAddr) -> Result<(), String> {
     let info = server.info().await.map_err(text)?;
     // An older server would also connect to its master from loopback, and the bus of a cluster would be unreachable.
     if !info.is_since(7, 0) || info.is_of_cluster() {
@@ -87,27 +190,28 @@ async fn check(server: &mut Connection) -> Result<(), String> {
             return Err(format!("{option} is local, and in front mode every client would count as local"));
         }
     }
+    if !listens_at(address).await {
+        return Err(format!("the server doesn't listen at {address}, so the sidecar doesn't either"));
+    }
+    if !is_announced(server).await && has_sentinel(server).await.map_err(text)? {
+        return Err(UNANNOUNCED.to_owned());
+    }
     Ok(())
+}
+
+async fn listens_at(address: SocketAddr) -> bool {
+    matches!(tokio::time::timeout(RETRY_PERIOD, TcpStream::connect(address)).await, Ok(Ok(_)))
+}
+
+/// A master lists other replicas at 127.0.0.1, where Sentinel would find the master itself.
+async fn is_announced(server: &mut Connection) -> bool {
+    server.announced("replica-announce-ip").await.is_some()
 }
 
 async fn has_sentinel(server: &mut Connection) -> Result<bool, StoreError> {
     let (_, subscribers): (String, u64) =
         server.ask(redis::cmd("PUBSUB").arg(&["NUMSUB", SENTINEL_CHANNEL])).await?;
     Ok(subscribers > 0)
-}
-
-async fn take_address(
-    server: &mut Connection,
-    listener: &mut impl Listener,
-    bound: &str,
-) -> Result<(), String> {
-    bind(server, LOOPBACK).await?;
-    if let Err(why) = listener.set(true).await {
-        bind(server, bound).await?;
-        return Err(why);
-    }
-    // Replicas that were quicker than the sidecar connect again, this time through it.
-    reconnect_replicas(server).await
 }
 
 async fn bind(server: &mut Connection, addresses: &str) -> Result<(), String> {
