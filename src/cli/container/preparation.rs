@@ -14,7 +14,7 @@ use std::{
 use clap::{Args, FromArgMatches, ValueEnum};
 use parking_lot::Mutex;
 use segue_container::{
-    Environment, ServerCommand,
+    Environment,
     prepare::{self, Lock, Start, stand_in},
 };
 use segue_ops::{Event, Progress};
@@ -44,7 +44,7 @@ pub struct PrepareArgs {
     /// Handling of content that the server can't hold [default: $SEGUE_LOSS, or refuse].
     #[arg(long)]
     pub loss: Option<LossChoice>,
-    /// Modules that the server loads, such as `ReJSON,bf` [default: those of its loadmodule options, or behind a script those of the image].
+    /// Modules that the server loads, such as `ReJSON,bf` [default: $SEGUE_MODULES, or those of its loadmodule options, or behind a script those of the image].
     #[arg(long, value_name = "NAMES", value_delimiter = ',')]
     pub modules: Option<Vec<String>>,
     /// Read the server's settings from COMMAND, but don't run it.
@@ -140,10 +140,11 @@ async fn make_fit(
     let options = prepare::Options {
         dir: args.dir.clone(),
         program: args.program.clone(),
-        command: ServerCommand::parse_with_script(&args.command, &env::current_dir().unwrap_or_default()),
+        command: args.command.clone(),
+        working_dir: env::current_dir().unwrap_or_default(),
         start,
         loss: loss.into(),
-        modules: args.modules.clone(),
+        modules: args.modules.clone().or_else(|| modules_in(environment)),
         how_to_accept: how_to_accept(environment),
     };
     // The first process of a container ignores signals for which it has no handler.
@@ -155,6 +156,10 @@ async fn make_fit(
         _ = interrupt.recv() => interrupted(),
         _ = terminate.recv() => interrupted(),
     }
+}
+
+fn modules_in(environment: Environment<'_>) -> Option<Vec<String>> {
+    Some(environment("SEGUE_MODULES")?.split(',').map(|name| name.trim().to_owned()).collect())
 }
 
 fn how_to_accept(environment: Environment<'_>) -> String {

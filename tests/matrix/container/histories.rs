@@ -25,6 +25,8 @@ use super::prepare::contents;
 
 const RELEASES: [&str; 7] =
     ["redis-6.0", "redis-6.2", "redis-7.0", "redis-7.4", "redis-8.0", "valkey-8.1", "valkey-9.1"];
+/// A history mostly waits for its servers.
+const THREADS: usize = 4;
 const OTHER_USER: u32 = 64400;
 const ENTRYPOINT: &str =
     "#!/bin/sh\ncase \"$1\" in -*) set -- redis-server \"$@\";; esac\nexec \"$@\" $EXTRA_FLAGS\n";
@@ -317,6 +319,16 @@ fn has_changed_settings(starts: &[Start], last: &Start) -> bool {
     })
 }
 
+/// Deletes the links to a binary, which would vanish with their container.
+fn remove_stand_ins(segue: &Path) -> Result<()> {
+    for dir in fs::read_dir("/dev/shm")?.flatten().map(|entry| entry.path()) {
+        if fs::read_link(dir.join("redis-server")).is_ok_and(|target| target == segue) {
+            fs::remove_dir_all(dir)?;
+        }
+    }
+    Ok(())
+}
+
 #[test]
 fn with_segue_a_volume_never_fares_worse_than_without() -> Result<()> {
     let seeds = match tier::seed()? {
@@ -328,9 +340,16 @@ fn with_segue_a_volume_never_fares_worse_than_without() -> Result<()> {
     let segue = dir.path().join("segue");
     fs::set_permissions(dir.path(), Permissions::from_mode(0o755))?;
     ensure!(Command::new("install").arg(env!("CARGO_BIN_EXE_segue")).arg(&segue).status()?.success());
-    let failures =
-        seeds.filter_map(|seed| check_history(seed, &segue).with_context(|| format!("seed {seed}")).err());
-    let failures: Vec<_> = failures.take(5).map(|error| format!("{error:#}")).collect();
+    let check = |seed| check_history(seed, &segue).with_context(|| format!("seed {seed}")).err();
+    let check_share = |share: usize| {
+        let failures = seeds.clone().skip(share).step_by(THREADS).filter_map(check);
+        failures.take(2).map(|error| format!("{error:#}")).collect::<Vec<_>>()
+    };
+    let failures: Vec<_> = thread::scope(|scope| {
+        let threads: Vec<_> = (0..THREADS).map(|share| scope.spawn(move || check_share(share))).collect();
+        threads.into_iter().flat_map(|thread| thread.join().unwrap()).collect()
+    });
+    remove_stand_ins(&segue)?;
     ensure!(failures.is_empty(), "{}", failures.join("\n\n"));
     Ok(())
 }

@@ -332,3 +332,39 @@ fn a_link_to_another_disk_is_never_replaced() -> Result<()> {
     ensure!(!is_done && messages.contains("symbolic link") && link.is_symlink(), "{messages}");
     Ok(())
 }
+
+#[test]
+fn a_command_that_serves_no_data_changes_nothing() -> Result<()> {
+    let volume = Volume::new()?;
+    volume.add("redis-8.0", false, &[])?;
+    fs::write(volume.0.path().join("redis.conf"), "hide-user-data-from-log yes\n")?;
+    let before = volume.files();
+    for arguments in [&["--version"][..], &["redis.conf", "--sentinel"]] {
+        let flags = [&["--only", "--", "redis-server"], arguments].concat();
+        ensure!(volume.prepare("redis-7.0", &flags)?.0 && volume.files() == before, "{arguments:?}");
+    }
+    Ok(())
+}
+
+#[test]
+fn a_config_that_changes_during_a_wait_is_read_again() -> Result<()> {
+    let (volume, log) = (Volume::new()?, tempfile::NamedTempFile::new()?);
+    let config = volume.0.path().join("redis.conf");
+    fs::write(&config, "hide-user-data-from-log yes\n")?;
+    let mut prepare = volume.segue();
+    prepare.arg("--program").arg(Store::want("redis-7.0")?.server).stderr(log.reopen()?);
+    prepare.args(["--only", "--", "redis-server", "redis.conf"]);
+    let waiting = volume.run("redis-8.0", true, &[], |_| {
+        Ok(ChildProcess::spawn(&mut prepare).and_then(|process| {
+            let is_waiting = || Ok(fs::read_to_string(log.path())?.contains("another server").then_some(()));
+            wait_for(START_TIME_MAX, is_waiting)?.context("it doesn't wait")?;
+            fs::write(&config, "hide-user-data-from-log yes\nmaxmemory 1gb\n")?;
+            Ok(process)
+        }))
+    })?;
+    let mut waiting = waiting?;
+    ensure!(wait_for(START_TIME_MAX, || waiting.exited())?.is_some_and(|status| status.success()));
+    let text = fs::read_to_string(&config)?;
+    ensure!(text.starts_with('#') && text.contains("maxmemory 1gb"), "{text}");
+    Ok(())
+}

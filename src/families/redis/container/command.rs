@@ -1,6 +1,7 @@
 //! Reads a server's settings from the command and the environment of its container.
 
 use std::{
+    collections::BTreeMap,
     ffi::OsString,
     os::unix::ffi::{OsStrExt, OsStringExt},
     path::{Path, PathBuf},
@@ -101,15 +102,17 @@ impl ServerCommand {
     }
 
     /// Same as [`Self::parse`], but also reads the server's call in an inline script, as after `sh -c`. Options that depend on a
-    /// variable stay unknown.
+    /// variable stay unknown, unless the script gives it one literal value.
     #[must_use]
     pub fn parse_with_script(command: &[OsString], cwd: &Path) -> Self {
         let parsed = Self::parse(command, cwd);
         let lines: Vec<_> = command.iter().map(|word| word.to_string_lossy().replace("\\\n", " ")).collect();
         let statements = lines.iter().flat_map(|line| line.split(['\n', ';', '&', '|']));
+        let constants = constants(statements.clone());
+        let expand = |word: Word| OsString::from_vec(constants.get(&word).cloned().unwrap_or(word));
         let calls: Vec<_> = statements
             .filter_map(|statement| split(statement.as_bytes()))
-            .map(|words| words.into_iter().map(OsString::from_vec).collect::<Vec<_>>())
+            .map(|words| words.into_iter().map(expand).collect::<Vec<_>>())
             .map(|words| Self::parse(&words, cwd))
             .filter(|call| call.program.is_some())
             .collect();
@@ -150,6 +153,24 @@ impl ServerCommand {
             .get(name)
             .filter(|value| !value.is_empty())
             .map(|it| String::from_utf8_lossy(it).into_owned())
+    }
+
+    /// Returns the directory that the options specify absolutely, or else `default`.
+    #[must_use]
+    pub fn data_dir<'a>(&'a self, default: &'a Path) -> &'a Path {
+        let is_stated = self.all("dir").any(|dir| path_of(&dir.concat()).is_absolute());
+        if is_stated { &self.dir } else { default }
+    }
+
+    /// Returns the passwords that the ACL rules of a user have in the clear.
+    fn acl_passwords(&self, user: &str) -> Vec<Secret> {
+        let file = self.text("aclfile").and_then(|file| ConfigFiles::read_acl(&self.dir.join(file)).ok());
+        let in_file: Vec<_> =
+            file.iter().flat_map(ConfigFiles::directives).map(|line| line.arguments().to_vec()).collect();
+        let rules = self.all("user").chain(in_file.iter().map(Vec::as_slice));
+        let own = rules.filter(|words| words.first().is_some_and(|name| name == user.as_bytes())).flatten();
+        let passwords = own.filter_map(|word| word.strip_prefix(b">"));
+        passwords.map(|password| Secret::new(String::from_utf8_lossy(password).into_owned())).collect()
     }
 
     /// Returns how to reach the server.
@@ -210,6 +231,7 @@ impl ServerCommand {
             from_environment(&["SEGUE_SENTINEL_PASSWORD", "SENTINELAUTH"]).into_iter().next();
 
         let user = user.or_else(|| environment("SEGUE_USER"));
+        passwords.extend(self.acl_passwords(user.as_deref().unwrap_or("default")));
         let mut logins: Vec<_> =
             passwords.into_iter().map(|password| Login { user: user.clone(), password }).collect();
         // The servers of a set have the same users, so the login for the master usually works here too.
@@ -218,6 +240,26 @@ impl ServerCommand {
         logins.dedup();
         Ok(Access { address, logins, sentinel_password, tls, warnings })
     }
+}
+
+/// Returns the value of each variable that a script assigns once, and literally, by the words that refer to it.
+fn constants<'a>(statements: impl Iterator<Item = &'a str>) -> BTreeMap<Word, Word> {
+    let mut assigned = BTreeMap::<&str, Vec<&str>>::new();
+    for (before, value) in statements.filter_map(|statement| statement.split_once('=')) {
+        let name = before.rsplit(char::is_whitespace).next().unwrap_or_default();
+        assigned.entry(name).or_default().push(value.trim().trim_matches(['"', '\'']));
+    }
+    let is_literal = |value: &str| !value.contains(['$', '`', ' ', '"', '\'', '\\']);
+    let mut constants = BTreeMap::new();
+    for (name, values) in assigned {
+        if let [value] = values[..]
+            && is_literal(value)
+        {
+            let references = [format!("${name}"), format!("${{{name}}}")];
+            constants.extend(references.map(|word| (word.into_bytes(), value.into())));
+        }
+    }
+    constants
 }
 
 /// Returns the value of each of these variables that is set, or the content of the file that its `_FILE` form specifies.
@@ -276,6 +318,22 @@ mod tests {
             ["appendonly"]
         );
         assert!(settings("if a; then redis-server --port 1; else redis-server --port 2; fi").is_empty());
+    }
+
+    #[test]
+    fn a_script_reveals_its_config_and_the_passwords_in_its_acl_file() {
+        let dir = tempfile::tempdir().unwrap();
+        std::fs::write(dir.path().join("a.conf"), "aclfile users.acl\n").unwrap();
+        std::fs::write(dir.path().join("users.acl"), "user other on >a\nuser default on >b #00 ~*\n")
+            .unwrap();
+        let passwords = |script: &str| {
+            let command =
+                ServerCommand::parse_with_script(&["sh", "-c", script].map(OsString::from), dir.path());
+            let logins = command.access(Given::default(), &|_| None).unwrap().logins;
+            logins.iter().map(|login| login.password.reveal().to_owned()).collect::<Vec<_>>()
+        };
+        assert_eq!(passwords("FILE=\"a.conf\"\nexec redis-server \"${FILE}\""), ["b"]);
+        assert!(passwords("FILE=a.conf; test -f b && FILE=b; exec redis-server $FILE").is_empty());
     }
 
     #[test]

@@ -1,13 +1,36 @@
 //! Reads a snapshot or an AOF as a conversion would, but writes nothing.
 
-use std::path::Path;
+use std::{
+    fs::File,
+    io::{self, Read, Seek, SeekFrom},
+    path::Path,
+};
 
 use bytes::BytesMut;
 use segue_core::{FaultKind, Limits, LossPolicy, Release};
 use segue_ops::Error;
 use segue_redis::{SharedModules, TargetStore, aof::Rewriter, rdb::Content};
 
-use super::{rewrite::read_chunk, source::Source};
+use super::{
+    rewrite::read_chunk,
+    source::{Part, Source},
+};
+
+/// Length of the end of a snapshot in which modules are looked for. Data that begins earlier is not empty.
+const TAIL_BYTES: u64 = 4096;
+
+/// Reads files for the release `to`. Modules and unknown commands count as loadable.
+pub struct Inspector<'a> {
+    pub from: &'a Release,
+    pub to: &'a Release,
+    pub renamed: &'a [(String, String)],
+    /// The server's `appendfilename`.
+    pub log_name: &'a Path,
+    /// Ends the inspection.
+    pub is_enough: fn(&Content) -> bool,
+    /// Selects files that are nothing but a snapshot, and whose keys need not be read.
+    pub skips_keys_of: &'a dyn Fn(&Path) -> bool,
+}
 
 pub struct Inspection {
     pub content: Content,
@@ -15,30 +38,63 @@ pub struct Inspection {
     pub error: Option<Error>,
 }
 
-/// Reads a file or an AOF directory for the release `to`, until `is_enough`. Modules and unknown commands count as loadable.
-pub fn inspect(
-    input: &Path,
-    (from, to): (&Release, &Release),
-    renamed: &[(String, String)],
-    is_enough: fn(&Content) -> bool,
-) -> Inspection {
-    let Some(rewriter) = Rewriter::new(from, to, LossPolicy::Refuse, Limits::default()) else {
-        let error = Error::failed(format_args!("Segue doesn't know {to}"));
-        return Inspection { content: Content::default(), error: Some(error) };
-    };
-    let store = TargetStore { modules: SharedModules::All, databases: None, renamed: renamed.to_vec() };
-    let mut rewriter = rewriter.for_store(&store).with_targets_meanings().or_rdb();
-    let read = read(input, &mut rewriter, is_enough);
-    let mut content = rewriter.content();
-    let error = match read {
-        Ok(()) => None,
-        Err(Stop::Loss) => {
-            (content.is_changed, content.has_data) = (true, true);
-            None
+impl Inspector<'_> {
+    /// Reads a file or an AOF directory.
+    #[must_use]
+    pub fn inspect(&self, input: &Path) -> Inspection {
+        let Some(rewriter) = Rewriter::new(self.from, self.to, LossPolicy::Refuse, Limits::default()) else {
+            let error = Error::failed(format_args!("Segue doesn't know {}", self.to));
+            return Inspection { content: Content::default(), error: Some(error) };
+        };
+        let store =
+            TargetStore { modules: SharedModules::All, databases: None, renamed: self.renamed.to_vec() };
+        let mut rewriter = rewriter.for_store(&store).with_targets_meanings().or_rdb();
+        let mut tails = Vec::new();
+        let read = self.read(input, &mut rewriter, &mut tails);
+        let mut content = rewriter.content();
+        content.add_trailing_modules(&tails);
+        let error = match read {
+            Ok(()) => None,
+            Err(Stop::Loss) => {
+                (content.is_changed, content.has_data) = (true, true);
+                None
+            }
+            Err(Stop::Unreadable(error)) => Some(error),
+        };
+        Inspection { content, error }
+    }
+
+    /// Feeds all parts, and appends the end of each one whose keys it skips to `tails`.
+    fn read(&self, path: &Path, rewriter: &mut Rewriter, tails: &mut Vec<u8>) -> Result<(), Stop> {
+        let unreadable = |error| Stop::Unreadable(Error::cannot("read", path)(error));
+        let (mut output, mut losses) = (BytesMut::new(), Vec::new());
+        let source = Source::open_log(path, self.log_name).map_err(Stop::Unreadable)?;
+        'parts: for Part { mut reader, path, .. } in source.parts {
+            let (mut input, skips_keys) = (BytesMut::new(), (self.skips_keys_of)(&path));
+            while !read_chunk(&mut reader, &mut input).map_err(unreadable)?.is_empty() {
+                rewriter.feed(&mut input, &mut output, &mut losses)?;
+                output.clear();
+                losses.clear();
+                let content = rewriter.content();
+                if (self.is_enough)(&content) {
+                    return Ok(());
+                }
+                if skips_keys && content.has_data {
+                    read_tail(&path, tails).map_err(unreadable)?;
+                    rewriter.leave_file();
+                    continue 'parts;
+                }
+            }
+            rewriter.end_file(&input)?;
         }
-        Err(Stop::Unreadable(error)) => Some(error),
-    };
-    Inspection { content, error }
+        Ok(())
+    }
+}
+
+fn read_tail(path: &Path, into: &mut Vec<u8>) -> io::Result<()> {
+    let mut file = File::open(path)?;
+    file.seek(SeekFrom::Start(file.metadata()?.len().saturating_sub(TAIL_BYTES)))?;
+    file.take(TAIL_BYTES).read_to_end(into).map(drop)
 }
 
 enum Stop {
@@ -53,22 +109,4 @@ impl From<FaultKind> for Stop {
             fault => Self::Unreadable(Error::failed(fault)),
         }
     }
-}
-
-fn read(path: &Path, rewriter: &mut Rewriter, is_enough: fn(&Content) -> bool) -> Result<(), Stop> {
-    let unreadable = |error| Stop::Unreadable(Error::cannot("read", path)(error));
-    let (mut output, mut losses) = (BytesMut::new(), Vec::new());
-    for mut part in Source::open(path).map_err(Stop::Unreadable)?.parts {
-        let mut input = BytesMut::new();
-        while !read_chunk(&mut part.reader, &mut input).map_err(unreadable)?.is_empty() {
-            rewriter.feed(&mut input, &mut output, &mut losses)?;
-            if is_enough(&rewriter.content()) {
-                return Ok(());
-            }
-            output.clear();
-            losses.clear();
-        }
-        rewriter.end_file(&input)?;
-    }
-    Ok(())
 }

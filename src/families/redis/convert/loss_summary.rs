@@ -43,6 +43,10 @@ impl LossSummary {
         data.map(|(name, kind)| format!("{} × {name}: {}", kind.count, kind.list(LISTED_MAX)))
     }
 
+    pub fn has_module_data(&self) -> bool {
+        ["module-type", "module-aux", "module-command"].iter().any(|kind| self.0.contains_key(kind))
+    }
+
     pub fn to_json(&self) -> Value {
         let kinds = self.0.iter().map(|(kind, Kind { grade, count, names })| {
             json!({ "kind": kind, "grade": grade.label(), "count": count, "names": names[..names.len().min(NAMED_MAX)] })

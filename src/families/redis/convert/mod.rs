@@ -31,7 +31,7 @@ use tokio::sync::oneshot;
 
 pub use self::output::copy_permissions;
 pub use self::{
-    inspect::{Inspection, inspect},
+    inspect::{Inspection, Inspector},
     rewrite::Report,
 };
 use self::{
@@ -105,9 +105,14 @@ fn work(options: &Options) -> Result<Work, Error> {
 }
 
 fn target_store(options: &Options) -> TargetStore {
-    let has_all = options.modules.iter().any(|name| name.eq_ignore_ascii_case("all"));
-    let modules = if has_all { SharedModules::All } else { SharedModules::Named(options.modules.clone()) };
+    let modules = shared_modules(&options.modules);
     TargetStore { modules, databases: options.databases, renamed: options.renamed.clone() }
+}
+
+/// Reads the value of `--modules`.
+fn shared_modules(names: &[String]) -> SharedModules {
+    let has_all = names.iter().any(|name| name.eq_ignore_ascii_case("all"));
+    if has_all { SharedModules::All } else { SharedModules::Named(names.to_vec()) }
 }
 
 /// Opens OUT. A directory becomes a directory if the target release keeps its AOF in one, and otherwise a file.

@@ -23,6 +23,7 @@ pub(super) struct Part {
     /// Name in messages: `IN`, or `IN/` and the file's name.
     pub name: String,
     pub reader: Box<dyn Read + Send>,
+    pub path: PathBuf,
     /// Metadata of a regular file.
     pub metadata: Option<Metadata>,
 }
@@ -38,37 +39,47 @@ pub(super) struct Folder {
 impl Source {
     pub(super) fn open(path: &Path) -> Result<Self, Error> {
         if path == Path::new("-") {
-            return Ok(Self::from_reader(Box::new(io::stdin()), None));
+            return Ok(Self::from_reader(path, Box::new(io::stdin()), None));
         }
         let file = File::open(path).map_err(Error::cannot("read", path))?;
         let metadata = file.metadata().map_err(Error::cannot("read", path))?;
         if metadata.is_dir() {
-            return Self::from_folder(path, metadata);
+            return Self::from_folder(path, metadata, &manifest_path(path)?);
         }
-        Ok(Self::from_reader(Box::new(file), Some(metadata).filter(Metadata::is_file)))
+        Ok(Self::from_reader(path, Box::new(file), Some(metadata).filter(Metadata::is_file)))
     }
 
-    fn from_reader(reader: Box<dyn Read + Send>, metadata: Option<Metadata>) -> Self {
+    /// Same as [`Self::open`], but a directory may have several AOFs, of which this is the one with `appendfilename` set to `name`.
+    pub(super) fn open_log(path: &Path, name: &Path) -> Result<Self, Error> {
+        let manifest = path.join(format!("{}.manifest", name.display()));
+        match fs::metadata(path) {
+            Ok(metadata) if manifest.is_file() => Self::from_folder(path, metadata, &manifest),
+            _ => Self::open(path),
+        }
+    }
+
+    fn from_reader(path: &Path, reader: Box<dyn Read + Send>, metadata: Option<Metadata>) -> Self {
         let bytes = metadata.as_ref().map(Metadata::len);
-        Self { parts: vec![Part { name: "IN".to_owned(), reader, metadata }], bytes, folder: None }
+        let part = Part { name: "IN".to_owned(), reader, path: path.to_owned(), metadata };
+        Self { parts: vec![part], bytes, folder: None }
     }
 
     /// Opens all files of a directory at once, because a running server may delete those that it has rewritten.
-    fn from_folder(path: &Path, metadata: Metadata) -> Result<Self, Error> {
-        let manifest_path = manifest_path(path)?;
-        let (file, manifest_metadata) = open_file(&manifest_path)?;
+    fn from_folder(path: &Path, metadata: Metadata, manifest_path: &Path) -> Result<Self, Error> {
+        let (file, manifest_metadata) = open_file(manifest_path)?;
         let mut text = Vec::new();
         let read = file.take(Manifest::BYTES_MAX as u64 + 1).read_to_end(&mut text);
-        read.map_err(Error::cannot("read", &manifest_path))?;
+        read.map_err(Error::cannot("read", manifest_path))?;
         let manifest = Manifest::parse(&text)
             .map_err(|fault| Error::failed(format_args!("{}: {fault}", manifest_path.display())))?;
         let (mut parts, mut bytes) = (Vec::new(), 0u64);
         for file in manifest.loaded() {
             let name = OsStr::from_bytes(&file.name);
-            let (reader, metadata) = open_file(&path.join(name))?;
+            let path = path.join(name);
+            let (reader, metadata) = open_file(&path)?;
             bytes = bytes.saturating_add(metadata.len());
             let name = format!("IN/{}", name.display());
-            parts.push(Part { name, reader: Box::new(reader), metadata: Some(metadata) });
+            parts.push(Part { name, reader: Box::new(reader), path, metadata: Some(metadata) });
         }
         let manifest_name = manifest_path.file_name().unwrap_or_default().to_owned();
         let folder = Some(Folder { metadata, manifest, manifest_name, manifest_metadata });

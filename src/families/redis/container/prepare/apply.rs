@@ -34,7 +34,7 @@ pub(super) struct TextEdit {
 }
 
 /// Returns the edits that `nodes.conf` and the config files inside the directory need.
-pub(super) fn text_edits(options: &Options, target: &Target) -> Vec<TextEdit> {
+pub(super) fn text_edits(target: &Target) -> Vec<TextEdit> {
     let mut edits = Vec::new();
     let nodes = target.files().nodes;
     if let Ok(text) = fs::read_to_string(target.dir.join(&nodes)) {
@@ -43,7 +43,7 @@ pub(super) fn text_edits(options: &Options, target: &Target) -> Vec<TextEdit> {
             edits.push(TextEdit { name: nodes, content: fitted.into_bytes(), warnings: Vec::new() });
         }
     }
-    let config = options.command.config.clone();
+    let config = target.config().cloned();
     let users = config.as_ref().and_then(|config| ConfigFiles::read_acl(&config.path("aclfile")?).ok());
     for mut files in config.into_iter().chain(users).filter(|files| files.main().starts_with(&target.dir)) {
         let main = files.main().display().to_string();
@@ -174,7 +174,11 @@ impl Stager<'_> {
     fn accept_losses(&self, conversion: &Conversion, report: &Report) -> Result<Option<String>, Error> {
         let Target { dir, release, .. } = self.target;
         let name = conversion.source.display();
-        let losses: String = report.losses.of_data().map(|loss| format!("\n  {name}: {loss}")).collect();
+        let mut losses: String = report.losses.of_data().map(|loss| format!("\n  {name}: {loss}")).collect();
+        if !losses.is_empty() && report.losses.has_module_data() && self.target.has_guessed_modules() {
+            losses +=
+                "\nSegue found no such module in the image. If a script loads it, list it in SEGUE_MODULES.";
+        }
         match self.options.loss {
             _ if losses.is_empty() => Ok(None),
             LossPolicy::Degrade => Ok(Some(format!(
@@ -185,7 +189,8 @@ impl Stager<'_> {
             }
             LossPolicy::Refuse => Err(Error::failed(format_args!(
                 "{release} can't hold some of the data in {}, so {UNCHANGED}:{losses}\nTo keep it, return to the previous \
-                 image. If you change those keys there, run BGREWRITEAOF afterwards on every server with an append-only file. {}",
+                 image. If you change those keys or drop search indexes there, run SAVE afterwards on every server, or BGREWRITEAOF if it \
+                 has an append-only file. {}",
                 dir.display(),
                 self.options.how_to_accept
             ))),

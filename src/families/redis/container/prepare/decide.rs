@@ -106,10 +106,20 @@ pub(super) fn decide(
         // A server ignores a misplaced file, which is no failure if it gets its data elsewhere.
         plan.add(main, !main.is_misplaced || server.relies_on_files, judge(main.file), volume);
     }
-    if let Some(spare) = spare.filter(|_| server.knowledge != Knowledge::Exact) {
-        plan.add(spare, false, judge(spare.file), volume);
+    if server.knowledge != Knowledge::Exact {
+        for spare in spare.into_iter().chain(later_snapshot(volume).map(Source::in_place)) {
+            plan.add(spare, false, judge(spare.file), volume);
+        }
     }
     Ok(plan)
+}
+
+/// Returns a snapshot that was saved after the one with the expected name, so that a script may have renamed it.
+fn later_snapshot(volume: &Volume) -> Option<&DataFile> {
+    let expected = volume.snapshot.as_ref()?;
+    let is_later =
+        |other: &&DataFile| other.written_at > expected.written_at && other.saved_at_s >= expected.saved_at_s;
+    volume.others.iter().filter(is_later).max_by_key(|other| other.written_at)
 }
 
 /// A file that the server may get its data from.
@@ -136,7 +146,9 @@ fn choose_log<'a>(server: &Server, volume: &'a Volume) -> Option<Source<'a>> {
         Layout::File => (file, directory),
     };
     let snapshot = volume.snapshot.as_ref().filter(|_| server.appends == Some(true));
-    let substitute = [other_layout, snapshot].into_iter().flatten().find(|other| supersedes(other, loaded));
+    let last_state = loaded.or(other_layout.filter(|log| !log.has_data));
+    let substitute =
+        [other_layout, snapshot].into_iter().flatten().find(|other| supersedes(other, last_state));
     match substitute {
         Some(file) => Some(Source { file, is_misplaced: true }),
         None => loaded.map(Source::in_place),
@@ -184,8 +196,11 @@ fn check_ignored(
         format!("the server would ignore {}, because {why}", file.name.display())
     };
     let candidates = || logs().chain(&volume.snapshot).chain(&volume.others);
-    if let Some(only) = candidates().find(|file| seems_only_data(file, loaded)) {
-        let is_superseded = candidates().any(|file| supersedes(file, loaded));
+    // Even if the server won't load it, an empty file under one of its names shows when a previous server had no data.
+    let empty = logs().chain(&volume.snapshot).filter(|file| !file.has_data);
+    let last_state = loaded.or(empty.max_by_key(|file| file.written_at));
+    if let Some(only) = candidates().find(|file| seems_only_data(file, last_state)) {
+        let is_superseded = candidates().any(|file| supersedes(file, last_state));
         let is_certain = is_superseded && server.knowledge == Knowledge::Exact && server.relies_on_files;
         if is_certain && loss == LossPolicy::Refuse {
             return Err(Ignored(describe(only)));
@@ -311,6 +326,9 @@ mod tests {
             // Data that was deleted stays deleted.
             ("appends", "rdb:ok dir:empty", ""),
             ("saves", "dir:ok backup:ok rdb:empty", ""),
+            ("appends 6.2", "rdb:ok dir:empty", ""),
+            ("appends 6.2", "backup:ok dir:empty", ""),
+            ("appends 6.2", "dir:empty rdb:ok", "rdb>aof-dir"),
             ("appends", "dir:emptied rdb:copied", "!"),
             ("saves", "rdb:emptied backup:copied", "!"),
             ("appends", "dir:emptied rdb:later", "rdb>aof-dir"),
@@ -329,6 +347,8 @@ mod tests {
             ("hidden", "dir:ok", ""),
             ("hidden", "rdb:new dir:new", "dir>dir rdb>rdb?"),
             ("hidden", "dir:new rdb:new", "rdb>rdb dir>dir?"),
+            ("hidden", "rdb:new own:new", "rdb>rdb own>own?"),
+            ("hidden", "backup:new rdb:new", "rdb>rdb"),
             ("hidden 6.2", "dir:ok rdb:ok", "dir>aof-dir?"),
             ("appends partial", "dir:new rdb:new", "dir>dir rdb>rdb?"),
         ];

@@ -23,6 +23,7 @@ pub mod stand_in;
 mod swap;
 
 use std::{
+    ffi::OsString,
     fs,
     path::{Path, PathBuf},
     sync::Arc,
@@ -33,7 +34,6 @@ use segue_core::LossPolicy;
 use segue_ops::{Error, Event, Progress};
 use tokio::sync::oneshot;
 
-use crate::ServerCommand;
 use decide::{Ignored, Plan};
 pub use lock::Lock;
 use lock::Waiting;
@@ -47,7 +47,8 @@ const RELEASE_NOTE: &str = ".segue-release";
 pub struct Options {
     pub dir: PathBuf,
     pub program: Option<PathBuf>,
-    pub command: ServerCommand,
+    pub command: Vec<OsString>,
+    pub working_dir: PathBuf,
     pub start: Start,
     pub loss: LossPolicy,
     pub modules: Option<Vec<String>>,
@@ -74,22 +75,29 @@ pub enum Start {
 pub async fn run(options: &Options, progress: &Progress) -> Result<Lock, Error> {
     let lock = Lock::open(&options.dir);
     lock.share(progress).await;
-    let target = match Target::observe(options, progress) {
-        Ok(target) => Arc::new(target),
-        Err(error) if options.start == Start::None => return Err(error),
-        Err(error) => {
-            progress(Event::Warning(format!("{error}; the server starts with its files as they are")));
-            return Ok(lock);
-        }
-    };
-    let preparation = Preparation { options, target, lock: &lock, progress };
     let mut waiting = Waiting::new(&options.dir, progress);
-    while preparation.attempt(&mut waiting).await? == Attempt::Disturbed {
+    // A server that stops during a wait may have rewritten its config too, so each attempt observes everything.
+    while let Some(target) = observe(options, progress)? {
+        let preparation = Preparation { options, target: Arc::new(target), lock: &lock, progress };
+        if preparation.attempt(&mut waiting).await? == Attempt::Done {
+            let _absent = fs::remove_file(preparation.target.dir.join(RELEASE_NOTE));
+            break;
+        }
         waiting.pause().await;
     }
-    let _absent = fs::remove_file(preparation.target.dir.join(RELEASE_NOTE));
     lock.share(progress).await;
     Ok(lock)
+}
+
+/// Returns `None` if the server is to start as it would without Segue.
+fn observe(options: &Options, progress: &Progress) -> Result<Option<Target>, Error> {
+    match Target::observe(options, progress) {
+        Err(error) if options.start != Start::None => {
+            progress(Event::Warning(format!("{error}; the server starts with its files as they are")));
+            Ok(None)
+        }
+        observed => observed,
+    }
 }
 
 struct Preparation<'a> {
@@ -102,7 +110,7 @@ struct Preparation<'a> {
 #[derive(PartialEq, Eq)]
 enum Attempt {
     Done,
-    /// Another process has used the files, so the observation is out of date.
+    /// The files may have changed, so the observation is out of date.
     Disturbed,
 }
 
@@ -112,10 +120,11 @@ impl Preparation<'_> {
         if Swap::is_interrupted(&target.dir) {
             self.await_exclusive_use(waiting).await;
             Swap::recover(&target.dir)?.inspect(|originals| self.mention(originals));
+            return Ok(Attempt::Disturbed);
         }
         let observed = target.fingerprint();
         let plan = self.plan().await?;
-        let edits = apply::text_edits(options, target);
+        let edits = apply::text_edits(target);
         if plan.conversions.is_empty() && edits.is_empty() {
             if Swap::is_staged(&target.dir) && self.has_exclusive_use() {
                 drop(Swap::new(&target.dir));

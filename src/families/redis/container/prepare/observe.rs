@@ -7,10 +7,10 @@ use std::{
     time::SystemTime,
 };
 
-use segue_core::Release;
+use segue_core::{LossPolicy, Release};
 use segue_family_redis::{
-    convert::{self, Inspection},
-    files::{DataFiles, header, path_of},
+    convert::{Inspection, Inspector},
+    files::{ConfigFiles, DataFiles, header, path_of},
     node::Build,
 };
 use segue_hosts::account::Account;
@@ -31,6 +31,7 @@ use crate::{ServerCommand, command::PROGRAMS};
 /// Options with which a server loads no data.
 const WITHOUT_DATA: [&str; 7] = ["sentinel", "version", "v", "help", "h", "test-memory", "check-system"];
 
+const BASE: &str = ".base.rdb";
 const FIRST_BASE: &str = ".1.base.rdb";
 
 /// The server that is about to start.
@@ -44,6 +45,8 @@ pub(super) struct Target {
     pub renamed: Vec<(String, String)>,
     command: ServerCommand,
     modules: Modules,
+    /// True if keys of a missing module would be dropped. Otherwise they stop the server, with or without Segue.
+    drops_module_keys: bool,
 }
 
 enum Modules {
@@ -58,15 +61,19 @@ enum Modules {
 pub(super) type Fingerprint = Vec<(u64, u64, Option<SystemTime>)>;
 
 impl Target {
-    pub fn observe(options: &Options, progress: &Progress) -> Result<Self, Error> {
-        let command = &options.command;
+    /// Returns `None` if the command makes the server do something other than serve data.
+    pub fn observe(options: &Options, progress: &Progress) -> Result<Option<Self>, Error> {
+        let command = ServerCommand::parse_with_script(&options.command, &options.working_dir);
+        if WITHOUT_DATA.iter().any(|option| command.settings.contains_key(*option)) {
+            return Ok(None);
+        }
         let knowledge = match options.start {
             Start::Direct if !command.is_incomplete => Knowledge::Exact,
             _ if command.program.is_some() => Knowledge::Partial,
             _ => Knowledge::Hidden,
         };
-        let dir = data_dir(options, knowledge, progress)?;
-        let build = identify(options)?;
+        let dir = data_dir(options, &command, knowledge, progress)?;
+        let build = identify(options.program.as_ref().or(command.program.as_ref()))?;
         let (release, level) =
             (build.release().map_err(Error::failed)?, build.level().map_err(Error::failed)?);
         let layout = aof::layout(&release)
@@ -80,23 +87,27 @@ impl Target {
         let server = Server { layout, knowledge, appends, relies_on_files };
 
         let loaded = command.all("loadmodule").filter_map(|arguments| arguments.first());
-        let loaded = loaded.map(|file| dir.join(path_of(file)));
+        let loaded: Vec<_> = loaded.map(|file| dir.join(path_of(file))).collect();
         let modules = match knowledge {
             _ if options.modules.is_some() => Modules::Listed,
-            Knowledge::Exact => Modules::Files(loaded.collect()),
+            Knowledge::Exact => Modules::Files(loaded),
             Knowledge::Partial | Knowledge::Hidden => {
-                Modules::Guessed(loaded.chain(modules::of_image()).collect())
+                Modules::Guessed(loaded.into_iter().chain(modules::of_image()).collect())
             }
         };
-        Ok(Self {
-            release,
-            level,
-            server,
-            dir,
-            renamed: renamed_commands(command),
-            command: command.clone(),
-            modules,
-        })
+        let renamed = renamed_commands(&command);
+        let drops_module_keys =
+            options.loss == LossPolicy::Degrade && !matches!(modules, Modules::Guessed(_));
+        Ok(Some(Self { release, level, server, dir, renamed, command, modules, drops_module_keys }))
+    }
+
+    pub fn config(&self) -> Option<&ConfigFiles> {
+        self.command.config.as_ref()
+    }
+
+    /// Returns whether the server might load a module that Segue doesn't see.
+    pub fn has_guessed_modules(&self) -> bool {
+        matches!(self.modules, Modules::Guessed(_))
     }
 
     /// Returns the names of the server's files. Unless all of its options are known, the directory supplies those that they lack.
@@ -124,9 +135,6 @@ impl Target {
     pub fn volume(&self) -> Volume {
         let files = self.files();
         let mut volume = Volume { log_name: files.append_file.clone(), ..Volume::default() };
-        if WITHOUT_DATA.iter().any(|option| self.command.settings.contains_key(*option)) {
-            return volume;
-        }
         let manifest =
             self.dir.join(&files.append_dir).join(format!("{}.manifest", files.append_file.display()));
         let is_file = |name: &&PathBuf| self.dir.join(name).is_file();
@@ -158,10 +166,6 @@ impl Target {
     pub fn judge(&self, file: &DataFile) -> Fit {
         let Inspection { content, error } = self.inspect(&file.name, |content| content.is_changed);
         let is_known = releases::is_known(&self.release);
-        let is_from_ancestor = || {
-            let writer = writer(&self.dir.join(&file.name));
-            writer.is_some_and(|writer| releases::reads_snapshots(&writer, &self.release))
-        };
         let lacks_module = || match &self.modules {
             Modules::Files(files) => {
                 !modules::lacking(content.module_types.iter().cloned().collect(), files).is_empty()
@@ -174,7 +178,7 @@ impl Target {
                 Fit::TooNew { lacking_types: self.lacking_types(&content) }
             }
             // The tables only say what an older release lacks.
-            _ if !is_known && is_from_ancestor() => Fit::Loadable,
+            _ if !is_known && self.reads_writer_of(&self.dir.join(&file.name)) => Fit::Loadable,
             Some(error) => Fit::Unreadable(error.to_string()),
             None if content.is_changed || lacks_module() => {
                 Fit::Doubtful { lacking_types: self.lacking_types(&content) }
@@ -191,12 +195,27 @@ impl Target {
     }
 
     fn inspect(&self, name: &Path, is_enough: fn(&Content) -> bool) -> Inspection {
-        convert::inspect(
-            &self.dir.join(name),
-            (&self.source_release(name), &self.release),
-            &self.renamed,
+        let files = self.files();
+        let snapshot = self.dir.join(&files.snapshot);
+        let skips_keys_of = |part: &Path| {
+            let is_snapshot = part == snapshot || part.to_string_lossy().ends_with(BASE);
+            is_snapshot && !self.drops_module_keys && self.reads_writer_of(part)
+        };
+        let inspector = Inspector {
+            from: &self.source_release(name),
+            to: &self.release,
+            renamed: &self.renamed,
+            log_name: &files.append_file,
             is_enough,
-        )
+            skips_keys_of: &skips_keys_of,
+        };
+        inspector.inspect(&self.dir.join(name))
+    }
+
+    /// Returns whether the server knows every type of the release that has saved a snapshot. The header is checked separately,
+    /// because a conversion changes it, but not the writer.
+    fn reads_writer_of(&self, path: &Path) -> bool {
+        writer(path).is_some_and(|writer| releases::reads_snapshots(&writer, &self.release))
     }
 
     /// Returns the release as which a file is read. A snapshot identifies its writer, but any later release may have appended
@@ -210,10 +229,13 @@ impl Target {
 }
 
 /// Returns the directory that the server will use, as far as its command shows that.
-fn data_dir(options: &Options, knowledge: Knowledge, progress: &Progress) -> Result<PathBuf, Error> {
-    let command = &options.command;
-    let is_stated = command.all("dir").any(|dir| path_of(&dir.concat()).is_absolute());
-    let own = if knowledge == Knowledge::Exact || is_stated { &command.dir } else { &options.dir };
+fn data_dir(
+    options: &Options,
+    command: &ServerCommand,
+    knowledge: Knowledge,
+    progress: &Progress,
+) -> Result<PathBuf, Error> {
+    let own = if knowledge == Knowledge::Exact { &command.dir } else { command.data_dir(&options.dir) };
     let dir = own.canonicalize().map_err(Error::cannot("open", own))?;
     if !options.dir.canonicalize().is_ok_and(|given| dir.starts_with(given)) {
         let (own, given) = (dir.display(), options.dir.display());
@@ -222,10 +244,10 @@ fn data_dir(options: &Options, knowledge: Knowledge, progress: &Progress) -> Res
     Ok(dir)
 }
 
-/// Runs the server's binary for its version: the one that the options or the command specify, or else the first in `PATH`.
-fn identify(options: &Options) -> Result<Build, Error> {
+/// Runs the server's binary for its version: the specified one, or else the first in `PATH`.
+fn identify(specified: Option<&PathBuf>) -> Result<Build, Error> {
     let identify = |program: &Path| Build::identify(program, None, &Account::own());
-    match options.program.as_ref().or(options.command.program.as_ref()) {
+    match specified {
         Some(program) => identify(program).map_err(|error| Error::invalid(format_args!("{error:#}"))),
         None => PROGRAMS.iter().find_map(|name| identify(name.as_ref()).ok()).ok_or_else(|| {
             Error::invalid(format_args!(
