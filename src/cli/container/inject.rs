@@ -23,7 +23,7 @@ Annotations of a pod:
   segue/mode                  intercept or front
   segue/loss                  degrade drops content that the release can't hold
   segue/container             the server's container [default: the one with a Redis or Valkey image]
-  segue/port                  [default: 6379, or else the first that the container declares]
+  segue/port                  [default: 6379 or the first that the container declares, or else its --port]
   segue/cpu, segue/memory     the sidecar's request and limit [default: 10m to 250m, and 32Mi to 128Mi]
   segue/metrics-port          [default: 9464, or 29464 beside other applications]
   segue/data-dir              [default: the mount that ends in /data, or else that of the first claim]")]
@@ -69,12 +69,13 @@ pub fn run(args: &InjectArgs) -> Result<(), Failure> {
     let text = String::from_utf8(bytes).ok().filter(|text| !text.contains('\0'));
     let text =
         text.ok_or_else(|| Error::invalid("the manifests are not UTF-8 text: save them in that encoding"))?;
-    let (manifests, count) = inject::filter(&text, &args.image, is_front)?;
+    let inject::Filtered { manifests, count, mut warnings } = inject::filter(&text, &args.image, is_front)?;
     if count == 0 {
-        let _unwritable = writeln!(
-            io::stderr(),
-            "segue: no pod with a server was found; see the annotations in `segue inject --help`"
-        );
+        warnings
+            .push("no pod with a server was found; see the annotations in `segue inject --help`".to_owned());
+    }
+    for warning in warnings {
+        let _unwritable = writeln!(io::stderr(), "segue: {warning}");
     }
     print(&manifests)
 }

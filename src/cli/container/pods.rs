@@ -1,6 +1,6 @@
 //! `segue pods`, and the command that it runs in each sidecar.
 
-use std::path::PathBuf;
+use std::{fs, path::PathBuf};
 
 use clap::Args;
 use segue_config::KnownProtocol;
@@ -13,7 +13,7 @@ use segue_ops::Error;
 use segue_redis::{Redis, releases};
 use serde_json::json;
 
-use super::{TargetArgs, load};
+use super::{TargetArgs, load, server::PREPARED_DIR};
 use crate::cli::{
     Failure, print, progress,
     table::{Align, escape_control, table},
@@ -90,7 +90,8 @@ fn text(survey: &Survey, target: Option<&Target>) -> String {
     let rows: Vec<_> = survey.servers.iter().map(row).collect();
     let mut text = table(["POD", "ROLE", "RELEASE", "SYNC", "SEGUE"].map(|name| (name, Align::Left)), &rows);
     let mut lines = Vec::new();
-    for Server { pod, why_without_segue, .. } in &survey.servers {
+    for Server { pod, why_without_state, why_without_segue, .. } in &survey.servers {
+        lines.extend(why_without_state.as_ref().map(|why| format!("{pod} can't be queried: {why}")));
         lines.extend(why_without_segue.map(|why| format!("{pod} has no Segue: {why}")));
     }
     lines.extend(survey.notes.iter().map(|note| format!("note: {note}")));
@@ -125,14 +126,14 @@ fn row(server: &Server) -> [String; 5] {
 pub async fn describe(args: &DescribePodArgs) -> Result<(), Failure> {
     let environment = |name: &str| std::env::var(name).ok().filter(|value| !value.is_empty());
     let redis: &dyn Protocol = &Redis;
-    let (_, directory, _state) = load(&args.target, &[KnownProtocol::from(redis)], &environment)?;
-    let data_dir = environment("SEGUE_DATA_DIR").map(PathBuf::from);
+    let (config, directory, _state) = load(&args.target, &[KnownProtocol::from(redis)], &environment)?;
+    let prepared_dir = fs::read_to_string(config.state.dir.join(PREPARED_DIR)).ok().map(PathBuf::from);
     let modules: Vec<_> = args.release.modules.iter().filter(|name| !name.is_empty()).cloned().collect();
     let question = args.release.to.as_ref().map(|to| Question {
         to,
         modules: &modules,
         includes_memory: args.memory,
-        data_dir: data_dir.as_deref(),
+        prepared_dir: prepared_dir.as_deref(),
     });
     let report = in_pod::report(&directory.own_options().await.map_err(Failure::failed)?, question).await?;
     print(&format!("{}\n", json!(report)))

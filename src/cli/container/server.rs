@@ -24,6 +24,10 @@ use crate::cli::{Failure, LossChoice, progress};
 
 pub(super) const PROTOCOL: &str = "redis";
 const CONFIG: &str = "segue.toml";
+/// File in the state directory with the path of the directory that the pod's init container has prepared.
+pub(super) const PREPARED_DIR: &str = "prepared-dir";
+/// Limit of a sidecar that only the pod's outgoing connections pass through. The default needs more open files than some nodes allow.
+const SERVER_LINKS_MAX: u32 = 8192;
 
 /// The server of a command that has no config file.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Args)]
@@ -123,7 +127,14 @@ impl PodArgs {
             let ipv6 = TcpListener::bind((Ipv6Addr::LOCALHOST, 0)).is_ok();
             config.extend(toml! {
                 intercept = { mode = "redirect", on_failure = "closed", mark = 0, inbound_listen_port = 0, outbound_ports = [port], bus = true, ipv6 = ipv6 }
+                limits = { links_max = SERVER_LINKS_MAX }
             });
+        }
+        if let Some(given) = environment("SEGUE_DATA_DIR") {
+            write(
+                &dir.join(PREPARED_DIR),
+                &self.server_command().data_dir(given.as_ref()).to_string_lossy(),
+            )?;
         }
         let file = dir.join(CONFIG);
         write(&file, &config.to_string())?;
@@ -134,8 +145,11 @@ impl PodArgs {
         let ServerArgs { store, user, password_file } = &self.server;
         let given =
             Given { address: store.clone(), user: user.clone(), password_file: password_file.as_deref() };
-        ServerCommand::parse(&self.command, &std::env::current_dir().unwrap_or_default())
-            .access(given, environment)
+        self.server_command().access(given, environment)
+    }
+
+    fn server_command(&self) -> ServerCommand {
+        ServerCommand::parse_with_script(&self.command, &std::env::current_dir().unwrap_or_default())
     }
 
     /// With `--front`, starts a thread that moves the sidecar's link to the server's address whenever the server runs.

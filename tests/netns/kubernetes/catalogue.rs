@@ -5,11 +5,12 @@ use super::*;
 const READY_TIME_MAX: Duration = Duration::from_secs(240);
 
 /// Each pod's name and containers. Those named `server-…` must get Segue.
-const PODS: [(&str, &str); 9] = [
+const PODS: [(&str, &str); 10] = [
     ("asleep", "{command: [sleep, '9999'], ports: [{containerPort: 6379}]}"),
     ("worker", "{command: [sleep, '9999']}"),
     ("server-no-ports", "{command: [redis-server]}"),
     ("server-other-port", "{command: [redis-server, --port, '6380'], ports: [{containerPort: 6380}]}"),
+    ("server-undeclared-port", "{command: [redis-server, --port, '7000']}"),
     (
         "server-hidden-password",
         "{command: [sh, -c, 'exec redis-server --requirepass $P'], env: [{name: P, value: a}]}",
@@ -47,6 +48,12 @@ fn the_label_makes_no_pod_worse() -> Result<()> {
     for (name, _) in PODS.iter().filter(|(name, _)| name.starts_with("server-")) {
         cluster.kubectl(&format!("exec {name} -c segue -- /segue/segue status"))?;
     }
+    expect_survey(
+        &cluster,
+        "-n default",
+        0,
+        &["server-undeclared-port master", "server-no-info can't be queried"],
+    )?;
     Ok(())
 }
 
@@ -98,6 +105,11 @@ fn a_survey_finds_what_would_stop_the_next_pod() -> Result<()> {
     cluster.kubectl("-n shop rollout status deployment/cache --timeout=240s")?;
     expect_survey(&cluster, "-n shop", 0, &["lacks the label segue=enabled", "ready:"])?;
     expect_survey(&cluster, "-n shop --to redis-6.2", 1, &["would not get Segue", "was not checked"])?;
+
+    let range = "{apiVersion: v1, kind: LimitRange, metadata: {name: least}, spec: {limits: [{type: Container, min: {memory: 64Mi}}]}}";
+    cluster.kubectl_with("-n shop apply -f -", &format!("---\n{range}"))?;
+    expect_survey(&cluster, "-n shop", 1, &["with Segue, its next pod would be rejected", "segue/memory"])?;
+    cluster.kubectl("-n shop delete limitrange least")?;
 
     cluster.kubectl("label namespace shop segue=enabled")?;
     cluster.kubectl("-n shop create quota exact --hard=limits.memory=256Mi")?;

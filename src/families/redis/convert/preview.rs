@@ -6,11 +6,11 @@ use bytes::BytesMut;
 use segue_base::net;
 use segue_core::{Limits, LossPolicy, Release};
 use segue_ops::Error;
-use segue_redis::{SharedModules, TargetStore, aof, rdb, releases::Pair};
+use segue_redis::{TargetStore, aof, rdb, releases::Pair};
 use segue_store::driver::ConnectOptions;
 use tokio::io::{AsyncBufRead, AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 
-use super::{loss_summary::LossSummary, rewrite::read_chunk, source::Source};
+use super::{loss_summary::LossSummary, rewrite::read_chunk, shared_modules, source::Source};
 use crate::connection::prepare_stream;
 
 /// Longest silence of a server. It sends a newline every second while it prepares a snapshot.
@@ -54,17 +54,18 @@ impl Preview<'_> {
         }
     }
 
-    /// Returns the same for an AOF, which also has the history of keys that have since been changed.
+    /// Returns the same for a snapshot or an AOF on disk, which may have keys that have since been changed. `log_name` is the
+    /// server's `appendfilename`.
     ///
     /// # Errors
     /// It can't be read.
-    pub fn of_log(&self, log: &Path) -> Result<Vec<String>, Error> {
+    pub fn of_file(&self, file: &Path, log_name: &Path) -> Result<Vec<String>, Error> {
         let rewriter = aof::Rewriter::new(self.from, self.to, LossPolicy::Degrade, Limits::default());
-        let mut rewriter = rewriter.ok_or_else(|| self.unknown())?.for_store(&self.store());
+        let mut rewriter = rewriter.ok_or_else(|| self.unknown())?.for_store(&self.store()).or_rdb();
         let (mut output, mut losses, mut summary) = (BytesMut::new(), Vec::new(), LossSummary::default());
-        for mut part in Source::open(log)?.parts {
+        for mut part in Source::open_log(file, log_name)?.parts {
             let mut input = BytesMut::new();
-            while !read_chunk(&mut part.reader, &mut input).map_err(Error::cannot("read", log))?.is_empty() {
+            while !read_chunk(&mut part.reader, &mut input).map_err(Error::cannot("read", file))?.is_empty() {
                 rewriter.feed(&mut input, &mut output, &mut losses).map_err(Error::failed)?;
                 losses.drain(..).for_each(|loss| summary.add(&loss));
                 output.clear();
@@ -75,9 +76,7 @@ impl Preview<'_> {
     }
 
     fn store(&self) -> TargetStore {
-        let has_all = self.modules.iter().any(|name| name.eq_ignore_ascii_case("all"));
-        let modules = if has_all { SharedModules::All } else { SharedModules::Named(self.modules.to_vec()) };
-        TargetStore { modules, ..TargetStore::default() }
+        TargetStore { modules: shared_modules(self.modules), ..TargetStore::default() }
     }
 
     fn unknown(&self) -> Error {

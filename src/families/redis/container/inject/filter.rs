@@ -4,17 +4,25 @@ use segue_ops::Error;
 use serde_json::Value;
 
 use super::{
-    Add, BINARY, INIT, NAME, PREPARE, STATE_VOLUME, Term,
+    Add, BINARY, INIT, NAME, PREPARE, STATE_VOLUME, Term, annotations,
     input::{Pod, items},
     patch,
 };
 
-/// Returns the manifests with Segue in each pod of a server, and the number of those. An earlier injection is replaced.
+#[derive(Debug, Default)]
+pub struct Filtered {
+    pub manifests: String,
+    /// Number of pods and pod templates that have got Segue.
+    pub count: usize,
+    pub warnings: Vec<String>,
+}
+
+/// Returns the manifests with Segue in each pod of a server. An earlier injection is replaced.
 ///
 /// # Errors
 /// A document is not YAML.
-pub fn filter(manifests: &str, image: &str, is_front: bool) -> Result<(String, usize), Error> {
-    let (patch, mut output, mut count) = (patch(image), String::new(), 0);
+pub fn filter(manifests: &str, image: &str, is_front: bool) -> Result<Filtered, Error> {
+    let (patch, mut filtered) = (patch(image), Filtered::default());
     for (line, document) in documents(manifests.trim_start_matches('\u{feff}')) {
         let invalid =
             |error| Error::invalid(format_args!("the document at line {line} is not valid YAML: {error}"));
@@ -23,15 +31,21 @@ pub fn filter(manifests: &str, image: &str, is_front: bool) -> Result<(String, u
         options.legacy_octal_numbers = true;
         let original: Value = serde_saphyr::from_str_with_options(document, options).map_err(invalid)?;
         let mut changed = original.clone();
-        count += inject(&mut changed, &patch, is_front);
+        filtered.count += inject(&mut changed, &patch, is_front, &mut filtered.warnings);
         if changed == original {
-            output += document;
+            filtered.manifests += document;
         } else {
-            output +=
+            filtered.manifests +=
                 &format!("{}{}", if document.starts_with("---") { "---\n" } else { "" }, to_yaml(&changed)?);
         }
     }
-    Ok((output, count))
+    Ok(filtered)
+}
+
+/// Returns a pod as the policy would change it.
+pub(crate) fn with_segue(mut pod: Value, is_front: bool) -> Value {
+    inject(&mut pod, &patch(NAME), is_front, &mut Vec::new());
+    pod
 }
 
 pub(super) fn to_yaml(value: &Value) -> Result<String, Error> {
@@ -52,16 +66,17 @@ fn documents(stream: &str) -> Vec<(usize, &str)> {
     starts.iter().zip(ends).map(|((line, start), end)| (*line, &stream[*start..end])).collect()
 }
 
-fn inject(resource: &mut Value, patch: &[Add], is_front: bool) -> usize {
+fn inject(resource: &mut Value, patch: &[Add], is_front: bool, warnings: &mut Vec<String>) -> usize {
     let path = match resource["kind"].as_str().unwrap_or_default() {
         "Pod" => "",
         "StatefulSet" | "Deployment" | "DaemonSet" | "ReplicaSet" => "/spec/template",
         _ => {
             let listed = resource.get_mut("items").and_then(Value::as_array_mut).into_iter().flatten();
-            return listed.map(|item| inject(item, patch, is_front)).sum();
+            return listed.map(|item| inject(item, patch, is_front, warnings)).sum();
         }
     };
     let Some(target) = resource.pointer_mut(path) else { return 0 };
+    warnings.extend(annotations::mistakes(target));
     remove_injection(target);
     let original = target.clone();
     let Some(pod) = Pod::of(&original, is_front) else { return 0 };
@@ -152,7 +167,7 @@ spec:
 ";
 
     fn injected(manifests: &str) -> String {
-        filter(manifests, "segue:1", false).unwrap().0
+        filter(manifests, "segue:1", false).unwrap().manifests
     }
 
     fn spec(manifest: &str) -> Value {

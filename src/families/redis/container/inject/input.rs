@@ -75,7 +75,7 @@ pub(super) fn cel_variables(is_front: bool) -> [(&'static str, String); 4] {
     let mounts = Input::Mounts.cel();
     let is_claim = "object.spec.volumes.exists(v, v.name == m.name && has(v.persistentVolumeClaim))";
     let dirs = format!(
-        "{mounts}.map(m, m.mountPath.endsWith('/data'), m.mountPath) + {mounts}.map(m, {is_claim}, m.mountPath) + ['']"
+        "{mounts}.map(m, m.mountPath.matches('/data/?$'), m.mountPath) + {mounts}.map(m, {is_claim}, m.mountPath) + ['']"
     );
     let level = "namespaceObject.metadata.?labels[?'pod-security.kubernetes.io/enforce'].orValue('')";
     let mode = if is_front {
@@ -212,7 +212,7 @@ impl<'a> Pod<'a> {
         let named = mounts
             .iter()
             .filter_map(|mount| mount["mountPath"].as_str())
-            .find(|path| path.ends_with("/data"));
+            .find(|path| path.ends_with("/data") || path.ends_with("/data/"));
         let claimed = || mounts.iter().find(is_claim)?["mountPath"].as_str();
         annotation(self.pod, "data-dir").or(named).or_else(claimed).unwrap_or_default()
     }

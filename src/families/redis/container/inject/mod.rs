@@ -3,6 +3,7 @@
 //! The change is described once, as a JSON patch with [`Input`]s from the pod. [`policy`] renders that in CEL for the API
 //! server, and [`filter`] applies it to manifests.
 
+mod annotations;
 mod filter;
 mod input;
 mod policy;
@@ -10,7 +11,8 @@ mod recognize;
 mod resources;
 mod summary;
 
-pub use filter::filter;
+pub(crate) use filter::with_segue;
+pub use filter::{Filtered, filter};
 pub use policy::policy;
 use serde_json::{Value, json};
 

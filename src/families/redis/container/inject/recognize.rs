@@ -40,8 +40,7 @@ fn cel_conditions() -> [String; 2] {
     let (name, port) =
         (cel_annotation("container", "''"), cel_annotation("port", &format!("'{PORT_DEFAULT}'")));
     let (products, variants) = (PRODUCTS.join("|"), VARIANTS.join("|"));
-    let (ports, command) =
-        ("c.?ports.orValue([])", "(c.?command.orValue([]) + c.?args.orValue([])).join(' ')");
+    let (ports, command) = ("c.?ports.orValue([])", cel_command_line("c"));
     [
         format!(
             "({name} != '' ? c.name == {name} : {} && {ports}.exists(p, string(p.containerPort) == {port}))",
@@ -60,8 +59,7 @@ fn runs_server(container: &Value) -> bool {
     let is_plain = PRODUCTS
         .iter()
         .any(|product| name.strip_prefix(product).is_some_and(|rest| VARIANTS.contains(&rest)));
-    let words = items(&container["command"]).iter().chain(items(&container["args"]));
-    let command = words.filter_map(Value::as_str).collect::<Vec<_>>().join(" ");
+    let command = command_line(container);
     let is_sentinel = command.contains("sentinel") || ports(container).any(|port| port == SENTINEL_PORT);
     let first = command.split(' ').next().unwrap_or_default();
     let is_for_server = command.is_empty()
@@ -71,18 +69,47 @@ fn runs_server(container: &Value) -> bool {
     is_plain && !is_sentinel && (ports(container).next().is_some() || is_for_server)
 }
 
-/// Returns the annotated port, the default one if the container declares that or none, or else its first.
+/// Returns the names of the containers that run a server too, beside the one at `index`.
+pub(super) fn other_servers(pod: &Value, index: usize) -> Vec<String> {
+    let others = items(&pod["spec"]["containers"]).iter().enumerate().filter(|(at, _)| *at != index);
+    let servers = others.map(|(_, container)| container).filter(|container| runs_server(container));
+    servers.filter_map(|container| container["name"].as_str()).map(str::to_owned).collect()
+}
+
+/// Returns the annotated port, the default one if the container declares that, or else its first. If it declares none, its command may
+/// have one.
 pub(super) fn port(pod: &Value, server: &Value) -> String {
     let is_default = annotation(pod, "container").is_some() || ports(server).any(|port| port == PORT_DEFAULT);
-    let declared = ports(server).next().filter(|_| !is_default).unwrap_or(PORT_DEFAULT);
-    annotation(pod, "port").map_or_else(|| declared.to_string(), str::to_owned)
+    let own = match ports(server).next() {
+        Some(first) => Some(first).filter(|_| !is_default),
+        None => port_option(&command_line(server)),
+    };
+    annotation(pod, "port").map_or_else(|| own.unwrap_or(PORT_DEFAULT).to_string(), str::to_owned)
+}
+
+fn port_option(command: &str) -> Option<u64> {
+    let values = command.split("--port ").skip(1).filter(|rest| !rest.starts_with('0'));
+    values
+        .filter_map(|rest| rest.split(|letter: char| !letter.is_ascii_digit()).next())
+        .find_map(|it| it.parse().ok())
 }
 
 pub(super) fn cel_port() -> String {
     let (ports, name) = ("variables.server.?ports.orValue([])", cel_annotation("container", "''"));
-    let is_default =
-        format!("{name} != '' || size({ports}) == 0 || {ports}.exists(p, p.containerPort == {PORT_DEFAULT})");
-    cel_annotation("port", &format!("{is_default} ? '{PORT_DEFAULT}' : string({ports}[0].containerPort)"))
+    let with_default = format!("({} + ' --port {PORT_DEFAULT}')", cel_command_line("variables.server"));
+    let option = format!("{with_default}.find('--port [1-9][0-9]*').replace('--port ', '')");
+    let is_default = format!("{name} != '' || {ports}.exists(p, p.containerPort == {PORT_DEFAULT})");
+    let declared = format!("{is_default} ? '{PORT_DEFAULT}' : string({ports}[0].containerPort)");
+    cel_annotation("port", &format!("size({ports}) == 0 ? {option} : ({declared})"))
+}
+
+fn command_line(container: &Value) -> String {
+    let words = items(&container["command"]).iter().chain(items(&container["args"]));
+    words.filter_map(Value::as_str).collect::<Vec<_>>().join(" ")
+}
+
+fn cel_command_line(container: &str) -> String {
+    format!("({container}.?command.orValue([]) + {container}.?args.orValue([])).join(' ')")
 }
 
 /// Returns whether every container belongs to the server, as its exporter and its Sentinel do.
@@ -130,6 +157,8 @@ mod tests {
                 "{image: redis}, {image: my-redis, ports: [{containerPort: 1}, {containerPort: 6379}]}",
                 Some((1, "6379")),
             ),
+            ("{image: redis, command: [sh, -c, 'exec redis-server --port 7000;']}", Some((0, "7000"))),
+            ("{image: redis, args: [--port, '0']}", Some((0, "6379"))),
             ("{image: redis, command: [redis-cli, ping]}", None),
             ("{image: redis, args: [s.conf, --sentinel]}", None),
             ("{image: redis, command: [start.sh], ports: [{containerPort: 26379}]}", None),

@@ -1,7 +1,7 @@
 //! Chooses the sidecar's resources, in CEL and in Rust.
 //!
 //! The sidecar has a request or a limit wherever the server has one. That keeps the pod's QoS class, and satisfies a quota that requires
-//! them.
+//! them. A pod with resources of its own needs neither, and may have no room for them.
 
 use serde_json::{Map, Value, json};
 
@@ -20,7 +20,8 @@ const RESOURCES: [Resource; 2] = [
 ];
 
 pub(super) fn of_sidecar(pod: &Value, server: &Value) -> Value {
-    let (own_requests, own_limits) = (&server["resources"]["requests"], &server["resources"]["limits"]);
+    let own = if pod["spec"]["resources"].is_object() { &Value::Null } else { &server["resources"] };
+    let (own_requests, own_limits) = (&own["requests"], &own["limits"]);
     let text = |quantity: &Value| quantity.as_str().map_or_else(|| quantity.to_string(), str::to_owned);
     // A request defaults to its limit.
     let is_guaranteed = RESOURCES.iter().all(|Resource { name, .. }| {
@@ -49,9 +50,9 @@ pub(super) fn cel() -> String {
     let entry = |resource: &Resource, is_present: String, default: &str| {
         let Resource { name, limit, .. } = resource;
         let given = cel_annotation(name, "''");
-        let value = format!(
-            "{given} != '' ? {given} : ({is_guaranteed} ? '{limit}' : ({is_present} ? '{default}' : ''))"
-        );
+        let like_server = format!("{is_guaranteed} ? '{limit}' : ({is_present} ? '{default}' : '')");
+        let value =
+            format!("{given} != '' ? {given} : (has(dyn(object.spec).resources) ? '' : ({like_server}))");
         format!("?'{name}': optional.ofNonZeroValue({value})")
     };
     let (mut requests, mut limits) = (Vec::new(), Vec::new());
@@ -84,5 +85,7 @@ mod tests {
             let expected = yaml(format!("{{requests: {requests}, limits: {limits}}}"));
             assert_eq!(of_sidecar(&pod, &yaml(format!("resources: {own}"))), expected, "{own}");
         }
+        let pod = yaml("spec: {resources: {limits: {cpu: 4}}}".to_owned());
+        assert_eq!(of_sidecar(&pod, &pod["spec"]), json!({ "requests": {}, "limits": {} }));
     }
 }

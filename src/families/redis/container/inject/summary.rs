@@ -3,7 +3,7 @@
 use serde_json::Value;
 
 use super::{
-    NAME,
+    NAME, annotations,
     input::{Input, Pod, annotation, items},
     recognize, resources,
 };
@@ -18,12 +18,16 @@ pub(crate) struct Summary {
     pub sidecar_resources: Value,
     /// True if the server's data is on a PersistentVolumeClaim that the pod specifies.
     pub has_claim: bool,
+    /// Containers with further servers, which Segue leaves alone.
+    pub other_servers: Vec<String>,
+    pub mistakes: Vec<String>,
 }
 
 impl Summary {
     pub fn of(pod: &Value) -> Option<Self> {
         let spec = &pod["spec"];
-        let server = &spec["containers"][recognize::index(pod)?];
+        let index = recognize::index(pod)?;
+        let server = &spec["containers"][index];
         let exemption = if annotation(pod, "inject") == Some("false") {
             Some("it has the annotation segue/inject=false")
         } else {
@@ -44,6 +48,8 @@ impl Summary {
             exemption,
             sidecar_resources: resources::of_sidecar(pod, server),
             has_claim: items(&spec["volumes"]).iter().any(is_claim),
+            other_servers: recognize::other_servers(pod, index),
+            mistakes: annotations::mistakes(pod),
         })
     }
 }

@@ -33,33 +33,35 @@ pub(super) fn next_pod(workload: &Value) -> Value {
 
 /// The API server's answer to a pod.
 pub(super) enum Admission {
-    Admitted {
-        has_segue: bool,
+    /// The pod with its defaults, and with whatever a policy has added.
+    Admitted(Value),
+    Rejected {
+        error: String,
+        remedy: &'static str,
     },
-    Rejected(Problem),
     /// A quota counts the pod that this one would replace too, or the operator may not create pods.
     Unknown,
 }
 
-pub(super) fn dry_run(kubectl: &Kubectl, workload: &Value) -> Admission {
-    let created =
-        kubectl.json(&["create", "--dry-run=server", "--filename=-"], &next_pod(workload).to_string());
-    let error = match created {
-        Ok(pod) => {
-            return Admission::Admitted { has_segue: Summary::of(&pod).is_some_and(|pod| pod.has_segue) };
+pub(super) fn dry_run(kubectl: &Kubectl, pod: &Value) -> Admission {
+    let error = match kubectl.json(&["create", "--dry-run=server", "--filename=-"], &pod.to_string()) {
+        Ok(admitted) => {
+            let mut pod = pod.clone();
+            pod["spec"] = admitted["spec"].clone();
+            return Admission::Admitted(pod);
         }
         Err(error) => error.to_string(),
     };
+    // kubectl has one exit code for all refusals.
     if error.contains("exceeded quota") || error.contains("cannot create resource") {
         return Admission::Unknown;
     }
     let remedy = if error.contains("NET_ADMIN") {
         "annotate its pod template with segue/mode=front"
     } else {
-        "correct its pod template; segue inject --help lists the annotations for Segue's part"
+        "correct its pod template; the annotations segue/cpu and segue/memory set the sidecar's resources"
     };
-    let text = format!("its next pod would be rejected: {error}");
-    Admission::Rejected(Problem::new(ProblemKind::Rejected, label(workload), text, remedy))
+    Admission::Rejected { error, remedy }
 }
 
 /// Reports a Deployment whose next pod would start while the previous one still uses the same files.

@@ -3,13 +3,16 @@
 use std::path::Path;
 
 use segue_core::Release;
-use segue_family_redis::{convert::preview::Preview, files::DataFiles, info::Info};
+use segue_family_redis::{
+    connection::Connection,
+    convert::preview::Preview,
+    files::{DataFiles, path_of},
+    info::Info,
+};
 use segue_ops::Error;
 use segue_redis::releases;
 use segue_store::{driver::ConnectOptions, upkeep::Settings};
 use serde::{Deserialize, Serialize};
-
-use crate::ready::read;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
@@ -46,6 +49,8 @@ pub struct Report {
     pub state: Option<State>,
     pub losses_in_memory: Vec<String>,
     pub losses_in_log: Vec<String>,
+    /// Of a snapshot that the server will load, but never replaces by itself.
+    pub losses_in_snapshot: Vec<String>,
 }
 
 /// The data to check for a release.
@@ -53,36 +58,54 @@ pub struct Question<'a> {
     pub to: &'a Release,
     pub modules: &'a [String],
     pub includes_memory: bool,
-    pub data_dir: Option<&'a Path>,
+    /// The directory that the pod's init container converts.
+    pub prepared_dir: Option<&'a Path>,
 }
 
 /// # Errors
 /// The server can't be queried, or its data can't be read.
 pub async fn report(own: &ConnectOptions, question: Option<Question<'_>>) -> Result<Report, Error> {
-    let info = read(own)
-        .await
-        .map_err(|error| Error::failed(format_args!("the server can't be queried: {error}")))?;
+    let unanswered =
+        |error| Error::failed(format_args!("Segue can't query the server at {}: {error}", own.address));
+    let mut server = Connection::open(own).await.map_err(unanswered)?;
+    let info = server.info().await.map_err(unanswered)?;
     let mut report = Report { state: State::of(&info), ..Report::default() };
-    let Some(Question { to, modules, includes_memory, data_dir }) = question else { return Ok(report) };
+    let Some(Question { to, modules, includes_memory, prepared_dir }) = question else { return Ok(report) };
     let from = info.version().and_then(|version| releases::recognize(&version.store, &version.version));
     let from = &from.ok_or_else(|| Error::failed("the server reports no version"))?;
-    let preview = Preview { from, to, modules };
+    let (preview, settings) = (Preview { from, to, modules }, file_settings(&mut server).await);
     if includes_memory {
         report.losses_in_memory = preview.of_server(own).await?;
     }
-    if let Some(dir) = data_dir.filter(|_| info.is_set("aof_enabled")) {
-        let files = DataFiles::found_in(dir, &Settings::new());
-        let log = [files.append_dir, files.append_file]
-            .map(|name| dir.join(name))
-            .into_iter()
-            .find(|path| path.exists());
-        let log = log.ok_or_else(|| {
-            Error::failed(format_args!(
-                "{} has no append-only file: set the annotation segue/data-dir",
-                dir.display()
-            ))
-        })?;
-        report.losses_in_log = preview.of_log(&log)?;
+
+    let Some(dir) = prepared_dir else { return Ok(report) };
+    let misplaced = |fact: String| Error::failed(format_args!("{fact}: set the annotation segue/data-dir"));
+    let used = settings.get("dir").map(|used| path_of(used));
+    if let Some(used) = used.filter(|used| dir.canonicalize().ok().as_deref() != Some(used)) {
+        let (used, dir) = (used.display(), dir.display());
+        return Err(misplaced(format!(
+            "the server keeps its files in {used}, but Segue converts those in {dir}"
+        )));
+    }
+    let files = DataFiles::found_in(dir, &settings);
+    let snapshot = dir.join(&files.snapshot);
+    if info.is_set("aof_enabled") {
+        let mut logs = [&files.append_dir, &files.append_file].into_iter().map(|name| dir.join(name));
+        let log = logs.find(|path| path.exists());
+        let log = log.ok_or_else(|| misplaced(format!("{} has no append-only file", dir.display())))?;
+        report.losses_in_log = preview.of_file(&log, &files.append_file)?;
+    } else if settings.get("save").is_none_or(Vec::is_empty) && snapshot.exists() {
+        report.losses_in_snapshot = preview.of_file(&snapshot, &files.append_file)?;
     }
     Ok(report)
+}
+
+/// Returns the settings that select the server's files, as far as it reveals them.
+async fn file_settings(server: &mut Connection) -> Settings {
+    let mut settings = Settings::new();
+    for name in ["dir", "dbfilename", "appendfilename", "appenddirname", "save"] {
+        let value = server.setting(name).await.ok().flatten();
+        settings.extend(value.map(|value| (name.to_owned(), value.into_bytes())));
+    }
+    settings
 }

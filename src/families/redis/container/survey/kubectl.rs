@@ -28,7 +28,11 @@ impl Kubectl {
         let _unread = child.stdin.take().map(|mut stdin| stdin.write_all(input.as_bytes()));
         let output = child.wait_with_output().map_err(cannot_run)?;
         if !output.status.success() {
-            return Err(Error::failed(segue_hosts::command::tail(&String::from_utf8_lossy(&output.stderr))));
+            let printed = String::from_utf8_lossy(&output.stderr);
+            let own =
+                printed.rsplit_once("command terminated with exit code").map_or(&*printed, |(own, _)| own);
+            let own = if own.trim().is_empty() { &printed } else { own.trim_start_matches("segue: ") };
+            return Err(Error::failed(segue_hosts::command::tail(own)));
         }
         Ok(String::from_utf8_lossy(&output.stdout).into_owned())
     }

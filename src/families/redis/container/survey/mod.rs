@@ -5,11 +5,13 @@
 //! | here | the servers, and their data |
 //! | `kubectl` | the way to the cluster |
 //! | [`in_pod`] | the part that runs in a sidecar |
+//! | `status` | why a server is not running |
 //! | `admission` | the next pod of each workload |
 
 pub(crate) mod admission;
 pub mod in_pod;
 mod kubectl;
+mod status;
 
 use std::collections::BTreeSet;
 
@@ -31,6 +33,10 @@ password=${REDIS_PASSWORD:-${VALKEY_PASSWORD:-${file:+$(cat "$file")}}}
 exec "$(command -v valkey-cli || echo redis-cli)" -p "$1" info"#;
 
 const NO_POLICY: &str = "the namespace lacks the label segue=enabled, or the policy is not installed";
+const UNKNOWN_POLICY: &str = "no pod has it, and your rights don't show whether the namespace enables it";
+const HOW_TO_QUERY: &str = "correct the cause; SEGUE_PASSWORD in the server's container supplies a login, and the \
+                            annotation segue/port a port";
+const ENFORCED_LEVEL: &str = "pod-security.kubernetes.io/enforce";
 
 /// The release that the data is checked for.
 pub struct Target {
@@ -52,6 +58,7 @@ pub struct Server {
     pub pod: String,
     /// Absent if the server can't be queried.
     pub state: Option<State>,
+    pub why_without_state: Option<String>,
     pub has_segue: bool,
     pub why_without_segue: Option<&'static str>,
 }
@@ -68,6 +75,7 @@ pub struct Problem {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum ProblemKind {
+    NotRunning,
     OutOfSync,
     Loss,
     /// Some data could not be checked for the release.
@@ -88,32 +96,35 @@ impl Problem {
 /// # Errors
 /// `kubectl` can't list the pods and workloads, or none has a server.
 pub fn run(kubectl: &Kubectl, target: Option<&Target>, progress: &Progress) -> Result<Survey, Error> {
-    let all_pods = kubectl.list("pods")?;
-    let is_active =
-        |pod: &&Value| !["Succeeded", "Failed"].iter().any(|phase| pod["status"]["phase"] == *phase);
-    let pods: Vec<_> =
-        all_pods.iter().filter(is_active).filter_map(|pod| Some((name_of(pod), Summary::of(pod)?))).collect();
-    let all_workloads = kubectl.list("statefulsets,deployments")?;
+    let (all_pods, all_workloads) = (kubectl.list("pods")?, kubectl.list("statefulsets,deployments")?);
+    let pods: Vec<_> = all_pods
+        .iter()
+        .filter(|pod| is_active(pod))
+        .filter_map(|pod| Some((pod, Summary::of(pod)?)))
+        .collect();
     let with_server = |workload| Some((workload, Summary::of(&admission::next_pod(workload))?));
     let workloads: Vec<_> = all_workloads.iter().filter_map(with_server).collect();
-    let Some(any) =
-        all_pods.iter().chain(&all_workloads).next().filter(|_| !pods.is_empty() || !workloads.is_empty())
-    else {
-        return Err(Error::failed(
-            "the namespace has no Redis or Valkey server; select another with --namespace",
-        ));
+    let Some((any, _)) = pods.iter().chain(&workloads).next() else {
+        let name = kubectl.namespace.as_deref().unwrap_or("of the context");
+        return Err(Error::failed(format_args!(
+            "no Redis or Valkey server was found in the namespace {name}; select another with --namespace"
+        )));
     };
 
-    let mut surveyor =
-        Surveyor { kubectl, survey: Survey { servers: Vec::new(), problems: Vec::new(), notes: Vec::new() } };
-    let is_labelled = is_labelled(kubectl, any["metadata"]["namespace"].as_str().unwrap_or_default());
-    let injects = surveyor.check_workloads(&workloads, is_labelled, target.is_some());
-    for (name, pod) in &pods {
-        surveyor.add_server(name, pod, injects);
+    let name = any["metadata"]["namespace"].as_str().unwrap_or_default();
+    let labels =
+        kubectl.json(&["get", "namespace", name], "").ok().map(|own| own["metadata"]["labels"].clone());
+    let seems_enabled = match &labels {
+        Some(labels) => labels[inject::NAME] == "enabled",
+        None => pods.iter().any(|(_, pod)| pod.has_segue),
+    };
+    let survey = Survey { servers: Vec::new(), problems: Vec::new(), notes: Vec::new() };
+    let mut surveyor = Surveyor { kubectl, labels, target, survey };
+    let injects = surveyor.check_workloads(&workloads, seems_enabled);
+    for (pod, summary) in &pods {
+        surveyor.add_server(pod, summary, injects);
     }
-    if injects {
-        surveyor.check_quotas(pods.iter().map(|(_, pod)| pod));
-    }
+    surveyor.check_quotas(pods.iter().map(|(_, pod)| pod));
     if let Some(target) = target {
         surveyor.check_data(target, progress);
     }
@@ -124,49 +135,63 @@ fn name_of(object: &Value) -> &str {
     object["metadata"]["name"].as_str().unwrap_or_default()
 }
 
-fn is_labelled(kubectl: &Kubectl, namespace: &str) -> bool {
-    let namespace = kubectl.json(&["get", "namespace", namespace], "");
-    namespace.is_ok_and(|namespace| namespace["metadata"]["labels"][inject::NAME] == "enabled")
+fn is_active(pod: &Value) -> bool {
+    let has_ended = ["Succeeded", "Failed"].iter().any(|phase| pod["status"]["phase"] == *phase);
+    !has_ended && pod["metadata"]["deletionTimestamp"].is_null()
 }
 
 struct Surveyor<'a> {
     kubectl: &'a Kubectl,
+    /// Those of the namespace, if the operator may read them.
+    labels: Option<Value>,
+    target: Option<&'a Target>,
     survey: Survey,
 }
 
 impl Surveyor<'_> {
-    /// Returns whether new pods get Segue. The namespace's label counts only where a dry run doesn't show that.
-    fn check_workloads(
-        &mut self,
-        workloads: &[(&Value, Summary)],
-        is_labelled: bool,
-        needs_segue: bool,
-    ) -> bool {
+    /// Returns whether new pods get Segue. `seems_enabled` counts only where a dry run doesn't show that.
+    fn check_workloads(&mut self, workloads: &[(&Value, Summary)], seems_enabled: bool) -> bool {
         let mut observed = None;
         for (workload, pod) in workloads {
-            self.survey.problems.extend(admission::check_strategy(workload, pod));
             let object = admission::label(workload);
-            let has_segue = match admission::dry_run(self.kubectl, workload) {
-                Admission::Admitted { has_segue } => {
+            self.survey.problems.extend(admission::check_strategy(workload, pod));
+            self.survey.notes.extend(pod.mistakes.iter().map(|mistake| format!("{object}: {mistake}")));
+            if self.target.is_some() && pod.has_claim && workload["spec"]["replicas"] == 0 {
+                let text = "it has no pod, so the data on its claims was not checked".to_owned();
+                self.report(
+                    ProblemKind::Unchecked,
+                    object.clone(),
+                    text,
+                    "scale it up with its current image",
+                );
+            }
+            let has_segue = match admission::dry_run(self.kubectl, &admission::next_pod(workload)) {
+                Admission::Admitted(next) => {
+                    let has_segue = Summary::of(&next).is_some_and(|next| next.has_segue);
                     if pod.exemption.is_none() {
                         observed = Some(observed.unwrap_or(false) || has_segue);
+                        if !has_segue {
+                            self.try_with_segue(&object, next);
+                        }
                     }
                     has_segue
                 }
-                Admission::Rejected(problem) => {
-                    self.survey.problems.push(problem);
+                Admission::Rejected { error, remedy } => {
+                    let text = format!("its next pod would be rejected: {error}");
+                    self.report(ProblemKind::Rejected, object, text, remedy);
                     continue;
                 }
                 Admission::Unknown => {
-                    self.survey
-                        .notes
-                        .push(format!("{object}: a quota or your rights prevent a dry run of its next pod"));
-                    pod.has_segue || is_labelled && pod.exemption.is_none()
+                    let note = format!("{object}: a quota or your rights prevent a dry run of its next pod");
+                    self.survey.notes.push(note);
+                    pod.has_segue || seems_enabled && pod.exemption.is_none()
                 }
             };
-            if needs_segue && !has_segue {
-                let text =
-                    format!("its next pod would not get Segue: {}", pod.exemption.unwrap_or(NO_POLICY));
+            if self.target.is_some() && !has_segue {
+                let text = format!(
+                    "its next pod would not get Segue: {}",
+                    pod.exemption.unwrap_or(self.no_policy())
+                );
                 self.report(
                     ProblemKind::NoSegue,
                     object,
@@ -175,32 +200,82 @@ impl Surveyor<'_> {
                 );
             }
         }
-        observed.unwrap_or(is_labelled)
+        observed.unwrap_or(seems_enabled)
     }
 
-    fn add_server(&mut self, name: &str, pod: &Summary, injects: bool) {
-        let from_sidecar = pod.has_segue.then(|| self.ask_sidecar(name, &[]).ok()?.state).flatten();
-        let state = from_sidecar.or_else(|| {
-            let info = self.kubectl.exec(name, &pod.container, &["sh", "-c", INFO_SCRIPT, "sh", &pod.port]);
-            State::of(&Info::from(info.ok()?))
-        });
+    /// Reports a pod that is admitted only as long as Segue is not enabled.
+    fn try_with_segue(&mut self, object: &str, pod: Value) {
+        let level = self.labels.as_ref().and_then(|labels| labels[ENFORCED_LEVEL].as_str());
+        let injected = inject::with_segue(pod, matches!(level, Some("baseline" | "restricted")));
+        if let Admission::Rejected { error, remedy } = admission::dry_run(self.kubectl, &injected) {
+            let text = format!("with Segue, its next pod would be rejected: {error}");
+            self.report(ProblemKind::Rejected, object.to_owned(), text, remedy);
+        }
+    }
+
+    fn no_policy(&self) -> &'static str {
+        if self.labels.is_some() { NO_POLICY } else { UNKNOWN_POLICY }
+    }
+
+    fn add_server(&mut self, pod: &Value, summary: &Summary, injects: bool) {
+        let (name, object) = (name_of(pod), admission::label(pod));
+        let (state, why_without_state) = match status::why_not_running(pod, &summary.container) {
+            Some(why) => {
+                let text = format!("its server is not running: {why}");
+                self.report(ProblemKind::NotRunning, object.clone(), text, "see kubectl describe pod");
+                (None, None)
+            }
+            None => match self.query(name, summary) {
+                Ok(state) => (Some(state), None),
+                Err(error) => (None, Some(error.to_string())),
+            },
+        };
         if state.as_ref().is_some_and(|state| !state.in_sync) {
             let text = "the replica is not in sync with its master".to_owned();
             self.report(
                 ProblemKind::OutOfSync,
-                format!("pod/{name}"),
+                object.clone(),
                 text,
                 "wait for it, or see kubectl describe pod",
             );
         }
-        let general = if injects { "it was created before Segue was enabled" } else { NO_POLICY };
-        let why_without_segue = (!pod.has_segue).then(|| pod.exemption.unwrap_or(general));
+        for other in &summary.other_servers {
+            let text = format!(
+                "Segue serves only the container {}, and not the server in {other}",
+                summary.container
+            );
+            match self.target {
+                Some(_) => {
+                    self.report(ProblemKind::Unchecked, object.clone(), text, "give each server a pod")
+                }
+                None => self.survey.notes.push(format!("{object}: {text}")),
+            }
+        }
+        let general = if injects { "it was created before Segue was enabled" } else { self.no_policy() };
         self.survey.servers.push(Server {
             pod: name.to_owned(),
             state,
-            has_segue: pod.has_segue,
-            why_without_segue,
+            why_without_state,
+            has_segue: summary.has_segue,
+            why_without_segue: (!summary.has_segue).then(|| summary.exemption.unwrap_or(general)),
         });
+    }
+
+    /// Queries a server through its sidecar, or else with its image's own client. The sidecar's error takes precedence.
+    fn query(&self, name: &str, pod: &Summary) -> Result<State, Error> {
+        let with_client = || {
+            let info =
+                self.kubectl.exec(name, &pod.container, &["sh", "-c", INFO_SCRIPT, "sh", &pod.port])?;
+            let first_line = info.lines().next().unwrap_or("no answer").to_owned();
+            State::of(&Info::from(info)).ok_or_else(|| Error::failed(first_line))
+        };
+        if !pod.has_segue {
+            return with_client();
+        }
+        let report = self.ask_sidecar(name, &[]);
+        let state =
+            report.and_then(|report| report.state.ok_or_else(|| Error::failed("the server reports no role")));
+        state.or_else(|error| with_client().map_err(|_| error))
     }
 
     fn check_quotas<'a>(&mut self, pods: impl Iterator<Item = &'a Summary>) {
@@ -232,13 +307,10 @@ impl Surveyor<'_> {
         for (name, has_segue, state) in servers {
             let object = format!("pod/{name}");
             let Some(state) = state else {
-                let text = "its server can't be queried, so its data was not checked".to_owned();
-                self.report(
-                    ProblemKind::Unchecked,
-                    object,
-                    text,
-                    "see kubectl describe pod, or set SEGUE_PASSWORD",
-                );
+                if !self.survey.problems.iter().any(|problem| problem.object == object) {
+                    let text = "its server can't be queried, so its data was not checked".to_owned();
+                    self.report(ProblemKind::Unchecked, object, text, HOW_TO_QUERY);
+                }
                 continue;
             };
             let includes_memory = state.in_sync && checked.insert(state.replication_id);
@@ -273,13 +345,13 @@ impl Surveyor<'_> {
                     ProblemKind::Unchecked,
                     object,
                     text,
-                    "correct that; a pod with an earlier Segue needs a restart",
+                    "correct the cause, or restart the pod if it has an earlier Segue",
                 );
             }
             Ok(Report { losses_in_memory, .. }) if !losses_in_memory.is_empty() => {
                 let text = format!("{release} can't hold some of its data:{}", list(&losses_in_memory));
-                let remedy = "change those keys, or accept the loss with the annotation segue/loss=degrade; if the next image \
-                              loads a listed module, add it with --modules";
+                let remedy = "change those keys and drop search indexes, or accept the loss with the annotation \
+                              segue/loss=degrade; if the next image loads a listed module, add it with --modules";
                 self.report(ProblemKind::Loss, object, text, remedy);
             }
             Ok(Report { losses_in_log, .. }) if !losses_in_log.is_empty() => {
@@ -290,6 +362,16 @@ impl Surveyor<'_> {
                     object,
                     text,
                     "once those keys are changed, run BGREWRITEAOF in this pod",
+                );
+            }
+            Ok(Report { losses_in_snapshot, .. }) if !losses_in_snapshot.is_empty() => {
+                let text =
+                    format!("{release} can't hold some of its last snapshot:{}", list(&losses_in_snapshot));
+                self.report(
+                    ProblemKind::Loss,
+                    object,
+                    text,
+                    "once those keys are changed, run SAVE in this pod",
                 );
             }
             Ok(_) => {}

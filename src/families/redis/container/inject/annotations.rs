@@ -1,0 +1,50 @@
+//! Finds typing errors in a pod's annotations. The policy can't report them, and treats most as absent.
+
+use serde_json::Value;
+
+use crate::survey::admission::quantity;
+
+/// Returns a sentence for each annotation of Segue's that has an unknown name or an invalid value.
+pub(super) fn mistakes(pod: &Value) -> Vec<String> {
+    let all = pod["metadata"]["annotations"].as_object().into_iter().flatten();
+    let describe = |(key, value): (&String, &Value)| {
+        let expected = expectation(key.strip_prefix("segue/")?, value.as_str().unwrap_or_default())?;
+        Some(format!("the annotation {key} is {value}; expected {expected}"))
+    };
+    all.filter_map(describe).collect()
+}
+
+/// Returns what an annotation should be, unless it is valid.
+fn expectation(name: &str, value: &str) -> Option<&'static str> {
+    let (is_valid, expected) = match name {
+        "inject" | "hand-over" => (["true", "false"].contains(&value), r#""true" or "false""#),
+        "mode" => (["intercept", "front"].contains(&value), "intercept or front"),
+        "loss" => (["refuse", "degrade"].contains(&&*value.to_lowercase()), "refuse or degrade"),
+        "port" | "metrics-port" => (value.parse::<u16>().is_ok_and(|port| port > 0), "a number in quotes"),
+        "cpu" | "memory" => (quantity(value).is_some(), "a quantity such as 100m or 256Mi"),
+        "data-dir" => (value.starts_with('/'), "an absolute path"),
+        "container" => (!value.is_empty(), "the name of a container"),
+        _ => (false, "one of the names in `segue inject --help`"),
+    };
+    (!is_valid).then_some(expected)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_wrong_annotations_of_segue_are_reported() {
+        let count = |annotations: &str| {
+            mistakes(
+                &serde_saphyr::from_str(&format!("metadata: {{annotations: {{{annotations}}}}}")).unwrap(),
+            )
+            .len()
+        };
+        assert_eq!(count("segue/inject: 'false', segue/port: '6380', segue/memory: 1Gi, other/mode: x"), 0);
+        assert_eq!(
+            count("segue/inject: 'False', segue/port: redis, segue/memory: 1GB, segue/los: degrade"),
+            4
+        );
+    }
+}
