@@ -1,0 +1,176 @@
+//! Compares the time that `segue prepare` takes with the start of the server on the same volume.
+
+use std::{
+    fs,
+    path::{Path, PathBuf},
+    process::{Command, Stdio},
+    thread,
+    time::{Duration, Instant},
+};
+
+use anyhow::{Result, bail, ensure};
+use clap::Parser;
+use segue_lab::{
+    build,
+    child::ChildProcess,
+    client, port,
+    server::{Options, Server},
+    stores::Store,
+};
+
+const WRITER: &str = "redis-8.0";
+const BATCH_KEYS: u64 = 10_000;
+const POLL_PERIOD: Duration = Duration::from_millis(2);
+
+#[derive(Parser)]
+struct Arguments {
+    #[arg(long, default_value_t = 5_000_000)]
+    keys: u64,
+    /// Releases that start on the files of Redis 8.0.
+    #[arg(long, value_delimiter = ',', default_value = "redis-8.0,valkey-8.1,redis-6.2")]
+    to: Vec<String>,
+    #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..))]
+    rounds: u32,
+    /// The binary to measure, instead of the one built from this tree.
+    #[arg(long)]
+    segue: Option<PathBuf>,
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Files {
+    Snapshot,
+    /// An append-only file that was never rewritten, so that it has a command for each key.
+    Log,
+}
+
+impl Files {
+    fn name(self) -> &'static str {
+        match self {
+            Self::Snapshot => "dump.rdb",
+            Self::Log => "appendonlydir",
+        }
+    }
+
+    fn options(self) -> [&'static str; 6] {
+        let appends = match self {
+            Self::Snapshot => "no",
+            Self::Log => "yes",
+        };
+        ["--appendonly", appends, "--auto-aof-rewrite-percentage", "0", "--save", "9999 1"]
+    }
+}
+
+struct Round {
+    prepare: Duration,
+    start: Duration,
+    peak_bytes: u64,
+    has_converted: bool,
+}
+
+impl Round {
+    fn percent(&self) -> f64 {
+        100.0 * self.prepare.as_secs_f64() / self.start.as_secs_f64()
+    }
+}
+
+fn main() -> Result<()> {
+    let Arguments { keys, to, rounds, segue } = Arguments::parse();
+    let segue = std::path::absolute(segue.map_or_else(build::sidecar, Ok)?)?;
+    let mut writer = Server::start(&Store::want(WRITER)?, Options::new().arguments(&Files::Log.options()))?;
+    fill(&writer, keys)?;
+    redis::cmd("SAVE").exec(&mut writer.client()?)?;
+    writer.kill9()?;
+    // The kernel would otherwise write these files during the first rounds.
+    rustix::fs::sync();
+
+    println!("{keys} keys of {WRITER}; the median of {rounds} rounds\n");
+    println!("files     release     converted   prepare    start    added      range   peak");
+    for files in [Files::Snapshot, Files::Log] {
+        for release in &to {
+            let (store, original) = (Store::want(release)?, writer.folder().join(files.name()));
+            let measure = |_| round(&segue, &store, files, &original, keys);
+            let mut rounds = (0..rounds).map(measure).collect::<Result<Vec<_>>>()?;
+            rounds.sort_by(|one, other| one.percent().total_cmp(&other.percent()));
+            print_row(files, release, &rounds);
+        }
+    }
+    Ok(())
+}
+
+/// Writes strings, a quarter of them with a TTL, and a small hash as every fifth key.
+fn fill(server: &Server, keys: u64) -> Result<()> {
+    let mut connection = server.client()?;
+    for first in (0..keys).step_by(BATCH_KEYS.try_into()?) {
+        let mut batch = redis::pipe();
+        for number in first..keys.min(first + BATCH_KEYS) {
+            let key = format!("key:{number}");
+            let token = format!(
+                "{:040x}",
+                u128::from(number).wrapping_mul(0x9e37_79b9_7f4a_7c15_f39c_c060_5ced_c835)
+            );
+            match number % 5 {
+                0 => batch.cmd("HSET").arg(key).arg("id").arg(number).arg("token").arg(token),
+                1 => batch.cmd("SET").arg(key).arg(token).arg("EX").arg(86_400),
+                _ => batch.cmd("SET").arg(key).arg(token),
+            };
+        }
+        batch.exec(&mut connection)?;
+    }
+    Ok(())
+}
+
+fn round(segue: &Path, store: &Store, files: Files, original: &Path, keys: u64) -> Result<Round> {
+    let volume = tempfile::tempdir()?;
+    // Neither Segue nor a server without clients writes to the files, so links serve as a copy.
+    ensure!(Command::new("cp").arg("-al").args([original, volume.path()]).status()?.success());
+
+    let mut command = Command::new(segue);
+    command.arg("prepare").arg(volume.path()).arg("--program").arg(&store.server);
+    command.args(["--only", "--", "redis-server"]).args(files.options()).stderr(Stdio::null());
+    let (began, mut peak_bytes) = (Instant::now(), 0);
+    let mut process = ChildProcess::spawn(&mut command)?;
+    let status = loop {
+        if let Some(status) = process.exited()? {
+            break status;
+        }
+        peak_bytes = process.memory().map_or(peak_bytes, |memory| memory.resident_peak_bytes);
+        thread::sleep(POLL_PERIOD);
+    };
+    let prepare = began.elapsed();
+    ensure!(status.success(), "{command:?} has failed");
+
+    let has_converted = fs::exists(volume.path().join("segue-originals-1"))?;
+    Ok(Round { prepare, start: start(store, files, volume.path(), keys)?, peak_bytes, has_converted })
+}
+
+/// Returns the time until a server has loaded all keys.
+fn start(store: &Store, files: Files, volume: &Path, keys: u64) -> Result<Duration> {
+    let port = port::free()?;
+    let mut command = Command::new(&store.server);
+    command.args(["--bind", "127.0.0.1", "--port", &port.to_string()]).args(files.options());
+    let began = Instant::now();
+    let mut server = ChildProcess::spawn(command.current_dir(volume).stdout(Stdio::null()))?;
+    let count = || redis::cmd("DBSIZE").query::<u64>(&mut client::connect(port).ok()?).ok();
+    while server.exited()?.is_none() {
+        if let Some(loaded) = count() {
+            ensure!(loaded == keys, "{} has loaded {loaded} keys", store.name());
+            return Ok(began.elapsed());
+        }
+        thread::sleep(10 * POLL_PERIOD);
+    }
+    bail!("{} has exited", store.name())
+}
+
+/// Prints the median of rounds that are sorted by their ratio.
+fn print_row(files: Files, release: &str, rounds: &[Round]) {
+    let (median, files) = (&rounds[rounds.len() / 2], format!("{files:?}"));
+    let range = format!("{:.1}-{:.1}", rounds[0].percent(), rounds[rounds.len() - 1].percent());
+    println!(
+        "{files:<9} {release:<11} {:<9} {:>7.2} s {:>6.2} s {:>6.1} % {range:>10} {:>3} MiB",
+        if median.has_converted { "yes" } else { "no" },
+        median.prepare.as_secs_f64(),
+        median.start.as_secs_f64(),
+        median.percent(),
+        rounds.iter().map(|round| round.peak_bytes).max().unwrap_or(0) >> 20,
+    );
+}
