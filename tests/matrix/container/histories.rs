@@ -267,7 +267,20 @@ fn data_files(volume: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     files
 }
 
-fn check_history(seed: u64, segue: &Path) -> Result<()> {
+/// The acceptable ends of a history.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum End {
+    /// The server has the previous one's data.
+    Served,
+    /// No server starts, and the volume is unchanged.
+    Refused,
+    /// The settings select an older file. Nothing in the files proves that, unless the older one is empty.
+    OlderFile,
+    /// The server starts empty, as it does without Segue. Segue can't see its settings, or has warned.
+    Empty,
+}
+
+fn check_history(seed: u64, segue: &Path) -> Result<End> {
     let mut rng = Rng::with_seed(seed);
     let user = [User::Own, User::WithoutCapabilities, User::Other][rng.usize(..3)];
     let user = if rustix::process::geteuid().is_root() { user } else { User::Own };
@@ -291,24 +304,22 @@ fn check_history(seed: u64, segue: &Path) -> Result<()> {
     let control = site.run(&Start { has_segue: false, ..last.clone() }, &copy, 0)?.served;
     let Outcome { served, log } = site.run(&last, &volume, 0)?;
 
-    let is_right = match &served {
-        Some(served) if *served == expected => true,
-        _ if control.as_ref() == Some(&expected) => false,
-        None => data_files(&volume) == before,
-        // The settings select an older file. Nothing in the files proves that, unless the older one is empty.
+    let end = match &served {
+        Some(served) if *served == expected => Some(End::Served),
+        _ if control.as_ref() == Some(&expected) => None,
+        None => (data_files(&volume) == before).then_some(End::Refused),
         Some(served) if !served.is_empty() => {
-            control.as_ref().is_none_or(|control| served.is_superset(control))
-                && has_changed_settings(&starts, &last)
+            let has_controls_keys = control.as_ref().is_none_or(|control| served.is_superset(control));
+            (has_controls_keys && has_changed_settings(&starts, &last)).then_some(End::OlderFile)
         }
         Some(_) => {
-            (!last.is_seen() || log.contains("would ignore")) && control.as_ref().is_none_or(Keys::is_empty)
+            let is_excused = !last.is_seen() || log.contains("would ignore");
+            (is_excused && control.as_ref().is_none_or(Keys::is_empty)).then_some(End::Empty)
         }
     };
-    ensure!(
-        is_right,
-        "SEGUE_SEED={seed}, as {user:?}: {starts:#?} and {last:#?}\nexpected {expected:?}\ncontrol  {control:?}\nserved   {served:?}\n{log}"
-    );
-    Ok(())
+    end.with_context(|| {
+        format!("as {user:?}: {starts:#?} and {last:#?}\nexpected {expected:?}\ncontrol  {control:?}\nserved   {served:?}\n{log}")
+    })
 }
 
 /// Returns whether some start had other files than the last one. Without Segue, a change of the AOF's layout is such a case too.
@@ -340,16 +351,17 @@ fn with_segue_a_volume_never_fares_worse_than_without() -> Result<()> {
     let segue = dir.path().join("segue");
     fs::set_permissions(dir.path(), Permissions::from_mode(0o755))?;
     ensure!(Command::new("install").arg(env!("CARGO_BIN_EXE_segue")).arg(&segue).status()?.success());
-    let check = |seed| check_history(seed, &segue).with_context(|| format!("seed {seed}")).err();
-    let check_share = |share: usize| {
-        let failures = seeds.clone().skip(share).step_by(THREADS).filter_map(check);
-        failures.take(2).map(|error| format!("{error:#}")).collect::<Vec<_>>()
-    };
-    let failures: Vec<_> = thread::scope(|scope| {
+    let check = |seed| check_history(seed, &segue).with_context(|| format!("SEGUE_SEED={seed}"));
+    let check_share = |share: usize| seeds.clone().skip(share).step_by(THREADS).map(check).collect();
+    let shares: Vec<Result<Vec<End>>> = thread::scope(|scope| {
         let threads: Vec<_> = (0..THREADS).map(|share| scope.spawn(move || check_share(share))).collect();
-        threads.into_iter().flat_map(|thread| thread.join().unwrap()).collect()
+        threads.into_iter().map(|thread| thread.join().unwrap()).collect()
     });
     remove_stand_ins(&segue)?;
-    ensure!(failures.is_empty(), "{}", failures.join("\n\n"));
+    let mut counts = BTreeMap::<End, usize>::new();
+    for share in shares {
+        share?.into_iter().for_each(|end| *counts.entry(end).or_default() += 1);
+    }
+    println!("{counts:?}");
     Ok(())
 }
