@@ -159,7 +159,8 @@ async fn establish(
     if context.step_aside.is_due_for_tls() {
         (route.dialer_tls, route.listener_tls) = (false, false);
         if let Some(unsaid) = context.log_allowed("without tls") {
-            tracing::warn!(to = %route.target, unsaid, "TLS keeps failing, so this link is not translated");
+            let link = context.links.new_id();
+            tracing::warn!(link, to = %route.target, unsaid, "TLS keeps failing, so this link is not translated");
         }
     }
     let streams = match route.connect(context, dialer).await {

@@ -198,7 +198,7 @@ impl SessionHost {
             return None;
         }
         if let Some(unsaid) = context.log_allowed(&format!("unknown {unknown}")) {
-            tracing::warn!(server = %unknown, unsaid, "a server can't be queried, so its link is not translated");
+            tracing::warn!(link = self.id, server = %unknown, unsaid, "a server can't be queried, so its link is not translated");
         }
         Some(Box::new(PeerSettings {
             mode: Mode::Off,
