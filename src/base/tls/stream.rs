@@ -93,8 +93,10 @@ impl Stream {
             }
             Self::Tls(tls) => {
                 let Tls { stream, tcp } = &mut **tls;
+                // An earlier half may have left bytes behind.
+                let unflushed = stream.get_ref().1.wants_write();
                 let (read, write) = tokio::io::split(stream);
-                (ReadHalf::Tls(read), WriteHalf::Tls { write, tcp: &tcp.0, unflushed: false })
+                (ReadHalf::Tls(read), WriteHalf::Tls { write, tcp: &tcp.0, unflushed })
             }
         }
     }
