@@ -7,6 +7,7 @@ use parking_lot::Mutex;
 use segue_config::StoreAddress;
 use segue_core::{PeerName, StreamPosition};
 use segue_store::{
+    carried::ClientImpact,
     cause::{Cause, StepError},
     driver::{Moved, StoreStatus, Switchover, SwitchoverControl},
     switchover::{Agreement, parking_address},
@@ -42,13 +43,18 @@ impl Agent {
         };
         let mover = Mover { agent: self, context, action, target, own, attempt: Mutex::default() };
         let moved = mover.run(&Switchover { to, dial, pause_time_max: upgrade.pause_time_max }).await;
-        let pauses = mover.attempt.into_inner().pauses;
+        let Attempt { mut pauses, impact, .. } = mover.attempt.into_inner();
+        if let Some(impact) = impact {
+            let of_server = pauses.pop().unwrap_or_default();
+            pauses.push(of_server.max(impact.longest_wait));
+        }
         run.vain_pauses += u32::from(transaction.topology.has_shards() && !pauses.is_empty());
         for pause in pauses {
             let tried = if moved.is_ok() { "" } else { ", by a try that did not complete the move" };
             run.output.push(format!("writes were paused for {} ms{tried}", pause.as_millis()));
             self.tell_pause(pause).await;
         }
+        run.output.extend(impact.and_then(|impact| impact.disconnections()));
         match moved {
             Err(error) if run.vain_pauses >= VAIN_PAUSES_MAX => Err(StepError::failed(format!(
                 "{error}; no more than {VAIN_PAUSES_MAX} tries are made, because each may pause the writes of the shard for 5 s"
@@ -95,6 +101,8 @@ struct Attempt {
     observed_at: Option<Duration>,
     /// Pauses of writes that the driver has measured.
     pauses: Vec<Duration>,
+    /// What the last of them has meant for clients.
+    impact: Option<ClientImpact>,
 }
 
 impl Mover<'_> {
@@ -191,6 +199,10 @@ impl SwitchoverControl for Mover<'_> {
 
     fn writes_paused(&self, time: Duration) {
         self.attempt.lock().pauses.push(time);
+    }
+
+    fn clients_resumed(&self, impact: ClientImpact) {
+        self.attempt.lock().impact = Some(impact);
     }
 
     fn secondary_position(&self) -> Option<StreamPosition> {

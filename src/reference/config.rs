@@ -53,7 +53,7 @@ const TABLES: &[Table] = &[
     Table { header: "[[peer]]", about: "Another node.", keys: &[
         ("id store", Required, "As in the peer's own `[node]`."),
         ("release", Is("\"auto\""), "The release to assume if the peer reports none that Segue knows, or only imitates Redis."),
-        ("username password_file bus_port tls witness", Like("as in `[node]`"), "The same settings for the peer."),
+        ("username password_file bus_port tls witness", Like("those of the keys in `[node]`"), "The same settings for the peer. It doesn't inherit their values from `[node]`."),
         ("mesh", Unset, "The peer's `mesh.listen`. Without it, the peer is not a member of the mesh."),
         ("dial", Like("this node's link to the peer, or its `store`"), "The address that this node's server replicates from while the peer is master."),
     ] },

@@ -108,7 +108,8 @@ async fn handle_connection(
         }
     };
     // Boxed, so that their variables are freed here: those that live across an await cost each idle link their size.
-    let ticket = Box::pin(Ticket::get(&context, &kind)).await;
+    let carries = context.config().carrying_links.contains(&kind.listen());
+    let ticket = if carries { Box::pin(Ticket::get(&context)).await } else { None };
     let established = Box::pin(establish(&context, &kind, dialer, dialer_address)).await;
     let Some((mut link, mut route, mut streams)) = established else { return };
     let (mut undecided, mut unread) = (Some(undecided), BytesMut::new());

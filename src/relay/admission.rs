@@ -89,6 +89,7 @@ impl Limit {
 pub struct Admission {
     pub open: LinkCounter,
     pub undecided: LinkCounter,
+    standbys: LinkCounter,
     pub buffers: Arc<BufferBudget>,
     pub pipes: PipePool,
     /// Number of files that the system lets the process open.
@@ -100,6 +101,7 @@ impl Admission {
         Self {
             open: LinkCounter::default(),
             undecided: LinkCounter::default(),
+            standbys: LinkCounter::default(),
             buffers: Arc::new(BufferBudget::new(limits.held_bytes_total_max)),
             pipes: PipePool::new(limits.pipes_max),
             files_max: AtomicUsize::default(),
@@ -156,6 +158,12 @@ impl Admission {
             0 => usize::MAX,
             files_max => files_max - OTHER_FILES.min(files_max / 2),
         }
+    }
+
+    /// Admits a carried client's second connection to a server, if the open links leave a file for it.
+    pub fn admit_standby(&self) -> Option<LinkPermit<'_>> {
+        self.standbys
+            .acquire(self.relay_files().saturating_sub(self.open.acquired().saturating_mul(LINK_FILES)))
     }
 
     /// Admits a connection as an open and as an undecided link.

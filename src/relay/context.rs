@@ -116,7 +116,7 @@ impl RelayContext {
             listeners: ListenerSet::new(sockets)?,
             sessions,
             master: MasterFinder::default(),
-            carried: Carried::default(),
+            carried: Carried::new(config.state.dir.clone()),
             taps: Taps::default(),
             metrics,
             log_throttle: LogThrottle::default(),

@@ -52,5 +52,6 @@ pub async fn serve_clients(context: &RelayContext) {
     while tokio::time::timeout(LATE_SERVERS_PERIOD, context.listeners.ended()).await.is_err() {
         drain_servers(context).await;
     }
+    context.carried.save_scripts().await;
     context.end_links();
 }

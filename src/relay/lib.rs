@@ -168,6 +168,7 @@ impl Relay {
         tasks.spawn(toggle::watch_temporary(context.clone(), stop.clone()));
         stop.cancelled().await;
         context.listeners.close_all();
+        context.carried.save_scripts().await;
         if context.keeps_clients.load(Relaxed) {
             drain::drain_servers(&context).await;
         } else {

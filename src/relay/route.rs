@@ -43,7 +43,16 @@ pub struct Route {
     pub listener_tls: bool,
     /// The target's name, as its certificate may say it.
     pub host: String,
+    pub stranger: Option<Stranger>,
     source: SourceAddr,
+}
+
+/// A dialer on another host that need not show a certificate. A server that refuses such clients must not get it from the sidecar.
+#[derive(Clone, Copy, Debug)]
+pub struct Stranger {
+    from: IpAddr,
+    /// The address of this host that it has reached.
+    to: IpAddr,
 }
 
 /// Source address of the connection to the target.
@@ -148,39 +157,7 @@ impl ListenerKind {
                     }
                     LinkTarget::Store | LinkTarget::Peer(_) => link.clone(),
                 };
-                let (target, label) = match (&link.to, link.bus) {
-                    (LinkTarget::Store, false) => (directory.own_store(), directory.own_name()),
-                    (LinkTarget::Store, true) => (directory.own_bus(), directory.own_name()),
-                    (LinkTarget::Peer(peer), false) => (directory.store_of(peer), peer),
-                    (LinkTarget::Peer(peer), true) => (directory.bus_of(peer), peer),
-                    (LinkTarget::Master, _) => return Err(RouteError::NoMaster),
-                };
-                let (target, label) = (target.ok_or(RouteError::PeerGone)?, label.clone());
-                if let Some((from, to)) = from_other_host(&config, link, dialer)? {
-                    let reason = match Box::pin(directory.keeps_strangers_out(&label, to)).await {
-                        Ok(false) => None,
-                        Ok(true) => {
-                            Some(format!("the server of {label} refuses other hosts by its protected-mode"))
-                        }
-                        Err(error) => Some(format!(
-                            "it is not certain that the server of {label} accepts other hosts ({error})"
-                        )),
-                    };
-                    if let Some(reason) = reason
-                        && !is_of_node(&config, from).await
-                    {
-                        return Err(RouteError::Stranger(from, reason));
-                    }
-                }
-                Ok(Route {
-                    configured: link.clone(),
-                    dialer_tls: link.tls,
-                    listener_tls: directory.uses_tls(&label, target.port()),
-                    host: target.host().to_owned(),
-                    target,
-                    label,
-                    source: SourceAddr::Own { mark },
-                })
+                Route::of_link(context, link, Stranger::of(&config, link, dialer)?).await
             }
             Self::Intercepted { listen, direction } => {
                 let intercept = intercept.ok_or(RouteError::NoOriginalDestination)?;
@@ -223,7 +200,16 @@ impl ListenerKind {
                 let target = StoreAddress::from(to);
                 let known = directory.store_of(&label);
                 let host = known.as_ref().unwrap_or(&target).host().to_owned();
-                Ok(Route { configured, target, label, dialer_tls: tls, listener_tls: tls, host, source })
+                Ok(Route {
+                    configured,
+                    target,
+                    label,
+                    dialer_tls: tls,
+                    listener_tls: tls,
+                    host,
+                    stranger: None,
+                    source,
+                })
             }
         }
     }
@@ -240,6 +226,41 @@ impl ListenerKind {
 }
 
 impl Route {
+    /// Returns the route of a link to a node.
+    ///
+    /// # Errors
+    /// The node is unknown, or its server would not accept the dialer.
+    pub async fn of_link(
+        context: &RelayContext,
+        link: &config::Link,
+        stranger: Option<Stranger>,
+    ) -> Result<Self, RouteError> {
+        let directory = &*context.directory;
+        let (target, label) = match (&link.to, link.bus) {
+            (LinkTarget::Store, false) => (directory.own_store(), directory.own_name()),
+            (LinkTarget::Store, true) => (directory.own_bus(), directory.own_name()),
+            (LinkTarget::Peer(peer), false) => (directory.store_of(peer), peer),
+            (LinkTarget::Peer(peer), true) => (directory.bus_of(peer), peer),
+            (LinkTarget::Master, _) => return Err(RouteError::NoMaster),
+        };
+        let (target, label) = (target.ok_or(RouteError::PeerGone)?, label.clone());
+        if let Some(stranger) = stranger {
+            Box::pin(stranger.check(context, &label)).await?;
+        }
+        Ok(Self {
+            configured: link.clone(),
+            dialer_tls: link.tls,
+            listener_tls: directory.uses_tls(&label, target.port()),
+            host: target.host().to_owned(),
+            target,
+            label,
+            stranger,
+            source: SourceAddr::Own {
+                mark: context.config().intercept.as_ref().and_then(Intercept::own_mark),
+            },
+        })
+    }
+
     /// Returns true if this node's server sees the sidecar's address instead of the dialer's.
     pub const fn hides_dialer(&self) -> bool {
         matches!(self.configured.to, LinkTarget::Store) && matches!(self.source, SourceAddr::Own { .. })
@@ -263,17 +284,30 @@ pub fn link_to(context: &RelayContext, link: &config::Link, node: PeerName) -> c
     config::Link { to, ..link.clone() }
 }
 
-/// Returns the address of a dialer on another host that need not show a certificate, and the one of this host that it reached.
-fn from_other_host(
-    config: &Config,
-    link: &config::Link,
-    dialer: &TcpStream,
-) -> io::Result<Option<(IpAddr, IpAddr)>> {
-    if link.listen.ip().is_loopback() || link.bus || config.authenticates_dialers(link) {
-        return Ok(None);
+impl Stranger {
+    fn of(config: &Config, link: &config::Link, dialer: &TcpStream) -> io::Result<Option<Self>> {
+        if link.listen.ip().is_loopback() || link.bus || config.authenticates_dialers(link) {
+            return Ok(None);
+        }
+        let (from, to) = (dialer.peer_addr()?.ip().to_canonical(), dialer.local_addr()?.ip().to_canonical());
+        Ok((!from.is_loopback() && from != to).then_some(Self { from, to }))
     }
-    let (from, to) = (dialer.peer_addr()?.ip().to_canonical(), dialer.local_addr()?.ip().to_canonical());
-    Ok(Some((from, to)).filter(|_| !from.is_loopback() && from != to))
+
+    /// Checks that the server of a node would accept this dialer.
+    async fn check(self, context: &RelayContext, node: &PeerName) -> Result<(), RouteError> {
+        let reason = match context.directory.keeps_strangers_out(node, self.to).await {
+            Ok(false) => return Ok(()),
+            Ok(true) => format!("the server of {node} refuses other hosts by its protected-mode"),
+            Err(error) => {
+                format!("it is not certain that the server of {node} accepts other hosts ({error})")
+            }
+        };
+        if is_of_node(&context.config(), self.from).await {
+            Ok(())
+        } else {
+            Err(RouteError::Stranger(self.from, reason))
+        }
+    }
 }
 
 /// Returns true if the config names this address for this node's server, or for a peer's server or sidecar.

@@ -22,7 +22,7 @@ use segue_core::{Capabilities, Content, Held, PeerName, Protocol, Release, effec
 use tokio::sync::Mutex as AsyncMutex;
 
 use super::{
-    carried::CarriedClients,
+    carried::{CarriedClients, SwitchoverNotices},
     dataset::Dataset,
     driver::{ConnectOptions, DriverError, Probe},
 };
@@ -450,6 +450,12 @@ impl NodeDirectory {
     pub async fn is_master(&self, name: &PeerName) -> bool {
         let (Some(store), Some(probe)) = (self.named_store(name), &self.probe) else { return false };
         probe.is_master(&self.connect_options(&store).await).await.unwrap_or(false)
+    }
+
+    /// See [`Probe::switchover_notices`].
+    #[doc(hidden)]
+    pub fn switchover_notices(&self) -> Option<&dyn SwitchoverNotices> {
+        self.probe.as_ref()?.switchover_notices()
     }
 
     /// See [`Probe::follow_switchover`].

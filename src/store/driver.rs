@@ -11,7 +11,10 @@ use serde::{Deserialize, Serialize};
 
 pub use crate::cause::DriverError;
 use crate::{
-    carried::CarriedClients, cause::StepError, dataset::Dataset, directory::NodeDirectory,
+    carried::{CarriedClients, ClientImpact, SwitchoverNotices},
+    cause::StepError,
+    dataset::Dataset,
+    directory::NodeDirectory,
     switchover::Agreement,
 };
 
@@ -118,18 +121,24 @@ pub trait Probe: Send + Sync + 'static {
         Err(DriverError::Failed(format!("{} can't be queried for its role", options.address)))
     }
 
-    /// Waits for the next switchover of a master, and takes these clients through it. Clients that are still held afterwards have
-    /// not learned its outcome.
+    /// Returns `None` if the family doesn't announce its switchovers.
+    #[doc(hidden)]
+    fn switchover_notices(&self) -> Option<&dyn SwitchoverNotices> {
+        None
+    }
+
+    /// Follows the next switchover by the family's notices, or waits forever if it has none.
     ///
     /// # Errors
     /// A server can't be reached, or, with [`DriverError::Failed`], doesn't let the sidecar listen.
     async fn follow_switchover(
         &self,
-        _directory: &NodeDirectory,
-        _master: &PeerName,
-        _clients: &dyn CarriedClients,
+        directory: &NodeDirectory,
+        master: &PeerName,
+        clients: &dyn CarriedClients,
     ) -> Result<(), DriverError> {
-        std::future::pending().await
+        let Some(notices) = self.switchover_notices() else { return std::future::pending().await };
+        notices.follow(directory, master, clients).await
     }
 
     /// Queries a server for an ID that changes whenever it restarts. Returns `None` if it doesn't report it.
@@ -396,6 +405,10 @@ pub trait SwitchoverControl: Send + Sync {
 
     /// Called after each pause of writes with its duration, also if the role has not moved.
     fn writes_paused(&self, _time: Duration) {}
+
+    /// Called once clients can continue, also if the role has not moved. They wait longer than the server's pause lasts.
+    #[doc(hidden)]
+    fn clients_resumed(&self, _impact: ClientImpact) {}
 
     /// Returns how far the stream of this node's server to the replica has come, if a sidecar on this node rewrites it. The two
     /// servers then count it differently.

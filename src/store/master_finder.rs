@@ -4,6 +4,7 @@ use std::time::{Duration, Instant};
 
 use parking_lot::RwLock;
 use segue_core::PeerName;
+use tokio::sync::Mutex;
 
 use super::directory::NodeDirectory;
 
@@ -15,6 +16,13 @@ const RETRY_PERIOD: Duration = Duration::from_millis(20);
 #[derive(Default)]
 pub struct MasterFinder {
     last: RwLock<Option<PeerName>>,
+    /// The latest search for a new connection. Held during a search, so that a burst of connections costs the servers only one more.
+    search: Mutex<Option<Search>>,
+}
+
+struct Search {
+    started: Instant,
+    found: Option<PeerName>,
 }
 
 impl MasterFinder {
@@ -22,12 +30,25 @@ impl MasterFinder {
     pub async fn find(&self, directory: &NodeDirectory) -> Option<PeerName> {
         let until = Instant::now() + MASTER_TIME_MAX;
         loop {
-            let found = self.find_now(directory).await;
+            let found = self.find_together(directory).await;
             if found.is_some() || Instant::now() >= until {
                 return found;
             }
             tokio::time::sleep(RETRY_PERIOD).await;
         }
+    }
+
+    /// Returns the result of a search that has started after this call, whichever caller has run it.
+    async fn find_together(&self, directory: &NodeDirectory) -> Option<PeerName> {
+        let called = Instant::now();
+        let mut latest = self.search.lock().await;
+        if let Some(search) = latest.as_ref().filter(|search| search.started > called) {
+            return search.found.clone();
+        }
+        let started = Instant::now();
+        let found = self.find_now(directory).await;
+        *latest = Some(Search { started, found: found.clone() });
+        found
     }
 
     /// Asks each node once, beginning with the last master.

@@ -1,6 +1,11 @@
 //! What a server needs around its restart: its settings, its backlog, its role in its files, and patience while it works.
 
-use std::{collections::BTreeMap, net::SocketAddr, path::Path, time::Duration};
+use std::{
+    collections::BTreeMap,
+    net::{IpAddr, SocketAddr},
+    path::Path,
+    time::Duration,
+};
 
 use async_trait::async_trait;
 use segue_config::StoreAddress;
@@ -42,6 +47,15 @@ pub trait Upkeep: Send + Sync {
     #[doc(hidden)]
     async fn outside_replicas(&self, _server: Option<&StoreAddress>) -> Vec<SocketAddr> {
         Vec::new()
+    }
+
+    /// Disconnects the clients of this node's server whose address is selected, and returns their number.
+    #[doc(hidden)]
+    async fn disconnect_clients(
+        &self,
+        _is_selected: &(dyn Fn(IpAddr) -> bool + Sync),
+    ) -> Result<usize, DriverError> {
+        Ok(0)
     }
 
     /// Makes the server's files agree with its role, so that it keeps that role when it restarts.

@@ -192,6 +192,8 @@ pub async fn hand_over(
             sentinel_login: config.node.sentinel_login,
         };
         progress(Event::Step(match hand_over::run(driver, &options, &progress).await? {
+            // Another process has paused them.
+            Outcome::Moved { to, pause } if pause.is_zero() => format!("{to} is master"),
             Outcome::Moved { to, pause } => {
                 format!("{to} is master; writes were paused for {} ms", pause.as_millis())
             }

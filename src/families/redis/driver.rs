@@ -37,7 +37,7 @@ use super::{
     sentinels::{OldPriority, SentinelWatch},
     settings::TemporarySettings,
     survey,
-    switchover::{self, PauseBackoff, RedisSession, Tools},
+    switchover::{self, PauseBackoff, RedisSession, Tools, links::CallOffs},
     upkeep::FullSyncs,
     write_refusal,
 };
@@ -68,6 +68,7 @@ pub struct RedisDriver {
     pub(crate) directory: Arc<NodeDirectory>,
     /// Lasts longer than one switchover, because each failed attempt extends the pause of the next one.
     pub(crate) backoff: PauseBackoff,
+    pub(crate) call_offs: CallOffs,
     pub(crate) sentinels: SentinelWatch,
     cluster: RedisCluster,
     pub(crate) foreign_orders: ForeignOrders,
@@ -85,6 +86,7 @@ impl RedisDriver {
             cluster: RedisCluster::new(directory.clone()),
             directory,
             backoff: PauseBackoff::default(),
+            call_offs: CallOffs::default(),
             sentinels: SentinelWatch::default(),
             foreign_orders: ForeignOrders::default(),
             full_syncs: FullSyncs::default(),
@@ -252,7 +254,9 @@ impl Store for RedisDriver {
 
     async fn wait_until_down(&self) {
         let Ok(options) = self.directory.own_options().await else { return std::future::pending().await };
-        if let Ok(connection) = Connection::open(&options).await {
+        if let Ok(mut connection) = Connection::open(&options).await {
+            // With this as its last command, a switchover doesn't count the connection as an application's.
+            let _closed_already = connection.ask::<String>(redis::cmd("INFO").arg("clients")).await;
             connection.closed().await;
         }
     }

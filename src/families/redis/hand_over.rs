@@ -11,6 +11,7 @@ use segue_base::boot_time;
 use segue_config::{Credentials, StoreAddress};
 use segue_ops::{Error, Event, Progress};
 use segue_store::{
+    carried::ClientImpact,
     cause::StepError,
     control::Store,
     directory::DriverOptions,
@@ -261,6 +262,14 @@ impl SwitchoverControl for HandOver<'_> {
     fn writes_paused(&self, time: Duration) {
         let mut state = self.state.lock();
         (state.longest_pause, state.has_paused) = (state.longest_pause.max(time), true);
+    }
+
+    fn clients_resumed(&self, impact: ClientImpact) {
+        let mut state = self.state.lock();
+        state.longest_pause = state.longest_pause.max(impact.longest_wait);
+        if let Some(disconnections) = impact.disconnections() {
+            (self.progress)(Event::Step(disconnections));
+        }
     }
 
     fn relies_on_acknowledgements(&self) -> bool {

@@ -13,11 +13,10 @@ use bytes::Bytes;
 use redis::{FromRedisValue, RedisError, RedisResult, Value, from_redis_value};
 use segue_base::net::transparent;
 use segue_config::StoreAddress;
-use segue_core::{Capabilities, Capability, Content, Fact, Held, PeerName, Reply, Untold};
+use segue_core::{Capabilities, Capability, Content, Fact, Held, Reply, Untold};
 use segue_store::{
-    carried::CarriedClients,
+    carried::SwitchoverNotices,
     dataset::Dataset,
-    directory::NodeDirectory,
     driver::{ConnectOptions, DriverError, Probe, ServerVersion, StoreDescription},
 };
 use tokio::{
@@ -181,20 +180,8 @@ impl Probe for RedisProbe {
         Ok(replication(options).await?.is_master())
     }
 
-    async fn follow_switchover(
-        &self,
-        directory: &NodeDirectory,
-        master: &PeerName,
-        clients: &dyn CarriedClients,
-    ) -> Result<(), DriverError> {
-        links::follow(directory, master, clients).await.map_err(|error| {
-            match is_answer(&error) || error.is_refused_login() {
-                true => DriverError::Failed(format!(
-                    "{error}; the sidecar's user needs +subscribe, +pubsub and &__segue__:*"
-                )),
-                false => DriverError::NotYet(error.to_string()),
-            }
-        })
+    fn switchover_notices(&self) -> Option<&dyn SwitchoverNotices> {
+        Some(&links::Notices)
     }
 
     async fn run_id(&self, options: &ConnectOptions) -> Option<String> {

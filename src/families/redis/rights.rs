@@ -20,7 +20,7 @@ pub const RIGHTS: &[Rights] = &[
     rights("6.0", "+cluster +readonly", "Do the same in a Redis Cluster."),
     rights("6.0", "+select +randomkey +type +pttl +memory +@read", "Compare a sample of keys, and check whether refused content still exists."),
     rights("6.0", "+publish +subscribe +psubscribe +pubsub", "Discover Sentinels, and announce a new master to them and to other sidecars."),
-    rights("6.0", "+script|load", "Load the scripts of carried clients on a new master."),
+    rights("6.0", "+script", "Copy the scripts of carried clients to a new master."),
     rights("6.0", "+bgsave +acl|list", "Save a snapshot before the upgrade, and compare users afterwards."),
     rights("6.0", "+replconf +psync", "Replicate for `segue rehearse`."),
     rights("6.2", "resetchannels &__sentinel__:hello &__segue__:*", "Use the channels of Sentinel and of the sidecars."),

@@ -12,7 +12,7 @@ use tokio::time::Instant;
 use super::connection::{Connection, StoreError, subscribe};
 
 /// Name of the channel. It must not change, because sidecars of other versions use it as well.
-const CHANNEL: &str = "__segue__:promoted";
+pub const CHANNEL: &str = "__segue__:promoted";
 const POLL_PERIOD: Duration = Duration::from_millis(1);
 /// Pause before it is checked again whether there is anything to listen for.
 const INTEREST_PERIOD: Duration = Duration::from_secs(5);
@@ -41,11 +41,19 @@ pub async fn notify(
     notice: &str,
     time_max: Duration,
 ) -> Result<bool, StoreError> {
-    let listeners: u64 = server.ask(redis::cmd("PUBLISH").arg(channel).arg(notice)).await?;
+    // `PUBLISH` itself also counts clients with a matching pattern.
+    let mut publish = redis::pipe();
+    publish.cmd("PUBSUB").arg("NUMSUB").arg(channel).cmd("PUBLISH").arg(channel).arg(notice).ignore();
+    let ((_, listeners),): ((String, usize),) = server.ask_all(&publish).await?;
     if listeners > 0 {
         await_listeners(server, channel, time_max).await?;
     }
     Ok(listeners > 0)
+}
+
+pub async fn count_listeners(server: &mut Connection, channel: &str) -> Result<usize, StoreError> {
+    let (_, listeners): (String, usize) = server.ask(redis::cmd("PUBSUB").arg("NUMSUB").arg(channel)).await?;
+    Ok(listeners)
 }
 
 /// Waits until nobody listens on a channel.
@@ -54,8 +62,8 @@ pub async fn await_listeners(
     channel: &str,
     time_max: Duration,
 ) -> Result<(), StoreError> {
-    let (until, count) = (Instant::now() + time_max, redis::cmd("PUBSUB").arg("NUMSUB").arg(channel).take());
-    while server.ask::<(String, u64)>(&count).await?.1 > 0 && Instant::now() < until {
+    let until = Instant::now() + time_max;
+    while count_listeners(server, channel).await? > 0 && Instant::now() < until {
         tokio::time::sleep(POLL_PERIOD).await;
     }
     Ok(())

@@ -1,7 +1,7 @@
 //! Moves the bytes of a carried connection through its carrier.
 //!
 //! As in [`crate::copy`], the connections of a thread share their buffers, and an end is not read while the other one has bytes to
-//! receive.
+//! receive. A switchover makes an exception for replies, so that it doesn't depend on clients reading them.
 
 use std::{
     cell::RefCell,
@@ -16,7 +16,7 @@ use bytes::{Buf, BytesMut};
 use segue_base::tls::stream::{ReadHalf, WriteHalf, poll_read_record};
 use segue_core::{
     Side,
-    carry::{Carrier, Output, Pace, Standing},
+    carry::{Carrier, Output, Pace, Part, Standing},
 };
 use socket2::SockRef;
 use tokio::{
@@ -24,13 +24,15 @@ use tokio::{
     task::yield_now,
 };
 
-use super::Carried;
+use super::memory::SharedMemory;
 use crate::{copy::CopyError, link::Link};
 
 /// Size of a read, and most bytes that are read ahead while commands wait.
 const READ_BYTES_MAX: usize = 64 << 10;
 /// Number of reads after which other connections have their turn.
 const ROUNDS_MAX: u32 = 32;
+/// The part of `held_bytes_total_max` up to which replies are absorbed: half, so that other links and new connections have room.
+const ABSORBED_PART: usize = 2;
 const CLIENT: usize = 0;
 const SERVER: usize = 1;
 
@@ -41,11 +43,36 @@ thread_local! {
 /// The client's connection and the server's.
 pub type Halves<'s> = [(ReadHalf<'s>, WriteHalf<'s>); 2];
 
+/// How bytes move.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Flow {
+    Free,
+    /// Replies are read even if the client doesn't read them. This also applies to the next two.
+    Absorbing,
+    /// Commands wait until the earlier ones are answered.
+    Settling,
+    /// Commands wait for the end of a switchover.
+    Held,
+    /// Commands wait, and the server is no longer read.
+    Sealed,
+}
+
+impl Flow {
+    /// Returns whether a switchover may close the connection to the server.
+    pub const fn expects_move(self) -> bool {
+        matches!(self, Self::Held | Self::Sealed)
+    }
+
+    const fn holds_commands(self) -> bool {
+        !matches!(self, Self::Free | Self::Absorbing)
+    }
+}
+
 pub struct Exchange<'a> {
     carrier: Box<dyn Carrier>,
-    carried: &'a Carried,
+    memory: &'a SharedMemory,
     ends: [End; 2],
-    pub is_held: bool,
+    pub flow: Flow,
     started: Instant,
 }
 
@@ -62,8 +89,8 @@ struct End {
 }
 
 impl<'a> Exchange<'a> {
-    pub fn new(carrier: Box<dyn Carrier>, carried: &'a Carried) -> Self {
-        Self { carrier, carried, ends: Default::default(), is_held: false, started: Instant::now() }
+    pub fn new(carrier: Box<dyn Carrier>, memory: &'a SharedMemory) -> Self {
+        Self { carrier, memory, ends: Default::default(), flow: Flow::Free, started: Instant::now() }
     }
 
     pub fn carrier(&self) -> &dyn Carrier {
@@ -84,6 +111,10 @@ impl<'a> Exchange<'a> {
         self.ends[CLIENT].has_closed
     }
 
+    pub fn has_held_input(&self) -> bool {
+        !self.ends[CLIENT].unread.is_empty()
+    }
+
     pub fn into_unread(self) -> BytesMut {
         let [client, _] = self.ends;
         client.unread
@@ -96,11 +127,20 @@ impl<'a> Exchange<'a> {
         self.ends[SERVER].unsent.extend_from_slice(&out.to_server);
     }
 
-    /// Restores the session on a new connection to a server.
-    pub fn attach(&mut self, release: Option<&segue_core::Release>) {
-        let mut out = Output::default();
-        self.carrier.attach(release, self.started.elapsed(), &mut out);
-        self.ends[SERVER] = End { unsent: out.to_server[..].into(), ..End::default() };
+    /// Continues on a standby, which has `replayed` a part of the session and has received `unread` since.
+    pub fn attach(
+        &mut self,
+        replayed: Option<Part>,
+        unread: BytesMut,
+        release: Option<&segue_core::Release>,
+    ) {
+        let (mut out, now) = (Output::default(), self.started.elapsed());
+        match replayed {
+            Some(part) => self.carrier.attach_standby(part, release, now, &mut out),
+            None => self.carrier.attach(release, now, &mut out),
+        }
+        let unread = if unread.is_empty() { BytesMut::new() } else { unread };
+        self.ends[SERVER] = End { unread, unsent: out.to_server[..].into(), ..End::default() };
         self.ends[CLIENT].unsent.extend_from_slice(&out.to_client);
     }
 
@@ -118,7 +158,7 @@ impl<'a> Exchange<'a> {
                 for index in [CLIENT, SERVER] {
                     has_moved |= self.receive(cx, &mut halves[index].0, index, (buffer, out), link)?;
                     if !out.scripts.is_empty() {
-                        out.scripts.drain(..).for_each(|script| self.carried.scripts.lock().apply(script));
+                        out.scripts.drain(..).for_each(|script| self.memory.scripts.lock().apply(script));
                     }
                     // Both results are taken before an error returns, because the next connection gets the same buffers.
                     let to_client = self.ends[CLIENT].send(cx, &mut halves[CLIENT].1, &mut out.to_client);
@@ -136,7 +176,7 @@ impl<'a> Exchange<'a> {
         })?;
         let [client, server] = &mut self.ends;
         if client.has_closed
-            && (client.unread.is_empty() || !self.is_held)
+            && (client.unread.is_empty() || !self.flow.holds_commands())
             && server.unsent.is_empty()
             && !server.is_shut_down
         {
@@ -146,6 +186,16 @@ impl<'a> Exchange<'a> {
         let buffered = |end: &End| end.unread.len() + end.unsent.len();
         link.set_buffered(self.carrier.held_bytes() + self.ends.iter().map(buffered).sum::<usize>());
         Ok(())
+    }
+
+    /// Returns whether more may be read from an end.
+    fn is_room_for(&self, index: usize, link: &Link) -> bool {
+        let has_sent_all = self.ends[1 - index].unsent.is_empty();
+        match (index, self.flow) {
+            (CLIENT, _) | (_, Flow::Free) => has_sent_all,
+            (_, Flow::Sealed) => false,
+            _ => has_sent_all || link.buffers.bytes() < link.buffers.bytes_max() / ABSORBED_PART,
+        }
     }
 
     /// Reads from an end once, and feeds the carrier. Returns whether anything has happened.
@@ -159,7 +209,7 @@ impl<'a> Exchange<'a> {
     ) -> Result<bool, CopyError> {
         let side = Side::BOTH[index];
         let is_urgent = !self.is_sent() || self.is_abandoned();
-        let is_room = self.ends[1 - index].unsent.is_empty();
+        let is_room = self.is_room_for(index, link);
         let end = &mut self.ends[index];
         let mut buffer = ReadBuf::new(buffer);
         let mut has_read = false;
@@ -168,18 +218,22 @@ impl<'a> Exchange<'a> {
                 ReadHalf::Plain(read) => poll_read_record(Pin::new(read), cx, &mut buffer),
                 ReadHalf::Tls(read) => poll_read_record(Pin::new(read), cx, &mut buffer),
             };
-            has_read = read.map_err(|error| (side, error))?.is_ready();
+            has_read = match read {
+                // The carrier knows whether anything was outstanding.
+                Poll::Ready(Err(_)) if index == SERVER && self.flow.expects_move() => true,
+                read => read.map_err(|error| (side, error))?.is_ready(),
+            };
             (end.has_closed, end.is_drained) = (has_read && buffer.filled().is_empty(), !has_read);
         }
         let bytes = buffer.filled();
-        if index == SERVER && has_read && end.has_closed && self.is_held && !end.is_shut_down {
+        if index == SERVER && has_read && end.has_closed && self.flow.expects_move() && !end.is_shut_down {
             self.carrier.detach();
         }
         if bytes.is_empty() && end.unread.is_empty() {
             return Ok(has_read);
         }
         link.count_bytes(side, bytes.len() as u64);
-        self.carrier.set_pace(match (self.is_held, is_urgent) {
+        self.carrier.set_pace(match (self.flow.holds_commands(), is_urgent) {
             (true, _) => Pace::Held,
             (false, true) => Pace::Urgent,
             (false, false) => Pace::Normal,

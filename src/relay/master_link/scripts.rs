@@ -1,12 +1,15 @@
 //! The scripts that clients have given to the master. A new master gets them before the clients arrive.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
 use bytes::Bytes;
 use segue_core::carry::Script;
+use segue_store::carried;
 
 const SCRIPTS_MAX: usize = 2000;
 const SCRIPTS_BYTES_MAX: usize = 16 << 20;
+/// Length of a SHA-1 digest in hexadecimal.
+const DIGEST_BYTES: usize = 40;
 
 #[derive(Default)]
 pub struct Scripts {
@@ -14,12 +17,27 @@ pub struct Scripts {
     ranks: HashMap<Bytes, Rank>,
     bytes: usize,
     uses: u64,
+    /// The value of `uses` when the scripts were last taken to a successor.
+    taken_at: u64,
+    digests: HashSet<Bytes>,
+    unsaved: Unsaved,
+}
+
+/// How the scripts differ from their file.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Unsaved {
+    #[default]
+    Nothing,
+    Additions,
+    /// The scripts in the file no longer count.
+    Flush,
 }
 
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 struct Rank {
     is_loaded: bool,
     last_use: u64,
+    first_use: u64,
 }
 
 impl Scripts {
@@ -27,14 +45,15 @@ impl Scripts {
         let (body, is_loaded) = match script {
             Script::Loaded(body) => (body, true),
             Script::Evaluated(body) => (body, false),
-            Script::Flushed => return *self = Self::default(),
+            Script::Flushed => return *self = Self { unsaved: Unsaved::Flush, ..Self::default() },
         };
         self.uses += 1;
         let rank = self.ranks.entry(body).or_insert_with_key(|body| {
             self.bytes += body.len();
-            Rank::default()
+            self.unsaved = self.unsaved.max(Unsaved::Additions);
+            Rank { first_use: self.uses, ..Rank::default() }
         });
-        *rank = Rank { is_loaded: is_loaded || rank.is_loaded, last_use: self.uses };
+        *rank = Rank { is_loaded: is_loaded || rank.is_loaded, last_use: self.uses, ..*rank };
         while (self.ranks.len() > SCRIPTS_MAX || self.bytes > SCRIPTS_BYTES_MAX)
             && let Some(lowest) =
                 self.ranks.iter().min_by_key(|(_, rank)| **rank).map(|(body, _)| body.clone())
@@ -44,8 +63,51 @@ impl Scripts {
         }
     }
 
+    pub fn record_call(&mut self, digest: &[u8]) {
+        if digest.len() != DIGEST_BYTES || self.digests.contains(digest) {
+            return;
+        }
+        // The digests that are still in use return with their next call.
+        if self.digests.len() == SCRIPTS_MAX {
+            self.digests.clear();
+        }
+        self.digests.insert(Bytes::copy_from_slice(digest));
+    }
+
     pub fn all(&self) -> Vec<Bytes> {
         self.ranks.keys().cloned().collect()
+    }
+
+    /// Returns everything for a successor.
+    pub fn take(&mut self) -> carried::Scripts {
+        self.taken_at = self.uses;
+        carried::Scripts { bodies: self.all(), digests: self.digests.iter().cloned().collect() }
+    }
+
+    /// Returns the bodies that have appeared since [`Self::take`].
+    pub fn untaken(&self) -> Vec<Bytes> {
+        let untaken = self.ranks.iter().filter(|(_, rank)| rank.first_use > self.taken_at);
+        untaken.map(|(body, _)| body.clone()).collect()
+    }
+
+    pub const fn unsaved(&self) -> Unsaved {
+        self.unsaved
+    }
+
+    /// Adds the scripts of the file, which another process may have written. Returns what the file should contain, if it has to
+    /// change.
+    pub fn merge(&mut self, saved: Vec<Script>) -> Option<Vec<Script>> {
+        let unsaved = self.unsaved;
+        if unsaved != Unsaved::Flush {
+            let is_new = |script: &Script| matches!(script, Script::Loaded(body) | Script::Evaluated(body) if !self.ranks.contains_key(body));
+            let new: Vec<_> = saved.into_iter().filter(is_new).collect();
+            new.into_iter().for_each(|script| self.apply(script));
+        }
+        self.unsaved = Unsaved::Nothing;
+        let script = |(body, rank): (&Bytes, &Rank)| {
+            if rank.is_loaded { Script::Loaded(body.clone()) } else { Script::Evaluated(body.clone()) }
+        };
+        (unsaved != Unsaved::Nothing).then(|| self.ranks.iter().map(script).collect())
     }
 }
 

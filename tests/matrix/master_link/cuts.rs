@@ -19,8 +19,12 @@ use segue_lab::{
 
 use super::site::{Raw, encode};
 
-/// Parts of a session. A `WATCH` is omitted, because it is meant to behave differently after a move.
-const PARTS: [&str; 24] = [
+/// Parts of a session.
+const PARTS: [&str; 28] = [
+    "WATCH n;GET n;MULTI;INCR n;EXEC",
+    "SET k 1;WAIT 0 0",
+    "SADD s 1 2;SSCAN s 0",
+    "DEL 0 1 2 3 4 5 6 7 8 n",
     "INCR n",
     "GET n",
     "HSET h f v;HGETALL h",

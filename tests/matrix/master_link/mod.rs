@@ -1,6 +1,11 @@
 //! Links that lead clients to whichever node is master.
 
+mod call_offs;
+mod commands;
 mod cuts;
+mod earlier;
+mod exact;
+mod histories;
 mod libraries;
 mod site;
 mod switchover;

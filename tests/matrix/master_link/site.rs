@@ -57,15 +57,37 @@ impl Site {
         listen.with_context(|| self.logs())
     }
 
-    /// Moves the role to the replica. Returns once the old master replicates from it.
-    pub fn switch_over(&mut self) -> Result<()> {
-        let [from, to] = self.servers.each_ref().map(Server::address);
-        let output = Command::new(env!("CARGO_BIN_EXE_segue"))
-            .args(["hand-over", "--store", &from, "--to", &to])
-            .output()?;
-        ensure!(output.status.success(), "{}", output.stderr.escape_ascii());
+    /// Moves the role to the replica. Returns what `hand-over` has printed, once the old master replicates from the new one.
+    pub fn switch_over(&mut self) -> Result<String> {
+        let printed = self.hand_over(&[])?;
         self.servers.swap(0, 1);
-        self.servers[1].await_link_up()
+        self.servers[1].await_link_up()?;
+        Ok(printed)
+    }
+
+    /// Runs `hand-over` with more arguments. If that fails, the error has its output.
+    pub fn hand_over(&self, arguments: &[&str]) -> Result<String> {
+        let [from, to] = self.servers.each_ref().map(Server::address);
+        let mut command = Command::new(env!("CARGO_BIN_EXE_segue"));
+        let output = command.args(["hand-over", "--store", &from, "--to", &to]).args(arguments).output()?;
+        let printed = String::from_utf8([output.stdout, output.stderr].concat())?;
+        ensure!(output.status.success(), "{printed}");
+        Ok(printed)
+    }
+
+    /// Waits for the sidecars, and moves the role.
+    pub fn carry_over(&mut self) -> Result<String> {
+        self.await_sidecars()?;
+        self.switch_over().with_context(|| self.logs())
+    }
+
+    /// Waits until the sidecars have carried and closed these numbers of connections. Idle ones follow a little later.
+    pub fn await_counts(&self, carried: u32, closed: u32) -> Result<()> {
+        let counts = || anyhow::Ok([self.count("carried")?, self.count("closed")?]);
+        let expected = [carried, closed].map(f64::from);
+        let reached = wait_for(SYNC_TIME_MAX, || Ok((counts()? == expected).then_some(())))?;
+        reached
+            .with_context(|| format!("carried and closed: {:?}, not {expected:?}\n{}", counts(), self.logs()))
     }
 
     /// Returns the number of connections with this outcome, over both sidecars.

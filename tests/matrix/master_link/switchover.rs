@@ -10,7 +10,6 @@ use std::{
 use anyhow::{Context, Result, ensure};
 use segue_lab::{
     child::{ChildProcess, wait_for},
-    command,
     server::{Options, SYNC_TIME_MAX, Server},
     stores::Store,
     tier,
@@ -18,7 +17,7 @@ use segue_lab::{
 
 use super::site::{Raw, Site};
 
-fn await_blocked(site: &Site, count: u64) -> Result<()> {
+pub fn await_blocked(site: &Site, count: u64) -> Result<()> {
     let are_blocked =
         || Ok((site.servers[0].info("clients")?.number("blocked_clients")? == count).then_some(()));
     wait_for(SYNC_TIME_MAX, are_blocked)?.context("the clients don't block")
@@ -30,26 +29,22 @@ fn a_session_continues_on_the_new_master() -> Result<()> {
     for server in &site.servers {
         Raw::connect(server.port())?.ask("ACL SETUSER app on >hidden-word ~* &* +@all")?;
     }
-    let [mut client, mut watcher, mut queuer, mut blocked, mut reader, mut monitor] =
-        [0; 6].map(|_| Raw::connect(site.links[0]).unwrap());
+    let [mut client, mut queuer, mut blocked, mut reader] =
+        [0; 4].map(|_| Raw::connect(site.links[0]).unwrap());
     client.ask("HELLO 3 AUTH app hidden-word SETNAME shop;SELECT 3;CLIENT TRACKING on;SET k 1")?;
     let sha = Raw::connect(site.links[1])?.ask("SCRIPT LOAD return(7)")?;
-    watcher.ask("WATCH w")?;
     queuer.ask("MULTI;INCR n")?;
     blocked.send("BLPOP jobs 0;INCR after")?;
     reader.send("XREAD BLOCK 20000 STREAMS s $")?;
-    monitor.ask("CLIENT REPLY ON")?;
     await_blocked(&site, 2)?;
     site.await_sidecars()?;
     site.switch_over()?;
 
     assert_eq!(client.read()?, "invalidate nil");
     assert_eq!(client.ask(&format!("ACL WHOAMI;CLIENT GETNAME;INCR k;EVALSHA {sha} 0"))?, "app;shop;2;7");
-    assert_eq!(watcher.ask("MULTI;SET w 1;EXEC;GET w;WATCH w;MULTI;EXEC")?, "OK;QUEUED;nil;nil;OK;OK;[]");
     assert_eq!(queuer.ask("INCR n;EXEC;GET after;RPUSH jobs a;XADD s 1-1 f v")?, "QUEUED;[1 2];nil;1;1-1");
     assert_eq!([blocked.read()?, blocked.read()?, reader.read()?], ["[jobs a]", "1", "[[s [[1-1 [f v]]]]]"]);
-    ensure!(monitor.is_closed());
-    assert_eq!([site.count("carried")?, site.count("closed")?], [5.0, 1.0], "{}", site.logs());
+    site.await_counts(4, 0)?;
     ensure!(!site.logs().contains("hidden-word"));
     Ok(())
 }
@@ -87,12 +82,13 @@ fn writers_and_subscribers_of_different_sidecars_notice_nothing() -> Result<()> 
             });
             let messages = scope.spawn(|| receive(&mut || subscriber.read(), "message news"));
             let jobs = scope.spawn(|| receive(&mut || worker.ask("BLPOP jobs 20"), "jobs"));
-            let moved = (0..4).try_for_each(|_| site.await_sidecars().and_then(|()| site.switch_over()));
+            let moved =
+                (0..4).try_for_each(|_| site.await_sidecars().and_then(|()| site.switch_over().map(drop)));
             is_over.store(true, Relaxed);
             [writes, messages, jobs].into_iter().try_for_each(|client| client.join().unwrap()).and(moved)
         });
         results.with_context(|| format!("{release}\n{}", site.logs()))?;
-        assert_eq!([site.count("carried")?, site.count("closed")?], [12.0, 0.0], "{release}");
+        site.await_counts(12, 0).context(release)?;
     }
     Ok(())
 }
@@ -146,24 +142,6 @@ fn clients_of_a_master_that_was_replaced_without_notice_are_disconnected() -> Re
 }
 
 #[test]
-fn clients_continue_on_the_old_master_if_a_switchover_is_abandoned() -> Result<()> {
-    let site = Site::start("redis-7.0", &[], "")?;
-    let (mut client, mut master) = (Raw::connect(site.links[0])?, Raw::connect(site.servers[0].port())?);
-    client.ask("WATCH n")?;
-    site.await_sidecars()?;
-    let successor = site.servers[1].info("server")?;
-    let notice = format!("{} 1", successor.get("run_id").unwrap());
-    command!("PUBLISH", "__segue__:hold", notice).exec(&mut site.servers[0].client()?)?;
-    wait_for(SYNC_TIME_MAX, || {
-        Ok(master.ask("PUBSUB NUMSUB __segue__:hold")?.ends_with(" 0]").then_some(()))
-    })?
-    .context("not held")?;
-    assert_eq!(client.ask("MULTI;INCR n;EXEC")?, "OK;QUEUED;[1]");
-    assert_eq!([site.count("carried")?, site.count("closed")?], [0.0, 0.0]);
-    Ok(())
-}
-
-#[test]
 fn an_update_of_the_sidecar_cuts_no_client() -> Result<()> {
     let mut site = Site::start("redis-7.0", &[], "")?;
     let mut client = Raw::connect(site.links[0])?;
@@ -199,6 +177,20 @@ fn a_sidecar_at_rest_opens_no_connection_and_causes_no_error() -> Result<()> {
         stats.contains("total_connections_received:0\r") && stats.contains("total_error_replies:0\r"),
         "{stats}"
     );
+    Ok(())
+}
+
+#[test]
+fn a_burst_of_clients_costs_the_master_one_connection_each() -> Result<()> {
+    let site = Site::start("redis-7.0", &[], "")?;
+    site.await_sidecars()?;
+    let connected = || site.servers[0].info("clients")?.number("connected_clients");
+    let before = connected()?;
+    let mut clients = [0; 200].map(|_| Raw::connect(site.links[0]).unwrap());
+    clients.iter_mut().try_for_each(|client| client.ask("PING").map(drop))?;
+    // Each of the sidecar's threads may keep a connection for its queries.
+    let extra = (connected()? - before).saturating_sub(200);
+    ensure!(extra <= thread::available_parallelism()?.get() as u64 + 4, "{extra} more connections");
     Ok(())
 }
 

@@ -1,6 +1,6 @@
 //! Carries a client's connection from one master to the next.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 
@@ -33,6 +33,98 @@ pub trait Carrier: Send {
 
     /// Returns the memory that is kept to restore the session.
     fn held_bytes(&self) -> usize;
+
+    /// Gives the carrier access to what all connections of the sidecar share.
+    #[doc(hidden)]
+    fn share(&mut self, _memory: Arc<dyn Memory>) {}
+
+    #[doc(hidden)]
+    fn is_subscribed(&self) -> bool {
+        false
+    }
+
+    /// Returns why the session can't move while it is busy or bound, as a clause about the connection.
+    #[doc(hidden)]
+    fn obstacle(&self) -> &'static str {
+        "a command or reply is under way"
+    }
+
+    /// Returns the commands that restore a part of the session on a standby connection, or `None` if only [`Self::attach`] can.
+    #[doc(hidden)]
+    fn replay(&self, _part: Part) -> Option<Replay> {
+        None
+    }
+
+    /// Same as [`Self::attach`], for a connection that has already replayed the session up to and including this part.
+    #[doc(hidden)]
+    fn attach_standby(
+        &mut self,
+        _replayed: Part,
+        release: Option<&Release>,
+        now: Duration,
+        out: &mut Output,
+    ) {
+        self.attach(release, now, out);
+    }
+}
+
+/// The parts of a session, in the order in which they are restored.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Part {
+    /// The login and the settings. A replica accepts them, and sends nothing afterwards.
+    Settings,
+    /// Everything that makes a server send messages.
+    Subscriptions,
+}
+
+/// Commands that the client has not sent, and the reader of their replies.
+#[doc(hidden)]
+pub struct Replay {
+    pub commands: Vec<u8>,
+    pub replies: Box<dyn Confirmations>,
+}
+
+/// Checks the replies to a [`Replay`].
+#[doc(hidden)]
+pub trait Confirmations: Send {
+    /// Consumes bytes from the front of `input`, up to the end of the last reply, and returns their number.
+    ///
+    /// # Errors
+    /// The server has refused a command. The text has no secret.
+    fn feed(&mut self, input: &[u8]) -> Result<usize, String>;
+
+    fn is_complete(&self) -> bool;
+}
+
+/// State that belongs to a server and not to a connection, so a client may create it on one connection and use it on another.
+#[doc(hidden)]
+pub trait Memory: Send + Sync {
+    /// Returns which master has issued a cursor that a client is about to use.
+    fn origin(&self, cursor: &Cursor) -> Origin;
+
+    /// Records that the master has answered a step of a scan. The first step uses no cursor, and the last one issues none.
+    fn record_scan(&self, used: Option<&Cursor>, issued: Option<&Cursor>);
+
+    /// Records that a client has called a script by its digest.
+    fn record_call(&self, digest: &[u8]);
+}
+
+/// A position in an iteration, which only the server that has issued it can interpret.
+#[doc(hidden)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct Cursor {
+    /// The key whose elements are scanned, or `None` for the keys of a database.
+    pub key: Option<Bytes>,
+    pub position: u64,
+}
+
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Origin {
+    ThisMaster,
+    EarlierMaster,
+    Unknown,
 }
 
 /// When a carrier holds commands back.

@@ -1,12 +1,15 @@
 //! Closes the old master's connections before their clients can get an error. Libraries retry a closed connection.
 
+use std::net::{IpAddr, SocketAddr};
+
 use segue_redis::carry::is_blocking;
 use segue_store::cause::StepError;
 
-use super::{RedisSession, StorePair, pause::WritePause};
+use super::{RedisSession, StorePair, links, pause::WritePause, session};
 use crate::{
     connection::{Connection, StoreError, client_field},
     info::Info,
+    role_notice,
 };
 
 /// Disconnects the clients that `REPLICAOF` would answer with `UNBLOCKED`. After the first call, writes can't block any more,
@@ -33,6 +36,51 @@ fn blocked_ids(clients: &str, only_reads: bool) -> impl Iterator<Item = &str> {
     clients.lines().filter(is_blocked).filter_map(|line| client_field(line, "id"))
 }
 
+/// Returns the number of connections that belong to applications. Those of replicas, Sentinels and sidecars don't count, nor do
+/// those that last polled the server's state.
+pub async fn count_applications(server: &mut Connection) -> Result<usize, StoreError> {
+    let mut queries = redis::pipe();
+    queries
+        .cmd("CLIENT")
+        .arg("LIST")
+        .cmd("PUBSUB")
+        .arg("NUMSUB")
+        .arg(&links::CHANNELS)
+        .arg(role_notice::CHANNEL);
+    let (clients, sidecars): (String, Vec<(String, usize)>) = server.ask_all(&queries).await?;
+    let sidecars: usize = sidecars.iter().map(|(_, listeners)| listeners).sum();
+    // This process listens for Sentinels.
+    Ok(clients.lines().filter(|line| may_be_application(line)).count().saturating_sub(sidecars + 1))
+}
+
+fn may_be_application(line: &str) -> bool {
+    let field = |name| client_field(line, name).unwrap_or_default();
+    let is_replication = field("flags").contains(['S', 'M']);
+    let is_known = field("name").starts_with("sentinel-") || field("name") == session::NAME;
+    let is_polling = ["info", "config", "config|get"].contains(&field("cmd"));
+    !(is_replication || is_known || is_polling)
+}
+
+/// Disconnects the clients whose address is selected, except for replicas, and returns their number.
+pub async fn disconnect_from(
+    server: &mut Connection,
+    is_selected: &(dyn Fn(IpAddr) -> bool + Sync),
+) -> Result<usize, StoreError> {
+    let clients: String = server.ask(redis::cmd("CLIENT").arg("LIST")).await?;
+    let mut kill = redis::pipe();
+    for line in clients.lines() {
+        let field = |name| client_field(line, name).unwrap_or_default();
+        let is_client = !field("flags").contains(['S', 'M']);
+        if is_client && field("addr").parse().is_ok_and(|from: SocketAddr| is_selected(from.ip())) {
+            kill.cmd("CLIENT").arg("KILL").arg("ID").arg(field("id"));
+        }
+    }
+    if !kill.is_empty() {
+        server.ask_all::<()>(&kill).await?;
+    }
+    Ok(kill.len())
+}
+
 /// Returns the commands that disconnect all clients.
 pub fn disconnect_all() -> redis::Pipeline {
     let mut kill = redis::pipe();
@@ -50,8 +98,10 @@ impl StorePair<'_> {
         }
         // The list is long on a server with many clients.
         let counts = self.own.connection.ask::<String>(redis::cmd("INFO").arg("clients")).await;
-        if counts.is_ok_and(|counts| Info::from(counts).number("blocked_clients") > 0) {
-            let _refused = kill_blocked(&mut self.own.connection, only_reads).await;
+        if counts.is_ok_and(|counts| Info::from(counts).number("blocked_clients") > 0)
+            && let Err(error) = kill_blocked(&mut self.own.connection, only_reads).await
+        {
+            tracing::info!(%error, "blocked clients can't be disconnected, and get UNBLOCKED instead");
         }
     }
 

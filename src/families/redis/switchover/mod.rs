@@ -3,6 +3,7 @@
 //! `FAILOVER`, with which two servers exchange their roles themselves, can't be fenced and pauses writes a hundred times longer.
 //! It is used only where the sidecar's user may not pause writes ([`failover`]).
 
+mod client_settings;
 mod clients;
 mod failover;
 pub mod links;
@@ -18,6 +19,7 @@ use futures_util::future::OptionFuture;
 use segue_api::code::Code;
 use segue_config::StoreAddress;
 use segue_store::{
+    carried::ClientImpact,
     cause::{Cause, StepError},
     driver::{ConnectOptions, Manager, Moved, Switchover, SwitchoverControl},
     switchover::{self, Pair, Session, Stage, parking_address},
@@ -31,6 +33,8 @@ use super::{
     role_notice, sentinels, served, survey,
     write_refusal::{self, Refusal},
 };
+pub use clients::disconnect_from;
+use links::Announcer;
 pub use pause::PauseBackoff;
 use pause::{ReplicaAddresses, ReplicationPoint, WritePause};
 use postpone::Postponement;
@@ -68,8 +72,14 @@ struct StorePair<'a> {
     pause: Option<WritePause>,
     postponement: Option<Postponement>,
     is_pause_refused: bool,
-    /// True while links wait for the outcome.
-    are_links_held: bool,
+    links: Announcer<'a>,
+    /// Number of clients that are connected to the old master directly.
+    direct_clients: usize,
+    /// The time at which the carried clients could continue.
+    links_resumed_at: Option<Instant>,
+    /// True once the clients' wait has been reported.
+    is_wait_reported: bool,
+    notes: Vec<String>,
     disconnect_error: Option<StoreError>,
     /// Offset of this node's server up to which the successor is known to have everything, although it counts differently.
     synced_until: Option<u64>,
@@ -105,11 +115,20 @@ pub async fn switch_over(
         pause: None,
         postponement: None,
         is_pause_refused: false,
-        are_links_held: false,
+        links: Announcer::new(&driver.call_offs),
+        direct_clients: 0,
+        links_resumed_at: None,
+        is_wait_reported: false,
+        notes: Vec::new(),
         disconnect_error: None,
         synced_until: None,
     };
-    match switchover::run(&mut pair, control).await {
+    let moved = switchover::run(&mut pair, control).await;
+    // An attempt can end between preparing the links and pausing.
+    if pair.links.held_since().is_none() {
+        pair.links.stay(&mut pair.own.connection).await;
+    }
+    match moved {
         Err(_) if pair.is_pause_refused && pair.try_failover().await? => {
             Ok(Moved { had_moved: false, ..switchover::run(&mut pair, control).await? })
         }
@@ -171,8 +190,10 @@ impl Pair for StorePair<'_> {
             && survey::missing_to_hold_writes(&secondary.options, &info)
                 .await
                 .is_ok_and(|missing| missing.is_empty());
+        let run = info.get("run_id");
+        self.prepare_clients(run.unwrap_or_default()).await?;
         self.await_acknowledgement().await?;
-        Ok(info.get("run_id").map(str::to_owned))
+        Ok(run.map(str::to_owned))
     }
 
     async fn pause(&mut self) -> Result<(), StepError> {
@@ -182,7 +203,7 @@ impl Pair for StorePair<'_> {
         self.postponement = Postponement::prepare(&mut self.own, &own, self.switchover.pause_time_max).await;
         OptionFuture::from(self.acknowledges_at.map(|at| sleep_until(at - LINKS_LEAD))).await;
         let (run, time_max) = (secondary.get("run_id").unwrap_or_default(), self.switchover.pause_time_max);
-        self.are_links_held = links::hold(&mut self.own.connection, run, time_max).await;
+        self.links.hold([&mut self.own.connection, &mut self.secondary.connection], run, time_max).await?;
         OptionFuture::from(self.acknowledges_at.map(sleep_until)).await;
         let point = self.pause_writes(&own, &secondary).await?;
         Ok(self.wait_until_synced(&point).await?)
@@ -202,10 +223,12 @@ impl Pair for StorePair<'_> {
         }
         let answer = self.own.connection.ask_all_within(&demote, pause.begin_demotion()).await;
         let (before, after): (String, String) = answer.map_err(not_yet(&self.own.options))?;
-        if self.has_everything(&ReplicationPoint::between(&before.into(), &after.into())).await? {
-            return Ok(());
+        if !self.has_everything(&ReplicationPoint::between(&before.into(), &after.into())).await? {
+            return Err(StepError::not_yet("it accepted a write after the replica had caught up"));
         }
-        Err(StepError::not_yet("it accepted a write after the replica had caught up"))
+        // Only now does neither server publish anything, not even the expiry of a key.
+        let time_left = self.pause.as_ref().map_or(Duration::ZERO, WritePause::time_left);
+        self.links.subscribe(&mut self.secondary.connection, time_left).await
     }
 
     async fn hold(&mut self) -> Result<bool, StepError> {
@@ -236,9 +259,8 @@ impl Pair for StorePair<'_> {
         while Instant::now() < until && lacks_replicas().await {
             tokio::time::sleep(POLL_PERIOD).await;
         }
-        if std::mem::take(&mut self.are_links_held) {
-            links::resume(&mut self.secondary.connection).await;
-        }
+        self.links.resume(&mut self.secondary.connection).await;
+        self.links_resumed_at = self.links.held_since().map(|_| Instant::now());
         // A sidecar that finishes an interrupted switchover may have just started, and must know the Sentinels to inform them.
         if self.pause.is_none()
             && let Err(error) =
@@ -268,6 +290,9 @@ impl Pair for StorePair<'_> {
             Postponement::end(&mut disconnect);
         }
         self.disconnect_error = self.own.connection.ask_all::<()>(&disconnect).await.err();
+        // Only direct clients have waited until now.
+        let ended = self.links_resumed_at.filter(|_| self.direct_clients == 0).unwrap_or_else(Instant::now);
+        self.report_wait(ended, self.direct_clients).await;
     }
 
     fn paused_for(&self) -> Option<Duration> {
@@ -278,14 +303,18 @@ impl Pair for StorePair<'_> {
         if let Err(error) = self.resume_writes().await {
             tracing::warn!(%error, "the old master's writes resume only when their pause expires");
         }
-        if std::mem::take(&mut self.are_links_held) {
-            links::resume(&mut self.own.connection).await;
+        self.links.stay(&mut self.own.connection).await;
+        if self.links.held_since().is_some() {
+            self.report_wait(Instant::now(), 0).await;
         }
     }
 
     async fn confirm(&mut self) -> Result<Moved, StepError> {
         self.driver.backoff.reset();
-        let notes = Vec::from_iter(self.disconnect_late().await?);
+        self.driver.call_offs.reset();
+        let mut notes = std::mem::take(&mut self.notes);
+        notes.append(&mut self.links.notes);
+        notes.extend(self.disconnect_late().await?);
         let Self { driver, own, secondary, known_as, .. } = self;
         let confirmed =
             sentinels::confirm(&driver.sentinels, &own.options, &mut secondary.connection, known_as);
@@ -305,6 +334,28 @@ impl Pair for StorePair<'_> {
 }
 
 impl StorePair<'_> {
+    /// Does everything for the clients that is possible before writes are paused.
+    async fn prepare_clients(&mut self, successor_run: &str) -> Result<(), StepError> {
+        self.check_room().await?;
+        let applications = clients::count_applications(&mut self.own.connection).await.unwrap_or_default();
+        let pause_time_max = self.switchover.pause_time_max;
+        self.links
+            .prepare(&mut self.own.connection, &self.secondary.options, successor_run, pause_time_max)
+            .await?;
+        self.direct_clients = applications.saturating_sub(self.links.connections().unwrap_or_default());
+        self.align_settings().await
+    }
+
+    /// Reports how long clients have waited, unless another sidecar may have ended that earlier.
+    async fn report_wait(&mut self, ended: Instant, disconnected: usize) {
+        let Some(started) = self.links.held_since().or(self.pause.as_ref().map(WritePause::started)) else {
+            return;
+        };
+        if !std::mem::replace(&mut self.is_wait_reported, true) && self.control.may_act().await {
+            self.control.clients_resumed(ClientImpact { longest_wait: ended - started, disconnected });
+        }
+    }
+
     /// Fails if the successor is not connected to its master, is loading, or lags too far behind.
     fn check_secondary(&self, own: &Info, secondary: &Info) -> Result<(), StepError> {
         let address = &self.switchover.to;

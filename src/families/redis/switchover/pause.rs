@@ -25,7 +25,7 @@ use super::{
         info::{Info, ReplicaLine},
         sentinels::is_own_ip,
     },
-    POLL_PERIOD, RedisSession, StorePair, clients, links,
+    POLL_PERIOD, RedisSession, StorePair, clients,
     write_block::WriteBlock,
 };
 
@@ -72,6 +72,10 @@ impl WritePause {
         let (elapsed, whole) = (self.started.elapsed(), self.until - self.started);
         let elapsed = if self.is_demoted { elapsed } else { elapsed.min(whole) };
         if self.writes_only { elapsed } else { elapsed.max(whole) }
+    }
+
+    pub const fn started(&self) -> Instant {
+        self.started
     }
 
     /// Returns whether the server answers the sidecar during the pause.
@@ -239,9 +243,7 @@ impl StorePair<'_> {
         let mut pause = redis::pipe();
         if !writes_only {
             // This pause disconnects clients that may not have their last reply, so no link may carry them.
-            if std::mem::take(&mut self.are_links_held) {
-                links::resume(&mut self.own.connection).await;
-            }
+            self.links.stay(&mut self.own.connection).await;
             time = time.min(if same_replication_id {
                 self.driver.backoff.next_pause()
             } else {

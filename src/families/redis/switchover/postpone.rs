@@ -27,15 +27,33 @@ pub struct Postponement {
 }
 
 impl Postponement {
-    /// Returns `None` if the server's release, its settings or the sidecar's rights rule it out.
+    /// Returns `None`, and logs why, if the server's release, its settings or the sidecar's rights rule it out.
     pub async fn prepare(own: &mut RedisSession<'_>, info: &Info, pause_time_max: Duration) -> Option<Self> {
-        let program = own.driver.tools.program.as_ref().filter(|_| info.can_pause_writes_only())?;
-        settings::get(&mut own.connection, READ_ONLY).await.ok().filter(|value| value == "yes")?;
-        own.connection.ask::<()>(&read_only()).await.ok()?;
-        survey::missing_to_hold_writes(&own.options, info).await.ok().filter(Vec::is_empty)?;
-        let guard =
-            start_guard(program, &own.options, pause_time_max + GUARD_DELAY, GUARD_COMMANDS).await.ok()?;
-        Some(Self { guard })
+        let log = |why: &String| {
+            tracing::info!(why, "direct clients may get READONLY for a moment instead of waiting")
+        };
+        Self::start(own, info, pause_time_max).await.inspect_err(log).ok()
+    }
+
+    async fn start(
+        own: &mut RedisSession<'_>,
+        info: &Info,
+        pause_time_max: Duration,
+    ) -> Result<Self, String> {
+        if !info.can_pause_writes_only() {
+            return Err("the server is older than 6.2".to_owned());
+        }
+        let program = own.driver.tools.program.as_ref().ok_or("there is no binary for the guard")?;
+        let refused = |error: StoreError| format!("{READ_ONLY} can't be changed: {error}");
+        if settings::get(&mut own.connection, READ_ONLY).await.map_err(refused)? != "yes" {
+            return Err(format!("{READ_ONLY} is off"));
+        }
+        own.connection.ask::<()>(&read_only()).await.map_err(refused)?;
+        if !survey::missing_to_hold_writes(&own.options, info).await.is_ok_and(|missing| missing.is_empty()) {
+            return Err("the sidecar's user may not pause and unpause writes".to_owned());
+        }
+        let guard = start_guard(program, &own.options, pause_time_max + GUARD_DELAY, GUARD_COMMANDS).await;
+        Ok(Self { guard: guard.map_err(|error| format!("the guard can't be started: {error}"))? })
     }
 
     /// Adds the commands that begin it. They have to follow the demotion in the same write.

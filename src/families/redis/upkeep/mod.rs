@@ -4,7 +4,7 @@ mod outside_replicas;
 mod readiness;
 
 use std::{
-    net::SocketAddr,
+    net::{IpAddr, SocketAddr},
     path::{Path, PathBuf},
     time::Duration,
 };
@@ -27,6 +27,7 @@ use crate::{
     files::{ConfigFiles, path_of, written_bytes},
     info::Info,
     node::log_tail,
+    switchover::disconnect_from,
 };
 pub use outside_replicas::FullSyncs;
 
@@ -194,6 +195,14 @@ impl Upkeep for RedisDriver {
 
     async fn outside_replicas(&self, server: Option<&StoreAddress>) -> Vec<SocketAddr> {
         outside_replicas::find(self, server).await.unwrap_or_default()
+    }
+
+    async fn disconnect_clients(
+        &self,
+        is_selected: &(dyn Fn(IpAddr) -> bool + Sync),
+    ) -> Result<usize, DriverError> {
+        let options = self.directory.own_options().await?;
+        disconnect_from(&mut connect(&options).await?, is_selected).await.map_err(not_yet(&options))
     }
 
     async fn persist_role(&self) -> Result<(), DriverError> {

@@ -10,6 +10,8 @@ use crate::resp::{self, Command};
 
 /// Channel for the invalidations of another connection, which addresses this one by an ID that no other server knows.
 const INVALIDATIONS: &[u8] = b"__redis__:invalidate";
+/// Name of the connections on which sidecars change a server's role.
+const SWITCH_SESSION: &[u8] = b"segue-switch";
 /// Shortest timeout of a repeated command. Some releases round 1 ms down to 0, which means for ever.
 const TIMEOUT_MIN: Duration = Duration::from_millis(10);
 
@@ -31,8 +33,15 @@ pub enum Kind {
     Watch,
     Unwatch,
     Eval,
+    /// Calls a script by its digest.
+    EvalSha,
     Script,
+    /// `READONLY` or `READWRITE`.
+    ReadMode,
+    Scan(ScanOf),
     Blocking(TimeoutAt),
+    /// Blocks until the connection's own writes are replicated or synced.
+    Wait,
     /// Leaves state that can't be restored, or replies that can't be counted.
     Binding,
     Replication,
@@ -42,10 +51,24 @@ pub enum Kind {
 /// Position of a blocking command's timeout.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TimeoutAt {
-    First,
+    /// The argument with this number, in seconds.
+    Argument(usize),
     Last,
     /// After the option `BLOCK`, in milliseconds.
     Option,
+    LastInMs,
+}
+
+impl TimeoutAt {
+    const fn is_in_ms(self) -> bool {
+        matches!(self, Self::Option | Self::LastInMs)
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ScanOf {
+    Database,
+    Key,
 }
 
 pub fn kind(name: &[u8]) -> Kind {
@@ -71,11 +94,17 @@ pub fn kind(name: &[u8]) -> Kind {
         b"WATCH" => Kind::Watch,
         b"UNWATCH" => Kind::Unwatch,
         b"EVAL" | b"EVAL_RO" => Kind::Eval,
+        b"EVALSHA" | b"EVALSHA_RO" => Kind::EvalSha,
         b"SCRIPT" => Kind::Script,
+        b"READONLY" | b"READWRITE" => Kind::ReadMode,
+        b"SCAN" => Kind::Scan(ScanOf::Database),
+        b"HSCAN" | b"SSCAN" | b"ZSCAN" => Kind::Scan(ScanOf::Key),
+        b"WAIT" | b"WAITAOF" => Kind::Wait,
         b"BLPOP" | b"BRPOP" | b"BRPOPLPUSH" | b"BLMOVE" | b"BZPOPMIN" | b"BZPOPMAX" => {
             Kind::Blocking(TimeoutAt::Last)
         }
-        b"BLMPOP" | b"BZMPOP" => Kind::Blocking(TimeoutAt::First),
+        b"BLMPOP" | b"BZMPOP" => Kind::Blocking(TimeoutAt::Argument(1)),
+        b"BLMOVEM" => Kind::Blocking(TimeoutAt::Argument(5)),
         b"XREAD" | b"XREADGROUP" => Kind::Blocking(TimeoutAt::Option),
         b"MONITOR" | b"QUIT" | b"HIMPORT" => Kind::Binding,
         b"REPLCONF" | b"SYNC" | b"PSYNC" => Kind::Replication,
@@ -87,10 +116,19 @@ pub fn kind(name: &[u8]) -> Kind {
 impl Kind {
     /// Returns whether the meaning depends on the arguments.
     pub const fn needs_arguments(self) -> bool {
-        use Kind::{Auth, Blocking, Client, Eval, Hello, Script, Select, Subscribe, Unsubscribe};
         matches!(
             self,
-            Auth | Hello | Select | Client | Subscribe(_) | Unsubscribe(_) | Eval | Script | Blocking(_)
+            Self::Auth
+                | Self::Hello
+                | Self::Select
+                | Self::Client
+                | Self::Subscribe(_)
+                | Self::Unsubscribe(_)
+                | Self::Eval
+                | Self::Script
+                | Self::ReadMode
+                | Self::Blocking(_)
+                | Self::Wait
         )
     }
 }
@@ -106,6 +144,8 @@ pub enum Meaning {
     /// Applies to the next command, so the two must reach the same server.
     Prefix,
     Binding,
+    /// Shows that the client is a sidecar that means one particular server.
+    Misdirected,
 }
 
 /// Interprets a command. Unless it `is_whole`, only its first arguments are given.
@@ -127,15 +167,16 @@ pub fn meaning(kind: Kind, command: Command, is_whole: bool, now: Duration) -> M
             b"DEBUG" => Meaning::Binding,
             _ => Meaning::Plain,
         },
-        Kind::Blocking(at) => {
-            let blocking = is_whole.then(|| Blocking::of(command, at, now)).flatten();
-            blocking.map_or(Meaning::Plain, Meaning::Blocks)
-        }
+        Kind::Blocking(_) | Kind::Wait if !is_whole => Meaning::Plain,
+        Kind::Blocking(at) => Blocking::of(command, at, now).map_or(Meaning::Plain, Meaning::Blocks),
+        Kind::Wait => Blocking::of(command, TimeoutAt::LastInMs, now).map_or(Meaning::Plain, Meaning::Blocks),
         _ if kind.needs_arguments() && !is_whole => Meaning::Binding,
         Kind::Auth => set(Setting::Login),
         Kind::Select => set(Setting::Database),
+        Kind::ReadMode => set(Setting::Optional(b"READONLY".to_vec())),
         Kind::Hello => hello(&command),
         Kind::Client => match &*word(1) {
+            b"SETNAME" if command.get(2).is_some_and(|name| name == SWITCH_SESSION) => Meaning::Misdirected,
             b"SETNAME" => set(Setting::Name),
             b"SETINFO" | b"CAPA" => set(Setting::Optional([word(1), word(2)].concat())),
             b"NO-EVICT" | b"NO-TOUCH" => set(Setting::Optional(word(1))),
@@ -184,7 +225,7 @@ fn hello(command: &[Bytes]) -> Meaning {
 pub struct Blocking {
     command: Command,
     timeout_index: usize,
-    is_in_ms: bool,
+    timeout_at: TimeoutAt,
     /// `None` if it waits for ever.
     until: Option<Duration>,
 }
@@ -193,15 +234,19 @@ impl Blocking {
     /// Returns `None` if the command doesn't block.
     fn of(command: Command, at: TimeoutAt, now: Duration) -> Option<Self> {
         let timeout_index = match at {
-            TimeoutAt::First => 1,
-            TimeoutAt::Last => command.len().checked_sub(1)?,
+            TimeoutAt::Argument(index) => index,
+            TimeoutAt::Last | TimeoutAt::LastInMs => command.len().checked_sub(1)?,
             TimeoutAt::Option => block_option(&command)?,
         };
-        let is_in_ms = at == TimeoutAt::Option;
         let number: f64 = str::from_utf8(command.get(timeout_index)?).ok()?.parse().ok()?;
-        let timeout = Duration::try_from_secs_f64(if is_in_ms { number / 1000.0 } else { number }).ok()?;
+        let timeout =
+            Duration::try_from_secs_f64(if at.is_in_ms() { number / 1000.0 } else { number }).ok()?;
         let until = (!timeout.is_zero()).then(|| now.saturating_add(timeout));
-        Some(Self { command, timeout_index, is_in_ms, until })
+        Some(Self { command, timeout_index, timeout_at: at, until })
+    }
+
+    pub fn is_wait(&self) -> bool {
+        self.timeout_at == TimeoutAt::LastInMs
     }
 
     /// Writes the command with the time that it has left. Redis 5.0 accepts only whole seconds.
@@ -209,7 +254,7 @@ impl Blocking {
         let mut command = self.command.clone();
         if let (Some(until), Some(timeout)) = (self.until, command.get_mut(self.timeout_index)) {
             let left_ms = until.saturating_sub(now).max(TIMEOUT_MIN).as_millis();
-            *timeout = Bytes::from(match (self.is_in_ms, has_fractions) {
+            *timeout = Bytes::from(match (self.timeout_at.is_in_ms(), has_fractions) {
                 (true, _) => left_ms.to_string(),
                 (false, true) => format!("{}.{:03}", left_ms / 1000, left_ms % 1000),
                 (false, false) => left_ms.div_ceil(1000).to_string(),

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use segue_core::{
     Side,
-    carry::{Carrier, Output, Pace, Standing},
+    carry::{Carrier, Output, Pace, Part, Standing},
 };
 
 use super::RedisCarrier;
@@ -20,7 +20,14 @@ pub fn fuzz(mut data: &[u8]) {
             1 => carrier.flush(out),
             2 => carrier.detach(),
             3 if matches!(carrier.standing(), Standing::Idle | Standing::Detached) => {
-                carrier.attach(None, now, out)
+                match [None, Some(Part::Settings), Some(Part::Subscriptions)][data.len() % 3] {
+                    None => carrier.attach(None, now, out),
+                    Some(part) => {
+                        // The rest of the input doubles as the standby's replies.
+                        let _refused = carrier.replay(part).map(|mut replay| replay.replies.feed(data));
+                        carrier.attach_standby(part, None, now, out);
+                    }
+                }
             }
             _ => {
                 let (piece, rest) = data.split_at(data.len().min(usize::from(event >> 1)));

@@ -2,11 +2,34 @@
 
 use segue_core::carry::{Carrier, Output, Script, Standing};
 
-use super::{Due, RedisCarrier, Transaction};
+use super::{Due, RedisCarrier, Transaction, own_messages};
 use crate::resp;
 
 /// Bytes of an error that tell its cause.
-const ERROR_START_BYTES: usize = 20;
+const ERROR_START_BYTES: usize = 48;
+/// Errors of a server that is no longer master. A script may use the same codes for its own errors.
+const DEMOTED: [&[u8]; 3] = [
+    b"-READONLY You can't write against a read only",
+    b"-READONLY Can not run script with write flag",
+    b"-UNBLOCKED force unblock",
+];
+
+/// Returns the start of the reply at the front if that is an error, or else no bytes. Returns `None` if that takes more input.
+pub fn error_start(input: &[u8]) -> Option<&[u8]> {
+    if !matches!(input.first(), Some(b'-' | b'!')) {
+        return Some(&[]);
+    }
+    input.get(..ERROR_START_BYTES).or_else(|| input.contains(&b'\n').then_some(input))
+}
+
+/// Returns whether the server sends this by itself, and not as a reply. Returns `None` if that takes more bytes.
+pub fn is_message(input: &[u8], has_messages_as_arrays: bool) -> Option<bool> {
+    match input.first() {
+        Some(b'>') => Some(!resp::first_word(input)?.ends_with(b"subscribe")),
+        Some(b'*') if has_messages_as_arrays => Some(resp::first_word(input)?.ends_with(b"message")),
+        _ => Some(false),
+    }
+}
 
 impl RedisCarrier {
     pub(super) fn take_replies(&mut self, input: &[u8], out: &mut Output) -> usize {
@@ -56,43 +79,43 @@ impl RedisCarrier {
         }
         out.to_server.extend_from_slice(&std::mem::take(&mut self.repeated));
         if let Some(Transaction { count, .. }) = self.transaction {
-            self.expect(Due::Own { count, must_succeed: true }, 0);
+            self.expect(Due::Own { count, refusal: Some(Due::REFUSED_SESSION) }, 0);
         }
     }
 
     /// Accounts for the reply at the front of `input`. Returns false if it must not be consumed, or not yet.
     fn begin_reply(&mut self, input: &[u8], out: &mut Output) -> bool {
-        let start = input.get(..ERROR_START_BYTES).unwrap_or(input);
-        let is_error = matches!(start.first(), Some(b'-' | b'!'));
-        if is_error && start.len() < ERROR_START_BYTES && !start.contains(&b'\n') {
-            return false;
-        }
-        match self.is_message(input) {
+        let Some(start) = error_start(input) else { return false };
+        let is_error = !start.is_empty();
+        match is_message(input, self.state.is_subscribed() && !self.state.is_resp3()) {
             None => return false,
-            Some(true) => return true,
+            Some(true) => {
+                let Some(is_own) = own_messages::is_own(input) else { return false };
+                self.is_reply_hidden = is_own;
+                return true;
+            }
             Some(false) => {}
         }
-        if is_error && (start.starts_with(b"-READONLY ") || start.starts_with(b"-UNBLOCKED force")) {
+        if is_error && DEMOTED.iter().any(|error| start.starts_with(error)) {
             if self.is_held && self.standing() == Standing::Blocked {
-                self.detach();
-                self.is_reply_hidden = true;
+                (self.is_detached, self.is_reply_hidden) = (true, true);
             } else {
                 self.end = Some(Standing::Broken("its server is no longer master"));
             }
             return self.end.is_none();
         }
         let replies = match self.due.front().map(|(due, _)| due) {
-            Some(Due::Own { must_succeed: true, .. } | Due::Aborted) if is_error => {
-                self.end = Some(Standing::Broken("the new master has refused a part of its session"));
+            Some(Due::Own { refusal: Some(why), .. }) if is_error => {
+                self.end = Some(Standing::Broken(why));
                 return false;
             }
             Some(Due::Own { count, .. }) => {
                 self.is_reply_hidden = true;
                 *count
             }
-            Some(Due::Aborted) => {
-                out.to_client.extend_from_slice(if self.state.is_resp3() { b"_\r\n" } else { b"*-1\r\n" });
-                self.is_reply_hidden = true;
+            Some(Due::Scan(used)) if input.first() == Some(&b'*') => {
+                let Some(word) = resp::first_word(input) else { return false };
+                self.record_scan(&used.clone(), word);
                 1
             }
             Some(Due::Plain(count)) => *count,
@@ -103,9 +126,9 @@ impl RedisCarrier {
                 self.bind();
                 return false;
             }
-            Some(Due::Change(_) | Due::Script(_) | Due::Blocked(_)) => 1,
+            Some(Due::Change(_) | Due::Script(_) | Due::Blocked(_) | Due::Scan(_)) => 1,
         };
-        if let Some(transaction) = self.transaction.as_mut().filter(|_| is_error) {
+        if let Some(transaction) = self.transaction.as_mut().filter(|_| is_error && !self.is_reply_hidden) {
             // The new master might accept what this one has refused.
             transaction.queued = None;
         }
@@ -130,17 +153,5 @@ impl RedisCarrier {
         if !is_known {
             self.bind();
         }
-    }
-
-    /// Returns whether the server sends this by itself, and not as a reply. Returns `None` if that takes more bytes.
-    fn is_message(&self, input: &[u8]) -> Option<bool> {
-        let is_push = input.first() == Some(&b'>');
-        let is_subscribers =
-            || input.first() == Some(&b'*') && self.state.is_subscribed() && !self.state.is_resp3();
-        if !is_push && !is_subscribers() {
-            return Some(false);
-        }
-        let word = resp::first_word(input)?;
-        Some(if is_push { !word.ends_with(b"subscribe") } else { word.ends_with(b"message") })
     }
 }

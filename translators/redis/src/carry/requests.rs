@@ -2,18 +2,22 @@
 
 use std::time::Duration;
 
-use segue_core::carry::{Output, Standing};
+use segue_core::carry::{Cursor, Output, Standing};
 
 use super::{
-    Due, KEPT_BYTES_MAX, RedisCarrier, Transaction, Watch,
+    Due, KEPT_BYTES_MAX, RedisCarrier, Transaction,
     command::{Kind, Meaning, kind, meaning},
+    scan::ScanHead,
     state::size,
 };
 use crate::resp::{self, Head, Pass};
 
 /// Longest inline command that is followed. Health checks and people send these.
 const INLINE_BYTES_MAX: usize = 4 << 10;
-const DISCARD: &[u8] = b"*1\r\n$7\r\nDISCARD\r\n";
+/// Longest start of a command that is held back until its cursor or digest has arrived.
+const PEEK_BYTES_MAX: usize = 32 << 10;
+/// Most arguments that a server accepts before the login. It refuses more as soon as it has read their number.
+const ANONYMOUS_ARGUMENTS_MAX: i64 = 10;
 
 /// A command that is passing.
 pub struct Request {
@@ -21,9 +25,14 @@ pub struct Request {
     rest: Pass,
     /// Its start, if the arguments matter.
     kept: Vec<u8>,
+    cursor: Option<Cursor>,
 }
 
 impl Request {
+    const fn new(kind: Kind, arguments: u64) -> Self {
+        Self { kind, rest: Pass::new(arguments), kept: Vec::new(), cursor: None }
+    }
+
     pub const fn kept_bytes(&self) -> usize {
         self.kept.len()
     }
@@ -50,6 +59,27 @@ impl RedisCarrier {
         taken
     }
 
+    /// Passes bytes of the client on, except for those that were sent ahead.
+    pub(super) fn send(&mut self, bytes: &[u8], out: &mut Output) {
+        let skipped = self.sent_ahead.min(bytes.len());
+        self.sent_ahead -= skipped;
+        out.to_server.extend_from_slice(bytes.get(skipped..).unwrap_or_default());
+        if let Some(Transaction { queued, .. }) = &mut self.transaction {
+            queued.take_if(|queued| queued.len() + bytes.len() > KEPT_BYTES_MAX);
+            queued.iter_mut().for_each(|queued| queued.extend_from_slice(bytes));
+        }
+    }
+
+    /// Passes the first line of a command whose name has not arrived, if the server may answer that line alone.
+    fn send_count_ahead(&mut self, input: &[u8], out: &mut Output) {
+        let Some(line) = input.split_inclusive(|byte| *byte == b'\n').next() else { return };
+        let count = line.strip_prefix(b"*").and_then(|line| resp::integer(line.strip_suffix(b"\r\n")?));
+        if self.sent_ahead == 0 && count > Some(ANONYMOUS_ARGUMENTS_MAX) {
+            out.to_server.extend_from_slice(line);
+            self.sent_ahead = line.len();
+        }
+    }
+
     fn must_wait(&self) -> bool {
         // The server would not read past a blocking command either, and what it has not received can't have run.
         let waits_for_reply = self.is_blocked() || self.due_bytes > KEPT_BYTES_MAX;
@@ -70,7 +100,8 @@ impl RedisCarrier {
             let length = arguments.advance(rest.get(end..)?).ok()?;
             arguments.done().then_some(end + length)
         };
-        let is_usual = self.transaction.is_none() && !self.has_prefix && self.due_bytes <= KEPT_BYTES_MAX;
+        let is_usual =
+            self.transaction.is_none() && !self.is_unfinished() && self.due_bytes <= KEPT_BYTES_MAX;
         let (mut length, mut count) = (0, 0);
         while is_usual && let Some(next) = input.get(length..).and_then(length_of) {
             (length, count) = (length + next, count + 1);
@@ -86,7 +117,10 @@ impl RedisCarrier {
     /// Begins the command at the front of `input`. Returns the number of bytes that were consumed.
     fn begin(&mut self, input: &[u8], now: Duration, out: &mut Output) -> usize {
         let (kind, argc, end) = match resp::head(input) {
-            Ok(Head::Incomplete) => return 0,
+            Ok(Head::Incomplete) => {
+                self.send_count_ahead(input, out);
+                return 0;
+            }
             Ok(Head::Blank(length)) => return length,
             Ok(Head::Command { argc, name, end }) => (kind(name), argc, end),
             Ok(Head::Foreign) if input.first().is_some_and(u8::is_ascii_alphabetic) => {
@@ -106,13 +140,14 @@ impl RedisCarrier {
             }
             Ok(Head::Foreign) | Err(_) => return self.pass_all(),
         };
-        if kind == Kind::Replication || kind == Kind::Restore && !self.is_application {
+        // Such a command has too many arguments to be valid as one that is diverted or has to follow another.
+        if self.sent_ahead > 0 && matches!(kind, Kind::Replication | Kind::Wait) {
+            return self.pass_all();
+        }
+        if kind == Kind::Replication || kind == Kind::Restore && !self.is_application && self.sent_ahead == 0
+        {
             if self.due.is_empty() && self.replies.is_idle() {
-                self.end = Some(if self.watch == Watch::Broken {
-                    Standing::Broken("its WATCH was on another server")
-                } else {
-                    Standing::Foreign
-                });
+                self.end = Some(Standing::Foreign);
             }
             return 0;
         }
@@ -125,13 +160,33 @@ impl RedisCarrier {
             return self.pass_all();
         }
         self.is_application |= !matches!(kind, Kind::Auth | Kind::Select);
-        if kind == Kind::Exec && self.watch == Watch::Broken && self.transaction.take().is_some() {
-            out.to_server.extend_from_slice(DISCARD);
-            self.watch = Watch::None;
-            self.expect(Due::Aborted, 0);
-            return end;
+        let mut request = Request::new(kind, argc - 1);
+        match kind {
+            Kind::Scan(of) if argc > of.cursor_index() as u64 => {
+                if let Some(head) = ScanHead::read(of, input, end) {
+                    request = Request::new(kind, argc - 1 - head.arguments);
+                    request.cursor = Some(self.send_scan_head(&head, input, out));
+                    return head.end
+                        + self.pass(request, 0, input.get(head.end..).unwrap_or_default(), now, out);
+                } else if is_arriving(input, of.cursor_index()) {
+                    return 0;
+                }
+            }
+            Kind::EvalSha if argc > 1 => {
+                if let Some((digest, _)) = resp::split_argument(input.get(end..).unwrap_or_default()) {
+                    self.memory.iter().for_each(|memory| memory.record_call(digest));
+                } else if is_arriving(input, 1) {
+                    return 0;
+                }
+            }
+            Kind::Wait if self.wait_mark.is_some() && self.transaction.is_some() => {
+                self.end = Some(Standing::Broken("its WAIT inside MULTI would not cover its earlier writes"));
+                return 0;
+            }
+            Kind::Wait => self.send_wait_mark(out),
+            _ => {}
         }
-        self.pass(Request { kind, rest: Pass::new(argc - 1), kept: Vec::new() }, end, input, now, out)
+        self.pass(request, end, input, now, out)
     }
 
     fn pass_all(&mut self) -> usize {
@@ -152,13 +207,9 @@ impl RedisCarrier {
             return self.pass_all();
         };
         let bytes = input.get(..start + length).unwrap_or_default();
-        out.to_server.extend_from_slice(bytes);
+        self.send(bytes, out);
         if request.kind.needs_arguments() {
             request.kept.extend_from_slice(bytes.get(..KEPT_BYTES_MAX - request.kept.len()).unwrap_or(bytes));
-        }
-        if let Some(Transaction { queued, .. }) = &mut self.transaction {
-            queued.take_if(|queued| queued.len() + bytes.len() > KEPT_BYTES_MAX);
-            queued.iter_mut().for_each(|queued| queued.extend_from_slice(bytes));
         }
         if request.rest.done() {
             self.finish(request, now);
@@ -169,21 +220,27 @@ impl RedisCarrier {
     }
 
     /// Notes a command that has passed completely.
-    fn finish(&mut self, Request { kind, kept, .. }: Request, now: Duration) {
+    fn finish(&mut self, Request { kind, kept, cursor, .. }: Request, now: Duration) {
         let has_prefix = std::mem::take(&mut self.has_prefix);
         match (kind, &mut self.transaction) {
-            (Kind::Plain, None) => return self.expect(Due::Plain(1), 0),
+            (Kind::Plain | Kind::EvalSha, None) => return self.expect(Due::Plain(1), 0),
+            (Kind::Scan(_), None) => {
+                let bytes = cursor.as_ref().map_or(0, |cursor| size(&cursor.key));
+                return self.expect(cursor.map_or(Due::Plain(1), Due::Scan), bytes);
+            }
+            // The cursor is valid only on this server, and the mark can't be sent inside a replayed transaction.
+            (Kind::Scan(_) | Kind::Wait, Some(transaction)) => transaction.queued = None,
             (Kind::Multi, None) => {
                 self.transaction = Some(Transaction { queued: (!has_prefix).then(Vec::new), count: 0 });
                 return self.expect(Due::Transaction, 0);
             }
             (Kind::Exec | Kind::Discard, Some(_)) => {
-                (self.transaction, self.watch) = (None, Watch::None);
+                (self.transaction, self.is_watching) = (None, false);
                 return self.expect(Due::Transaction, 0);
             }
-            (Kind::Reset, _) => (self.transaction, self.watch) = (None, Watch::None),
-            (Kind::Watch, None) if self.watch == Watch::None => self.watch = Watch::Intact,
-            (Kind::Unwatch, None) => self.watch = Watch::None,
+            (Kind::Reset, _) => (self.transaction, self.is_watching) = (None, false),
+            (Kind::Watch, None) => self.is_watching = true,
+            (Kind::Unwatch, None) => self.is_watching = false,
             (_, Some(transaction)) => transaction.count += 1,
             _ => {}
         }
@@ -200,7 +257,19 @@ impl RedisCarrier {
                 self.has_prefix = true;
                 self.expect(Due::Plain(1), 0);
             }
+            Meaning::Misdirected => {
+                self.end = Some(Standing::Broken("it is meant to change the role of one particular server"));
+            }
             Meaning::Changes(_) | Meaning::Prefix | Meaning::Binding => self.bind(),
         }
     }
+}
+
+/// Returns whether an argument of the first command is still on its way, and near enough to wait for.
+fn is_arriving(input: &[u8], index: usize) -> bool {
+    // An argument is complete only with its line end.
+    let without_line_end = input.get(..input.len().saturating_sub(2)).unwrap_or_default();
+    input.len() < PEEK_BYTES_MAX
+        && matches!(resp::argument(without_line_end, index), Ok(None))
+        && resp::argument(input, index).is_ok()
 }

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
+use segue_core::carry::Part;
 
 use crate::resp::Command;
 
@@ -22,6 +23,24 @@ pub enum Setting {
     Tracking,
     /// A setting that changes no reply, and that an older release may refuse.
     Optional(Vec<u8>),
+}
+
+impl Setting {
+    fn part(&self) -> Part {
+        if *self == Self::Tracking { Part::Subscriptions } else { Part::Settings }
+    }
+}
+
+/// A command that restores something on a new connection.
+pub struct Restoring {
+    pub command: Command,
+    pub must_succeed: bool,
+}
+
+impl Restoring {
+    pub const fn required(command: Command) -> Self {
+        Self { command, must_succeed: true }
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -99,17 +118,23 @@ impl State {
         self.bytes <= STATE_BYTES_MAX
     }
 
-    /// Returns the commands that restore the session, each with whether it must succeed. Each has one reply.
-    pub fn commands(&self) -> impl Iterator<Item = (Command, bool)> {
-        let settings = self
-            .settings
-            .iter()
-            .map(|(setting, command)| (command.clone(), !matches!(setting, Setting::Optional(_))));
-        let topics = ["SUBSCRIBE", "PSUBSCRIBE", "SSUBSCRIBE"].into_iter().zip(&self.subscriptions);
-        let subscriptions = topics.flat_map(|(command, names)| {
-            names.iter().map(move |name| (vec![command.into(), name.clone()], true))
-        });
-        settings.chain(subscriptions)
+    /// Returns the commands that restore a part of the session. Each has one reply.
+    pub fn commands(&self, part: Part) -> Vec<Restoring> {
+        let mut commands = Vec::new();
+        for (setting, command) in self.settings.iter().filter(|(setting, _)| setting.part() == part) {
+            let must_succeed = !matches!(setting, Setting::Optional(_));
+            commands.push(Restoring { command: command.clone(), must_succeed });
+        }
+        if part == Part::Subscriptions {
+            for (subscribe, names) in
+                ["SUBSCRIBE", "PSUBSCRIBE", "SSUBSCRIBE"].into_iter().zip(&self.subscriptions)
+            {
+                commands.extend(
+                    names.iter().map(|name| Restoring::required(vec![subscribe.into(), name.clone()])),
+                );
+            }
+        }
+        commands
     }
 
     pub fn is_subscribed(&self) -> bool {

@@ -2,6 +2,8 @@ use proptest::prelude::*;
 
 use super::{state::STATE_BYTES_MAX, *};
 
+const DEMOTED: &str = r"-READONLY\ You\ can't\ write\ against\ a\ read\ only\ replica.";
+
 /// Encodes commands, which semicolons separate.
 fn commands(text: &str) -> Vec<u8> {
     let mut out = BytesMut::new();
@@ -98,6 +100,7 @@ fn a_blocked_command_is_repeated_with_its_remaining_time_before_those_behind_it(
         ("BLPOP k 5", "redis-6.0", "BLPOP k 3.500"),
         ("BLPOP k 5", "redis-5.0", "BLPOP k 4"),
         ("BLPOP k 0", "redis-8.0", "BLPOP k 0"),
+        ("BLMOVEM a b LEFT LEFT 5 COUNT 2 OBO", "redis-8.10", "BLMOVEM a b LEFT LEFT 3.500 COUNT 2 OBO"),
         ("BLMPOP 1 1 k LEFT", "redis-8.0", "BLMPOP 0.010 1 k LEFT"),
         (
             "XREADGROUP GROUP block c BLOCK 2000 STREAMS s >",
@@ -124,7 +127,7 @@ fn a_connection_is_closed_if_a_command_may_have_run_or_the_master_was_demoted_un
     relay.pace(Pace::Urgent).client("BLPOP k 0;INCR n").pace(Pace::Held).carrier.detach();
     assert!(relay.is_broken());
     let mut relay = Relay::default();
-    assert!(relay.client("INCR n").server("-READONLY\\ no").is_broken() && relay.out.to_client.is_empty());
+    assert!(relay.client("INCR n").server(DEMOTED).is_broken() && relay.out.to_client.is_empty());
 }
 
 #[test]
@@ -213,8 +216,112 @@ fn subscriptions_are_restored_up_to_their_limit() {
     relay.stands(Standing::Bound);
 }
 
+#[test]
+fn a_watch_finishes_on_the_old_master() {
+    for (end, replies) in [("MULTI;INCR n;EXEC", "+OK +QUEUED *1 :1"), ("UNWATCH", "+OK")] {
+        let mut relay = Relay::default();
+        relay.client("WATCH n").server("+OK").sends("WATCH n").pace(Pace::Held).stands(Standing::Busy);
+        assert_eq!(relay.carrier.obstacle(), "it has an open WATCH");
+        relay.client(&format!("{end};GET k")).sends(end).server(replies).stands(Standing::Idle);
+    }
+}
+
+#[test]
+fn the_first_wait_after_a_move_follows_a_command_that_sets_its_offset() {
+    let mark = "*3\r\n$7\r\nPUBLISH\r\n$14\r\n__segue__:wait\r\n$0\r\n\r\n";
+    let mut relay = Relay::default();
+    relay.client("INCR n").server(":1").attach("redis-7.0").client("WAIT 1 0").sends("PING;WAIT 1 0");
+    assert_eq!(relay.server("+PONG :1").client("WAIT 1 0").sends("WAIT 1 0").out.to_client, b":1\r\n");
+
+    relay.pace(Pace::Held).carrier.detach();
+    assert_eq!(relay.attach("redis-8.0").out.to_server, mark.as_bytes());
+    relay.out.to_server.clear();
+    relay
+        .server(":0")
+        .sends("WAIT 1 0")
+        .server(":1")
+        .attach("valkey-8.1")
+        .pace(Pace::Normal)
+        .client("WAITAOF 1 0 0");
+    assert!(relay.server("-NOPERM *2 :1 :0").is_broken() && relay.out.to_client.is_empty());
+}
+
+#[test]
+fn a_cursor_from_before_a_move_restarts_its_scan() {
+    for (scan, rest) in [("SCAN", " COUNT 5"), ("HSCAN h", "")] {
+        let mut relay = Relay::default();
+        relay.client(&format!("{scan} 0")).server("*2 $2 12 *0").attach("redis-8.0");
+        relay.client(&format!("{scan} 12{rest}")).sends(&format!("{scan} 0{rest}")).server("*2 $2 12 *0");
+        relay.client(&format!("{scan} 12{rest}")).sends(&format!("{scan} 12{rest}"));
+    }
+    Relay::default().client("MULTI;SCAN 12").server("+OK +QUEUED").stands(Standing::Busy);
+}
+
+#[test]
+fn a_standby_has_the_settings_first_and_the_subscriptions_later() {
+    let mut relay = Relay::default();
+    relay.client("AUTH secret;SUBSCRIBE a b").server("+OK *3 $9 subscribe $1 a :1 *3 $9 subscribe $1 b :2");
+    let mut settings = relay.carrier.replay(Part::Settings).unwrap();
+    assert_eq!(settings.commands, commands("AUTH secret"));
+    let refusal =
+        settings.replies.feed(b"-ERR unknown command 'AUTH', with args beginning with: 'secret'\r\n");
+    assert_eq!(refusal.unwrap_err(), "the new master refuses its AUTH (ERR)");
+
+    let Replay { commands: sent, mut replies } = relay.carrier.replay(Part::Subscriptions).unwrap();
+    assert_eq!(sent, commands("SUBSCRIBE a;SUBSCRIBE b"));
+    let [confirmation, message] =
+        ["*3\r\n$9\r\nsubscribe\r\n$1\r\na\r\n:1\r\n", "*3\r\n$7\r\nmessage\r\n$1\r\na\r\n$0\r\n\r\n"];
+    let input = [confirmation, message, confirmation, message].concat();
+    assert_eq!(replies.feed(input.as_bytes()), Ok(input.len() - message.len()));
+    assert!(replies.is_complete());
+    relay.out = Output::default();
+    relay.carrier.attach_standby(Part::Subscriptions, None, relay.now, &mut relay.out);
+    relay.sends("").stands(Standing::Idle);
+}
+
+#[test]
+fn errors_that_a_server_gives_at_rest_pass() {
+    let mut relay = Relay::default();
+    relay.client("EVAL s 0").server(r"-READONLY\ by\ this\ application").stands(Standing::Idle);
+    // A server refuses this before the login.
+    let mut relay = Relay::default();
+    assert_eq!(relay.feed(Side::Dialer, b"*11\r\n").out.to_server, b"*11\r\n");
+    let command = commands("MGET 1 2 3 4 5 6 7 8 9 10");
+    assert_eq!(relay.pace(Pace::Held).feed(Side::Dialer, &command[5..]).out.to_server, command);
+}
+
+#[test]
+fn the_messages_of_a_switchover_reach_only_those_who_ask_for_them() {
+    let long = "p".repeat(300);
+    for (message, is_passed) in [
+        ("pmessage * __segue__:hold run", false),
+        ("pmessage * __keyspace@0__:__segue__:served set", false),
+        ("message __keyevent@0__:set __segue__:served", false),
+        ("message __keyevent@0__:set another-key-that-is-longer", true),
+        ("message __segue__:hold run", true),
+        ("pmessage __segue__:* __segue__:hold run", true),
+        ("pmessage * news __segue__:served", true),
+        (&format!("pmessage {long} news text"), true),
+    ] {
+        let (mut relay, message) = (Relay::default(), commands(message));
+        relay.client("PSUBSCRIBE *").server("*3 $10 psubscribe $1 * :1").out.to_client.clear();
+        message.chunks(1).for_each(|byte| _ = relay.feed(Side::Listener, byte));
+        assert_eq!(relay.stands(Standing::Idle).out.to_client, if is_passed { &*message } else { &[] });
+    }
+}
+
+#[test]
+fn a_sidecars_session_for_one_server_is_refused() {
+    assert!(Relay::default().client("CLIENT SETNAME segue-switch").is_broken());
+}
+
 /// Commands with their replies. Messages can come between any two.
-const DIALOGUE: [(&str, &str); 8] = [
+const DIALOGUE: [(&str, &str); 13] = [
+    ("HSCAN h 7 COUNT 1", "*2\r\n$2\r\n12\r\n*0\r\n"),
+    ("EVALSHA abc 0", "-NOSCRIPT\r\n"),
+    ("WAIT 0 0", ":0\r\n"),
+    ("DEL 0 1 2 3 4 5 6 7 8 9", ":0\r\n"),
+    ("WATCH k;UNWATCH", "+OK\r\n+OK\r\n"),
     ("GET k", "$3\r\na\nb\r\n"),
     ("HGETALL h", "%1\r\n+a\r\n*2\r\n_\r\n,1.5\r\n>3\r\n$7\r\nmessage\r\n$1\r\na\r\n$0\r\n\r\n"),
     ("SELECT 1", "+OK\r\n"),

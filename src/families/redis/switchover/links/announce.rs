@@ -1,0 +1,299 @@
+//! Leads the sidecars' links through one attempt at a switchover.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::{Duration, SystemTime},
+};
+
+use parking_lot::Mutex;
+use segue_store::{cause::StepError, driver::ConnectOptions};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
+
+use super::{
+    earlier,
+    follow::is_master,
+    messages::{Answer, Attempt, NOTICES, Notice, REPLIES, Reply, Step, publish, receive},
+};
+use crate::{
+    connection::{Connection, Messages, StoreError, subscribe},
+    role_notice::count_listeners,
+};
+
+/// Number of attempts that are called off for connections that are not ready. The next one closes them.
+const CALL_OFFS_MAX: u32 = 4;
+/// Time after which earlier call-offs belong to another switchover.
+const CALL_OFF_AGE_MAX: Duration = Duration::from_secs(60);
+/// Time in which a sidecar that is alive sends at least a sign of it.
+const SILENCE_TIME_MAX: Duration = Duration::from_secs(1);
+/// Time in which a sidecar listens again after a call-off.
+const RETURN_TIME_MAX: Duration = Duration::from_secs(2);
+const RETURN_POLL_PERIOD: Duration = Duration::from_millis(10);
+
+/// The attempts of the current switchover that were called off.
+#[derive(Default)]
+pub struct CallOffs(Mutex<Option<CallOff>>);
+
+#[derive(Clone, Copy)]
+struct CallOff {
+    count: u32,
+    at: Instant,
+    /// Number of sidecars that were listening.
+    listeners: usize,
+}
+
+impl CallOffs {
+    fn last(&self) -> Option<CallOff> {
+        self.0.lock().filter(|last| last.at.elapsed() < CALL_OFF_AGE_MAX)
+    }
+
+    fn record(&self, listeners: usize) {
+        let count = self.last().map_or(0, |last| last.count) + 1;
+        *self.0.lock() = Some(CallOff { count, at: Instant::now(), listeners });
+    }
+
+    pub fn reset(&self) {
+        *self.0.lock() = None;
+    }
+}
+
+/// The sidecars that take part in an attempt.
+struct Audience {
+    attempt: Attempt,
+    replies: Messages,
+    /// Number of those that have received the first notice.
+    listeners: usize,
+    /// The number of connections of each [`Reply::sender`] that has answered every notice.
+    members: BTreeMap<u64, usize>,
+}
+
+pub struct Announcer<'a> {
+    call_offs: &'a CallOffs,
+    /// Absent if no sidecar listens, and once they know the outcome.
+    audience: Option<Audience>,
+    /// True while sidecars of earlier releases wait for the outcome.
+    holds_earlier: bool,
+    held_since: Option<Instant>,
+    /// Connections that the last attempt has left behind, for the operator.
+    pub notes: Vec<String>,
+}
+
+impl<'a> Announcer<'a> {
+    pub const fn new(call_offs: &'a CallOffs) -> Self {
+        Self { call_offs, audience: None, holds_earlier: false, held_since: None, notes: Vec::new() }
+    }
+
+    /// Returns the number of carried connections, or `None` if no sidecar carries any.
+    pub fn connections(&self) -> Option<usize> {
+        Some(self.audience.as_ref()?.members.values().sum())
+    }
+
+    /// Returns since when links have been holding commands, if any have.
+    pub const fn held_since(&self) -> Option<Instant> {
+        self.held_since
+    }
+
+    /// Lets the links do everything that is possible while their clients are served.
+    ///
+    /// # Errors
+    /// A connection is not ready, and the attempt is called off.
+    pub async fn prepare(
+        &mut self,
+        master: &mut Connection,
+        successor: &ConnectOptions,
+        successor_run: &str,
+        pause_time_max: Duration,
+    ) -> Result<(), StepError> {
+        let call_offs = self.call_offs.last().map_or(0, |last| last.count);
+        let attempt = Attempt {
+            id: format!(
+                "{}-{}",
+                std::process::id(),
+                SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_micros()
+            ),
+            successor_run: successor_run.to_owned(),
+            call_offs,
+            is_last: call_offs >= CALL_OFFS_MAX,
+            pause_ms_max: u32::try_from(pause_time_max.as_millis()).unwrap_or(u32::MAX),
+        };
+        match self.open(master, successor, attempt).await {
+            Ok(audience) => self.audience = audience,
+            Err(error) => {
+                tracing::warn!(%error, "links to the master can't be notified, and close their connections")
+            }
+        }
+        let Some(audience) = &mut self.audience else { return Ok(()) };
+        let objection = audience.collect(Step::Prepare).await;
+        self.decide(objection)
+    }
+
+    /// Publishes the first notice, unless nobody listens.
+    async fn open(
+        &self,
+        master: &mut Connection,
+        successor: &ConnectOptions,
+        attempt: Attempt,
+    ) -> Result<Option<Audience>, StoreError> {
+        let expected = self.call_offs.last().map_or(0, |last| last.listeners);
+        let until = Instant::now() + RETURN_TIME_MAX;
+        let mut listeners = count_listeners(master, NOTICES).await?;
+        while listeners < expected && Instant::now() < until {
+            sleep(RETURN_POLL_PERIOD).await;
+            listeners = count_listeners(master, NOTICES).await?;
+        }
+        if listeners == 0 {
+            return Ok(None);
+        }
+        let replies = subscribe(successor, REPLIES).await?;
+        let mut audience = Audience { attempt, replies, listeners, members: BTreeMap::new() };
+        // Counted again, together with the notice. `PUBLISH` itself also counts clients with a matching pattern.
+        let mut announce = redis::pipe();
+        announce
+            .cmd("PUBSUB")
+            .arg("NUMSUB")
+            .arg(NOTICES)
+            .add_command(audience.notice(Step::Prepare))
+            .ignore();
+        let ((_, listeners),): ((String, usize),) = master.ask_all(&announce).await?;
+        audience.listeners = listeners;
+        Ok(Some(audience))
+    }
+
+    /// Makes the links hold new commands and wait for the outstanding replies.
+    ///
+    /// # Errors
+    /// As for [`Self::prepare`].
+    pub async fn hold(
+        &mut self,
+        [master, successor]: [&mut Connection; 2],
+        successor_run: &str,
+        pause_time_max: Duration,
+    ) -> Result<(), StepError> {
+        let started = Instant::now();
+        let hold = async {
+            let audience = self.audience.as_mut()?;
+            audience.direct(successor, Step::Hold).await
+        };
+        let (objection, holds_earlier) =
+            tokio::join!(hold, earlier::hold(master, successor_run, pause_time_max));
+        self.holds_earlier = holds_earlier;
+        self.held_since = (holds_earlier || self.connections() > Some(0)).then_some(started);
+        self.decide(objection)
+    }
+
+    /// Puts the subscribers in place on the successor, within what is left of the pause.
+    ///
+    /// # Errors
+    /// As for [`Self::prepare`].
+    pub async fn subscribe(
+        &mut self,
+        successor: &mut Connection,
+        time_max: Duration,
+    ) -> Result<(), StepError> {
+        let Some(audience) = &mut self.audience else { return Ok(()) };
+        let late = || Some("the subscribers need longer than pause_time_max".to_owned());
+        let objection =
+            timeout(time_max, audience.direct(successor, Step::Subscribe)).await.unwrap_or_else(|_| late());
+        self.decide(objection)
+    }
+
+    /// Lets the links continue on the successor, which accepts writes.
+    pub async fn resume(&mut self, successor: &mut Connection) {
+        let mut audience = self.audience.take();
+        if let Some(audience) = &mut audience {
+            log_late(audience.direct(successor, Step::MoveBlocked).await);
+        }
+        if std::mem::take(&mut self.holds_earlier) {
+            earlier::resume(successor).await;
+        }
+        if let Some(audience) = &mut audience {
+            log_late(audience.direct(successor, Step::Resume).await);
+        }
+    }
+
+    /// Lets the links continue on the old master if that serves, unless they know an outcome already.
+    pub async fn stay(&mut self, master: &mut Connection) {
+        if std::mem::take(&mut self.holds_earlier) {
+            earlier::resume(master).await;
+        }
+        if let Some(audience) = self.audience.take()
+            && is_master(master).await
+            && let Err(error) = master.ask::<()>(&audience.notice(Step::Stay)).await
+        {
+            tracing::warn!(%error, "links to the master can't be notified that the role stays, and continue after a timeout");
+        }
+    }
+
+    /// Calls the attempt off for an objection, unless it is the last one.
+    fn decide(&mut self, objection: Option<String>) -> Result<(), StepError> {
+        let (Some(why), Some(audience)) = (objection, &self.audience) else { return Ok(()) };
+        if !audience.attempt.is_last {
+            self.call_offs.record(audience.listeners);
+            return Err(StepError::not_yet(why));
+        }
+        if self.notes.is_empty() {
+            tracing::warn!(
+                why,
+                attempts = CALL_OFFS_MAX + 1,
+                "the switchover goes on, and closes the connections that are not ready"
+            );
+            self.notes
+                .push(format!("after {} attempts, the role has moved although {why}", CALL_OFFS_MAX + 1));
+        }
+        Ok(())
+    }
+}
+
+fn log_late(objection: Option<String>) {
+    if let Some(why) = objection {
+        tracing::warn!(why, "a sidecar may not have carried all its connections");
+    }
+}
+
+impl Audience {
+    fn notice(&self, step: Step) -> redis::Cmd {
+        publish(NOTICES, &Notice { attempt: self.attempt.clone(), step })
+    }
+
+    /// Publishes a notice, and returns the first objection to it.
+    async fn direct(&mut self, successor: &mut Connection, step: Step) -> Option<String> {
+        if let Err(error) = successor.ask::<()>(&self.notice(step)).await {
+            return Some(format!("the links to the master can't be notified: {error}"));
+        }
+        self.collect(step).await
+    }
+
+    /// Waits for the replies to a notice, for as long as any sidecar is working on it. Returns the first objection.
+    async fn collect(&mut self, step: Step) -> Option<String> {
+        let expected = if step == Step::Prepare { self.listeners } else { self.members.len() };
+        let (mut answered, mut objection) = (BTreeSet::new(), None);
+        let mut until = Instant::now() + SILENCE_TIME_MAX;
+        while answered.len() < expected {
+            let Ok(Some(reply)) = timeout_at(until, receive::<Reply>(&mut self.replies)).await else {
+                self.members.retain(|sidecar, _| answered.contains(sidecar));
+                return objection
+                    .or_else(|| Some("a sidecar with a link to the master does not answer".to_owned()));
+            };
+            let Reply { node, sender: sidecar, connections, answer, .. } = reply;
+            let is_awaited = step == Step::Prepare || self.members.contains_key(&sidecar);
+            if reply.attempt != self.attempt.id || reply.step != step || !is_awaited {
+                continue;
+            }
+            until = Instant::now() + SILENCE_TIME_MAX;
+            if answer == Answer::Working {
+                continue;
+            }
+            answered.insert(sidecar);
+            if matches!(answer, Answer::Unable(_)) {
+                self.members.remove(&sidecar);
+            } else {
+                self.members.insert(sidecar, connections);
+            }
+            if let Answer::NotReady(why) | Answer::Unable(why) = answer
+                && connections > 0
+            {
+                objection.get_or_insert(format!("on {node}, {why}"));
+            }
+        }
+        objection
+    }
+}

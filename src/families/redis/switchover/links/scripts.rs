@@ -1,0 +1,58 @@
+//! Loads the scripts of carried clients on the successor. From 7.0 on, servers don't replicate them.
+
+use bytes::Bytes;
+use redis::{FromRedisValue, RedisResult};
+use segue_store::carried::Scripts;
+
+use crate::connection::Connection;
+
+/// Loads the known bodies, and those of the other scripts that the old master can show, which Valkey does from 8.0 on.
+pub async fn copy(scripts: &Scripts, [old, successor]: [&mut Connection; 2]) {
+    load(&scripts.bodies, successor).await;
+    let missing = select(&scripts.digests, successor, false).await;
+    let missing = select(&missing, old, true).await;
+    let shown = each::<Vec<u8>>(old, "SHOW", &missing).await;
+    let bodies: Vec<Bytes> = shown.into_iter().flatten().map(Bytes::from).collect();
+    load(&bodies, successor).await;
+    if bodies.len() < missing.len() {
+        tracing::warn!(
+            scripts = missing.len() - bodies.len(),
+            "clients get NOSCRIPT after the switchover for scripts that were not loaded through a link"
+        );
+    }
+}
+
+pub async fn load(bodies: &[Bytes], successor: &mut Connection) {
+    let answers = each::<String>(successor, "LOAD", bodies).await;
+    // Other errors concern single scripts, and may quote them.
+    if answers.iter().any(|answer| answer.as_ref().is_err_and(|error| error.code() == Some("NOPERM"))) {
+        tracing::warn!("clients get NOSCRIPT after the switchover, because the sidecar's user lacks +script");
+    }
+}
+
+/// Returns the digests of the scripts that a server has, or of those that it lacks.
+async fn select(digests: &[Bytes], server: &mut Connection, exists: bool) -> Vec<Bytes> {
+    let answers = each::<(bool,)>(server, "EXISTS", digests).await;
+    let selected =
+        digests.iter().zip(answers).filter(|(_, answer)| matches!(answer, Ok((found,)) if *found == exists));
+    selected.map(|(digest, _)| digest.clone()).collect()
+}
+
+/// Runs a subcommand of `SCRIPT` for each argument. Returns no answers if the connection fails.
+async fn each<T: FromRedisValue>(
+    server: &mut Connection,
+    subcommand: &str,
+    arguments: &[Bytes],
+) -> Vec<RedisResult<T>> {
+    if arguments.is_empty() {
+        return Vec::new();
+    }
+    let mut commands = redis::pipe();
+    for argument in arguments {
+        commands.cmd("SCRIPT").arg(subcommand).arg(&argument[..]);
+    }
+    server.ask_all(commands.ignore_errors()).await.unwrap_or_else(|error| {
+        tracing::warn!(%error, "clients may get NOSCRIPT after the switchover, because their scripts can't be copied");
+        Vec::new()
+    })
+}

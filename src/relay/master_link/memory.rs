@@ -1,0 +1,36 @@
+//! What clients have created on the master and may use on any connection: cursors and scripts.
+
+use parking_lot::Mutex;
+use segue_core::{
+    PeerName,
+    carry::{Cursor, Memory, Origin},
+};
+
+use super::{cursors::Cursors, scripts::Scripts};
+
+#[derive(Default)]
+pub struct SharedMemory {
+    pub scripts: Mutex<Scripts>,
+    cursors: Mutex<Cursors>,
+}
+
+impl SharedMemory {
+    /// Records the server that a connection has just been led to.
+    pub fn set_master(&self, node: &PeerName) {
+        self.cursors.lock().set_master(node);
+    }
+}
+
+impl Memory for SharedMemory {
+    fn origin(&self, cursor: &Cursor) -> Origin {
+        self.cursors.lock().origin(cursor)
+    }
+
+    fn record_scan(&self, used: Option<&Cursor>, issued: Option<&Cursor>) {
+        self.cursors.lock().record(used, issued);
+    }
+
+    fn record_call(&self, digest: &[u8]) {
+        self.scripts.lock().record_call(digest);
+    }
+}

@@ -1,0 +1,288 @@
+//! What one connection does for each order of a switchover.
+//!
+//! A connection may sleep through any number of orders that don't concern it. Each step therefore starts from the latest order and
+//! from where the connection is, not from the order before.
+
+use std::{
+    sync::Arc,
+    task::{Context, Poll},
+};
+
+use segue_core::carry::{Part, Standing};
+use segue_store::carried::Master;
+
+use super::{
+    exchange::{Exchange, Flow},
+    node_of,
+    roster::{Order, Phase, Progress, Status, Turn},
+    standby::{Slot, Standby, Target},
+};
+use crate::{
+    admission::LinkPermit,
+    context::RelayContext,
+    link::Link,
+    route::{Route, link_to},
+};
+
+/// The parts of a connection that a step works on.
+pub struct Mover<'a, 'b> {
+    pub context: &'a RelayContext,
+    pub link: &'b Link,
+    pub route: &'b Route,
+    pub exchange: &'b mut Exchange<'a>,
+    /// True if the connection has read what has arrived before this turn.
+    pub has_advanced: bool,
+}
+
+/// The result of a step.
+pub enum Next {
+    Report(Progress),
+    /// Bytes have to move before the next step.
+    Advance,
+    Switch(Box<Standby>, Master),
+    Close(String),
+}
+
+const DONE: Next = Next::Report(Progress::Done);
+const CONNECTING: Next = Next::Report(Progress::Pending("the new master has not answered"));
+
+/// How far a subscriber has come with the change of servers.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+enum Feed {
+    #[default]
+    Flowing,
+    /// It has asked the old master for a sign that follows the last message.
+    Flushing,
+    /// It has every message of the old master.
+    Flushed,
+    /// Its standby was subscribed before the switchover went on, so it gets every later message.
+    InPlace,
+}
+
+/// A connection's part in a switchover.
+pub struct Move<'a> {
+    turn: Turn,
+    is_done: bool,
+    standby: Option<Slot<'a>>,
+    feed: Feed,
+}
+
+impl<'a> Move<'a> {
+    /// Returns the state of a connection that has nothing to do for this order.
+    pub fn after(order: Arc<Order>) -> Self {
+        let turn = Turn { order, is_awaited: false, is_late: false };
+        Self { turn, is_done: true, standby: None, feed: Feed::Flowing }
+    }
+
+    pub fn order(&self) -> &Order {
+        &self.turn.order
+    }
+
+    pub fn is_at_rest(&self) -> bool {
+        self.is_done && self.order().phase == Phase::Serve
+    }
+
+    pub fn flow(&self) -> Flow {
+        match self.order().phase {
+            Phase::Serve if self.is_done => Flow::Free,
+            Phase::Settle if !self.is_done => Flow::Settling,
+            Phase::Settle | Phase::Connect => Flow::Absorbing,
+            _ if matches!(self.feed, Feed::Flushed | Feed::InPlace) => Flow::Sealed,
+            Phase::Hold | Phase::Subscribe | Phase::MoveBlocked | Phase::Serve => Flow::Held,
+        }
+    }
+
+    pub fn begin_turn(&mut self, turn: Turn) {
+        if turn.order.number != self.order().number {
+            self.is_done = false;
+            // Each order gets an attempt of its own.
+            self.standby.take_if(|standby| standby.has_failed());
+            // The connection may have slept through the end of an earlier attempt.
+            let has_subscribed = self.feed != Feed::Flowing;
+            if turn.order.phase == Phase::Settle || turn.order.phase == Phase::Hold && has_subscribed {
+                (self.standby, self.feed) = (None, Feed::Flowing);
+            }
+        }
+        self.turn = turn;
+    }
+
+    pub fn end_turn(&mut self, progress: &Progress, is_in_time: bool) {
+        let has_subscribed = self.order().phase == Phase::Subscribe && matches!(progress, Progress::Done);
+        if has_subscribed && is_in_time && self.feed == Feed::Flushed {
+            self.feed = Feed::InPlace;
+        }
+    }
+
+    /// Returns the status for the roster, and arranges a wake-up for anything that happens on the standby.
+    pub fn status(&mut self, cx: &mut Context<'_>, exchange: &Exchange<'_>) -> Status {
+        let has_message = match self.standby.as_mut().map(|slot| slot.poll(cx)) {
+            Some(Poll::Ready(Ok(standby))) => standby.has_news(cx),
+            _ => false,
+        };
+        let carrier = exchange.carrier();
+        Status {
+            is_settled: is_settled(carrier.standing()),
+            is_subscriber: carrier.is_subscribed(),
+            is_blocked: is_blocked(exchange),
+            is_waiting: has_message || exchange.has_held_input(),
+        }
+    }
+
+    /// Carries out the order as far as possible without I/O on the connection to the old master.
+    pub fn step(&mut self, cx: &mut Context<'_>, mover: &mut Mover<'a, '_>) -> Next {
+        let order = self.turn.order.clone();
+        let carrier = mover.exchange.carrier();
+        let next = match (order.phase, &order.master) {
+            (Phase::Settle | Phase::Serve, _) if self.is_done => DONE,
+            (Phase::Connect, Some(to)) if self.turn.is_awaited => self.connect(cx, mover, to),
+            (Phase::Subscribe, Some(to)) if carrier.is_subscribed() => self.subscribe(cx, mover, to),
+            (Phase::MoveBlocked, Some(to)) if is_blocked(mover.exchange) => self.arrive(cx, mover, to),
+            (Phase::Settle | Phase::Hold | Phase::Subscribe | Phase::MoveBlocked, _) => settle(mover),
+            (Phase::Serve, Some(on)) => self.arrive(cx, mover, on),
+            (Phase::Serve, None) => self.stay(mover),
+            (Phase::Connect, _) => DONE,
+        };
+        self.is_done |= matches!(next, Next::Report(Progress::Done));
+        next
+    }
+
+    /// Opens the standby ahead of time.
+    fn connect(&mut self, cx: &mut Context<'_>, mover: &Mover<'a, '_>, to: &Master) -> Next {
+        if self.standby.is_none() {
+            // Without a spare file, the connection is opened when it is needed.
+            let Some(permit) = mover.context.admission.admit_standby() else { return DONE };
+            self.standby = Some(mover.open_standby(to, Some(permit)));
+        }
+        match self.standby.as_mut().map(|slot| slot.poll(cx)) {
+            Some(Poll::Pending) => CONNECTING,
+            Some(Poll::Ready(Err(why))) => Next::Report(Progress::Failed(why.to_owned())),
+            Some(Poll::Ready(Ok(_))) | None => DONE,
+        }
+    }
+
+    /// Collects the last messages of the old master, and subscribes the standby at the same time.
+    fn subscribe(&mut self, cx: &mut Context<'_>, mover: &mut Mover<'a, '_>, to: &Master) -> Next {
+        match (self.feed, mover.exchange.carrier().standing()) {
+            (Feed::InPlace, _) => return DONE,
+            (Feed::Flowing, Standing::Idle) => {
+                mover.exchange.flush();
+                self.feed = Feed::Flushing;
+                return Next::Advance;
+            }
+            (Feed::Flushing, Standing::Idle) | (_, Standing::Detached) => self.feed = Feed::Flushed,
+            // Its subscriptions may still change.
+            (Feed::Flowing, Standing::Busy) => return settle(mover),
+            _ => {}
+        }
+        match self.poll_standby(cx, mover, to, Part::Subscriptions) {
+            Poll::Ready(Err(why)) => Next::Report(Progress::Failed(why)),
+            Poll::Pending => CONNECTING,
+            Poll::Ready(Ok(())) if self.feed == Feed::Flushed => DONE,
+            Poll::Ready(Ok(())) => Next::Report(Progress::Pending("its last messages have not arrived")),
+        }
+    }
+
+    /// Gets the connection to the server that is master in the end.
+    fn arrive(&mut self, cx: &mut Context<'_>, mover: &Mover<'a, '_>, to: &Master) -> Next {
+        let carrier = mover.exchange.carrier();
+        let standing = carrier.standing();
+        if node_of(mover.context, mover.link) == to.node && standing != Standing::Detached {
+            return self.stay(mover);
+        }
+        match standing {
+            // The connection ends once its client has received everything.
+            Standing::Broken(_) | Standing::Foreign => {
+                return Next::Report(Progress::Failed("it is being closed".into()));
+            }
+            Standing::Bound => return Next::Close(carrier.obstacle().to_owned()),
+            Standing::Busy if self.turn.is_late && mover.has_advanced => {
+                return Next::Close(carrier.obstacle().to_owned());
+            }
+            // A blocking command may still run until the old master has dropped it.
+            Standing::Busy | Standing::Blocked => return Next::Report(Progress::Pending(carrier.obstacle())),
+            Standing::Idle | Standing::Detached => {}
+        }
+        if mover.exchange.is_abandoned() && carrier.is_listening() {
+            return Next::Close("its client has left".to_owned());
+        }
+        if carrier.is_subscribed() {
+            let is_in_place =
+                self.feed == Feed::InPlace && self.standby.as_ref().is_some_and(|slot| slot.node == to.node);
+            if !is_in_place {
+                return Next::Close("it might have missed messages".to_owned());
+            }
+        } else {
+            match self.poll_standby(cx, mover, to, Part::Settings) {
+                Poll::Pending => return CONNECTING,
+                Poll::Ready(Err(why)) => return Next::Close(why),
+                Poll::Ready(Ok(())) => {}
+            }
+        }
+        self.feed = Feed::Flowing;
+        match self.standby.take().and_then(Slot::into_ready) {
+            Some(standby) => Next::Switch(standby, to.clone()),
+            None => CONNECTING,
+        }
+    }
+
+    /// Lets the connection continue on the server that it leads to.
+    fn stay(&mut self, mover: &Mover<'a, '_>) -> Next {
+        (self.standby, self.feed) = (None, Feed::Flowing);
+        // The switchover may have dropped a blocking command, which is then repeated.
+        if mover.has_advanced { DONE } else { Next::Advance }
+    }
+
+    /// Returns once there is a standby with the session's current state, up to and including this part.
+    fn poll_standby(
+        &mut self,
+        cx: &mut Context<'_>,
+        mover: &Mover<'a, '_>,
+        to: &Master,
+        part: Part,
+    ) -> Poll<Result<(), String>> {
+        let carrier = mover.exchange.carrier();
+        self.standby.take_if(|slot| slot.node != to.node);
+        loop {
+            let slot = self.standby.get_or_insert_with(|| mover.open_standby(to, None));
+            let standby = std::task::ready!(slot.poll(cx)).map_err(str::to_owned)?;
+            if standby.replayed == Some(Part::Subscriptions) && part == Part::Subscriptions {
+                return Poll::Ready(Ok(()));
+            }
+            // Without subscriptions, a server has nothing to send unless it is closing the connection.
+            if standby.replayed == Some(Part::Subscriptions)
+                || standby.has_news(cx)
+                || !standby.matches(carrier)
+            {
+                self.standby = None;
+            } else if part == Part::Settings || standby.replayed.is_none() {
+                return Poll::Ready(Ok(()));
+            } else {
+                self.standby = self.standby.take().map(|slot| slot.subscribe(carrier));
+            }
+        }
+    }
+}
+
+impl<'a> Mover<'a, '_> {
+    fn open_standby(&self, to: &Master, permit: Option<LinkPermit<'a>>) -> Slot<'a> {
+        let Self { context, route, .. } = *self;
+        let link = link_to(context, &route.configured, to.node.clone());
+        let target = Target { context, link, stranger: route.stranger, permit };
+        Slot::open(to.node.clone(), target, self.exchange.carrier())
+    }
+}
+
+fn settle(mover: &Mover<'_, '_>) -> Next {
+    let carrier = mover.exchange.carrier();
+    if is_settled(carrier.standing()) { DONE } else { Next::Report(Progress::Pending(carrier.obstacle())) }
+}
+
+/// Returns whether a switchover has no reason to wait for a session with this standing.
+const fn is_settled(standing: Standing) -> bool {
+    !matches!(standing, Standing::Busy | Standing::Bound)
+}
+
+fn is_blocked(exchange: &Exchange<'_>) -> bool {
+    let carrier = exchange.carrier();
+    carrier.is_listening() && matches!(carrier.standing(), Standing::Blocked | Standing::Detached)
+}

@@ -1,0 +1,377 @@
+//! The list of carried connections, through which a switchover gives them orders and waits for them.
+//!
+//! An order wakes only the connections that have something to do for it. The others read it when their client or server next
+//! wakes them, so the time for which clients wait doesn't grow with the number of idle connections.
+
+use std::{
+    collections::HashMap,
+    net::SocketAddr,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
+    task::Waker,
+    time::Duration,
+};
+
+use parking_lot::Mutex;
+use segue_store::carried::{Master, NotReady};
+use tokio::{
+    sync::{Notify, watch},
+    time::{sleep, timeout},
+};
+
+/// Number of connections that are woken together where nobody waits for them. Clients on the same thread wait behind them.
+const BATCH_CONNECTIONS: usize = 32;
+const BATCH_PAUSE: Duration = Duration::from_millis(1);
+
+/// The steps of [`CarriedClients`](segue_store::carried::CarriedClients).
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Phase {
+    #[default]
+    Serve,
+    Settle,
+    Connect,
+    Hold,
+    Subscribe,
+    MoveBlocked,
+}
+
+impl Phase {
+    pub const fn holds_commands(self) -> bool {
+        matches!(self, Self::Hold | Self::Subscribe | Self::MoveBlocked)
+    }
+}
+
+#[derive(Debug, Default)]
+pub struct Order {
+    pub number: u64,
+    pub phase: Phase,
+    /// The server to prepare for or to continue on. Without one, connections stay where they are.
+    pub master: Option<Master>,
+}
+
+/// What a connection last reported about itself. The default means that anything is possible.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Status {
+    /// True if its session could move.
+    pub is_settled: bool,
+    pub is_subscriber: bool,
+    pub is_blocked: bool,
+    /// True if it is holding back a command or a message.
+    pub is_waiting: bool,
+}
+
+/// How far a connection has come with an order.
+#[derive(Debug)]
+pub enum Progress {
+    Pending(&'static str),
+    Done,
+    Failed(String),
+}
+
+/// The connections that an order is for.
+#[derive(Clone, Copy)]
+pub enum Audience {
+    /// All of them, in batches.
+    Everybody,
+    /// Those with such a status, and those that have not settled, at once.
+    Only(fn(&Status) -> bool),
+}
+
+struct Entry {
+    client: SocketAddr,
+    waker: Waker,
+    status: Status,
+    /// Why it has not completed the order, if the order waits for it.
+    obstacle: Option<&'static str>,
+    is_late: bool,
+}
+
+#[derive(Default)]
+struct State {
+    order: Arc<Order>,
+    entries: HashMap<u64, Entry>,
+    last_id: u64,
+    /// Number of entries with an obstacle.
+    awaited: usize,
+    failed: Option<NotReady>,
+}
+
+pub struct Roster {
+    state: Mutex<State>,
+    /// The number of the order, so that connections at rest take no lock.
+    number: AtomicU64,
+    completed: Notify,
+    /// False while commands are held.
+    is_open: watch::Sender<bool>,
+}
+
+impl Default for Roster {
+    fn default() -> Self {
+        Self {
+            state: Mutex::default(),
+            number: AtomicU64::new(0),
+            completed: Notify::new(),
+            is_open: watch::Sender::new(true),
+        }
+    }
+}
+
+impl Roster {
+    pub fn order(&self) -> Arc<Order> {
+        self.state.lock().order.clone()
+    }
+
+    pub fn len(&self) -> usize {
+        self.state.lock().entries.len()
+    }
+
+    /// Waits until no commands are held, and returns the order then.
+    pub async fn await_open(&self) -> Arc<Order> {
+        loop {
+            let order = self.order();
+            if !order.phase.holds_commands() {
+                return order;
+            }
+            // This fails only without a sender, which `self` has.
+            drop(self.is_open.subscribe().wait_for(|is_open| *is_open).await);
+        }
+    }
+
+    pub fn join(&self, client: SocketAddr, waker: Waker) -> Seat<'_> {
+        let mut state = self.state.lock();
+        state.last_id += 1;
+        let id = state.last_id;
+        state
+            .entries
+            .insert(id, Entry { client, waker, status: Status::default(), obstacle: None, is_late: false });
+        Seat { roster: self, id }
+    }
+
+    /// Gives an order, and waits until its audience has carried it out.
+    ///
+    /// # Errors
+    /// A connection has failed, or none has completed the order for `stall_time_max`.
+    pub async fn direct(
+        &self,
+        phase: Phase,
+        master: Option<&Master>,
+        audience: Audience,
+        stall_time_max: Duration,
+    ) -> Result<(), NotReady> {
+        let wakers = self.publish(phase, master, audience);
+        match audience {
+            Audience::Only(_) => wakers.into_iter().for_each(Waker::wake),
+            Audience::Everybody => {
+                for batch in wakers.chunks(BATCH_CONNECTIONS) {
+                    batch.iter().for_each(Waker::wake_by_ref);
+                    if batch.len() == BATCH_CONNECTIONS {
+                        sleep(BATCH_PAUSE).await;
+                    }
+                }
+            }
+        }
+        let mut awaited = self.state.lock().awaited;
+        while awaited > 0 {
+            let is_stalled = timeout(stall_time_max, self.completed.notified()).await.is_err();
+            let before = std::mem::replace(&mut awaited, self.state.lock().awaited);
+            if is_stalled && awaited == before {
+                break;
+            }
+        }
+        self.state.lock().conclude()
+    }
+
+    /// Lets all connections continue where they are, unless they have been told so.
+    pub fn release(&self) {
+        if self.order().phase != Phase::Serve {
+            self.publish(Phase::Serve, None, Audience::Everybody).into_iter().for_each(Waker::wake);
+        }
+    }
+
+    /// Replaces the order, and returns the wakers of its audience.
+    fn publish(&self, phase: Phase, master: Option<&Master>, audience: Audience) -> Vec<Waker> {
+        let mut state = self.state.lock();
+        let number = state.order.number + 1;
+        state.order = Arc::new(Order { number, phase, master: master.cloned() });
+        let mut wakers = Vec::new();
+        for entry in state.entries.values_mut() {
+            // A switchover that goes on without a connection doesn't wait for it again while others are held.
+            let is_skipped = entry.is_late && phase.holds_commands();
+            let is_included = match audience {
+                Audience::Everybody => true,
+                Audience::Only(is_concerned) => {
+                    !is_skipped && (is_concerned(&entry.status) || !entry.status.is_settled)
+                }
+            };
+            entry.obstacle = is_included.then_some("the sidecar is overloaded");
+            wakers.extend(is_included.then(|| entry.waker.clone()));
+        }
+        (state.awaited, state.failed) = (wakers.len(), None);
+        self.number.store(number, Ordering::Release);
+        self.is_open.send_replace(!phase.holds_commands());
+        wakers
+    }
+}
+
+impl State {
+    /// Stops waiting, and marks the connections that are late.
+    fn conclude(&mut self) -> Result<(), NotReady> {
+        let mut not_ready = self.failed.take();
+        if std::mem::take(&mut self.awaited) > 0 {
+            let phase = self.order.phase;
+            for entry in self.entries.values_mut() {
+                let Some(why) = entry.obstacle.take() else { continue };
+                entry.is_late |= phase == Phase::Settle || phase.holds_commands();
+                count_in(&mut not_ready, entry.client, why);
+            }
+        }
+        not_ready.map_or(Ok(()), Err)
+    }
+}
+
+fn count_in(not_ready: &mut Option<NotReady>, client: SocketAddr, why: &str) {
+    not_ready.get_or_insert_with(|| NotReady { count: 0, client, why: why.to_owned() }).count += 1;
+}
+
+/// A connection's place in the roster, which it leaves when this is dropped.
+pub struct Seat<'a> {
+    roster: &'a Roster,
+    id: u64,
+}
+
+/// What a connection learns at the start of a turn.
+pub struct Turn {
+    pub order: Arc<Order>,
+    /// True if the order waits for this connection.
+    pub is_awaited: bool,
+    /// True if the switchover has gone on without it.
+    pub is_late: bool,
+}
+
+impl Seat<'_> {
+    pub fn has_order_after(&self, order: &Order) -> bool {
+        self.roster.number.load(Ordering::Acquire) != order.number
+    }
+
+    /// Until [`Self::end_turn`], the connection counts as unsettled, so it is in the audience of any new order.
+    pub fn begin_turn(&self) -> Turn {
+        let mut state = self.roster.state.lock();
+        let mut turn = Turn { order: state.order.clone(), is_awaited: false, is_late: false };
+        if let Some(entry) = state.entries.get_mut(&self.id) {
+            entry.status.is_settled = false;
+            (turn.is_awaited, turn.is_late) = (entry.obstacle.is_some(), entry.is_late);
+        }
+        turn
+    }
+
+    /// Reports the result of a turn. Returns false if it comes too late, because the order has been replaced.
+    pub fn end_turn(&self, order: &Order, status: Status, progress: &Progress) -> bool {
+        let mut state = self.roster.state.lock();
+        let State { order: current, entries, failed, .. } = &mut *state;
+        let Some(entry) = entries.get_mut(&self.id).filter(|_| current.number == order.number) else {
+            return false;
+        };
+        entry.status = status;
+        entry.is_late &= !status.is_settled;
+        let was_awaited = entry.obstacle.is_some();
+        match progress {
+            Progress::Pending(why) => {
+                entry.obstacle = was_awaited.then_some(why);
+                return true;
+            }
+            Progress::Done if order.phase == Phase::Serve => {
+                (entry.status, entry.is_late) = (Status::default(), false)
+            }
+            Progress::Failed(why) if was_awaited => count_in(failed, entry.client, why),
+            Progress::Done | Progress::Failed(_) => {}
+        }
+        entry.obstacle = None;
+        if was_awaited {
+            self.count_completion(&mut state);
+        }
+        true
+    }
+
+    fn count_completion(&self, state: &mut State) {
+        state.awaited -= 1;
+        if state.awaited == 0 {
+            self.roster.completed.notify_one();
+        }
+    }
+}
+
+impl Drop for Seat<'_> {
+    fn drop(&mut self) {
+        let mut state = self.roster.state.lock();
+        if state.entries.remove(&self.id).is_some_and(|entry| entry.obstacle.is_some()) {
+            self.count_completion(&mut state);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::time::Instant;
+
+    use super::*;
+
+    const STALL: Duration = Duration::from_millis(100);
+    const SETTLED: Status =
+        Status { is_settled: true, is_subscriber: false, is_blocked: false, is_waiting: false };
+
+    fn join(roster: &Roster, port: u16) -> Seat<'_> {
+        roster.join(SocketAddr::from(([127, 0, 0, 1], port)), Waker::noop().clone())
+    }
+
+    fn report(seat: &Seat<'_>, status: Status, progress: &Progress) {
+        assert!(seat.end_turn(&seat.begin_turn().order, status, progress));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn an_order_waits_as_long_as_connections_complete_it() {
+        let roster = Roster::default();
+        let seats: Vec<_> = (0..1000).map(|port| join(&roster, port)).collect();
+        let work = async {
+            for seat in &seats {
+                sleep(STALL * 9 / 10).await;
+                report(seat, SETTLED, &Progress::Done);
+            }
+        };
+        let (result, ()) =
+            tokio::join!(roster.direct(Phase::Connect, None, Audience::Everybody, STALL), work);
+        result.unwrap();
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_hold_waits_only_for_unsettled_connections_and_reports_those_that_stall() {
+        let roster = Roster::default();
+        let [idle, stuck] = [1, 2].map(|port| join(&roster, port));
+        report(&idle, SETTLED, &Progress::Pending(""));
+        let work = async {
+            assert_eq!([&idle, &stuck].map(|seat| seat.begin_turn().is_awaited), [false, true]);
+            report(&idle, SETTLED, &Progress::Done);
+            report(&stuck, Status::default(), &Progress::Pending("it has an open WATCH"));
+        };
+        let hold = roster.direct(Phase::Hold, None, Audience::Only(|_| false), STALL);
+        let (result, ()) = tokio::join!(biased; hold, work);
+        assert_eq!(
+            result.unwrap_err().to_string(),
+            "the connection from 127.0.0.1:2 is not ready, because it has an open WATCH"
+        );
+
+        let started = Instant::now();
+        roster.direct(Phase::Subscribe, None, Audience::Only(|_| false), STALL).await.unwrap();
+        assert!(started.elapsed().is_zero() && stuck.begin_turn().is_late);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_connection_that_closes_is_no_longer_awaited() {
+        let roster = Roster::default();
+        let seat = join(&roster, 1);
+        let settle = roster.direct(Phase::Settle, None, Audience::Everybody, STALL);
+        let (result, ()) = tokio::join!(biased; settle, async { drop(seat) });
+        result.unwrap();
+    }
+}

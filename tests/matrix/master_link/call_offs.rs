@@ -1,0 +1,105 @@
+//! A switchover waits for connections that are not ready, and closes them only in its last attempt.
+
+use anyhow::{Context, Result, ensure};
+
+use super::site::{Raw, Site};
+
+/// Runs a hand-over that has time for one attempt, and returns why that was called off.
+fn called_off(site: &Site) -> Result<String> {
+    site.await_sidecars()?;
+    let error = site.hand_over(&["--timeout", "100ms"]).err().context("the role has moved")?;
+    ensure!(site.servers[0].info("replication")?.get("role") == Some("master"));
+    Ok(error.to_string().split_whitespace().collect::<Vec<_>>().join(" "))
+}
+
+#[test]
+fn an_open_watch_calls_the_attempt_off_and_finishes_on_the_old_master() -> Result<()> {
+    let mut site = Site::start("redis-7.0", &[], "")?;
+    let mut watcher = Raw::connect(site.links[1])?;
+    watcher.ask("WATCH n")?;
+    let why = called_off(&site)?;
+    ensure!(why.contains("on n1, the connection from 127.0.0.1:") && why.contains("open WATCH"), "{why}");
+    assert_eq!(watcher.ask("MULTI;INCR n;EXEC")?, "OK;QUEUED;[1]");
+    site.carry_over()?;
+    assert_eq!(watcher.ask("INCR n")?, "2");
+    site.await_counts(1, 0)
+}
+
+#[test]
+fn a_login_that_the_successor_refuses_calls_the_attempt_off() -> Result<()> {
+    let site = Site::start("redis-7.0", &[], "")?;
+    Raw::connect(site.servers[0].port())?.ask("ACL SETUSER app on >hidden-word ~* +@all")?;
+    let mut client = Raw::connect(site.links[0])?;
+    client.ask("AUTH app hidden-word")?;
+    let why = called_off(&site)?;
+    ensure!(
+        why.contains("the new master refuses its AUTH (WRONGPASS)") && !why.contains("hidden-word"),
+        "{why}"
+    );
+    assert_eq!(client.ask("INCR n")?, "1");
+    Ok(())
+}
+
+#[test]
+fn a_subscription_that_the_successor_refuses_restores_the_old_master() -> Result<()> {
+    let site = Site::start("redis-7.0", &[], "")?;
+    for (server, channels) in site.servers.iter().zip(["&*", "resetchannels"]) {
+        Raw::connect(server.port())?.ask(&format!("ACL SETUSER app on >word ~* {channels} +@all"))?;
+    }
+    let [mut subscriber, mut other, mut worker, mut client] =
+        [0; 4].map(|_| Raw::connect(site.links[0]).unwrap());
+    subscriber.ask("AUTH app word;SUBSCRIBE news")?;
+    other.ask("SUBSCRIBE news")?;
+    worker.send("BLPOP jobs 0")?;
+    super::switchover::await_blocked(&site, 1)?;
+    let why = called_off(&site)?;
+    ensure!(why.contains("refuses its SUBSCRIBE (NOPERM)"), "{why}");
+    assert_eq!(client.ask("PUBLISH news hello;RPUSH jobs a")?, "2;1");
+    assert_eq!(
+        [subscriber.read()?, other.read()?, worker.read()?],
+        ["[message news hello]", "[message news hello]", "[jobs a]"]
+    );
+    Ok(())
+}
+
+#[test]
+fn the_last_attempt_closes_the_connections_that_are_never_ready() -> Result<()> {
+    let mut site = Site::start("redis-7.0", &[], "")?;
+    let [mut client, mut watcher, mut bound] = [0; 3].map(|_| Raw::connect(site.links[0]).unwrap());
+    client.ask("INCR n")?;
+    watcher.ask("WATCH w")?;
+    bound.ask("CLIENT REPLY ON")?;
+    let printed = site.carry_over()?;
+    ensure!(printed.contains("after 5 attempts"), "{printed}");
+    ensure!(watcher.is_closed() && bound.is_closed());
+    assert_eq!(client.ask("INCR n")?, "2");
+    site.await_counts(1, 2)?;
+    let logs = site.logs();
+    ensure!(
+        logs.contains("it has an open WATCH") && logs.contains("its session can't be restored"),
+        "{logs}"
+    );
+    Ok(())
+}
+
+#[test]
+fn another_eviction_policy_stops_the_switchover() -> Result<()> {
+    let site = Site::start("redis-7.0", &["--maxmemory", "100mb"], "")?;
+    let mut client = Raw::connect(site.links[0])?;
+    client.ask("CONFIG SET maxmemory-policy allkeys-lru")?;
+    let why = called_off(&site)?;
+    ensure!(why.contains(r#"maxmemory-policy is "allkeys-lru" on the master, but "noeviction" on"#), "{why}");
+    assert_eq!(client.ask("INCR n")?, "1");
+    Ok(())
+}
+
+#[test]
+fn a_successor_without_room_for_the_clients_stops_the_switchover() -> Result<()> {
+    let site = Site::start("redis-7.0", &[], "")?;
+    Raw::connect(site.servers[1].port())?.ask("CONFIG SET maxclients 30")?;
+    let mut clients = [0; 40].map(|_| Raw::connect(site.links[0]).unwrap());
+    clients.iter_mut().try_for_each(|client| client.ask("INCR n").map(drop))?;
+    let why = called_off(&site)?;
+    ensure!(why.contains("maxclients is 30 on"), "{why}");
+    Ok(())
+}
