@@ -57,10 +57,14 @@ pub enum Seen {
     ChangedOutside,
     Dropped,
     Joined,
+    Postponed,
+    EndedByGuard,
 }
 
 impl Seen {
-    pub const REQUIRED: [Self; 20] = [
+    pub const REQUIRED: [Self; 22] = [
+        Self::Postponed,
+        Self::EndedByGuard,
         Self::ChangedOutside,
         Self::Dropped,
         Self::Joined,

@@ -36,11 +36,11 @@ impl Operation {
         match command {
             Command::Status => Self::Read,
             Command::Pause(_) => Self::Pause,
-            Command::Park => Self::Park,
+            Command::Park | Command::ParkAndPostpone => Self::Park,
             Command::Hold => Self::Hold,
             Command::Promote | Command::FailOver => Self::Promote,
-            Command::Release => Self::Release,
-            Command::Follow(_) => Self::Follow,
+            Command::Release | Command::EndPostponement => Self::Release,
+            Command::Follow(_) | Command::FollowPostponed(_) => Self::Follow,
             Command::Announce => Self::Announce,
         }
     }

@@ -10,6 +10,7 @@ use crate::{
 };
 
 const FIRST_PORT: u16 = 7000;
+const GUARD_RETRY_TIME: Ms = 100;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Role {
@@ -23,10 +24,16 @@ pub enum Command {
     Status,
     Pause(Ms),
     Park,
+    /// Parks the server, and makes it writable behind a pause that doesn't expire, so that clients wait instead of failing.
+    ParkAndPostpone,
+    /// Makes the server read-only again, and lifts that pause.
+    EndPostponement,
     Hold,
     Promote,
     Release,
     Follow(usize),
+    /// The same from the switchover itself, which keeps its postponement.
+    FollowPostponed(usize),
     Announce,
     /// Lets a replica of a shard swap roles with its master.
     FailOver,
@@ -50,6 +57,10 @@ pub struct Server {
     pub is_crashed: bool,
     pub frozen_until: Ms,
     pub paused_until: Ms,
+    /// True while it would accept writes as a replica.
+    pub is_writable_replica: bool,
+    /// The time at which the guard of a postponement acts, unless it has been dismissed.
+    pub guard_at: Option<Ms>,
     pub run: u32,
     /// Number of the only session whose commands are executed, and of its next command.
     pub session: (u64, u32),
@@ -84,6 +95,8 @@ impl Server {
             is_crashed: false,
             frozen_until: 0,
             paused_until: 0,
+            is_writable_replica: false,
+            guard_at: None,
             run: 0,
             session: (0, 0),
             fenced_at: 0,
@@ -109,6 +122,10 @@ impl Server {
 
     pub fn is_writable(&self, now: Ms) -> bool {
         self.is_master() && self.answers(now) && self.paused_until <= now
+    }
+
+    const fn end_postponement(&mut self) {
+        (self.is_writable_replica, self.paused_until) = (false, 0);
     }
 
     pub const fn save(&mut self) {
@@ -177,8 +194,20 @@ impl World {
         note!(self, "{} executes {command:?} from {}", self.names[at], self.names[sender]);
         let was_open = self.servers[at].is_master() && self.servers[at].paused_until != Ms::MAX;
         self.check_command(at, command, sender, sent_at);
+        let server = &mut self.servers[at];
+        let is_left_over = server.is_writable_replica && server.role == Role::Parked;
+        if is_left_over && matches!(command, Command::Promote | Command::Release | Command::Follow(_)) {
+            server.end_postponement();
+        }
         match command {
             Command::Status => {}
+            Command::ParkAndPostpone => {
+                self.set_role(at, Role::Parked);
+                (self.servers[at].is_writable_replica, self.servers[at].paused_until) = (true, Ms::MAX);
+                self.seen.insert(Seen::Postponed);
+            }
+            Command::FollowPostponed(master) => self.set_role(at, Role::ReplicaOf(master)),
+            Command::EndPostponement => self.servers[at].end_postponement(),
             Command::Pause(time) => {
                 self.servers[at].paused_until = self.servers[at].paused_until.max(self.now + time);
             }
@@ -193,6 +222,27 @@ impl World {
         if !was_open && self.servers[at].is_master() && self.servers[at].paused_until != Ms::MAX {
             self.opened_by_segue(at, sender, sent_at);
         }
+    }
+
+    /// Starts the process that ends a postponement if the sidecar doesn't.
+    pub fn start_guard(&mut self, at: usize, delay: Ms) {
+        let due = self.now + delay;
+        self.servers[at].guard_at = Some(due);
+        self.after(delay, move |world| world.run_guard(at, due));
+    }
+
+    fn run_guard(&mut self, at: usize, due: Ms) {
+        if self.servers[at].guard_at != Some(due) {
+            return;
+        }
+        // Its commands wait for a frozen server.
+        if !self.servers[at].answers(self.now) {
+            return self.after(GUARD_RETRY_TIME, move |world| world.run_guard(at, due));
+        }
+        note!(self, "the guard of {} ends the postponement", self.names[at]);
+        self.seen.extend(self.servers[at].is_writable_replica.then_some(Seen::EndedByGuard));
+        self.servers[at].guard_at = None;
+        self.servers[at].end_postponement();
     }
 
     /// Lets a replica that is linked with its master take the role over without a loss.
@@ -240,6 +290,10 @@ impl World {
             if self.servers[at].is_writable(self.now) {
                 self.write(at);
             }
+            let server = &self.servers[at];
+            if server.is_writable_replica && server.role != Role::Master && server.paused_until <= self.now {
+                self.fail(format!("{} accepts writes as a replica", self.names[at]));
+            }
             if self.servers[at].is_running && self.rng.u8(..16) == 0 && self.setup.saves_often {
                 self.servers[at].save();
             }
@@ -250,6 +304,7 @@ impl World {
         let server = &mut self.servers[at];
         (server.is_running, server.is_crashed, server.is_linked) = (false, false, false);
         (server.paused_until, server.frozen_until, server.branch_offset) = (0, 0, None);
+        (server.is_writable_replica, server.guard_at) = (false, None);
         server.save();
         server.close_sessions();
     }

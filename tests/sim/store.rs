@@ -25,6 +25,8 @@ use crate::{
 };
 
 const ANSWER_TIME_MAX: Ms = 2000;
+/// Time after the longest pause at which the guard of a postponement acts.
+const GUARD_DELAY: Ms = 2000;
 /// Time after which TCP repeats a segment.
 const RETRANSMIT_TIME: Ms = 200;
 
@@ -170,6 +172,8 @@ struct Sockets<'a> {
     pause_time_max: Ms,
     paused_at: Option<Ms>,
     is_demoted: bool,
+    /// True from the start of the guard until it is dismissed.
+    postpones: bool,
 }
 
 impl Sockets<'_> {
@@ -210,6 +214,13 @@ impl Pair for Sockets<'_> {
     }
 
     async fn pause(&mut self) -> Result<(), StepError> {
+        {
+            let mut world = self.old.handle.lock();
+            self.postpones = world.setup.can_hold;
+            if self.postpones {
+                world.start_guard(self.old.server, self.pause_time_max + GUARD_DELAY);
+            }
+        }
         let until = *self.paused_at.insert(self.now()) + self.pause_time_max;
         let [_, paused] = self.old.send(Command::Pause(self.pause_time_max)).await?;
         while !self.has_everything(&paused).await? {
@@ -223,7 +234,8 @@ impl Pair for Sockets<'_> {
 
     async fn demote(&mut self) -> Result<(), StepError> {
         self.is_demoted = true;
-        let [_, parked] = self.old.send(Command::Park).await?;
+        let park = if self.postpones { Command::ParkAndPostpone } else { Command::Park };
+        let [_, parked] = self.old.send(park).await?;
         if self.has_everything(&parked).await? { Ok(()) } else { Err(StepError::not_yet("a late write")) }
     }
 
@@ -234,11 +246,15 @@ impl Pair for Sockets<'_> {
     }
 
     async fn follow(&mut self) -> Result<(), StepError> {
-        Ok(self.old.send(Command::Follow(self.new.server)).await.map(drop)?)
+        let follow = if self.postpones { Command::FollowPostponed } else { Command::Follow };
+        Ok(self.old.send(follow(self.new.server)).await.map(drop)?)
     }
 
     async fn tell(&mut self) {
         drop(self.new.announce().await);
+        if self.postpones {
+            drop(self.old.send(Command::EndPostponement).await);
+        }
     }
 
     fn paused_for(&self) -> Option<Duration> {
@@ -247,6 +263,13 @@ impl Pair for Sockets<'_> {
     }
 
     async fn resume(&mut self) {
+        if std::mem::take(&mut self.postpones) {
+            let is_postponed = self.old.handle.lock().servers[self.old.server].is_writable_replica;
+            if is_postponed && self.old.send(Command::EndPostponement).await.is_err() {
+                return;
+            }
+            self.old.handle.lock().servers[self.old.server].guard_at = None;
+        }
         if self.paused_at.is_some() {
             drop(self.old.release().await);
         }
@@ -307,7 +330,7 @@ impl Store for Handle {
         let new = self.connect(at_port(switchover.to.port())).await?;
         let pause_time_max = switchover.pause_time_max.as_millis() as Ms;
         switchover::run(
-            &mut Sockets { old, new, pause_time_max, paused_at: None, is_demoted: false },
+            &mut Sockets { old, new, pause_time_max, paused_at: None, is_demoted: false, postpones: false },
             control,
         )
         .await
