@@ -19,6 +19,7 @@ use segue_upgrade::{
     request::{RequestError, UpgradeRequest, ValidatedRequest},
     state::{Entry, EntryResponse, State},
     status,
+    steps::Step,
 };
 use serde::Deserialize;
 use serde_json::json;
@@ -144,11 +145,17 @@ pub(super) async fn run_action(
         };
         return match action {
             UpgradeAction::Plan => {
-                let plan = PlanStatus {
+                let mut plan = PlanStatus {
                     managers: control.managers(),
                     modules: control.modules_to_load(&transaction.to),
                     ..status::plan(&transaction, &control.state())
                 };
+                if let Some(effect) = control.effect_on_clients(&transaction)
+                    && let Some(first_move) =
+                        plan.steps.iter_mut().find(|step| step.step == Step::MoveMaster.label())
+                {
+                    first_move.does += &format!("; {effect}");
+                }
                 Ok(json(StatusCode::OK, &plan))
             }
             _ => {

@@ -22,6 +22,7 @@ use segue_upgrade::{
     steps::Timestamp,
     strategy::UpgradeStrategy,
     topology::{NodeView, Role, Topology},
+    transaction::Transaction,
 };
 
 use super::{Agent, leader, shards, traffic};
@@ -84,6 +85,12 @@ pub trait UpgradeControl: Send + Sync + 'static {
     /// Names who else decides which server is master, as this node sees it.
     fn managers(&self) -> Vec<String> {
         Vec::new()
+    }
+
+    /// Returns what a move of the master role means for clients in this upgrade, if operators have to know.
+    #[doc(hidden)]
+    fn effect_on_clients(&self, _transaction: &Transaction) -> Option<&'static str> {
+        None
     }
 
     /// Names the modules that the servers have now and that a release does not bring by itself.
@@ -207,6 +214,12 @@ impl UpgradeControl for Agent {
     fn managers(&self) -> Vec<String> {
         let managers = self.driver.as_ref().map(|driver| driver.managers().known()).unwrap_or_default();
         managers.into_iter().map(|manager| manager.description).collect()
+    }
+
+    fn effect_on_clients(&self, transaction: &Transaction) -> Option<&'static str> {
+        // A witness has neither rules nor a view of the managers.
+        self.driver.as_ref()?;
+        self.client_route(transaction).effect()
     }
 
     fn modules_to_load(&self, release: &Release) -> Vec<String> {

@@ -1,6 +1,6 @@
 //! Everything outside the agent except the server and the mesh: the relay and the hooks. The simulation substitutes its own.
 
-use std::{io, sync::Arc, time::Duration};
+use std::{io, net::IpAddr, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use segue_api::RefusalStatus;
@@ -11,8 +11,10 @@ use segue_config::{
 };
 use segue_core::{PeerName, Protocol, Release, StreamPosition};
 use segue_hosts::hooks;
+use segue_intercept::fixed_address;
 use segue_relay::{DataLosses, RelayContext, ReplicationStatus};
 use segue_store::cause::Cause;
+use tokio::task::spawn_blocking;
 
 use super::{Agent, apply};
 
@@ -40,6 +42,23 @@ pub trait Environment: Send + Sync {
     /// Returns `None` without a relay.
     fn carried_and_closed(&self) -> Option<[u64; 2]> {
         None
+    }
+
+    fn serves_fixed_address(&self) -> bool {
+        false
+    }
+
+    fn would_divert(&self, _from: IpAddr) -> bool {
+        false
+    }
+
+    /// Leads new clients of this node's server to the master. Returns false if the sidecar intercepts none.
+    async fn begin_fixed_address(&self) -> io::Result<bool> {
+        Ok(false)
+    }
+
+    async fn end_fixed_address(&self) -> io::Result<()> {
+        Ok(())
     }
 
     /// Applies the agreed release and translation to the relay for as long as it runs.
@@ -118,6 +137,37 @@ impl Environment for Sidecar {
 
     fn carried_and_closed(&self) -> Option<[u64; 2]> {
         Some(self.0.carried_and_closed())
+    }
+
+    fn serves_fixed_address(&self) -> bool {
+        self.0.serves_fixed_address()
+    }
+
+    fn would_divert(&self, from: IpAddr) -> bool {
+        self.0.would_divert(from)
+    }
+
+    async fn begin_fixed_address(&self) -> io::Result<bool> {
+        let relay = self.0.clone();
+        let begin = move || {
+            let config = relay.config();
+            let addresses = fixed_address::of_server(&config)?;
+            // Before the rules, so that no client is intercepted and then left on this server.
+            relay.serve_fixed_address(addresses.clone());
+            let begun = fixed_address::begin(&config, &addresses).map_err(io::Error::other);
+            if begun.is_err() {
+                relay.serve_fixed_address(Vec::new());
+            }
+            Ok(begun? && !addresses.is_empty())
+        };
+        spawn_blocking(begin).await?
+    }
+
+    async fn end_fixed_address(&self) -> io::Result<()> {
+        let config = self.config();
+        spawn_blocking(move || fixed_address::end(&config)).await?.map_err(io::Error::other)?;
+        self.0.serve_fixed_address(Vec::new());
+        Ok(())
     }
 
     async fn apply_agreed(&self, agent: &Agent) {

@@ -22,6 +22,7 @@
 //! | `outside_replicas` | finds replicas outside the deployment, so that they get a translation too |
 //! | `events` | passes the events of an upgrade to the operator's hook |
 //! | `traffic` | reports the links that pass this sidecar, and its share of an upgrade's report |
+//! | `fixed_address` | keeps this node's address working for clients while the master role is away |
 //! | `master_moved` | runs the operator's hook when this node's server has become master, and waits for that of another node |
 //! | `apply`, `translation` | apply the agreed release and translation to the relay |
 //! | `shards` | the shards of a cluster, and the steps that are different there |
@@ -43,6 +44,7 @@ pub mod environment;
 mod events;
 mod executor;
 mod finalize;
+pub mod fixed_address;
 mod followers;
 pub mod gates;
 mod leader;
@@ -137,6 +139,8 @@ pub struct Agent {
     losses: Arc<LossCounters>,
     reconnecting: Mutex<Reconnecting>,
     switchovers: SwitchoverRecord,
+    /// Held while the sidecar takes over its server's clients, or gives them back.
+    fixed_address: Mutex<()>,
     shards: KnownShards,
     metrics: Metrics,
     /// Newest report of this node.
@@ -178,6 +182,7 @@ impl Agent {
             losses,
             reconnecting: Mutex::default(),
             switchovers: SwitchoverRecord::open(&config.state.dir),
+            fixed_address: Mutex::default(),
             shards: KnownShards::default(),
             metrics,
             environment,
@@ -209,6 +214,7 @@ impl Agent {
         let mut tasks = JoinSet::new();
         tasks.spawn(stop.clone().run_until_cancelled_owned(events::run(self.clone())));
         tasks.spawn(stop.clone().run_until_cancelled_owned(outside_replicas::run(self.clone())));
+        tasks.spawn(stop.clone().run_until_cancelled_owned(fixed_address::run(self.clone())));
         for task in self.tasks() {
             tasks.spawn(stop.clone().run_until_cancelled_owned(task));
         }

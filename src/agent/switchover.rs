@@ -17,7 +17,9 @@ use segue_upgrade::{
 };
 
 use super::{
-    Agent, shards,
+    Agent,
+    fixed_address::ClientRoute,
+    shards,
     steps::{StepContext, StepRun},
 };
 
@@ -41,6 +43,7 @@ impl Agent {
             Err(_) if transaction.topology.is_master(target) && !transaction.is_held(target) => return Ok(()),
             own => own?,
         };
+        let route = if own.is_master { self.prepare_clients(transaction).await? } else { None };
         let mover = Mover { agent: self, context, action, target, own, attempt: Mutex::default() };
         let moved = mover.run(&Switchover { to, dial, pause_time_max: upgrade.pause_time_max }).await;
         let Attempt { mut pauses, impact, .. } = mover.attempt.into_inner();
@@ -55,6 +58,9 @@ impl Agent {
             self.tell_pause(pause).await;
         }
         run.output.extend(impact.and_then(|impact| impact.disconnections()));
+        if let Some(effect) = route.and_then(ClientRoute::effect).filter(|_| moved.is_ok()) {
+            run.output.push(format!("the role has left {}: {effect}", self.node));
+        }
         match moved {
             Err(error) if run.vain_pauses >= VAIN_PAUSES_MAX => Err(StepError::failed(format!(
                 "{error}; no more than {VAIN_PAUSES_MAX} tries are made, because each may pause the writes of the shard for 5 s"

@@ -211,6 +211,13 @@ fn plan_text(deployment: &Deployment) -> String {
         text += "Installing adds /usr/bin/segue, /etc/segue, the user segue, its systemd units\n\
                  and nftables rules. The hosts connect to each other on port 9902. No server\nrestarts.\n";
     }
+    if deployment.plan.keeps_address()
+        && deployment.nodes.iter().all(|node| node.changes.contains(&Change::Install))
+    {
+        text += "No Sentinel leads clients to a new master. During an upgrade, the master's\n\
+                 address keeps working, and the role returns at the end. Clients reconnect once;\n\
+                 those on these hosts themselves can't write while the role is away.\n";
+    }
     if deployment.nodes.iter().any(|node| node.changes.contains(&Change::ProtectAdmin)) {
         text += "From now on, changes and values need root on a host, this machine, or the token\n\
                  that [admin] token_file in /etc/segue/segue.toml specifies.\n";

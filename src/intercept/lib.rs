@@ -7,6 +7,7 @@
 //! | `cgroup` | finds out whether the server's cgroup exists |
 //! | [`apply`] | installs a plan with `nft` and `ip`, and removes it |
 //! | [`replicas`] | hosts that are intercepted because a replica was seen there |
+//! | [`fixed_address`] | clients that are intercepted while the master role is away |
 //! | [`pod`] | the fixed rules of a pod |
 //! | [`guard`] | removes the rules when the sidecar is gone |
 //! | [`watch`] | puts rules back that somebody else has removed |
@@ -23,6 +24,7 @@ mod probe_host;
 mod standby;
 
 pub mod apply;
+pub mod fixed_address;
 pub mod guard;
 pub mod plan;
 pub mod pod;

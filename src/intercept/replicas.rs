@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, net::IpAddr};
 use segue_base::atomic_file;
 use segue_config::{Cidr, Config};
 
-use super::{InterceptError, Plan, install, watch};
+use super::{InterceptError, Plan, fixed_address, install, watch};
 
 const FILE: &str = "intercept-replicas.json";
 /// Number of hosts that are remembered. The oldest are dropped first.
@@ -22,8 +22,12 @@ pub fn plan(config: &Config) -> Option<Plan> {
 }
 
 fn plan_with(config: &Config, hosts: &[IpAddr]) -> Option<Plan> {
+    let includes_clients = !fixed_address::addresses(config).is_empty();
     let mut config = config.clone();
     // An empty list includes everybody.
+    if let Some(intercept) = config.intercept.as_mut().filter(|_| includes_clients) {
+        intercept.include.clear();
+    }
     if let Some(intercept) = config.intercept.as_mut().filter(|it| !it.include.is_empty()) {
         let added = hosts.iter().filter(|host| !intercept.include.iter().any(|range| range.contains(**host)));
         let added: Vec<Cidr> = added.filter_map(|host| host.to_string().parse().ok()).collect();

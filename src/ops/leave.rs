@@ -20,6 +20,7 @@ use crate::{
     Error, Event, Progress, Servers,
     client::{self, Sidecar, typed},
     escape_control,
+    init::{CONFIG_FILE, hooks::SYSTEM_FOLDER},
 };
 
 /// Time for a replica to begin to replicate from its master directly. A full sync that has begun may take any time.
@@ -65,6 +66,7 @@ pub async fn run(
         }
     }
     if let Some(plan) = Plan::of(config) {
+        check_fixed_address(config).await?;
         watch::withdraw(&plan, &config.state.dir, || intercept::release(&plan)).map_err(Error::failed)?;
         let step =
             "new connections are no longer intercepted; existing connections use the sidecar until it ends";
@@ -244,6 +246,32 @@ async fn wait_until_linked(driver: &dyn Store, master: &StoreAddress) -> Result<
         }
         sleep(POLL_PERIOD).await;
     }
+}
+
+/// Checks that no client reaches another node's server by this node's address, because the role has not returned.
+async fn check_fixed_address(config: &Config) -> Result<(), Error> {
+    let (Some(intercept), Some(own)) = (&config.intercept, &config.node.store) else { return Ok(()) };
+    let Ok(response) = client::get(&Sidecar::of_config(config.admin.clone().into()), "/v1/status").await
+    else {
+        return Ok(());
+    };
+    let status: Status = typed(response)?;
+    let is_led_away = |link: &&LinkStatus| {
+        let is_inbound =
+            link.listen.parse().is_ok_and(|at: SocketAddr| at.port() == intercept.inbound_listen_port);
+        is_inbound && link.listener.peer.as_ref().is_some_and(|peer| **peer != *config.node.id)
+    };
+    let led_away: Vec<_> = status.links.iter().filter(is_led_away).collect();
+    let Some(master) = led_away.first().map(|link| escape_control(&link.listener.address)) else {
+        return Ok(());
+    };
+    let clients = led_away.iter().map(|link| escape_control(&link.dialer.address)).collect();
+    Err(Error::failed(format_args!(
+        "these clients reach the master {master} by the address of {}: {}; point them at the master, or move the role back \
+         by running this as root on the master's host: segue hand-over --config {SYSTEM_FOLDER}/{CONFIG_FILE} --to {own}",
+        config.node.id,
+        list(&clients)
+    )))
 }
 
 /// Checks that no replica or client connects through this node's sidecar any more. Those whose connections were intercepted

@@ -121,7 +121,7 @@ const TABLES: &[Table] = &[
         ("attempts_max", Is("3"), "Attempts for each step: 1 to 16."),
         ("step_time_max", Like("5 minutes without progress"), "Timeout of a step."),
         ("gate_time_max", Like("10 minutes without progress"), "Time after which a closed gate pauses the upgrade."),
-        ("return_master", Is("false"), "Finally moves the master role back to the node that had it."),
+        ("return_master", Is("false"), "Finally moves the master role back to the node that had it, [whose address keeps working](clients.md#a-fixed-address) meanwhile."),
         ("ignore_settings", Unset, "Settings, `\"user NAME\"` and `\"module NAME\"` that may [differ](hosts.md#what-the-preflight-proves) between nodes and after a restart, and each `\"server PORT\"` that may share the package."),
         ("losses_max", Is("0"), "Omitted items at which gates still open."),
         ("lag_bytes_max", Is("1048576"), "Lag at which a replica still counts as in sync."),

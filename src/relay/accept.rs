@@ -22,6 +22,7 @@ use super::{
     admission::{Limit, OVERDRAFT_TIME_MAX},
     connect::ConnectError,
     context::RelayContext,
+    fixed_address,
     link::{EndReason, Link},
     master_link::connection::{self, Outcome, Ticket},
     pump::Pump,
@@ -107,8 +108,10 @@ async fn handle_connection(
             return;
         }
     };
+    let diverted = fixed_address::divert(&context, &kind, &dialer, dialer_address.ip()).map(Arc::new);
+    let carries = diverted.is_some() || context.config().carrying_links.contains(&kind.listen());
+    let kind = diverted.unwrap_or(kind);
     // Boxed, so that their variables are freed here: those that live across an await cost each idle link their size.
-    let carries = context.config().carrying_links.contains(&kind.listen());
     let ticket = if carries { Box::pin(Ticket::get(&context)).await } else { None };
     let established = Box::pin(establish(&context, &kind, dialer, dialer_address)).await;
     let Some((mut link, mut route, mut streams)) = established else { return };
@@ -181,6 +184,8 @@ async fn establish(
         }
     };
     let link = register(context, &route, dialer_address, &streams);
+    link.info().follows_master =
+        matches!(kind, ListenerKind::Configured(link) if link.to == LinkTarget::Master);
     Some((link, Box::new(route), Box::new(streams)))
 }
 

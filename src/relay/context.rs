@@ -23,6 +23,7 @@ use tokio_util::sync::CancellationToken;
 use super::{
     admission::{Admission, Limit},
     empty_master::EmptyMasters,
+    fixed_address::FixedAddress,
     link::{Link, LinkTable},
     listeners::ListenerSet,
     loss_report::LossReport,
@@ -59,6 +60,7 @@ pub struct RelayContext {
     pub(super) sessions: SessionServices,
     pub(super) master: MasterFinder,
     pub(super) carried: Carried,
+    pub(super) fixed_address: FixedAddress,
     pub(super) taps: Taps,
     pub(super) metrics: Metrics,
     log_throttle: LogThrottle,
@@ -117,6 +119,7 @@ impl RelayContext {
             sessions,
             master: MasterFinder::default(),
             carried: Carried::new(config.state.dir.clone()),
+            fixed_address: FixedAddress::default(),
             taps: Taps::default(),
             metrics,
             log_throttle: LogThrottle::default(),

@@ -19,6 +19,7 @@
 //! | `handover` | how a replica is linked to its master, for the messages by which a cluster moves the role |
 //! | `role_order` | keeps the messages that tell a server's role in order across its links |
 //! | `master_link` | carries the clients of links with `to = "master"` to a new master |
+//! | `fixed_address` | makes the server's own address such a link while the role is away |
 //! | `pairing` | joins the two links of a dual-channel sync |
 //! | `empty_master` | refuses a full sync that would wipe a replica during an upgrade |
 //! | `refusals` | recent refusals, and their back-off |
@@ -44,6 +45,7 @@ mod copy;
 mod copy_tls;
 mod drain;
 mod empty_master;
+mod fixed_address;
 mod handover;
 mod legacy;
 mod link;
@@ -75,7 +77,7 @@ mod workers;
 use std::{
     collections::BTreeSet,
     io,
-    net::TcpListener,
+    net::{IpAddr, SocketAddr, TcpListener},
     sync::{Arc, atomic::Ordering::Relaxed},
     time::{Duration, Instant},
 };
@@ -172,6 +174,7 @@ impl Relay {
         if context.keeps_clients.load(Relaxed) {
             drain::drain_servers(&context).await;
         } else {
+            context.carried.settle_for_exit().await;
             drain::drain(&context, |_| true).await;
             context.end_links();
             context.listeners.ended().await;
@@ -244,6 +247,23 @@ impl RelayContext {
     pub fn carried_and_closed(&self) -> [u64; 2] {
         ["carried", "closed"]
             .map(|outcome| self.metrics.master_link_moves.with_label_values(&[outcome]).get())
+    }
+
+    /// Leads new clients of these addresses of this node's server to the master. Without any, they reach that server again.
+    #[doc(hidden)]
+    pub fn serve_fixed_address(&self, addresses: Vec<SocketAddr>) {
+        self.fixed_address.set(addresses);
+    }
+
+    #[doc(hidden)]
+    pub fn serves_fixed_address(&self) -> bool {
+        self.fixed_address.is_served()
+    }
+
+    /// See [`fixed_address::would_divert`].
+    #[doc(hidden)]
+    pub fn would_divert(&self, from: IpAddr) -> bool {
+        fixed_address::would_divert(self, from)
     }
 
     /// Lets new links leave content out, while a rollback runs whose losses the operator has accepted.

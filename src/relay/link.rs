@@ -162,6 +162,8 @@ pub struct LinkInfo {
     /// True if the dialer is a client of the server, so that this is not a replication link. The client may be another
     /// server, which migrates keys.
     pub client: bool,
+    /// True if the link leads to whichever node is master.
+    pub follows_master: bool,
     /// True for a link of the cluster bus.
     pub bus: bool,
 }

@@ -44,7 +44,10 @@ use segue_base::{
 };
 use segue_config::{Additions, Admin, Config};
 use segue_consensus::raft;
-use segue_intercept::guard::{self, RunLock};
+use segue_intercept::{
+    fixed_address,
+    guard::{self, RunLock},
+};
 use segue_relay::{Relay, RelayContext};
 use tokio::{
     runtime,
@@ -160,6 +163,7 @@ async fn serve(options: SidecarOptions, additions: Additions, origin: Origin) ->
     let probe = registry::probe(&config, probe);
     let relay = Relay::bind(config, protocol, probe, sockets.clone()).map_err(Failure::failed)?;
     close_unclaimed(&sockets, takeover.is_some())?;
+    relay.context().serve_fixed_address(fixed_address::addresses(&relay.context().config()));
     if origin == Origin::Derived {
         relay.context().distrust_config();
     }

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | here | connections of links, and the options of every socket |
 //! | [`listeners`] | listening sockets |
+//! | [`listening`] | the addresses on which other processes listen |
 //! | [`inherit`] | listening sockets from the service manager or the previous sidecar |
 //! | [`accept`] | accepts connections up to a limit |
 //! | [`unix`] | listening Unix sockets |
@@ -14,6 +15,7 @@
 pub mod accept;
 pub mod inherit;
 pub mod listeners;
+pub mod listening;
 pub mod orig_dst;
 pub mod pipes;
 pub mod rlimit;

@@ -126,6 +126,13 @@ fn notes(plan: &Plan) -> Vec<String> {
         };
         notes.push(format!("Sentinels that watch the cluster: {sentinels}; {effect}"));
     }
+    if plan.keeps_address() {
+        notes.push(
+            "no Sentinel leads clients to a new master, so the master's address keeps working during an upgrade, and the role \
+             returns at the end. Clients reconnect once; those on the nodes' own hosts can't write while the role is away"
+                .to_owned(),
+        );
+    }
     let modules = plan.nodes.iter().find(|planned| !planned.node.description.modules.is_empty());
     if let Some(planned) = modules {
         let modules = planned.node.description.modules.join(", ");

@@ -3,9 +3,9 @@
 use std::{collections::HashMap, time::Duration};
 
 use futures_util::future::join_all;
-use segue_agent::preflight;
+use segue_agent::{fixed_address, preflight};
 use segue_base::net;
-use segue_config::{Config, Credentials, LinkTarget, Peer, StoreAddress, intercept::InterceptMode};
+use segue_config::{Config, Credentials, Peer, StoreAddress, intercept::InterceptMode};
 use segue_core::{PeerName, Release, Verdict};
 use segue_store::{
     control::Store,
@@ -294,9 +294,9 @@ fn check_status(
 
 /// Notes if clients would have to find a new master by themselves.
 fn check_ways_to_master(config: &Config, is_watched: bool, wording: &Wording, findings: &mut Findings) {
-    let leads = config.links.iter().any(|link| link.to == LinkTarget::Master);
-    let tells = config.upgrade.as_ref().is_some_and(|upgrade| upgrade.hooks.master_moved.is_some());
-    if is_watched || leads || tells {
+    let returns = config.upgrade.as_ref().is_some_and(|upgrade| upgrade.return_master);
+    let can_serve = fixed_address::can_serve(config);
+    if is_watched || fixed_address::leads_clients(config) || returns && can_serve {
         return;
     }
     findings.note(
@@ -306,7 +306,11 @@ fn check_ways_to_master(config: &Config, is_watched: bool, wording: &Wording, fi
             "neither {}s, nor a hook master_moved, nor a [[link]] with to = \"master\" lead clients to a new master",
             wording.manager
         ),
-        "see docs/master.md, Load balancers, unless yours checks the roles of the servers itself",
+        if can_serve {
+            "if they know only the master's address, set return_master = true in [upgrade], which keeps it working"
+        } else {
+            "see docs/master.md, Load balancers, unless yours checks the roles of the servers itself"
+        },
     );
 }
 

@@ -170,6 +170,11 @@ struct Job {
 /// # Errors
 /// A host refuses the login or lacks something.
 pub fn plan(options: &Options, context: &Context<'_>, progress: &Progress) -> Result<Intent, Error> {
+    if let Some((_, host)) = options.witness.as_ref().and_then(|witness| witness.split_once('@')) {
+        return Err(Error::invalid(format_args!(
+            "--witness takes a host, such as {host}; give the user with --ssh"
+        )));
+    }
     let known = remembered(options)?;
     let first = match (&options.host, known.iter().flat_map(|cluster| &cluster.hosts).next()) {
         (Some(host), _) => Destination { host: host.clone(), user: options.user.clone(), jump: None },

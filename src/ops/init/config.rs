@@ -132,6 +132,8 @@ pub struct Content<'a> {
     pub data_dir: Option<String>,
     /// True for a cluster with shards, whose servers can't be told their master when they start.
     pub has_shards: bool,
+    /// See [`Plan::keeps_address`](super::Plan::keeps_address).
+    pub keeps_address: bool,
     pub starter: &'a Starter,
     pub uses_systemd: bool,
     pub hooks: &'a [Hook],
@@ -267,6 +269,12 @@ impl Content<'_> {
         }
         if self.has_shards {
             writeln!(text, "start_as_secondary = true")?;
+        }
+        if self.keeps_address {
+            writeln!(
+                text,
+                "# The master's address keeps working while the role is away.\nreturn_master = true"
+            )?;
         }
         match self.starter {
             Starter::Package(_) => writeln!(text, "\n[upgrade.host]\nkind = \"packages\"")?,

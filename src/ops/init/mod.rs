@@ -263,6 +263,17 @@ impl Plan {
         self.nodes.iter().map(|planned| planned.node.description.sentinels).max().unwrap_or_default()
     }
 
+    /// Returns whether the sidecars keep the master's address working, because nothing else leads clients to a new master.
+    #[must_use]
+    pub fn keeps_address(&self) -> bool {
+        let has_hook = self.hooks.iter().any(|hook| hook.name == "master_moved");
+        self.way != Way::Links
+            && self.nodes.len() > 1
+            && !self.has_shards
+            && self.managers() == 0
+            && !has_hook
+    }
+
     /// Returns the replicas that have to replicate from another address, with the sidecar at which it is. Under managers there are
     /// none, because those would make the master a replica of its own sidecar.
     pub fn follow(&self) -> Vec<(&PlannedNode, &Member)> {
@@ -347,6 +358,7 @@ impl Plan {
             state_dir: self.uses_systemd.then_some(SYSTEM_STATE_DIR),
             data_dir: description.and_then(|found| Some(found.data_dir.as_ref()?.display().to_string())),
             has_shards: self.has_shards,
+            keeps_address: self.keeps_address(),
             starter: &self.starter,
             uses_systemd: self.uses_systemd,
             hooks: &self.hooks,

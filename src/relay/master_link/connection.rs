@@ -193,6 +193,7 @@ impl Connection<'_> {
         streams[1] = stream;
         let next = accept::register(context, &route, self.link.dialer_address(), streams);
         next.info().client = true;
+        next.info().follows_master = true;
         *self.route = route;
         let previous = std::mem::replace(self.link, next);
         previous.set_buffered(0);

@@ -80,6 +80,12 @@ impl Carried {
         }
     }
 
+    /// Waits for the outstanding replies, so that no client is left wondering whether a command has run.
+    pub async fn settle_for_exit(&self) {
+        let _closed_regardless =
+            self.roster.direct(Phase::Hold, None, Audience::Only(|_| false), HELD_STALL_TIME_MAX).await;
+    }
+
     /// Wakes the connections that have slept through the last switchover, and waits until they have followed it.
     async fn gather(&self) {
         let _gathering = self.gathering.lock().await;

@@ -2,7 +2,6 @@
 
 use std::{future::pending, sync::Arc, time::Duration};
 
-use segue_config::LinkTarget;
 use segue_core::PeerName;
 use segue_store::driver::DriverError;
 use tokio::time::{Instant, sleep, sleep_until};
@@ -57,7 +56,8 @@ async fn watch_master(context: &RelayContext) {
 }
 
 fn carries(context: &RelayContext) -> bool {
-    !context.config().carrying_links.is_empty()
+    let accepts_clients = !context.config().carrying_links.is_empty() || context.fixed_address.is_served();
+    accepts_clients || context.carried.roster.len() > 0
 }
 
 /// Waits for a switchover of this master, and follows it.
@@ -110,11 +110,5 @@ fn disconnect_strays(context: &RelayContext, master: &PeerName, found_at: Instan
 }
 
 fn links(context: &RelayContext) -> Vec<Arc<Link>> {
-    let config = context.config();
-    let listeners: Vec<_> =
-        config.links.iter().filter(|link| link.to == LinkTarget::Master).map(|link| link.listen).collect();
-    if listeners.is_empty() {
-        return Vec::new();
-    }
-    context.links.lock().values().filter(|link| listeners.contains(&link.listen)).cloned().collect()
+    context.links.lock().values().filter(|link| link.info().follows_master).cloned().collect()
 }

@@ -27,7 +27,7 @@ const ACCOUNTS: [&str; 6] =
 pub struct Site {
     pub laptop: Machine,
     pub machines: Vec<Machine>,
-    clients: Host,
+    pub clients: Host,
     folder: tempfile::TempDir,
     _network: segue_lab::netns::Network,
 }

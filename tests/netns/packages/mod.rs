@@ -3,6 +3,7 @@
 
 mod access;
 mod disturbed;
+mod fixed_address;
 mod laptop;
 mod members;
 mod previous;

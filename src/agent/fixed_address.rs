@@ -1,0 +1,164 @@
+//! Keeps this node's address working for clients while the master role is away, if nothing else leads them to the new master.
+//!
+//! The sidecar takes over new connections before the role moves. The switchover then disconnects the existing ones, and their
+//! clients come back through the sidecar, which carries them from then on.
+
+use std::{
+    sync::{Arc, atomic::Ordering::Relaxed},
+    time::Duration,
+};
+
+use segue_config::{Config, InterceptMode, LinkTarget};
+use segue_store::cause::StepError;
+use segue_upgrade::{steps::Step, transaction::Transaction};
+
+use super::{Agent, PERIOD};
+
+/// Length of a period that shows that the guard may have bypassed this sidecar, which it does after 1.5 s.
+const HUNG_AFTER: Duration = Duration::from_millis(1400);
+
+/// Returns whether the config has a way of its own for clients to find a new master. Managers are another one.
+#[must_use]
+pub fn leads_clients(config: &Config) -> bool {
+    let has_link = config.links.iter().any(|link| link.to == LinkTarget::Master);
+    has_link || config.upgrade.as_ref().is_some_and(|upgrade| upgrade.hooks.master_moved.is_some())
+}
+
+/// Returns whether a sidecar with this config can take over its server's clients. With `redirect`, they would arrive at another
+/// port, which a firewall may block.
+#[must_use]
+pub fn can_serve(config: &Config) -> bool {
+    config.intercept.as_ref().is_some_and(|intercept| intercept.mode == InterceptMode::Tproxy)
+}
+
+/// How clients that know only the master's address fare when the role moves.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ClientRoute {
+    /// Managers, a cluster, a hook or a link lead them to the new master.
+    Led,
+    FixedAddress,
+    /// Segue knows of nothing that leads them there.
+    Unknown,
+}
+
+impl ClientRoute {
+    /// Returns what an operator has to know about a move, as a clause.
+    #[must_use]
+    pub const fn effect(self) -> Option<&'static str> {
+        match self {
+            Self::Led => None,
+            Self::FixedAddress => {
+                Some("its address keeps working, and clients on other hosts reconnect once")
+            }
+            Self::Unknown => Some("clients that know only its address can't write while it is a replica"),
+        }
+    }
+}
+
+/// Looks after the clients of this node's address for as long as the sidecar leads them to the master.
+pub async fn run(agent: Arc<Agent>) {
+    // While no sidecar ran, or while it hung, clients have reached the server itself.
+    let mut may_have_strays = true;
+    loop {
+        let slept_at = agent.clock.now();
+        agent.clock.sleep(PERIOD).await;
+        if agent.clock.since(slept_at) > HUNG_AFTER {
+            // The guard needs a moment to restore the rules.
+            may_have_strays = true;
+            continue;
+        }
+        if !agent.environment.serves_fixed_address() {
+            may_have_strays = false;
+            continue;
+        }
+        let _changing = agent.fixed_address.lock().await;
+        if agent.is_role_back().await {
+            agent.end_fixed_address().await;
+        } else if may_have_strays {
+            may_have_strays = !agent.disconnect_strays().await;
+        }
+    }
+}
+
+impl Agent {
+    pub(super) fn client_route(&self, transaction: &Transaction) -> ClientRoute {
+        let config = self.config();
+        let has_managers = self.driver.as_ref().is_some_and(|driver| !driver.managers().known().is_empty());
+        let returns = transaction.options().is_some_and(|options| !options.return_to.is_empty());
+        if has_managers || transaction.topology.has_shards() || leads_clients(&config) {
+            ClientRoute::Led
+        } else if returns && can_serve(&config) {
+            ClientRoute::FixedAddress
+        } else {
+            ClientRoute::Unknown
+        }
+    }
+
+    /// Takes over the new clients of this node's server, if the role is about to leave and will return. Returns how clients fare,
+    /// unless the role has only been here for a while.
+    pub(super) async fn prepare_clients(
+        &self,
+        transaction: &Transaction,
+    ) -> Result<Option<ClientRoute>, StepError> {
+        let _changing = self.fixed_address.lock().await;
+        let route = self.client_route(transaction);
+        if route != ClientRoute::FixedAddress {
+            return Ok((transaction.topology.master_moves == 0).then_some(route));
+        }
+        if !self.is_home(transaction) {
+            return Ok(None);
+        }
+        let is_served = self.environment.begin_fixed_address().await.map_err(|error| {
+            StepError::not_yet(format!(
+                "the sidecar can't take over the clients of this node's address: {error}"
+            ))
+        })?;
+        Ok(Some(if is_served { route } else { ClientRoute::Unknown }))
+    }
+
+    async fn end_fixed_address(&self) {
+        match self.environment.end_fixed_address().await {
+            Ok(()) => {
+                tracing::info!("the master role is back, so new clients reach this node's server directly")
+            }
+            Err(error) if self.log_allowed("fixed address").is_some() => {
+                tracing::warn!(%error, "new clients still reach this node's server through the sidecar");
+            }
+            Err(_) => {}
+        }
+    }
+
+    /// Makes the clients reconnect that have reached this node's server while it is a replica. Returns false if it is too early.
+    async fn disconnect_strays(&self) -> bool {
+        let (Some(driver), Some(upkeep)) = (&self.driver, self.upkeep()) else { return true };
+        let has_rules = segue_intercept::watch::wanted(&self.config().state.dir).is_some();
+        match driver.status().await {
+            Ok(own) if own.is_master => return true,
+            Ok(_) if has_rules => {}
+            _ => return false,
+        }
+        let disconnected = upkeep.disconnect_clients(&|from| self.environment.would_divert(from)).await;
+        if let Ok(clients @ 1..) = disconnected {
+            tracing::warn!(
+                clients,
+                "clients had reached this node's replica while the sidecar was away, and were disconnected"
+            );
+        }
+        disconnected.is_ok()
+    }
+
+    fn is_home(&self, transaction: &Transaction) -> bool {
+        transaction.options().is_some_and(|options| options.return_to.contains(&self.node))
+    }
+
+    async fn is_role_back(&self) -> bool {
+        let Some(driver) = &self.driver else { return false };
+        let is_master = driver.status().await.is_ok_and(|own| own.is_master);
+        let state = self.state();
+        let may_leave = |running: &Transaction| {
+            let is_leaving = running.unfinished().any(|action| action.step == Step::MoveMaster);
+            is_leaving || !self.is_home(running) || !running.topology.is_master(&self.node)
+        };
+        is_master && self.is_current.load(Relaxed) && !state.running().is_some_and(may_leave)
+    }
+}

@@ -1,0 +1,70 @@
+//! The addresses on which any process of this network namespace listens.
+
+use std::{
+    fs, io,
+    net::{IpAddr, SocketAddr},
+};
+
+const LISTEN_STATE: &str = "0A";
+
+/// Returns the addresses of the listening TCP sockets.
+///
+/// # Errors
+/// `/proc` can't be read.
+pub fn addresses() -> io::Result<Vec<SocketAddr>> {
+    let ipv4 = fs::read_to_string("/proc/self/net/tcp")?;
+    // A kernel without IPv6 has no such file.
+    let ipv6 = fs::read_to_string("/proc/self/net/tcp6").unwrap_or_default();
+    Ok(ipv4.lines().chain(ipv6.lines()).filter_map(listener_in).collect())
+}
+
+/// Returns whether a socket that listens on one address accepts connections to another.
+#[must_use]
+pub fn accepts(listener: SocketAddr, destination: SocketAddr) -> bool {
+    let is_wildcard = listener.ip().is_unspecified() && listener.is_ipv4() == destination.is_ipv4();
+    listener.port() == destination.port() && (is_wildcard || listener.ip() == destination.ip())
+}
+
+fn listener_in(line: &str) -> Option<SocketAddr> {
+    let [_number, local, _remote, LISTEN_STATE, ..] = *line.split_whitespace().collect::<Vec<_>>() else {
+        return None;
+    };
+    let (ip, port) = local.split_once(':')?;
+    // The kernel prints an address as 32-bit numbers in the host's byte order.
+    let mut bytes = Vec::new();
+    for word in ip.as_bytes().chunks(8) {
+        bytes.extend(u32::from_str_radix(str::from_utf8(word).ok()?, 16).ok()?.to_ne_bytes());
+    }
+    let ip = match <[u8; 4]>::try_from(&*bytes) {
+        Ok(ipv4) => IpAddr::from(ipv4),
+        Err(_) => IpAddr::from(<[u8; 16]>::try_from(bytes).ok()?),
+    };
+    Some(SocketAddr::new(ip, u16::from_str_radix(port, 16).ok()?))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::{TcpListener, TcpStream};
+
+    use super::*;
+
+    #[test]
+    fn listeners_are_found_and_connections_are_not() {
+        for address in ["127.0.0.9:0", "[::1]:0"] {
+            // A host may lack IPv6.
+            let Ok(listener) = TcpListener::bind(address) else { continue };
+            let client = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
+            let found = addresses().unwrap();
+            assert!(found.contains(&listener.local_addr().unwrap()), "{address}: {found:?}");
+            assert!(!found.contains(&client.local_addr().unwrap()));
+        }
+    }
+
+    #[test]
+    fn a_wildcard_accepts_every_address_of_its_family() {
+        let accepts = |listener: &str, to: &str| accepts(listener.parse().unwrap(), to.parse().unwrap());
+        assert!(accepts("0.0.0.0:1", "10.0.0.1:1") && accepts("10.0.0.1:1", "10.0.0.1:1"));
+        assert!(!accepts("10.0.0.1:1", "192.0.2.1:1") && !accepts("0.0.0.0:1", "10.0.0.1:2"));
+        assert!(!accepts("[::]:1", "10.0.0.1:1"));
+    }
+}

@@ -1,0 +1,65 @@
+//! Leads the clients of this node's address to the master, while the role is away.
+
+use std::net::{IpAddr, SocketAddr, TcpStream};
+
+use parking_lot::RwLock;
+use segue_base::net::{self, listening};
+use segue_config::{self as config, Direction, LinkTarget};
+
+use super::{context::RelayContext, route::ListenerKind};
+
+/// The addresses of this node's server that lead to the master.
+#[derive(Default)]
+pub struct FixedAddress(RwLock<Vec<SocketAddr>>);
+
+impl FixedAddress {
+    pub fn set(&self, addresses: Vec<SocketAddr>) {
+        *self.0.write() = addresses;
+    }
+
+    pub fn is_served(&self) -> bool {
+        !self.0.read().is_empty()
+    }
+
+    fn has(&self, destination: SocketAddr) -> bool {
+        self.0.read().iter().any(|address| listening::accepts(*address, destination))
+    }
+}
+
+/// Returns the link to the master that an intercepted connection takes, if it is a client's.
+pub fn divert(
+    context: &RelayContext,
+    kind: &ListenerKind,
+    dialer: &TcpStream,
+    from: IpAddr,
+) -> Option<ListenerKind> {
+    let ListenerKind::Intercepted { listen, direction: Direction::Inbound } = *kind else { return None };
+    if !context.fixed_address.is_served() {
+        return None;
+    }
+    // With tproxy, a socket has the address that was dialed.
+    let to = dialer.local_addr().ok().filter(|to| context.fixed_address.has(*to))?;
+    if is_of_node(context, from.to_canonical()) {
+        return None;
+    }
+    let tls = context.directory.uses_tls(context.directory.own_name(), to.port());
+    Some(config::Link { listen, to: LinkTarget::Master, peer: None, tls, bus: false }.into())
+}
+
+/// Returns whether a server or a sidecar may be at this address. They have to reach the real server.
+fn is_of_node(context: &RelayContext, ip: IpAddr) -> bool {
+    let config = context.config();
+    let is_included =
+        config.intercept.iter().flat_map(|intercept| &intercept.include).any(|range| range.contains(ip));
+    is_included || context.directory.any_at(ip)
+}
+
+/// Returns whether a new connection from this address would be led to the master.
+pub fn would_divert(context: &RelayContext, from: IpAddr) -> bool {
+    let from = from.to_canonical();
+    let is_local = from.is_loopback() || net::source_ip((from, 1).into()).is_ok_and(|own| own == from);
+    let config = context.config();
+    let is_excluded =
+        config.intercept.iter().flat_map(|intercept| &intercept.exclude).any(|range| range.contains(from));
+    context.fixed_address.is_served() && !is_local && !is_excluded && !is_of_node(context, from)
+}

@@ -1,0 +1,125 @@
+//! A master and its replicas without Sentinel, whose client knows only the master's address.
+
+use std::{
+    sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
+    thread,
+};
+
+use super::{
+    laptop::{DEPLOY, Site},
+    *,
+};
+
+const WAIT_TIME_MAX: Duration = Duration::from_secs(1);
+
+fn connect_to(address: SocketAddr) -> redis::RedisResult<redis::Connection> {
+    redis::Client::open(format!("redis://{address}"))?.get_connection()
+}
+
+/// What a client has seen that counts upwards, and reconnects when its connection is closed.
+#[derive(Default)]
+struct Client {
+    closed: AtomicU64,
+    longest_wait_ms: AtomicU64,
+    is_over: AtomicBool,
+}
+
+impl Client {
+    /// Fails on any error reply, and on a count that shows a lost or repeated write.
+    fn count(&self, address: SocketAddr) -> Result<u64> {
+        let connect = || connect_to(address);
+        let (mut connection, mut count, mut answered) = (connect()?, 0, Instant::now());
+        while !self.is_over.load(Relaxed) {
+            match redis::cmd("INCR").arg("n").query::<u64>(&mut connection) {
+                Ok(next) => {
+                    ensure!(next == count + 1, "{next} follows {count}");
+                    self.longest_wait_ms.fetch_max(answered.elapsed().as_millis().try_into()?, Relaxed);
+                    (count, answered) = (next, Instant::now());
+                }
+                Err(error) if error.is_io_error() => {
+                    self.closed.fetch_add(1, Relaxed);
+                    connection = connect()?;
+                }
+                Err(error) => return Err(error.into()),
+            }
+            thread::sleep(Duration::from_millis(5));
+        }
+        Ok(count)
+    }
+
+    /// Checks what the client has seen since the last call.
+    fn assert_served(&self, phase: &str) -> Result<()> {
+        let (closed, wait) =
+            (self.closed.swap(0, Relaxed), Duration::from_millis(self.longest_wait_ms.swap(0, Relaxed)));
+        println!("{phase}: {closed} closed connections, longest wait {wait:?}");
+        ensure!(closed <= 1, "{phase}: {closed} connections were closed");
+        ensure!(
+            !segue_lab::tier::is_idle() || wait < WAIT_TIME_MAX,
+            "{phase}: the client has waited {wait:?}"
+        );
+        Ok(())
+    }
+}
+
+#[test]
+#[ignore = "too long for every change: boots four Debian hosts"]
+fn a_client_with_a_fixed_address_hardly_notices_an_upgrade_and_a_rollback() -> Result<()> {
+    let site = Site::start()?;
+    let [master, _replica, witness] = &site.machines[..] else { unreachable!("three hosts were asked for") };
+    for machine in &site.machines {
+        machine.run("systemctl disable --now redis-sentinel")?;
+    }
+    witness.run("systemctl disable --now redis-server")?;
+    let client = Client::default();
+    let journey = || {
+        site.expect(
+            &format!("{DEPLOY} --witness {}", witness.host.ipv4()),
+            0,
+            &["the master's address keeps working", "ready:"],
+        )?;
+        client.assert_served("deploy")?;
+        site.expect("segue upgrade plan --to redis-8.0", 0, &["its address keeps working"])?;
+        site.expect("segue upgrade start --to redis-8.0 --wait --timeout 5m", 0, &[])?;
+        ensure!(master.is_master(), "the role has not returned");
+        client.assert_served("upgrade")?;
+        site.expect("segue upgrade rollback --wait --timeout 5m", 0, &[])?;
+        ensure!(master.is_master(), "the role has not returned");
+        client.assert_served("rollback")?;
+        site.expect("segue remove", 0, &["Segue is removed"])?;
+        client.assert_served("remove")
+    };
+    let count = thread::scope(|scope| {
+        let counter = scope.spawn(|| site.clients.enter(|| client.count(master.host.address(STORE_PORT))));
+        let done = journey();
+        client.is_over.store(true, Relaxed);
+        counter.join().unwrap().and_then(|count| done.map(|()| count))
+    })?;
+    assert_eq!(master.run("redis-cli get n")?, format!("{count}\n"));
+    Ok(())
+}
+
+#[test]
+#[ignore = "too long for every change: boots four Debian hosts"]
+fn a_client_that_has_reached_the_replica_reconnects_when_the_sidecar_returns() -> Result<()> {
+    let site = Site::start()?;
+    for machine in &site.machines {
+        machine.run("systemctl disable --now redis-sentinel")?;
+    }
+    let home = &site.machines[0];
+    site.expect(DEPLOY, 0, &["ready:"])?;
+    site.expect("segue upgrade start --to redis-8.0", 0, &[])?;
+    let has_left =
+        || Ok((home.run("redis-cli role | head -n 1").is_ok_and(|role| role == "slave\n")).then_some(()));
+    wait_for(WHOLE_TIME_MAX, has_left)?.context("the role stays")?;
+    site.expect("segue upgrade pause", 0, &[])?;
+    home.run("systemctl stop segue && systemctl start redis-server")?;
+
+    let connect = || site.clients.enter(|| Ok(connect_to(home.host.address(STORE_PORT))?));
+    let write = |connection: &mut redis::Connection| redis::cmd("INCR").arg("n").exec(connection);
+    let mut stranded = wait_for(SETTLE_TIME_MAX, || Ok(connect().ok()))?.context("the replica is down")?;
+    ensure!(write(&mut stranded).is_err_and(|error| error.code() == Some("READONLY")));
+    home.run("systemctl start segue")?;
+    let is_closed = || Ok(write(&mut stranded).is_err_and(|error| error.is_io_error()).then_some(()));
+    wait_for(SETTLE_TIME_MAX, is_closed)?.context("the client stays on the replica")?;
+    Ok(write(&mut connect()?)?)
+}
