@@ -26,6 +26,8 @@ pub async fn check(master: &ConnectOptions, key: &str) -> Result<(), DriverError
     let address = &master.address;
     let mut probe = redis::pipe();
     probe.add_command(write(key)).ignore().cmd("GET").arg(key);
+    // Clients that scan should not find the key. This needs no further right, unlike `DEL`.
+    probe.cmd("SET").arg(key).arg(PROBE_VALUE).arg("PX").arg(1).ignore();
     match client.ask_all::<(Option<String>,)>(&probe).await {
         Ok((Some(read),)) if read == PROBE_VALUE => Ok(()),
         // The sidecar's user needs no keys, and the server has understood the command.
