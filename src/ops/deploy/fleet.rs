@@ -25,7 +25,7 @@ use crate::{
 /// Time for new sidecars to elect a leader and to register.
 const MESH_TIME_MAX: Duration = Duration::from_secs(30);
 /// Time for replicas to reconnect through a new sidecar, before they are checked.
-const RECONNECT_TIME_MAX: Duration = Duration::from_secs(10);
+pub(super) const RECONNECT_TIME_MAX: Duration = Duration::from_secs(10);
 const POLL_PERIOD: Duration = Duration::from_millis(250);
 
 /// A root shell on each host, with the name of its node.

@@ -2,9 +2,9 @@
 //!
 //! These steps are shell commands, because a host may keep a package of an earlier Segue.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, time::Instant};
 
-use super::{Finding, Fleet, Shell};
+use super::{Finding, Fleet, Shell, fleet::RECONNECT_TIME_MAX};
 use crate::{
     Error,
     check::{MESH, Outcome, PATHS, RULES},
@@ -65,6 +65,19 @@ impl Situation {
         findings
     }
 
+    /// Checks until the replicas have had the time to reconnect. On a quiet cluster, new rules break a link only with the replica's
+    /// next acknowledgement, so it can be up when a check starts and down when it runs.
+    fn check_after_installing(self, fleet: &mut Fleet) -> Vec<Finding> {
+        let reconnected_by = Instant::now() + RECONNECT_TIME_MAX;
+        loop {
+            let is_final = Instant::now() >= reconnected_by;
+            let findings = self.check(fleet);
+            if is_final || !findings.iter().any(|finding| self.forbids_rules(finding)) {
+                return findings;
+            }
+        }
+    }
+
     fn forbids_rules(self, finding: &Finding) -> bool {
         let counts = self == Self::Uniform || PATHS.contains(&&*finding.check);
         finding.result == Outcome::Failed && finding.check != RULES && counts
@@ -106,7 +119,7 @@ pub fn check_and_install(fleet: &mut Fleet, situation: Situation) -> Result<Vec<
         if let Err(error) = on_new(fleet, install) {
             return on_new(fleet, withdraw).and(Err(error));
         }
-        findings = situation.check(fleet);
+        findings = situation.check_after_installing(fleet);
         if !findings.iter().any(forbids_rules) {
             return Ok(findings);
         }
