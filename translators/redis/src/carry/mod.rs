@@ -94,8 +94,7 @@ pub(crate) struct RedisCarrier {
     is_application: bool,
     /// Commands to send again once the session is restored.
     repeated: BytesMut,
-    /// After a move, the command that has to precede the first `WAIT`. See [`wait_mark`].
-    wait_mark: Option<&'static [u8]>,
+    wait_mark: WaitMark,
     /// The last cursor that this server has issued to this connection.
     last_cursor: Option<Cursor>,
     /// True from a move until the first scan.
@@ -131,8 +130,6 @@ enum Due {
 
 impl Due {
     const REFUSED_SESSION: &str = "the new master has refused a part of its session";
-    const REFUSED_MARK: &str =
-        "its WAIT would not cover its earlier writes, because its user lacks +publish or &__segue__:wait";
 
     const fn own(refusal: Option<&'static str>) -> Self {
         Self::Own { count: 1, refusal }
@@ -145,14 +142,30 @@ struct Transaction {
     count: usize,
 }
 
-/// Returns a command after which `WAIT` and `WAITAOF` cover everything that the server has at that time.
+/// A command after which `WAIT` and `WAITAOF` cover everything that the server has at that time. It precedes the first one after a move.
 ///
 /// They wait for an offset that the server records for each connection, which is 0 on a new one. Before 7.2, every command sets it
 /// to the current offset. From then on, only a command that is replicated does.
-fn wait_mark(release: Option<&Release>) -> &'static [u8] {
-    let is_before_7_2 =
-        release.and_then(releases::level).is_some_and(|level| (level.major, level.minor) < (7, 2));
-    if is_before_7_2 { PING } else { EMPTY_MESSAGE }
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+enum WaitMark {
+    #[default]
+    Unneeded,
+    Needed(&'static [u8]),
+    /// It is the last command of the link's own, and its reply is outstanding.
+    Sent(&'static [u8]),
+    /// That is harmless if the server refuses the `WAIT` too.
+    Refused(&'static [u8]),
+}
+
+impl WaitMark {
+    const UNCOVERED: &str =
+        "its WAIT would not cover its earlier writes, because its user lacks +publish or &__segue__:wait";
+
+    fn after_move(release: Option<&Release>) -> Self {
+        let is_before_7_2 =
+            release.and_then(releases::level).is_some_and(|level| (level.major, level.minor) < (7, 2));
+        Self::Needed(if is_before_7_2 { PING } else { EMPTY_MESSAGE })
+    }
 }
 
 impl RedisCarrier {
@@ -203,9 +216,10 @@ impl RedisCarrier {
 
     /// Sends the command that has to precede a `WAIT`, if there is one.
     fn send_wait_mark(&mut self, out: &mut Output) {
-        if let Some(mark) = self.wait_mark.take() {
+        if let WaitMark::Needed(mark) = self.wait_mark {
             out.to_server.extend_from_slice(mark);
-            self.expect(Due::own(Some(Due::REFUSED_MARK)), 0);
+            self.wait_mark = WaitMark::Sent(mark);
+            self.expect(Due::own(None), 0);
         }
     }
 
@@ -232,7 +246,7 @@ impl RedisCarrier {
         }
         out.to_server.extend_from_slice(&encoded);
 
-        self.wait_mark = self.is_application.then(|| wait_mark(release));
+        self.wait_mark = if self.is_application { WaitMark::after_move(release) } else { WaitMark::Unneeded };
         (self.last_cursor, self.may_have_foreign_cursor, self.is_detached) = (None, true, false);
         if let Some((Due::Blocked(blocking), _)) = &blocked {
             if blocking.is_wait() {

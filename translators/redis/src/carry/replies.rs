@@ -2,7 +2,7 @@
 
 use segue_core::carry::{Carrier, Output, Script, Standing};
 
-use super::{Due, RedisCarrier, Transaction, own_messages};
+use super::{Due, RedisCarrier, Transaction, WaitMark, own_messages};
 use crate::resp;
 
 /// Bytes of an error that tell its cause.
@@ -104,6 +104,9 @@ impl RedisCarrier {
             }
             return self.end.is_none();
         }
+        if !self.check_wait_mark(is_error) {
+            return false;
+        }
         let replies = match self.due.front().map(|(due, _)| due) {
             Some(Due::Own { refusal: Some(why), .. }) if is_error => {
                 self.end = Some(Standing::Broken(why));
@@ -137,6 +140,28 @@ impl RedisCarrier {
             self.finish_due(is_error, start.starts_with(b"-NO"), out);
         }
         self.end.is_none()
+    }
+
+    /// Follows the replies to the mark and to the `WAIT` behind it. Returns false if the latter would mislead the client.
+    fn check_wait_mark(&mut self, is_error: bool) -> bool {
+        let is_own = |(due, _): &(Due, usize)| matches!(due, Due::Own { .. });
+        let is_last_own = || match self.due.front() {
+            Some((Due::Own { count, .. }, _)) => {
+                self.answered + 1 == *count && !self.due.get(1).is_some_and(is_own)
+            }
+            _ => false,
+        };
+        self.wait_mark = match self.wait_mark {
+            WaitMark::Sent(mark) if is_last_own() && is_error => WaitMark::Refused(mark),
+            WaitMark::Sent(_) if is_last_own() => WaitMark::Unneeded,
+            WaitMark::Refused(mark) if is_error => WaitMark::Needed(mark),
+            WaitMark::Refused(_) => {
+                self.end = Some(Standing::Broken(WaitMark::UNCOVERED));
+                return false;
+            }
+            unchanged => unchanged,
+        };
+        true
     }
 
     fn finish_due(&mut self, is_error: bool, is_denied: bool, out: &mut Output) {

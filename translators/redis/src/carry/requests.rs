@@ -5,7 +5,7 @@ use std::time::Duration;
 use segue_core::carry::{Cursor, Output, Standing};
 
 use super::{
-    Due, KEPT_BYTES_MAX, RedisCarrier, Transaction,
+    Due, KEPT_BYTES_MAX, RedisCarrier, Transaction, WaitMark,
     command::{Kind, Meaning, kind, meaning},
     scan::ScanHead,
     state::size,
@@ -179,7 +179,7 @@ impl RedisCarrier {
                     return 0;
                 }
             }
-            Kind::Wait if self.wait_mark.is_some() && self.transaction.is_some() => {
+            Kind::Wait if self.wait_mark != WaitMark::Unneeded && self.transaction.is_some() => {
                 self.end = Some(Standing::Broken("its WAIT inside MULTI would not cover its earlier writes"));
                 return 0;
             }

@@ -243,6 +243,10 @@ fn the_first_wait_after_a_move_follows_a_command_that_sets_its_offset() {
         .attach("valkey-8.1")
         .pace(Pace::Normal)
         .client("WAITAOF 1 0 0");
+    // An error is passed on, and the mark precedes the next one.
+    assert_eq!(relay.server("-NOPERM -ERR").stands(Standing::Idle).out.to_client, b"-ERR\r\n");
+    relay.out = Output::default();
+    assert!(relay.client("WAITAOF 1 0 0").out.to_server.starts_with(mark.as_bytes()));
     assert!(relay.server("-NOPERM *2 :1 :0").is_broken() && relay.out.to_client.is_empty());
 }
 
