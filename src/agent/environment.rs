@@ -44,19 +44,23 @@ pub trait Environment: Send + Sync {
         None
     }
 
+    #[doc(hidden)]
     fn serves_fixed_address(&self) -> bool {
         false
     }
 
+    #[doc(hidden)]
     fn would_divert(&self, _from: IpAddr) -> bool {
         false
     }
 
     /// Leads new clients of this node's server to the master. Returns false if the sidecar intercepts none.
+    #[doc(hidden)]
     async fn begin_fixed_address(&self) -> io::Result<bool> {
         Ok(false)
     }
 
+    #[doc(hidden)]
     async fn end_fixed_address(&self) -> io::Result<()> {
         Ok(())
     }
