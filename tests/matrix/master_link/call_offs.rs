@@ -94,12 +94,15 @@ fn another_eviction_policy_stops_the_switchover() -> Result<()> {
 }
 
 #[test]
-fn a_successor_without_room_for_the_clients_stops_the_switchover() -> Result<()> {
+fn a_successor_without_room_for_the_clients_or_the_data_stops_the_switchover() -> Result<()> {
     let site = Site::start("redis-7.0", &[], "")?;
     Raw::connect(site.servers[1].port())?.ask("CONFIG SET maxclients 30")?;
     let mut clients = [0; 40].map(|_| Raw::connect(site.links[0]).unwrap());
     clients.iter_mut().try_for_each(|client| client.ask("INCR n").map(drop))?;
     let why = called_off(&site)?;
     ensure!(why.contains("maxclients is 30 on"), "{why}");
+    Raw::connect(site.servers[1].port())?.ask("CONFIG SET maxclients 10000 maxmemory 1000")?;
+    let why = called_off(&site)?;
+    ensure!(why.contains("maxmemory is 1000 on"), "{why}");
     Ok(())
 }

@@ -18,6 +18,9 @@ const COPIED: [&str; 5] = [
 ];
 /// Never copied, because another policy can delete data.
 const EVICTION: &str = "maxmemory-policy";
+const CLIENTS_MAX: &str = "maxclients";
+/// A replica ignores this limit. Once promoted, it evicts keys or refuses writes.
+const MEMORY_MAX: &str = "maxmemory";
 
 struct Difference {
     name: &'static str,
@@ -56,31 +59,34 @@ impl StorePair<'_> {
         differences
     }
 
-    /// Checks that the successor has room for the master's clients, before anything connects to it for them.
+    /// Checks that the successor has room for the master's clients and data, before anything connects to it for them.
     ///
     /// # Errors
-    /// Its `maxclients` is lower than the master's, and too low.
+    /// One of its limits is lower than the master's, and too low.
     pub(super) async fn check_room(&mut self) -> Result<(), StepError> {
-        let Some(Difference { of_master, of_successor, .. }) = self.differences(&["maxclients"]).await.pop()
-        else {
-            return Ok(());
-        };
-        let (own, secondary) = self.read_both().await?;
-        let needed = own.number("connected_clients") + secondary.number("connected_clients");
-        let (Ok(of_master), Ok(limit)) = (of_master.parse::<u64>(), of_successor.parse::<u64>()) else {
-            return Ok(());
-        };
-        if limit >= needed.min(of_master) {
-            return Ok(());
-        }
-        let successor = &self.switchover.to;
-        let shortage =
-            format!("maxclients is {limit} on {successor}, which would have {needed} connections as master");
-        if self.control.agreement().is_none() && !links::are_listening(&mut self.own.connection).await {
+        for Difference { name, of_master, of_successor } in self.differences(&[CLIENTS_MAX, MEMORY_MAX]).await
+        {
+            let (own, secondary) = self.read_both().await?;
+            let needed = match name {
+                CLIENTS_MAX => own.number("connected_clients") + secondary.number("connected_clients"),
+                _ => secondary
+                    .number("used_memory")
+                    .saturating_sub(secondary.number("mem_not_counted_for_evict")),
+            };
+            let limit = |value: &str| value.parse().ok().filter(|limit| *limit > 0).unwrap_or(u64::MAX);
+            if limit(&of_successor) >= needed.min(limit(&of_master)) {
+                continue;
+            }
+            let shortage = format!(
+                "{name} is {of_successor} on {}, which would need {needed} as master",
+                self.switchover.to
+            );
+            if self.control.agreement().is_some() || links::are_listening(&mut self.own.connection).await {
+                return Err(StepError::not_yet(format!("{shortage}: raise it with CONFIG SET")));
+            }
             self.notes.push(shortage);
-            return Ok(());
         }
-        Err(StepError::not_yet(format!("{shortage}: raise it with CONFIG SET")))
+        Ok(())
     }
 
     /// Gives the successor the master's values, in an upgrade and wherever links carry clients. A hand-over by itself only warns,
