@@ -74,7 +74,8 @@ fn an_operator_sees_what_is_rewritten_and_left_out() -> Result<()> {
 
     let link = cluster.link_status()?["id"].to_string();
     let shown = tap(&cluster, &["--link", &link, "--limit", "1"], write)?;
-    ensure!(shown.contains("n2  set-pxat"), "the link's messages are missing:\n{shown}");
+    // Either command can be the first after the sidecar has the request.
+    ensure!(shown.contains(&format!("link {link}  n2  ")), "the link's messages are missing:\n{shown}");
     cluster.await_equal_offsets()
 }
 
