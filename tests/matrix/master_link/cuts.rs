@@ -51,6 +51,9 @@ const PARTS: [&str; 28] = [
     "EVAL return(redis.call('incr','n')) 0",
 ];
 
+/// A session that becomes bound while the reply to a command of the link's own is outstanding has to be closed.
+const UNKNOWN: Standing = Standing::Broken("its session became unknown during a move");
+
 /// A carrier with its connection to the server.
 struct Session {
     carrier: Box<dyn Carrier>,
@@ -74,7 +77,7 @@ impl Session {
                 Standing::Busy | Standing::Blocked if is_cut => return Ok(()),
                 Standing::Busy | Standing::Blocked => {}
                 // An `EXEC` or `MULTI` that a subscriber may not send.
-                Standing::Bound => return Ok(()),
+                Standing::Bound | UNKNOWN => return Ok(()),
                 other => bail!("{other:?}"),
             }
             let mut bytes = [0; 64];
@@ -121,6 +124,9 @@ fn carried(server: &Server, requests: &[u8], cut: usize) -> Result<Option<Vec<u8
     session.carrier.attach(Some(&"redis-8.0".parse()?), Duration::ZERO, &mut session.out);
     session.carrier.set_pace(Pace::Normal);
     session.settle(false)?;
+    if session.carrier.standing() == UNKNOWN {
+        return Ok(None);
+    }
     Ok(Some([session.out.to_client, session.unread[1].clone(), quit(&session.server)?].concat()))
 }
 
