@@ -29,17 +29,26 @@ use super::{
     route::{ListenerKind, Route},
     session_host::SessionHost,
     upgrade_pin::exceed_pin,
-    workers::WorkerGuard,
+    workers::{Arrivals, WorkerGuard},
 };
 
 /// Pause of a listener after a failed accept, which mostly means that no file descriptors are left.
 const ACCEPT_RETRY_PERIOD: Duration = Duration::from_millis(100);
+/// Number of threads that accept at one address. Each connection wakes all of them.
+const ACCEPTING_THREADS_MAX: usize = 2;
 /// ENFILE and EMFILE: the system or the process can't open another file.
 const OUT_OF_FILES: [i32; 2] = [23, 24];
 
 /// Accepts links on this socket, in place of the one that accepted at its address before.
 pub fn listen(context: &Arc<RelayContext>, listener: std_net::TcpListener, kind: ListenerKind) {
-    context.listeners.start(kind.listen(), |stop| run(context.clone(), listener, kind, stop));
+    // Without a spare file, one thread accepts.
+    let copies = (1..ACCEPTING_THREADS_MAX.min(context.listeners.workers.count()))
+        .map_while(|_| listener.try_clone().ok());
+    let mut sockets: Vec<_> = copies.collect();
+    sockets.push(listener);
+    context
+        .listeners
+        .start(kind.listen(), sockets, |socket, stop| run(context.clone(), socket, kind.clone(), stop));
 }
 
 /// Accepts on one listener until `stop`, then waits for its links to end.
@@ -57,7 +66,7 @@ async fn run(
         }
     };
     let kind = Arc::new(kind);
-    let links = TaskTracker::new();
+    let (links, mut arrivals) = (TaskTracker::new(), Arrivals::default());
     loop {
         let accepted = tokio::select! {
             // `stop` comes first: connections that arrive after it belong to another listener or process.
@@ -67,7 +76,7 @@ async fn run(
         };
         match accepted {
             Ok(dialer) => {
-                let worker = context.listeners.workers.assign();
+                let worker = context.listeners.workers.assign_nearby(arrivals.count(Instant::now()));
                 let runtime = worker.runtime().clone();
                 links.spawn_on(handle_connection(context.clone(), kind.clone(), dialer, worker), &runtime);
             }

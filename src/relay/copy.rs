@@ -13,7 +13,7 @@ use std::{
     io,
     net::Shutdown,
     pin::{Pin, pin},
-    task::{Context, Poll, ready},
+    task::{Context, Poll, Waker, ready},
     time::Duration,
 };
 
@@ -259,6 +259,8 @@ impl<'s, 'p> HalfDuplex<'s, 'p> {
     }
 
     fn poll_copy(&mut self, cx: &mut Context<'_>, shared: &mut [u8]) -> Poll<Result<usize, CopyError>> {
+        ready!(self.read.as_ref().poll_read_ready(cx)).map_err(|error| (self.from, error))?;
+        let has_closed = self.has_sender_closed();
         let mut buffer = ReadBuf::new(shared);
         ready!(Pin::new(&mut self.read).poll_read(cx, &mut buffer)).map_err(|error| (self.from, error))?;
         let is_large = buffer.remaining() <= SHARED_BYTES / 2;
@@ -267,8 +269,10 @@ impl<'s, 'p> HalfDuplex<'s, 'p> {
             return Poll::Ready(Ok(0));
         }
         self.large_reads = if is_large { self.large_reads.saturating_add(1) } else { 0 };
+        // The last bytes wait for the FIN that follows at once, and share its packet.
+        let flags = if has_closed { SendFlags::NOSIGNAL | SendFlags::MORE } else { SendFlags::NOSIGNAL };
         // A receiver nearly always has room, so the runtime is not asked first. It is for what is left over.
-        let sent = match send(self.write.as_ref(), bytes, SendFlags::NOSIGNAL) {
+        let sent = match send(self.write.as_ref(), bytes, flags) {
             Err(Errno::WOULDBLOCK | Errno::INTR) => 0,
             sent => sent.map_err(|error| self.write_error(error.into()))?,
         };
@@ -276,6 +280,13 @@ impl<'s, 'p> HalfDuplex<'s, 'p> {
             self.leftover = Bytes::copy_from_slice(rest);
         }
         Poll::Ready(Ok(bytes.len()))
+    }
+
+    /// Returns whether the runtime has seen the sender's FIN, which may be behind unread bytes.
+    fn has_sender_closed(&self) -> bool {
+        let readiness =
+            pin!(self.read.ready(Interest::READABLE)).poll(&mut Context::from_waker(Waker::noop()));
+        matches!(readiness, Poll::Ready(Ok(ready)) if ready.is_read_closed())
     }
 
     /// Returns the pipe when the sender pauses. After a short burst the next bytes count as bulk only if they prove to be.

@@ -1,6 +1,11 @@
 //! The addresses that links are accepted at. A reload adds and removes them while the sidecar runs.
 
-use std::{collections::BTreeMap, io, net::SocketAddr, sync::Arc};
+use std::{
+    collections::BTreeMap,
+    io,
+    net::{SocketAddr, TcpListener},
+    sync::Arc,
+};
 
 use parking_lot::{Mutex, MutexGuard};
 use segue_base::net::Listeners;
@@ -34,15 +39,21 @@ impl ListenerSet {
         })
     }
 
-    /// Runs the task that `accept` makes, and stops the one that accepted at this address before.
-    pub fn start<T>(&self, address: SocketAddr, accept: impl FnOnce(CancellationToken) -> T)
-    where
+    /// Runs the task that `accept` makes for each socket, and stops those that accepted at this address before.
+    pub fn start<T>(
+        &self,
+        address: SocketAddr,
+        sockets: Vec<TcpListener>,
+        accept: impl Fn(TcpListener, CancellationToken) -> T,
+    ) where
         T: Future<Output = ()> + Send + 'static,
     {
         let stop = self.stop.child_token();
         let before = self.accepting().insert(address, stop.clone());
-        let worker = self.workers.assign();
-        self.tasks.spawn_on(accept(stop), worker.runtime());
+        let workers: Vec<_> = sockets.iter().map(|_| self.workers.assign()).collect();
+        for (socket, worker) in sockets.into_iter().zip(&workers) {
+            self.tasks.spawn_on(accept(socket, stop.clone()), worker.runtime());
+        }
         if let Some(before) = before {
             before.cancel();
         }

@@ -10,10 +10,33 @@ use std::{
         atomic::{AtomicUsize, Ordering::Relaxed},
     },
     thread,
+    time::{Duration, Instant},
 };
 
 use tokio::runtime::{self, Handle};
 use tokio_util::sync::{CancellationToken, DropGuard};
+
+/// Number of connections in a row, each within [`BURST_GAP_MAX`] of the one before, from which a listener is in a burst.
+const BURST_CONNECTIONS_MIN: u32 = 32;
+const BURST_GAP_MAX: Duration = Duration::from_millis(10);
+/// Number of links by which a listener's thread may exceed the others in a burst.
+const BURST_SURPLUS_MAX: usize = 16;
+
+/// The rate of a listener's connections. In a burst most of them are short, and waking another thread costs more than it spreads.
+#[derive(Default)]
+pub struct Arrivals {
+    last: Option<Instant>,
+    in_a_row: u32,
+}
+
+impl Arrivals {
+    /// Counts a connection, and returns the argument for [`Workers::assign_nearby`].
+    pub fn count(&mut self, now: Instant) -> usize {
+        let is_close = self.last.replace(now).is_some_and(|last| now - last <= BURST_GAP_MAX);
+        self.in_a_row = if is_close { self.in_a_row.saturating_add(1) } else { 1 };
+        if self.in_a_row >= BURST_CONNECTIONS_MIN { BURST_SURPLUS_MAX } else { 0 }
+    }
+}
 
 /// Threads for links, one for each processor that this process may use. They end when this is dropped.
 pub struct Workers {
@@ -50,6 +73,10 @@ impl Workers {
         Ok(Self { all, _running: stop.drop_guard() })
     }
 
+    pub fn count(&self) -> usize {
+        self.all.len()
+    }
+
     /// Returns once every thread has run a task.
     pub async fn respond(&self) {
         for worker in self.all.iter() {
@@ -59,8 +86,16 @@ impl Workers {
 
     /// Assigns a link to the thread with the fewest links, and preferably to the calling one if several have as few.
     pub fn assign(&self) -> WorkerGuard {
+        self.assign_nearby(0)
+    }
+
+    /// Same as [`Self::assign`], but the calling thread may have this many links more than another one.
+    pub fn assign_nearby(&self, surplus_max: usize) -> WorkerGuard {
         let here = current_runtime();
-        let load = |worker: &Worker| (worker.links.load(Relaxed), Some(worker.runtime.id()) != here);
+        let load = |worker: &Worker| {
+            let is_other = Some(worker.runtime.id()) != here;
+            (worker.links.load(Relaxed) + if is_other { surplus_max } else { 0 }, is_other)
+        };
         let index = (0..self.all.len()).min_by_key(|index| load(&self.all[*index])).unwrap_or_default();
         self.all[index].links.fetch_add(1, Relaxed);
         WorkerGuard { workers: self.all.clone(), index }
@@ -95,6 +130,16 @@ mod tests {
         assert!(links().iter().all(|links| *links == 3), "{:?}", links());
         drop(guards);
         assert!(links().iter().all(|links| *links == 0), "{:?}", links());
+    }
+
+    #[test]
+    fn a_burst_begins_at_its_length_and_ends_at_the_first_gap() {
+        let (mut arrivals, start) = (Arrivals::default(), Instant::now());
+        for number in 1..BURST_CONNECTIONS_MIN {
+            assert_eq!(arrivals.count(start + BURST_GAP_MAX * number), 0);
+        }
+        assert_eq!(arrivals.count(start + BURST_GAP_MAX * BURST_CONNECTIONS_MIN), BURST_SURPLUS_MAX);
+        assert_eq!(arrivals.count(start + BURST_GAP_MAX * (BURST_CONNECTIONS_MIN + 2)), 0);
     }
 
     #[tokio::test]
