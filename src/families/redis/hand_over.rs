@@ -56,14 +56,16 @@ pub async fn run(driver: DriverOptions, options: &Options, progress: &Progress) 
     let driver = RedisDriver::new(driver);
     driver.sentinels.set_login(options.sentinel_login.as_ref());
     let own = driver.directory.own_options().await.map_err(Error::failed)?;
-    let info = read(&own).await.map_err(|error| Error::failed(format_args!("{}: {error}", own.address)))?;
+    let until = Instant::now() + options.time_max;
+    let info = read_when_free(&own, until).await;
+    let info = info.map_err(|error| Error::failed(format_args!("{}: {error}", own.address)))?;
     let is_interrupted =
         info.follows() == Some(parking_address()) || options.to.is_some() && info.follows() == options.to;
     if !info.is_master() && !is_interrupted {
         return Ok(Outcome::Skipped("the server is not a master"));
     }
     let hand_over = HandOver { driver: &driver, own: &own, options, progress, state: Mutex::default() };
-    driver.sentinels.listen_during(hand_over.run(&info), &own).await
+    driver.sentinels.listen_during(hand_over.run(&info, until), &own).await
 }
 
 struct HandOver<'a> {
@@ -84,8 +86,7 @@ struct State {
 }
 
 impl HandOver<'_> {
-    async fn run(&self, info: &Info) -> Result<Outcome, Error> {
-        let until = Instant::now() + self.options.time_max;
+    async fn run(&self, info: &Info, until: Instant) -> Result<Outcome, Error> {
         if self.options.to.is_none() && !info.is_of_cluster() && !self.has_sentinels().await? {
             return Ok(Outcome::Skipped(
                 "no Sentinel would direct clients to a new master; to move the role anyway, use --to",
@@ -213,6 +214,18 @@ impl HandOver<'_> {
 
 async fn read(options: &ConnectOptions) -> Result<Info, StoreError> {
     Connection::open(options).await?.info().await
+}
+
+/// Same as [`read`], but waits for a script that keeps the server busy.
+async fn read_when_free(options: &ConnectOptions, until: Instant) -> Result<Info, StoreError> {
+    loop {
+        let answer = read(options).await;
+        let is_busy = matches!(&answer, Err(StoreError::Redis(error)) if error.code() == Some("BUSY"));
+        if !is_busy || Instant::now() + RETRY_PAUSE >= until {
+            return answer;
+        }
+        tokio::time::sleep(RETRY_PAUSE).await;
+    }
 }
 
 /// Chooses by priority, as Sentinel does, and then the replica that started last. In a rollout, that one has been replaced already,

@@ -106,3 +106,18 @@ fn a_successor_without_room_for_the_clients_or_the_data_stops_the_switchover() -
     ensure!(why.contains("maxmemory is 1000 on"), "{why}");
     Ok(())
 }
+
+#[test]
+fn a_hand_over_waits_for_a_script_that_keeps_the_master_busy() -> Result<()> {
+    const SPIN: &str =
+        "local start = redis.call('time')[1] while redis.call('time')[1] - start < 3 do end return 1";
+    let mut site = Site::start("redis-7.0", &["--busy-reply-threshold", "10"], "")?;
+    site.await_sidecars()?;
+    let mut client = redis::Client::open(format!("redis://127.0.0.1:{}", site.links[0]))?.get_connection()?;
+    let mut observer = Raw::connect(site.servers[0].port())?;
+    let script = std::thread::spawn(move || redis::cmd("EVAL").arg(SPIN).arg(0).query::<u8>(&mut client));
+    while !observer.ask("PING")?.contains("BUSY") {}
+    site.switch_over()?;
+    assert_eq!(script.join().unwrap()?, 1);
+    Ok(())
+}
