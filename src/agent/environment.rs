@@ -11,7 +11,7 @@ use segue_config::{
 };
 use segue_core::{PeerName, Protocol, Release, StreamPosition};
 use segue_hosts::hooks;
-use segue_intercept::fixed_address;
+use segue_intercept::{fixed_address, replicas};
 use segue_relay::{DataLosses, RelayContext, ReplicationStatus};
 use segue_store::cause::Cause;
 use tokio::task::spawn_blocking;
@@ -157,10 +157,10 @@ impl Environment for Sidecar {
             let config = relay.config();
             let addresses = fixed_address::of_server(&config)?;
             // Before the rules, so that no client is intercepted and then left on this server.
-            relay.serve_fixed_address(addresses.clone());
+            relay.serve_fixed_address(addresses.clone(), replicas::remembered(&config));
             let begun = fixed_address::begin(&config, &addresses).map_err(io::Error::other);
             if begun.is_err() {
-                relay.serve_fixed_address(Vec::new());
+                relay.serve_fixed_address(Vec::new(), Vec::new());
             }
             Ok(begun? && !addresses.is_empty())
         };
@@ -170,7 +170,7 @@ impl Environment for Sidecar {
     async fn end_fixed_address(&self) -> io::Result<()> {
         let config = self.config();
         spawn_blocking(move || fixed_address::end(&config)).await?.map_err(io::Error::other)?;
-        self.0.serve_fixed_address(Vec::new());
+        self.0.serve_fixed_address(Vec::new(), Vec::new());
         Ok(())
     }
 

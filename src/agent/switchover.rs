@@ -211,6 +211,15 @@ impl SwitchoverControl for Mover<'_> {
         self.attempt.lock().impact = Some(impact);
     }
 
+    fn ignored_settings(&self) -> Vec<String> {
+        self.agent
+            .config()
+            .upgrade
+            .as_ref()
+            .map(|upgrade| upgrade.ignore_settings.clone())
+            .unwrap_or_default()
+    }
+
     fn secondary_position(&self) -> Option<StreamPosition> {
         self.agent.environment.position_of(self.target)
     }

@@ -215,8 +215,8 @@ fn plan_text(deployment: &Deployment) -> String {
         && deployment.nodes.iter().all(|node| node.changes.contains(&Change::Install))
     {
         text += "No Sentinel leads clients to a new master. During an upgrade, the master's\n\
-                 address keeps working, and the role returns at the end. Clients reconnect once;\n\
-                 those on these hosts themselves can't write while the role is away.\n";
+                 address keeps working, and the role returns at the end. Clients reconnect once.\n\
+                 Applications on the servers' own hosts can't write while the role is away.\n";
     }
     if deployment.nodes.iter().any(|node| node.changes.contains(&Change::ProtectAdmin)) {
         text += "From now on, changes and values need root on a host, this machine, or the token\n\

@@ -34,10 +34,7 @@ pub fn of_server(config: &Config) -> io::Result<Vec<SocketAddr>> {
 /// # Errors
 /// The rules can't be replaced, or the state directory can't be written.
 pub fn begin(config: &Config, addresses: &[SocketAddr]) -> Result<bool, InterceptError> {
-    let (dir, file) = (&config.state.dir, config.state.dir.join(FILE));
-    atomic_file::write_json(dir, &file, &addresses)
-        .map_err(|error| InterceptError::Io(file.display().to_string(), error))?;
-    reinstall(config)
+    change(config, addresses)
 }
 
 /// Lets new clients reach the server directly again. Those that are connected stay with the sidecar.
@@ -45,9 +42,24 @@ pub fn begin(config: &Config, addresses: &[SocketAddr]) -> Result<bool, Intercep
 /// # Errors
 /// As for [`begin`].
 pub fn end(config: &Config) -> Result<(), InterceptError> {
-    let file = config.state.dir.join(FILE);
-    atomic_file::remove(&file).map_err(|error| InterceptError::Io(file.display().to_string(), error))?;
-    reinstall(config).map(drop)
+    change(config, &[]).map(drop)
+}
+
+/// Changes the record and the rules, or neither.
+fn change(config: &Config, wanted: &[SocketAddr]) -> Result<bool, InterceptError> {
+    let before = addresses(config);
+    record(config, wanted)?;
+    reinstall(config).or_else(|error| record(config, &before).and(Err(error)))
+}
+
+fn record(config: &Config, addresses: &[SocketAddr]) -> Result<(), InterceptError> {
+    let (dir, file) = (&config.state.dir, config.state.dir.join(FILE));
+    let written = if addresses.is_empty() {
+        atomic_file::remove(&file)
+    } else {
+        atomic_file::write_json(dir, &file, &addresses)
+    };
+    written.map_err(|error| InterceptError::Io(file.display().to_string(), error))
 }
 
 fn reinstall(config: &Config) -> Result<bool, InterceptError> {

@@ -11,7 +11,9 @@ const FILE: &str = "intercept-replicas.json";
 /// Number of hosts that are remembered. The oldest are dropped first.
 pub const HOSTS_MAX: usize = 256;
 
-fn remembered(config: &Config) -> Vec<IpAddr> {
+#[doc(hidden)]
+#[must_use]
+pub fn remembered(config: &Config) -> Vec<IpAddr> {
     atomic_file::read_json(&config.state.dir.join(FILE)).ok().flatten().unwrap_or_default()
 }
 

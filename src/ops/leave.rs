@@ -248,20 +248,23 @@ async fn wait_until_linked(driver: &dyn Store, master: &StoreAddress) -> Result<
     }
 }
 
+/// Returns the links of this node's sidecar. One that doesn't run has none.
+async fn open_links(config: &Config) -> Result<Vec<LinkStatus>, Error> {
+    let admin = Sidecar::of_config(config.admin.clone().into());
+    let Ok(response) = client::get(&admin, "/v1/status").await else { return Ok(Vec::new()) };
+    Ok(typed::<Status>(response)?.links)
+}
+
 /// Checks that no client reaches another node's server by this node's address, because the role has not returned.
 async fn check_fixed_address(config: &Config) -> Result<(), Error> {
     let (Some(intercept), Some(own)) = (&config.intercept, &config.node.store) else { return Ok(()) };
-    let Ok(response) = client::get(&Sidecar::of_config(config.admin.clone().into()), "/v1/status").await
-    else {
-        return Ok(());
-    };
-    let status: Status = typed(response)?;
+    let links = open_links(config).await?;
     let is_led_away = |link: &&LinkStatus| {
         let is_inbound =
             link.listen.parse().is_ok_and(|at: SocketAddr| at.port() == intercept.inbound_listen_port);
         is_inbound && link.listener.peer.as_ref().is_some_and(|peer| **peer != *config.node.id)
     };
-    let led_away: Vec<_> = status.links.iter().filter(is_led_away).collect();
+    let led_away: Vec<_> = links.iter().filter(is_led_away).collect();
     let Some(master) = led_away.first().map(|link| escape_control(&link.listener.address)) else {
         return Ok(());
     };
@@ -277,11 +280,8 @@ async fn check_fixed_address(config: &Config) -> Result<(), Error> {
 /// Checks that no replica or client connects through this node's sidecar any more. Those whose connections were intercepted
 /// are only named: they keep their address, and reach the server by it when they connect again.
 async fn check_dependents(config: &Config, progress: &Progress) -> Result<(), Error> {
-    let admin = Sidecar::of_config(config.admin.clone().into());
-    // Nobody depends on a sidecar that does not run.
-    let Ok(response) = client::get(&admin, "/v1/status").await else { return Ok(()) };
-    let status: Status = typed(response)?;
-    let Dependents { replicas, clients, buses, intercepted } = Dependents::of(config, &status.links);
+    let links = open_links(config).await?;
+    let Dependents { replicas, clients, buses, intercepted } = Dependents::of(config, &links);
     if !intercepted.is_empty() {
         progress(Event::Step(format!(
             "these are disconnected when the sidecar ends, and then connect directly: {}",

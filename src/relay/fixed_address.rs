@@ -8,21 +8,29 @@ use segue_config::{self as config, Direction, LinkTarget};
 
 use super::{context::RelayContext, route::ListenerKind};
 
-/// The addresses of this node's server that lead to the master.
+/// Where clients are led to the master, and who is not a client.
 #[derive(Default)]
-pub struct FixedAddress(RwLock<Vec<SocketAddr>>);
+pub struct FixedAddress(RwLock<Served>);
+
+#[derive(Default)]
+struct Served {
+    /// The addresses of this node's server.
+    addresses: Vec<SocketAddr>,
+    /// Hosts at which a replica was seen. A node with several addresses may connect from one that no config has.
+    replica_hosts: Vec<IpAddr>,
+}
 
 impl FixedAddress {
-    pub fn set(&self, addresses: Vec<SocketAddr>) {
-        *self.0.write() = addresses;
+    pub fn set(&self, addresses: Vec<SocketAddr>, replica_hosts: Vec<IpAddr>) {
+        *self.0.write() = Served { addresses, replica_hosts };
     }
 
     pub fn is_served(&self) -> bool {
-        !self.0.read().is_empty()
+        !self.0.read().addresses.is_empty()
     }
 
     fn has(&self, destination: SocketAddr) -> bool {
-        self.0.read().iter().any(|address| listening::accepts(*address, destination))
+        self.0.read().addresses.iter().any(|address| listening::accepts(*address, destination))
     }
 }
 
@@ -39,27 +47,28 @@ pub fn divert(
     }
     // With tproxy, a socket has the address that was dialed.
     let to = dialer.local_addr().ok().filter(|to| context.fixed_address.has(*to))?;
-    if is_of_node(context, from.to_canonical()) {
+    if needs_real_server(context, from.to_canonical()) {
         return None;
     }
     let tls = context.directory.uses_tls(context.directory.own_name(), to.port());
     Some(config::Link { listen, to: LinkTarget::Master, peer: None, tls, bus: false }.into())
 }
 
-/// Returns whether a server or a sidecar may be at this address. They have to reach the real server.
-fn is_of_node(context: &RelayContext, ip: IpAddr) -> bool {
+/// Returns whether a server or a sidecar may be at this address.
+fn needs_real_server(context: &RelayContext, ip: IpAddr) -> bool {
     let config = context.config();
     let is_included =
         config.intercept.iter().flat_map(|intercept| &intercept.include).any(|range| range.contains(ip));
-    is_included || context.directory.any_at(ip)
+    let has_replica = context.fixed_address.0.read().replica_hosts.contains(&ip);
+    is_included || has_replica || context.directory.any_at(ip)
 }
 
 /// Returns whether a new connection from this address would be led to the master.
 pub fn would_divert(context: &RelayContext, from: IpAddr) -> bool {
     let from = from.to_canonical();
-    let is_local = from.is_loopback() || net::source_ip((from, 1).into()).is_ok_and(|own| own == from);
+    let is_local = from.is_loopback() || net::is_own_ip(from);
     let config = context.config();
     let is_excluded =
         config.intercept.iter().flat_map(|intercept| &intercept.exclude).any(|range| range.contains(from));
-    context.fixed_address.is_served() && !is_local && !is_excluded && !is_of_node(context, from)
+    context.fixed_address.is_served() && !is_local && !is_excluded && !needs_real_server(context, from)
 }

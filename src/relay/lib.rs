@@ -251,8 +251,8 @@ impl RelayContext {
 
     /// Leads new clients of these addresses of this node's server to the master. Without any, they reach that server again.
     #[doc(hidden)]
-    pub fn serve_fixed_address(&self, addresses: Vec<SocketAddr>) {
-        self.fixed_address.set(addresses);
+    pub fn serve_fixed_address(&self, addresses: Vec<SocketAddr>, replica_hosts: Vec<IpAddr>) {
+        self.fixed_address.set(addresses, replica_hosts);
     }
 
     #[doc(hidden)]

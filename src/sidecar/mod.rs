@@ -163,7 +163,10 @@ async fn serve(options: SidecarOptions, additions: Additions, origin: Origin) ->
     let probe = registry::probe(&config, probe);
     let relay = Relay::bind(config, protocol, probe, sockets.clone()).map_err(Failure::failed)?;
     close_unclaimed(&sockets, takeover.is_some())?;
-    relay.context().serve_fixed_address(fixed_address::addresses(&relay.context().config()));
+    let bound = relay.context().config();
+    relay
+        .context()
+        .serve_fixed_address(fixed_address::addresses(&bound), segue_intercept::replicas::remembered(&bound));
     if origin == Origin::Derived {
         relay.context().distrust_config();
     }

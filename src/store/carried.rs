@@ -45,11 +45,17 @@ pub trait CarriedClients: Send + Sync {
     /// Opens a standby connection to the successor for each client, and restores its login and settings there.
     async fn connect(&self, successor: &Master) -> Result<(), NotReady>;
 
+    fn has_subscribers(&self) -> bool;
+
+    /// Subscribes the standbys of the subscribers that have had no message since [`Self::connect`], so that they need nothing
+    /// while writes are paused. The successor must have replicated everything that was published before that step ended.
+    async fn subscribe_quiet(&self, successor: &Master) -> Result<(), NotReady>;
+
     /// Holds new commands back, and waits until the earlier ones are answered.
     async fn hold(&self, stall_time_max: Duration) -> Result<(), NotReady>;
 
-    /// Collects the subscribers' last messages from the old master, and subscribes their standbys. Neither server may publish
-    /// anything meanwhile.
+    /// Collects the other subscribers' last messages from the old master, and subscribes their standbys. Neither server may
+    /// publish anything meanwhile.
     async fn subscribe(&self, successor: &Master) -> Result<(), NotReady>;
 
     /// Repeats the blocking commands on the new master.
@@ -106,7 +112,7 @@ impl ClientImpact {
         match self.disconnected {
             0 => None,
             1 => Some("1 direct client was disconnected".to_owned()),
-            count => Some(format!("{count} direct clients were disconnected")),
+            count => Some(format!("about {count} direct clients were disconnected")),
         }
     }
 }

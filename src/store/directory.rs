@@ -6,7 +6,7 @@
 
 use std::{
     collections::{HashMap, HashSet, VecDeque},
-    net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket},
+    net::{IpAddr, Ipv4Addr, SocketAddr},
     path::PathBuf,
     sync::Arc,
     time::{Duration, Instant},
@@ -16,13 +16,13 @@ use arc_swap::ArcSwap;
 use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
 use segue_api::{KnownRelease, ReleaseSource};
-use segue_base::tls;
+use segue_base::{net, tls};
 use segue_config::{Config, Credentials, ReleaseSetting, StoreAddress};
 use segue_core::{Capabilities, Content, Held, PeerName, Protocol, Release, effect::CommandNames};
 use tokio::sync::Mutex as AsyncMutex;
 
 use super::{
-    carried::{CarriedClients, SwitchoverNotices},
+    carried::CarriedClients,
     dataset::Dataset,
     driver::{ConnectOptions, DriverError, Probe},
 };
@@ -115,15 +115,6 @@ pub struct NodeDirectory {
     hosts: Hosts,
     /// Unlisted peers that need this node's login, most recent first.
     shared_logins: Mutex<VecDeque<StoreAddress>>,
-}
-
-/// Returns whether the kernel routes an address to this host. Nothing is sent.
-fn is_of_this_host(address: SocketAddr) -> bool {
-    let any: IpAddr =
-        if address.is_ipv6() { Ipv6Addr::UNSPECIFIED.into() } else { Ipv4Addr::UNSPECIFIED.into() };
-    let source = UdpSocket::bind((any, 0))
-        .and_then(|socket| socket.connect(address).and_then(|()| socket.local_addr()));
-    source.is_ok_and(|source| source.ip() == address.ip())
 }
 
 /// When a server was last asked whether it keeps strangers out, and its answer.
@@ -296,7 +287,7 @@ impl NodeDirectory {
         let known = self.release_at(address).await;
         // Another server on this host may listen only on loopback.
         let is_other_port = self.own_store().is_some_and(|own| own.port() != address.port());
-        if known.is_some() || !is_other_port || address.ip().is_loopback() || !is_of_this_host(address) {
+        if known.is_some() || !is_other_port || address.ip().is_loopback() || !net::is_own_ip(address.ip()) {
             return known;
         }
         self.release_at((Ipv4Addr::LOCALHOST, address.port()).into()).await
@@ -450,12 +441,6 @@ impl NodeDirectory {
     pub async fn is_master(&self, name: &PeerName) -> bool {
         let (Some(store), Some(probe)) = (self.named_store(name), &self.probe) else { return false };
         probe.is_master(&self.connect_options(&store).await).await.unwrap_or(false)
-    }
-
-    /// See [`Probe::switchover_notices`].
-    #[doc(hidden)]
-    pub fn switchover_notices(&self) -> Option<&dyn SwitchoverNotices> {
-        self.probe.as_ref()?.switchover_notices()
     }
 
     /// See [`Probe::follow_switchover`].

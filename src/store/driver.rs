@@ -410,6 +410,12 @@ pub trait SwitchoverControl: Send + Sync {
     #[doc(hidden)]
     fn clients_resumed(&self, _impact: ClientImpact) {}
 
+    /// Returns the settings in which the operator allows the servers to differ.
+    #[doc(hidden)]
+    fn ignored_settings(&self) -> Vec<String> {
+        Vec::new()
+    }
+
     /// Returns how far the stream of this node's server to the replica has come, if a sidecar on this node rewrites it. The two
     /// servers then count it differently.
     fn secondary_position(&self) -> Option<StreamPosition> {

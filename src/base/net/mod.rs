@@ -55,6 +55,14 @@ pub fn source_ip(to: SocketAddr) -> io::Result<IpAddr> {
     Ok(socket.local_addr()?.ip())
 }
 
+/// Returns whether the kernel routes an address to this host. No packet is sent.
+#[doc(hidden)]
+#[must_use]
+pub fn is_own_ip(ip: IpAddr) -> bool {
+    const DISCARD_PORT: u16 = 9;
+    source_ip(SocketAddr::new(ip, DISCARD_PORT)).is_ok_and(|from| from == ip)
+}
+
 /// Connects to `host:port`.
 ///
 /// # Errors

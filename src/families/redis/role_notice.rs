@@ -5,6 +5,7 @@
 
 use std::time::Duration;
 
+use redis::Cmd;
 use segue_config::StoreAddress;
 use segue_store::driver::{ConnectOptions, PROMOTED_TIME_MAX, RoleListener};
 use tokio::time::Instant;
@@ -41,14 +42,24 @@ pub async fn notify(
     notice: &str,
     time_max: Duration,
 ) -> Result<bool, StoreError> {
-    // `PUBLISH` itself also counts clients with a matching pattern.
-    let mut publish = redis::pipe();
-    publish.cmd("PUBSUB").arg("NUMSUB").arg(channel).cmd("PUBLISH").arg(channel).arg(notice).ignore();
-    let ((_, listeners),): ((String, usize),) = server.ask_all(&publish).await?;
+    let listeners =
+        publish_counted(server, channel, redis::cmd("PUBLISH").arg(channel).arg(notice).take()).await?;
     if listeners > 0 {
         await_listeners(server, channel, time_max).await?;
     }
     Ok(listeners > 0)
+}
+
+/// Runs a `PUBLISH` on this channel, and returns the channel's listeners. Its own reply also counts clients with a matching pattern.
+pub async fn publish_counted(
+    server: &mut Connection,
+    channel: &str,
+    publish: Cmd,
+) -> Result<usize, StoreError> {
+    let mut commands = redis::pipe();
+    commands.cmd("PUBSUB").arg("NUMSUB").arg(channel).add_command(publish).ignore();
+    let ((_, listeners),): ((String, usize),) = server.ask_all(&commands).await?;
+    Ok(listeners)
 }
 
 pub async fn count_listeners(server: &mut Connection, channel: &str) -> Result<usize, StoreError> {

@@ -1,12 +1,11 @@
 //! Checks that clients can use a new master.
 
 use redis::Cmd;
+pub use segue_redis::carry::PROBE_KEY;
 use segue_store::driver::{ConnectOptions, DriverError};
 
 use super::connection::{self, StoreError};
 
-/// Key that is written to a new master, to see whether clients can.
-pub const PROBE_KEY: &str = "__segue__:served";
 const PROBE_TIME_MS: u32 = 1000;
 const PROBE_VALUE: &str = "served";
 

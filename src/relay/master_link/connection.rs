@@ -17,7 +17,7 @@ use segue_store::carried::Master;
 use tokio::{io::AsyncWriteExt, time::timeout};
 
 use super::{
-    exchange::{Exchange, Flow, Halves},
+    exchange::{Exchange, Halves},
     moving::{Move, Mover, Next},
     node_of,
     roster::{Order, Seat},
@@ -200,7 +200,6 @@ impl Connection<'_> {
         accept::unregister(context, &previous);
         context.carried.memory.set_master(&to.node);
         self.exchange.attach(replayed, unread, to.release.as_ref());
-        self.exchange.flow = Flow::Held;
         context.metrics.master_link_moves.with_label_values(&["carried"]).inc();
     }
 }

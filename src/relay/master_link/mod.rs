@@ -8,11 +8,13 @@
 //! | `connection` | one carried connection, from master to master |
 //! | `exchange` | moves its bytes |
 //! | `moving`, `standby` | what it does for each order; its connection to the successor |
+//! | `head_start` | lets a quiet subscriber sleep through the pause |
 //! | `memory`, `cursors`, `scripts`, `script_file` | what clients have created on the master |
 
 pub mod connection;
 mod cursors;
 mod exchange;
+mod head_start;
 mod memory;
 mod moving;
 mod roster;
@@ -127,6 +129,14 @@ impl CarriedClients for Carried {
 
     async fn connect(&self, successor: &Master) -> Result<(), NotReady> {
         self.roster.direct(Phase::Connect, Some(successor), Audience::Everybody, STALL_TIME_MAX).await
+    }
+
+    fn has_subscribers(&self) -> bool {
+        self.roster.has_any(|status| status.is_subscriber)
+    }
+
+    async fn subscribe_quiet(&self, successor: &Master) -> Result<(), NotReady> {
+        self.roster.direct(Phase::SubscribeQuiet, Some(successor), Audience::Everybody, STALL_TIME_MAX).await
     }
 
     async fn hold(&self, stall_time_max: Duration) -> Result<(), NotReady> {

@@ -8,11 +8,12 @@ use std::{
     task::{Context, Poll},
 };
 
-use segue_core::carry::{Part, Standing};
+use segue_core::carry::{Carrier, Part, Standing};
 use segue_store::carried::Master;
 
 use super::{
     exchange::{Exchange, Flow},
+    head_start::{HeadStart, Stage},
     node_of,
     roster::{Order, Phase, Progress, Status, Turn},
     standby::{Slot, Standby, Target},
@@ -45,6 +46,7 @@ pub enum Next {
 
 const DONE: Next = Next::Report(Progress::Done);
 const CONNECTING: Next = Next::Report(Progress::Pending("the new master has not answered"));
+const UNCALLED: Next = Next::Report(Progress::Pending("the sidecar is overloaded"));
 
 /// How far a subscriber has come with the change of servers.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
@@ -65,13 +67,14 @@ pub struct Move<'a> {
     is_done: bool,
     standby: Option<Slot<'a>>,
     feed: Feed,
+    head_start: Option<HeadStart>,
 }
 
 impl<'a> Move<'a> {
     /// Returns the state of a connection that has nothing to do for this order.
     pub fn after(order: Arc<Order>) -> Self {
-        let turn = Turn { order, is_awaited: false, is_late: false };
-        Self { turn, is_done: true, standby: None, feed: Feed::Flowing }
+        let turn = Turn { order, is_awaited: false, is_called: false, is_late: false };
+        Self { turn, is_done: true, standby: None, feed: Feed::Flowing, head_start: None }
     }
 
     pub fn order(&self) -> &Order {
@@ -86,7 +89,8 @@ impl<'a> Move<'a> {
         match self.order().phase {
             Phase::Serve if self.is_done => Flow::Free,
             Phase::Settle if !self.is_done => Flow::Settling,
-            Phase::Settle | Phase::Connect => Flow::Absorbing,
+            Phase::SubscribeQuiet if !self.is_done && self.head_start.is_some() => Flow::Settling,
+            Phase::Settle | Phase::Connect | Phase::SubscribeQuiet => Flow::Absorbing,
             _ if matches!(self.feed, Feed::Flushed | Feed::InPlace) => Flow::Sealed,
             Phase::Hold | Phase::Subscribe | Phase::MoveBlocked | Phase::Serve => Flow::Held,
         }
@@ -96,11 +100,13 @@ impl<'a> Move<'a> {
         if turn.order.number != self.order().number {
             self.is_done = false;
             // Each order gets an attempt of its own.
-            self.standby.take_if(|standby| standby.has_failed());
+            if self.standby.as_ref().is_some_and(Slot::has_failed) {
+                (self.standby, self.head_start) = (None, None);
+            }
             // The connection may have slept through the end of an earlier attempt.
             let has_subscribed = self.feed != Feed::Flowing;
             if turn.order.phase == Phase::Settle || turn.order.phase == Phase::Hold && has_subscribed {
-                (self.standby, self.feed) = (None, Feed::Flowing);
+                self.drop_standby();
             }
         }
         self.turn = turn;
@@ -115,14 +121,11 @@ impl<'a> Move<'a> {
 
     /// Returns the status for the roster, and arranges a wake-up for anything that happens on the standby.
     pub fn status(&mut self, cx: &mut Context<'_>, exchange: &Exchange<'_>) -> Status {
-        let has_message = match self.standby.as_mut().map(|slot| slot.poll(cx)) {
-            Some(Poll::Ready(Ok(standby))) => standby.has_news(cx),
-            _ => false,
-        };
+        let has_message = self.standby.as_mut().is_some_and(|slot| slot.has_news(cx));
         let carrier = exchange.carrier();
         Status {
             is_settled: is_settled(carrier.standing()),
-            is_subscriber: carrier.is_subscribed(),
+            is_subscriber: carrier.is_subscribed() && self.stage() != Some(Stage::Aligned),
             is_blocked: is_blocked(exchange),
             is_waiting: has_message || exchange.has_held_input(),
         }
@@ -132,12 +135,15 @@ impl<'a> Move<'a> {
     pub fn step(&mut self, cx: &mut Context<'_>, mover: &mut Mover<'a, '_>) -> Next {
         let order = self.turn.order.clone();
         let carrier = mover.exchange.carrier();
+        self.review_head_start(cx, carrier);
         let next = match (order.phase, &order.master) {
             (Phase::Settle | Phase::Serve, _) if self.is_done => DONE,
             (Phase::Connect, Some(to)) if self.turn.is_awaited => self.connect(cx, mover, to),
+            (Phase::SubscribeQuiet, _) => self.subscribe_quiet(cx, mover),
             (Phase::Subscribe, Some(to)) if carrier.is_subscribed() => self.subscribe(cx, mover, to),
             (Phase::MoveBlocked, Some(to)) if is_blocked(mover.exchange) => self.arrive(cx, mover, to),
             (Phase::Settle | Phase::Hold | Phase::Subscribe | Phase::MoveBlocked, _) => settle(mover),
+            (Phase::Serve, Some(on)) if self.can_wait_for_call(cx, mover, on) => UNCALLED,
             (Phase::Serve, Some(on)) => self.arrive(cx, mover, on),
             (Phase::Serve, None) => self.stay(mover),
             (Phase::Connect, _) => DONE,
@@ -152,12 +158,65 @@ impl<'a> Move<'a> {
             // Without a spare file, the connection is opened when it is needed.
             let Some(permit) = mover.context.admission.admit_standby() else { return DONE };
             self.standby = Some(mover.open_standby(to, Some(permit)));
+            self.head_start = HeadStart::begin(mover.exchange.carrier());
         }
         match self.standby.as_mut().map(|slot| slot.poll(cx)) {
             Some(Poll::Pending) => CONNECTING,
             Some(Poll::Ready(Err(why))) => Next::Report(Progress::Failed(why.to_owned())),
             Some(Poll::Ready(Ok(_))) | None => DONE,
         }
+    }
+
+    /// Takes the steps of a [`HeadStart`].
+    fn subscribe_quiet(&mut self, cx: &mut Context<'_>, mover: &mut Mover<'a, '_>) -> Next {
+        let (Some(head_start), Some(slot)) = (&mut self.head_start, &mut self.standby) else { return DONE };
+        let carrier = mover.exchange.carrier();
+        match (head_start.stage, slot.poll(cx)) {
+            (Stage::Aligned, _) => return DONE,
+            (_, Poll::Pending) => return CONNECTING,
+            (_, Poll::Ready(Err(why))) => return Next::Report(Progress::Failed(why.to_owned())),
+            _ if carrier.standing() != Standing::Idle => {
+                return Next::Report(Progress::Pending(carrier.obstacle()));
+            }
+            (Stage::Marked, _) => {
+                head_start.stage = Stage::Subscribing;
+                self.standby = self.standby.take().map(|slot| slot.subscribe_early(carrier));
+            }
+            (Stage::Subscribing, _) => {
+                head_start.stage = Stage::Flushing;
+                mover.exchange.flush();
+            }
+            (Stage::Flushing, _) => head_start.stage = Stage::Aligned,
+        }
+        Next::Advance
+    }
+
+    /// Uses a head start once the old master is parked, and gives it up if anything has happened before that.
+    fn review_head_start(&mut self, cx: &mut Context<'_>, carrier: &dyn Carrier) {
+        let (Some(head_start), Some(slot)) = (self.head_start, &mut self.standby) else { return };
+        let Order { phase, master, .. } = &*self.turn.order;
+        let is_aligned = head_start.stage == Stage::Aligned;
+        let is_parked = matches!(phase, Phase::Subscribe | Phase::MoveBlocked | Phase::Serve)
+            && master.as_ref().is_some_and(|master| master.node == slot.node);
+        let is_usable = if is_parked {
+            is_aligned && carrier.standing() == Standing::Idle
+        } else {
+            (is_aligned || !phase.holds_commands()) && !slot.has_news(cx)
+        };
+        if !is_usable || !head_start.is_valid(carrier) {
+            self.head_start = None;
+            self.standby = self.standby.take().map(Slot::withdraw);
+        } else if is_parked {
+            self.feed = Feed::InPlace;
+        }
+    }
+
+    fn stage(&self) -> Option<Stage> {
+        self.head_start.map(|head_start| head_start.stage)
+    }
+
+    fn drop_standby(&mut self) {
+        (self.standby, self.feed, self.head_start) = (None, Feed::Flowing, None);
     }
 
     /// Collects the last messages of the old master, and subscribes the standby at the same time.
@@ -180,6 +239,20 @@ impl<'a> Move<'a> {
             Poll::Ready(Ok(())) if self.feed == Feed::Flushed => DONE,
             Poll::Ready(Ok(())) => Next::Report(Progress::Pending("its last messages have not arrived")),
         }
+    }
+
+    /// Returns whether nobody is waiting for this connection to move. The old master closes all idle ones at once, and moving them
+    /// all then would keep the busy ones waiting.
+    fn can_wait_for_call(&mut self, cx: &mut Context<'_>, mover: &Mover<'a, '_>, to: &Master) -> bool {
+        let (exchange, carrier) = (&*mover.exchange, mover.exchange.carrier());
+        let is_idle = matches!(carrier.standing(), Standing::Idle | Standing::Detached)
+            && (!carrier.is_listening() || self.feed == Feed::InPlace && !is_blocked(exchange))
+            && !exchange.has_held_input()
+            && !exchange.is_abandoned();
+        !self.turn.is_called
+            && is_idle
+            && node_of(mover.context, mover.link) != to.node
+            && self.standby.as_mut().is_some_and(|slot| !slot.has_news(cx))
     }
 
     /// Gets the connection to the server that is master in the end.
@@ -218,7 +291,7 @@ impl<'a> Move<'a> {
                 Poll::Ready(Ok(())) => {}
             }
         }
-        self.feed = Feed::Flowing;
+        (self.feed, self.head_start) = (Feed::Flowing, None);
         match self.standby.take().and_then(Slot::into_ready) {
             Some(standby) => Next::Switch(standby, to.clone()),
             None => CONNECTING,
@@ -227,7 +300,7 @@ impl<'a> Move<'a> {
 
     /// Lets the connection continue on the server that it leads to.
     fn stay(&mut self, mover: &Mover<'a, '_>) -> Next {
-        (self.standby, self.feed) = (None, Feed::Flowing);
+        self.drop_standby();
         // The switchover may have dropped a blocking command, which is then repeated.
         if mover.has_advanced { DONE } else { Next::Advance }
     }

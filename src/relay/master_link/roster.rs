@@ -1,10 +1,10 @@
 //! The list of carried connections, through which a switchover gives them orders and waits for them.
 //!
 //! An order wakes only the connections that have something to do for it. The others read it when their client or server next
-//! wakes them, so the time for which clients wait doesn't grow with the number of idle connections.
+//! wakes them, so clients that are held don't wait for idle connections.
 
 use std::{
-    collections::HashMap,
+    collections::BTreeMap,
     net::SocketAddr,
     sync::{
         Arc,
@@ -32,6 +32,7 @@ pub enum Phase {
     Serve,
     Settle,
     Connect,
+    SubscribeQuiet,
     Hold,
     Subscribe,
     MoveBlocked,
@@ -56,6 +57,7 @@ pub struct Order {
 pub struct Status {
     /// True if its session could move.
     pub is_settled: bool,
+    /// True if it is a subscriber whose standby is not in place.
     pub is_subscriber: bool,
     pub is_blocked: bool,
     /// True if it is holding back a command or a message.
@@ -91,10 +93,12 @@ struct Entry {
 #[derive(Default)]
 struct State {
     order: Arc<Order>,
-    entries: HashMap<u64, Entry>,
+    entries: BTreeMap<u64, Entry>,
     last_id: u64,
     /// Number of entries with an obstacle.
     awaited: usize,
+    /// The last entry that has been woken for the order. Batches go by ID.
+    called_up_to: u64,
     failed: Option<NotReady>,
 }
 
@@ -125,6 +129,10 @@ impl Roster {
 
     pub fn len(&self) -> usize {
         self.state.lock().entries.len()
+    }
+
+    pub fn has_any(&self, is_wanted: fn(&Status) -> bool) -> bool {
+        self.state.lock().entries.values().any(|entry| is_wanted(&entry.status))
     }
 
     /// Waits until no commands are held, and returns the order then.
@@ -162,10 +170,10 @@ impl Roster {
     ) -> Result<(), NotReady> {
         let wakers = self.publish(phase, master, audience);
         match audience {
-            Audience::Only(_) => wakers.into_iter().for_each(Waker::wake),
+            Audience::Only(_) => self.call(&wakers),
             Audience::Everybody => {
                 for batch in wakers.chunks(BATCH_CONNECTIONS) {
-                    batch.iter().for_each(Waker::wake_by_ref);
+                    self.call(batch);
                     if batch.len() == BATCH_CONNECTIONS {
                         sleep(BATCH_PAUSE).await;
                     }
@@ -186,17 +194,24 @@ impl Roster {
     /// Lets all connections continue where they are, unless they have been told so.
     pub fn release(&self) {
         if self.order().phase != Phase::Serve {
-            self.publish(Phase::Serve, None, Audience::Everybody).into_iter().for_each(Waker::wake);
+            self.call(&self.publish(Phase::Serve, None, Audience::Everybody));
         }
     }
 
-    /// Replaces the order, and returns the wakers of its audience.
-    fn publish(&self, phase: Phase, master: Option<&Master>, audience: Audience) -> Vec<Waker> {
+    fn call(&self, batch: &[(u64, Waker)]) {
+        if let Some((last, _)) = batch.last() {
+            self.state.lock().called_up_to = *last;
+        }
+        batch.iter().for_each(|(_, waker)| waker.wake_by_ref());
+    }
+
+    /// Replaces the order, and returns the IDs and wakers of its audience.
+    fn publish(&self, phase: Phase, master: Option<&Master>, audience: Audience) -> Vec<(u64, Waker)> {
         let mut state = self.state.lock();
         let number = state.order.number + 1;
         state.order = Arc::new(Order { number, phase, master: master.cloned() });
         let mut wakers = Vec::new();
-        for entry in state.entries.values_mut() {
+        for (id, entry) in &mut state.entries {
             // A switchover that goes on without a connection doesn't wait for it again while others are held.
             let is_skipped = entry.is_late && phase.holds_commands();
             let is_included = match audience {
@@ -206,9 +221,9 @@ impl Roster {
                 }
             };
             entry.obstacle = is_included.then_some("the sidecar is overloaded");
-            wakers.extend(is_included.then(|| entry.waker.clone()));
+            wakers.extend(is_included.then(|| (*id, entry.waker.clone())));
         }
-        (state.awaited, state.failed) = (wakers.len(), None);
+        (state.awaited, state.called_up_to, state.failed) = (wakers.len(), 0, None);
         self.number.store(number, Ordering::Release);
         self.is_open.send_replace(!phase.holds_commands());
         wakers
@@ -246,6 +261,8 @@ pub struct Turn {
     pub order: Arc<Order>,
     /// True if the order waits for this connection.
     pub is_awaited: bool,
+    /// True if it has also been woken for the order, and not only by its client or server.
+    pub is_called: bool,
     /// True if the switchover has gone on without it.
     pub is_late: bool,
 }
@@ -258,11 +275,13 @@ impl Seat<'_> {
     /// Until [`Self::end_turn`], the connection counts as unsettled, so it is in the audience of any new order.
     pub fn begin_turn(&self) -> Turn {
         let mut state = self.roster.state.lock();
-        let mut turn = Turn { order: state.order.clone(), is_awaited: false, is_late: false };
+        let mut turn =
+            Turn { order: state.order.clone(), is_awaited: false, is_called: false, is_late: false };
         if let Some(entry) = state.entries.get_mut(&self.id) {
             entry.status.is_settled = false;
             (turn.is_awaited, turn.is_late) = (entry.obstacle.is_some(), entry.is_late);
         }
+        turn.is_called = turn.is_awaited && self.id <= state.called_up_to;
         turn
     }
 

@@ -58,6 +58,8 @@ enum State<'a> {
 pub struct Slot<'a> {
     pub node: PeerName,
     state: State<'a>,
+    /// Cancels the subscriptions that were made before the pause.
+    withdrawal: Option<Replay>,
     _permit: Option<LinkPermit<'a>>,
 }
 
@@ -77,7 +79,7 @@ impl<'a> Slot<'a> {
             let standby = Standby { stream, route, replayed: None, unread: BytesMut::new(), settings };
             standby.replay(Part::Settings, replay).await
         };
-        Self { node, state: State::Working(Box::pin(open)), _permit: permit }
+        Self { node, state: State::Working(Box::pin(open)), withdrawal: None, _permit: permit }
     }
 
     /// Begins to restore the subscriptions of a standby that is ready.
@@ -85,6 +87,26 @@ impl<'a> Slot<'a> {
         let State::Ready(standby) = self.state else { return self };
         let subscribe = standby.replay(Part::Subscriptions, carrier.replay(Part::Subscriptions));
         Self { state: State::Working(Box::pin(subscribe)), ..self }
+    }
+
+    /// Same as [`Self::subscribe`], but [`Self::withdraw`] can undo it.
+    pub fn subscribe_early(self, carrier: &dyn Carrier) -> Self {
+        Self { withdrawal: carrier.withdrawal(), ..self.subscribe(carrier) }
+    }
+
+    /// Begins to cancel early subscriptions, if there are any, and drops their messages.
+    pub fn withdraw(mut self) -> Self {
+        let Some(withdrawal) = self.withdrawal.take() else { return self };
+        let state = self.state;
+        let withdraw = async move {
+            let standby = match state {
+                State::Working(work) => work.await?,
+                State::Ready(standby) => *standby,
+                State::Failed(why) => return Err(why),
+            };
+            standby.replay(Part::Settings, Some(withdrawal)).await
+        };
+        Self { state: State::Working(Box::pin(withdraw)), ..self }
     }
 
     /// Continues the work on the standby, and returns it once there is none left.
@@ -100,6 +122,11 @@ impl<'a> Slot<'a> {
             State::Ready(standby) => Poll::Ready(Ok(standby)),
             State::Failed(why) => Poll::Ready(Err(why)),
         }
+    }
+
+    /// Continues the work on the standby, and then does [`Standby::has_news`].
+    pub fn has_news(&mut self, cx: &mut Context<'_>) -> bool {
+        matches!(self.poll(cx).map_ok(|standby| standby.has_news(cx)), Poll::Ready(Ok(true)))
     }
 
     pub const fn has_failed(&self) -> bool {

@@ -1,6 +1,6 @@
 //! Watches the master's role: follows its planned switchovers, and disconnects the clients after any other change.
 
-use std::{future::pending, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use segue_core::PeerName;
 use segue_store::driver::DriverError;
@@ -36,16 +36,16 @@ pub async fn watch(context: Arc<RelayContext>) {
 /// Finds the master, and returns when it may have changed.
 async fn watch_master(context: &RelayContext) {
     let has_links = !links(context).is_empty();
+    let searched_at = Instant::now();
     let master =
         if has_links || carries(context) { context.master.find_now(&context.directory).await } else { None };
     let Some(master) = master else {
         context.carried.gather().await;
         return sleep(if has_links { CHECK_PERIOD } else { IDLE_CHECK_PERIOD }).await;
     };
-    let found_at = Instant::now();
     let check_links = async {
         context.carried.gather().await;
-        disconnect_strays(context, &master, found_at);
+        disconnect_strays(context, &master, searched_at);
         await_change(context, &master).await;
     };
     tokio::select! {
@@ -65,9 +65,8 @@ async fn follow(context: &RelayContext, master: &PeerName) {
     if !carries(context) {
         return sleep(IDLE_CHECK_PERIOD).await;
     }
-    let Some(notices) = context.directory.switchover_notices() else { return pending().await };
     let started = Instant::now();
-    let followed = notices.follow(&context.directory, master, &context.carried).await;
+    let followed = context.directory.follow_switchover(master, &context.carried).await;
     context.carried.roster.release();
     if let Err(error) = &followed
         && let Some(unsaid) = context.log_allowed("carry")
@@ -101,9 +100,9 @@ async fn await_change(context: &RelayContext, master: &PeerName) {
 }
 
 /// Ends the links that lead to another node than the master. A newer link may know better.
-fn disconnect_strays(context: &RelayContext, master: &PeerName, found_at: Instant) {
+fn disconnect_strays(context: &RelayContext, master: &PeerName, searched_at: Instant) {
     for link in links(context) {
-        if node_of(context, &link) != *master && link.accepted() <= found_at.into_std() {
+        if node_of(context, &link) != *master && link.accepted() <= searched_at.into_std() {
             close(context, &link, "its server is no longer master");
         }
     }

@@ -8,6 +8,7 @@ mod exact;
 mod histories;
 mod libraries;
 mod site;
+mod subscribers;
 mod switchover;
 
 use std::{

@@ -55,6 +55,19 @@ pub trait Carrier: Send {
         None
     }
 
+    /// Returns the commands that cancel [`Part::Subscriptions`] on a standby, or `None` if that is impossible.
+    #[doc(hidden)]
+    fn withdrawal(&self) -> Option<Replay> {
+        None
+    }
+
+    /// Returns a number that changes with every message and with every change of the session. Returns `None` unless the client is
+    /// a subscriber to which a replica would send the same messages as its master.
+    #[doc(hidden)]
+    fn quiet_mark(&self) -> Option<u64> {
+        None
+    }
+
     /// Same as [`Self::attach`], for a connection that has already replayed the session up to and including this part.
     #[doc(hidden)]
     fn attach_standby(

@@ -18,6 +18,7 @@ use super::{
     CHANNEL, HELLO_AGE_MAX, OwnAddresses, SentinelWatch, check_way,
     view::views,
 };
+use crate::role_notice::count_listeners;
 
 const POLL_PERIOD: Duration = Duration::from_millis(200);
 
@@ -127,9 +128,8 @@ impl SentinelWatch {
 /// Returns how many Sentinels listen to each other at a server. A user without the right to ask knows them by the names of
 /// their connections.
 pub async fn count(store: &mut Connection) -> Result<u64, StoreError> {
-    let listeners = redis::cmd("PUBSUB").arg("NUMSUB").arg(CHANNEL).take();
-    match store.ask::<(String, u64)>(&listeners).await {
-        Ok((_, listening)) => Ok(listening),
+    match count_listeners(store, CHANNEL).await {
+        Ok(listening) => Ok(listening as u64),
         // The command may also be renamed.
         Err(StoreError::Redis(error)) if error.code().is_some() => {
             Ok(count_by_name(&store.ask::<String>(redis::cmd("CLIENT").arg("LIST")).await?))

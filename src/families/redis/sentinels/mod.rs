@@ -12,12 +12,11 @@ mod view;
 
 use std::{
     collections::BTreeMap,
-    net::{IpAddr, SocketAddr},
     time::{Duration, Instant},
 };
 
 use parking_lot::Mutex;
-use segue_base::net;
+use segue_base::net::is_own_ip;
 use segue_config::{Credentials, StoreAddress};
 use segue_store::driver::{ConnectOptions, Manager};
 
@@ -246,11 +245,6 @@ impl OwnAddresses {
         let found = tokio::net::lookup_host(address.to_string()).await;
         found.is_ok_and(|mut found| found.any(|address| is_own_ip(address.ip())))
     }
-}
-
-/// Returns whether this host has the IP address: it would then send from it to itself.
-pub fn is_own_ip(ip: IpAddr) -> bool {
-    net::source_ip(SocketAddr::new(ip, 9)).is_ok_and(|from| from == ip)
 }
 
 #[cfg(test)]

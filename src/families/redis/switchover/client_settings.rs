@@ -6,7 +6,7 @@ use redis::RedisResult;
 use segue_store::cause::StepError;
 
 use super::{RedisSession, StorePair, links};
-use crate::settings;
+use crate::{effective::is_ignored, settings};
 
 /// Settings that are copied. Limits that depend on a host's size, such as `maxmemory`, are the operator's choice.
 const COPIED: [&str; 5] = [
@@ -48,10 +48,11 @@ impl StorePair<'_> {
                 "the settings of the master and its successor aren't compared, because CONFIG GET fails"
             );
         }
-        let mut differences = Vec::new();
+        let (mut differences, ignored) = (Vec::new(), self.control.ignored_settings());
         for ((name, of_master), of_successor) in names.iter().zip(of_master).zip(of_successor) {
             if let (Some(of_master), Some(of_successor)) = (of_master, of_successor)
                 && of_master != of_successor
+                && !is_ignored(name, &ignored)
             {
                 differences.push(Difference { name, of_master, of_successor });
             }

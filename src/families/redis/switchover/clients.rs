@@ -12,15 +12,28 @@ use crate::{
     role_notice,
 };
 
+/// Number of clients up to which they are listed to count them. A server serves nobody for 2 µs per line.
+const LISTED_CLIENTS_MAX: usize = 1000;
+/// Beyond that, the number of connections that are taken to be Segue's for each of its subscriptions.
+const OWN_CONNECTIONS_PER_LISTENER: usize = 4;
+
 /// Disconnects the clients that `REPLICAOF` would answer with `UNBLOCKED`. After the first call, writes can't block any more,
 /// because they wait in the pause.
 async fn kill_blocked(server: &mut Connection, only_reads: bool) -> Result<(), StoreError> {
     let clients: String = server.ask(redis::cmd("CLIENT").arg(&["LIST", "TYPE", "normal"])).await?;
-    let mut kill = redis::pipe();
-    for id in blocked_ids(&clients, only_reads) {
-        kill.cmd("CLIENT").arg("KILL").arg("ID").arg(id);
+    kill(server, blocked_ids(&clients, only_reads)).await.map(drop)
+}
+
+/// Disconnects the clients with these IDs, and returns their number.
+async fn kill(server: &mut Connection, ids: impl Iterator<Item = &str>) -> Result<usize, StoreError> {
+    let mut commands = redis::pipe();
+    for id in ids {
+        commands.cmd("CLIENT").arg("KILL").arg("ID").arg(id);
     }
-    if kill.is_empty() { Ok(()) } else { server.ask_all(&kill).await }
+    if !commands.is_empty() {
+        server.ask_all::<()>(&commands).await?;
+    }
+    Ok(commands.len())
 }
 
 fn blocked_ids(clients: &str, only_reads: bool) -> impl Iterator<Item = &str> {
@@ -36,21 +49,21 @@ fn blocked_ids(clients: &str, only_reads: bool) -> impl Iterator<Item = &str> {
     clients.lines().filter(is_blocked).filter_map(|line| client_field(line, "id"))
 }
 
-/// Returns the number of connections that belong to applications. Those of replicas, Sentinels and sidecars don't count, nor do
+/// Estimates the number of connections that belong to applications. Those of replicas, Sentinels and sidecars don't count, nor do
 /// those that last polled the server's state.
 pub async fn count_applications(server: &mut Connection) -> Result<usize, StoreError> {
     let mut queries = redis::pipe();
-    queries
-        .cmd("CLIENT")
-        .arg("LIST")
-        .cmd("PUBSUB")
-        .arg("NUMSUB")
-        .arg(&links::CHANNELS)
-        .arg(role_notice::CHANNEL);
-    let (clients, sidecars): (String, Vec<(String, usize)>) = server.ask_all(&queries).await?;
-    let sidecars: usize = sidecars.iter().map(|(_, listeners)| listeners).sum();
+    queries.cmd("INFO").arg("clients");
+    queries.cmd("PUBSUB").arg("NUMSUB").arg(&links::CHANNELS).arg(role_notice::CHANNEL);
+    let (info, listeners): (String, Vec<(String, usize)>) = server.ask_all(&queries).await?;
     // This process listens for Sentinels.
-    Ok(clients.lines().filter(|line| may_be_application(line)).count().saturating_sub(sidecars + 1))
+    let own_listeners = listeners.iter().map(|(_, count)| count).sum::<usize>() + 1;
+    let connected = usize::try_from(Info::from(info).number("connected_clients")).unwrap_or(usize::MAX);
+    if connected > LISTED_CLIENTS_MAX {
+        return Ok(connected.saturating_sub(own_listeners * OWN_CONNECTIONS_PER_LISTENER));
+    }
+    let clients: String = server.ask(redis::cmd("CLIENT").arg("LIST")).await?;
+    Ok(clients.lines().filter(|line| may_be_application(line)).count().saturating_sub(own_listeners))
 }
 
 fn may_be_application(line: &str) -> bool {
@@ -67,18 +80,15 @@ pub async fn disconnect_from(
     is_selected: &(dyn Fn(IpAddr) -> bool + Sync),
 ) -> Result<usize, StoreError> {
     let clients: String = server.ask(redis::cmd("CLIENT").arg("LIST")).await?;
-    let mut kill = redis::pipe();
+    let mut selected = Vec::new();
     for line in clients.lines() {
         let field = |name| client_field(line, name).unwrap_or_default();
         let is_client = !field("flags").contains(['S', 'M']);
         if is_client && field("addr").parse().is_ok_and(|from: SocketAddr| is_selected(from.ip())) {
-            kill.cmd("CLIENT").arg("KILL").arg("ID").arg(field("id"));
+            selected.push(field("id"));
         }
     }
-    if !kill.is_empty() {
-        server.ask_all::<()>(&kill).await?;
-    }
-    Ok(kill.len())
+    kill(server, selected.into_iter()).await
 }
 
 /// Returns the commands that disconnect all clients.

@@ -12,6 +12,7 @@ use std::{
     time::Duration,
 };
 
+use segue_base::net::is_own_ip;
 use segue_config::StoreAddress;
 use segue_store::{driver::DriverError, switchover::Session};
 use tokio::{
@@ -23,7 +24,6 @@ use super::{
     super::{
         connection::{StoreError, not_yet},
         info::{Info, ReplicaLine},
-        sentinels::is_own_ip,
     },
     POLL_PERIOD, RedisSession, StorePair, clients,
     write_block::WriteBlock,

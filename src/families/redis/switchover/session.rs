@@ -24,8 +24,7 @@ use super::{
     ReplicaAddresses, postpone,
 };
 
-/// Client name of these connections. It must not change, because sidecars of other versions look for it as well.
-pub(super) const NAME: &str = "segue-switch";
+pub(super) const NAME: &str = segue_redis::carry::SWITCH_SESSION;
 
 pub struct RedisSession<'a> {
     pub(super) driver: &'a RedisDriver,
@@ -179,7 +178,7 @@ pub(super) fn replicaof(master: &StoreAddress) -> Cmd {
 async fn fence(connection: &mut Connection) -> Result<(), StoreError> {
     connection.ask::<()>(redis::cmd("CLIENT").arg("SETNAME").arg(NAME)).await?;
     let own_id: u64 = connection.ask(redis::cmd("CLIENT").arg("ID")).await?;
-    let clients: String = connection.ask(redis::cmd("CLIENT").arg("LIST")).await?;
+    let clients: String = connection.ask(redis::cmd("CLIENT").arg(&["LIST", "TYPE", "normal"])).await?;
     for id in fenced_ids(&clients).filter(|id| *id != own_id) {
         // Answers 0, not an error, if the client has disconnected in the meantime.
         let _: u64 = connection.ask(redis::cmd("CLIENT").arg("KILL").arg("ID").arg(id)).await?;

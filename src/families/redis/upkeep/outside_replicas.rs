@@ -5,7 +5,9 @@ use std::net::SocketAddr;
 use parking_lot::Mutex;
 use segue_config::StoreAddress;
 
-use crate::{RedisDriver, connection::Connection, info::Info, pool, replicas, sentinels::is_own_ip};
+use segue_base::net::is_own_ip;
+
+use crate::{RedisDriver, connection::Connection, info::Info, pool, replicas};
 
 /// The numbers of full syncs that this node's server had served at the last three queries, oldest first.
 #[derive(Default)]

@@ -217,6 +217,16 @@ fn compare(own: &Described, master: &Described, name: &str, ignored: &[String], 
         let remedy = format!("run CONFIG SET maxmemory {}", there.text("maxmemory"));
         refuse("maxmemory", format!("its maxmemory is {limit} bytes, and {name} uses {needed}"), remedy);
     }
+    let policy = there.text("maxmemory-policy");
+    if limit > 0 && here.has_config && there.has_config && here.text("maxmemory-policy") != policy {
+        let problem = format!("its maxmemory-policy is {}, not {policy}", here.text("maxmemory-policy"));
+        refuse("maxmemory-policy", problem, format!("run CONFIG SET maxmemory-policy {policy}"));
+    }
+    let (clients_max, clients) = (here.text("maxclients"), master.info.number("connected_clients"));
+    if clients_max != there.text("maxclients") && clients_max.parse().is_ok_and(|max: u64| max < clients) {
+        let problem = format!("its maxclients is {clients_max}, and {name} has {clients} clients");
+        refuse("maxclients", problem, format!("run CONFIG SET maxclients {}", there.text("maxclients")));
+    }
     let appends = |server: &Effective| server.text("appendonly") == "yes";
     if appends(there) && here.text("appendonly") == "no" {
         refuse(

@@ -5,13 +5,14 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use segue_core::carry::Script;
 
-use super::state::{Change, Setting, Topic};
+use super::{
+    SWITCH_SESSION,
+    state::{Change, Setting, Topic},
+};
 use crate::resp::{self, Command};
 
 /// Channel for the invalidations of another connection, which addresses this one by an ID that no other server knows.
 const INVALIDATIONS: &[u8] = b"__redis__:invalidate";
-/// Name of the connections on which sidecars change a server's role.
-const SWITCH_SESSION: &[u8] = b"segue-switch";
 /// Shortest timeout of a repeated command. Some releases round 1 ms down to 0, which means for ever.
 const TIMEOUT_MIN: Duration = Duration::from_millis(10);
 

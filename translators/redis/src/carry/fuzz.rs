@@ -25,6 +25,7 @@ pub fn fuzz(mut data: &[u8]) {
                     Some(part) => {
                         // The rest of the input doubles as the standby's replies.
                         let _refused = carrier.replay(part).map(|mut replay| replay.replies.feed(data));
+                        let _refused = carrier.withdrawal().map(|mut replay| replay.replies.feed(data));
                         carrier.attach_standby(part, None, now, out);
                     }
                 }

@@ -51,6 +51,13 @@ const PING: &[u8] = b"*1\r\n$4\r\nPING\r\n";
 /// Replicates without changing any data.
 const EMPTY_MESSAGE: &[u8] = b"*3\r\n$7\r\nPUBLISH\r\n$14\r\n__segue__:wait\r\n$0\r\n\r\n";
 
+/// Name of the connections on which sidecars change a server's role. It must not change, because other releases look for it too.
+#[doc(hidden)]
+pub const SWITCH_SESSION: &str = "segue-switch";
+/// The key with which a switchover checks that clients can write.
+#[doc(hidden)]
+pub const PROBE_KEY: &str = "__segue__:served";
+
 /// Returns whether a command can block its client until data arrives.
 #[must_use]
 pub fn is_blocking(name: &str) -> bool {
@@ -95,6 +102,8 @@ pub(crate) struct RedisCarrier {
     /// Commands to send again once the session is restored.
     repeated: BytesMut,
     wait_mark: WaitMark,
+    /// Number of messages and of changes to the session so far.
+    events: u64,
     /// The last cursor that this server has issued to this connection.
     last_cursor: Option<Cursor>,
     /// True from a move until the first scan.
@@ -341,6 +350,16 @@ impl Carrier for RedisCarrier {
 
     fn replay(&self, part: Part) -> Option<Replay> {
         Some(standby::replay(&self.state, part))
+    }
+
+    fn withdrawal(&self) -> Option<Replay> {
+        Some(standby::withdrawal(&self.state))
+    }
+
+    fn quiet_mark(&self) -> Option<u64> {
+        let can_flush = self.transaction.is_none() && !self.is_unfinished() && !self.is_blocked();
+        let is_replicated = self.state.is_subscribed() && !self.state.has_local_messages();
+        (self.end.is_none() && !self.is_detached && can_flush && is_replicated).then_some(self.events)
     }
 
     fn share(&mut self, memory: Arc<dyn Memory>) {

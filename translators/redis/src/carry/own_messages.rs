@@ -1,8 +1,7 @@
 //! Recognizes the messages that a switchover causes, which a client's subscription matches only by accident.
 
 const OWN_PREFIX: &[u8] = b"__segue__:";
-/// The key with which a switchover checks that clients can write.
-const OWN_KEY: &[u8] = b"__segue__:served";
+const OWN_KEY: &[u8] = super::PROBE_KEY.as_bytes();
 /// Longest element that is inspected. Longer ones belong to the application.
 const ELEMENT_BYTES_MAX: usize = 256;
 /// Longest line with a length.

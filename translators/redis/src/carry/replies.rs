@@ -92,6 +92,7 @@ impl RedisCarrier {
             Some(true) => {
                 let Some(is_own) = own_messages::is_own(input) else { return false };
                 self.is_reply_hidden = is_own;
+                self.events += 1;
                 return true;
             }
             Some(false) => {}
@@ -169,7 +170,10 @@ impl RedisCarrier {
         (self.answered, self.due_bytes) = (0, self.due_bytes - bytes);
         let mut is_known = true;
         match due {
-            Due::Change(change) if !is_error => is_known = self.state.apply(change),
+            Due::Change(change) if !is_error => {
+                self.events += 1;
+                is_known = self.state.apply(change);
+            }
             Due::Script(Script::Flushed) if is_error => {}
             // A script that fails is cached all the same.
             Due::Script(script) if !is_denied => out.scripts.push(script),

@@ -20,12 +20,19 @@ pub fn replay(state: &State, part: Part) -> Replay {
         // Only a reply shows that the server has accepted the connection.
         restoring.push(Restoring { command: vec!["PING".into()], must_succeed: false });
     }
+    encode(restoring, part == Part::Subscriptions && !state.is_resp3())
+}
+
+pub fn withdrawal(state: &State) -> Replay {
+    encode(state.withdrawal(), !state.is_resp3())
+}
+
+fn encode(restoring: Vec<Restoring>, has_messages_as_arrays: bool) -> Replay {
     let (mut commands, mut awaited) = (BytesMut::new(), VecDeque::new());
     for Restoring { command, must_succeed } in restoring {
         resp::write(&mut commands, &command);
         awaited.push_back(Awaited { name: command.into_iter().next().unwrap_or_default(), must_succeed });
     }
-    let has_messages_as_arrays = part == Part::Subscriptions && !state.is_resp3();
     let replies = Box::new(Reader { awaited, replies: Replies::default(), has_messages_as_arrays });
     Replay { commands: commands.into(), replies }
 }

@@ -1,6 +1,9 @@
 //! What a server remembers of a connection, and the commands that tell another server the same.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::Bound,
+};
 
 use bytes::Bytes;
 use segue_core::carry::Part;
@@ -126,15 +129,34 @@ impl State {
             commands.push(Restoring { command: command.clone(), must_succeed });
         }
         if part == Part::Subscriptions {
-            for (subscribe, names) in
-                ["SUBSCRIBE", "PSUBSCRIBE", "SSUBSCRIBE"].into_iter().zip(&self.subscriptions)
-            {
-                commands.extend(
-                    names.iter().map(|name| Restoring::required(vec![subscribe.into(), name.clone()])),
-                );
-            }
+            commands.extend(self.for_each_subscription(["SUBSCRIBE", "PSUBSCRIBE", "SSUBSCRIBE"]));
         }
         commands
+    }
+
+    /// Returns the commands that cancel all subscriptions. Each has one reply.
+    pub fn withdrawal(&self) -> Vec<Restoring> {
+        self.for_each_subscription(["UNSUBSCRIBE", "PUNSUBSCRIBE", "SUNSUBSCRIBE"]).collect()
+    }
+
+    /// `commands` is indexed by [`Topic`].
+    fn for_each_subscription(&self, commands: [&'static str; 3]) -> impl Iterator<Item = Restoring> {
+        commands.into_iter().zip(&self.subscriptions).flat_map(|(command, names)| {
+            names.iter().map(move |name| Restoring::required(vec![command.into(), name.clone()]))
+        })
+    }
+
+    /// Returns whether the client may get messages that each server produces for itself: invalidations, keyspace events and
+    /// Sentinel's hellos. All their channels begin with an underscore.
+    pub fn has_local_messages(&self) -> bool {
+        let any_begins_with = |topic: Topic, byte: u8| {
+            let from = (Bound::Included(&[byte][..]), Bound::Unbounded);
+            let next = self.subscriptions[topic as usize].range::<[u8], _>(from).next();
+            next.is_some_and(|name| name.first() == Some(&byte))
+        };
+        self.is_tracking()
+            || any_begins_with(Topic::Channel, b'_')
+            || br"_*?[\".iter().any(|byte| any_begins_with(Topic::Pattern, *byte))
     }
 
     pub fn is_subscribed(&self) -> bool {

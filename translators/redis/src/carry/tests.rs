@@ -368,3 +368,33 @@ proptest! {
         fuzz(&data);
     }
 }
+
+#[test]
+fn only_a_subscriber_of_replicated_messages_is_quiet() {
+    let confirmed = "*3 $9 subscribe $1 c :1";
+    for (commands, replies, is_quiet) in [
+        ("GET k", "$-1", false),
+        ("SUBSCRIBE news", confirmed, true),
+        ("PSUBSCRIBE news.*", confirmed, true),
+        ("SUBSCRIBE __keyevent@0__:del", confirmed, false),
+        ("PSUBSCRIBE *", confirmed, false),
+        ("PSUBSCRIBE [_n]*", confirmed, false),
+        ("HELLO 3;CLIENT TRACKING ON;SUBSCRIBE news", "%0 +OK >3 $9 subscribe $1 c :1", false),
+        ("HELLO 3;SUBSCRIBE news;MULTI", "%0 >3 $9 subscribe $1 c :1 +OK", false),
+    ] {
+        let mut relay = Relay::default();
+        relay.client(commands).server(replies).stands(Standing::Idle);
+        assert_eq!(relay.carrier.quiet_mark().is_some(), is_quiet, "{commands}");
+    }
+}
+
+#[test]
+fn a_message_or_a_change_ends_the_quiet_but_a_ping_does_not() {
+    let mut relay = Relay::default();
+    let subscribed = relay.client("SUBSCRIBE a").server("*3 $9 subscribe $1 a :1").carrier.quiet_mark();
+    assert_eq!(relay.client("PING").server("*2 $4 pong $0 ").carrier.quiet_mark(), subscribed);
+    let served = relay.server("*3 $7 message $1 a $1 m").carrier.quiet_mark();
+    assert_ne!(served, subscribed);
+    assert_ne!(relay.client("PSUBSCRIBE b").server("*3 $10 psubscribe $1 b :2").carrier.quiet_mark(), served);
+    assert_eq!(relay.carrier.withdrawal().unwrap().commands, commands("UNSUBSCRIBE a;PUNSUBSCRIBE b"));
+}

@@ -16,7 +16,7 @@ use super::{
 };
 use crate::{
     connection::{Connection, Messages, StoreError, subscribe},
-    role_notice::count_listeners,
+    role_notice::{count_listeners, publish_counted},
 };
 
 /// Number of attempts that are called off for connections that are not ready. The next one closes them.
@@ -145,16 +145,7 @@ impl<'a> Announcer<'a> {
         }
         let replies = subscribe(successor, REPLIES).await?;
         let mut audience = Audience { attempt, replies, listeners, members: BTreeMap::new() };
-        // Counted again, together with the notice. `PUBLISH` itself also counts clients with a matching pattern.
-        let mut announce = redis::pipe();
-        announce
-            .cmd("PUBSUB")
-            .arg("NUMSUB")
-            .arg(NOTICES)
-            .add_command(audience.notice(Step::Prepare))
-            .ignore();
-        let ((_, listeners),): ((String, usize),) = master.ask_all(&announce).await?;
-        audience.listeners = listeners;
+        audience.listeners = publish_counted(master, NOTICES, audience.notice(Step::Prepare)).await?;
         Ok(Some(audience))
     }
 

@@ -19,7 +19,7 @@ use tokio::time::timeout;
 
 use super::{
     earlier,
-    messages::{Answer, Attempt, NOTICES, Notice, REPLIES, Reply, Step, publish, receive},
+    messages::{Answer, Attempt, Barrier, NOTICES, Notice, REPLIES, Reply, Step, publish, receive},
     scripts,
 };
 use crate::{
@@ -37,6 +37,8 @@ pub(super) const OUTCOME_TIME_MAX: Duration = Duration::from_secs(3);
 /// Time for which the first attempt holds all clients while none of the busy ones finishes. It doubles with each call-off.
 const FIRST_STALL_TIME_MAX: Duration = Duration::from_millis(50);
 const STALL_DOUBLINGS_MAX: u32 = 4;
+/// Time for which a sidecar waits for its [`Barrier`]. Without it, all subscribers move during the pause.
+const BARRIER_TIME_MAX: Duration = Duration::from_millis(500);
 
 pub struct Notices;
 
@@ -165,11 +167,13 @@ impl Follower<'_> {
         loop {
             let work = async {
                 match step {
-                    Step::Prepare => return self.prepare(master, [&mut old, &mut *scripts]).await,
+                    Step::Prepare => return self.prepare(master, [&mut old, &mut *scripts], notices).await,
                     Step::Hold => return self.hold(scripts).await,
                     Step::Subscribe => return self.clients.subscribe(master).await,
                     Step::MoveBlocked => self.clients.move_blocked(master).await,
-                    Step::Resume | Step::Stay => self.clients.resume(master).await,
+                    Step::Resume => self.clients.resume(master).await,
+                    // It ends the loop before it becomes the step.
+                    Step::Stay => {}
                 }
                 Ok(())
             };
@@ -187,7 +191,7 @@ impl Follower<'_> {
             }
             if step < Step::MoveBlocked && notice.step >= Step::MoveBlocked && !is_master(replies).await {
                 return Err(DriverError::NotYet(format!(
-                    "{} was announced as master, but is none",
+                    "a notice says that {} is master, but its server is a replica",
                     master.node
                 )));
             }
@@ -210,14 +214,39 @@ impl Follower<'_> {
         Ok(Successor { master, notices, replies, scripts })
     }
 
-    async fn prepare(&self, successor: &Master, servers: [&mut Connection; 2]) -> Result<(), NotReady> {
+    async fn prepare(
+        &self,
+        successor: &Master,
+        [old, new]: [&mut Connection; 2],
+        on_new: &mut Messages,
+    ) -> Result<(), NotReady> {
         let settled = self.clients.settle().await;
         if settled.is_err() && !self.attempt.is_last {
             return settled;
         }
-        let connected = self.clients.connect(successor).await;
-        scripts::copy(&self.clients.scripts().await, servers).await;
+        let mut connected = self.clients.connect(successor).await;
+        scripts::copy(&self.clients.scripts().await, [old, new]).await;
+        if connected.is_ok() && self.clients.has_subscribers() && self.pass_barrier(old, on_new).await {
+            connected = self.clients.subscribe_quiet(successor).await;
+        }
         settled.and(connected)
+    }
+
+    /// Returns whether the successor has replicated everything that was published before this call.
+    async fn pass_barrier(&self, old: &mut Connection, on_new: &mut Messages) -> bool {
+        let own = Barrier { barrier_of: self.sender };
+        if old.ask::<()>(&publish(NOTICES, &own)).await.is_err() {
+            return false;
+        }
+        let arrives = async {
+            while let Some(barrier) = receive::<Barrier>(on_new).await {
+                if barrier == own {
+                    return true;
+                }
+            }
+            false
+        };
+        timeout(BARRIER_TIME_MAX, arrives).await.unwrap_or(false)
     }
 
     async fn hold(&self, successor: &mut Connection) -> Result<(), NotReady> {

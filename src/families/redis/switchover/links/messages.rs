@@ -66,6 +66,13 @@ pub enum Answer {
     Unable(String),
 }
 
+/// A message that a sidecar publishes on the master and awaits on the successor, which then has all earlier ones.
+#[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Barrier {
+    /// See [`Reply::sender`].
+    pub barrier_of: u64,
+}
+
 pub fn publish(channel: &str, message: &impl Serialize) -> Cmd {
     redis::cmd("PUBLISH").arg(channel).arg(serde_json::to_string(message).unwrap_or_default()).take()
 }
