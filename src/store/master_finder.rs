@@ -2,6 +2,7 @@
 
 use std::time::{Duration, Instant};
 
+use futures_util::{StreamExt, stream::FuturesUnordered};
 use parking_lot::RwLock;
 use segue_core::PeerName;
 use tokio::sync::Mutex;
@@ -51,15 +52,22 @@ impl MasterFinder {
         found
     }
 
-    /// Asks each node once, beginning with the last master.
+    /// Queries the last master, and then all other nodes at once, so that one that hangs delays nothing.
     pub async fn find_now(&self, directory: &NodeDirectory) -> Option<PeerName> {
         let last = self.last();
+        if let Some(last) = &last
+            && directory.is_master(last).await
+        {
+            return Some(last.clone());
+        }
         let own = directory.own_store().map(|_| directory.own_name().clone());
         let others = own.into_iter().chain(directory.names()).filter(|node| Some(node) != last.as_ref());
-        for node in last.clone().into_iter().chain(others) {
-            if directory.is_master(&node).await {
-                *self.last.write() = Some(node.clone());
-                return Some(node);
+        let query = |node: PeerName| async move { directory.is_master(&node).await.then_some(node) };
+        let mut answers: FuturesUnordered<_> = others.map(query).collect();
+        while let Some(answer) = answers.next().await {
+            if answer.is_some() {
+                self.last.write().clone_from(&answer);
+                return answer;
             }
         }
         None

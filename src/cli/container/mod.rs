@@ -22,7 +22,10 @@ use std::{
     os::unix::process::CommandExt,
     path::{Path, PathBuf},
     process::Command,
-    sync::Arc,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
     time::Duration,
 };
 
@@ -39,7 +42,7 @@ use segue_ops::{Error, Event, Progress, client};
 use segue_redis::Redis;
 use segue_store::directory::{DriverOptions, NodeDirectory};
 
-use super::{Failure, progress, store_access};
+use super::{Failure, progress, store_access, upgrade::shutdown_signal};
 pub(crate) use preparation::as_stand_in;
 pub use preparation::{PrepareArgs, prepare};
 use server::ServerArgs;
@@ -179,6 +182,7 @@ pub async fn hand_over(
         }
         shown(event);
     });
+    let mut is_interrupted = false;
     let moved = async {
         let (config, directory, _state) = load(&args.target, known, environment)?;
         let driver = DriverOptions {
@@ -189,9 +193,26 @@ pub async fn hand_over(
         let options = hand_over::Options {
             to: args.to.clone(),
             time_max: args.timeout,
+            is_interrupted: AtomicBool::new(false),
             sentinel_login: config.node.sentinel_login,
         };
-        progress(Event::Step(match hand_over::run(driver, &options, &progress).await? {
+        let await_signal = async {
+            if shutdown_signal().await.is_ok() {
+                options.is_interrupted.store(true, Relaxed);
+                progress(Event::Step(
+                    "interrupted; finishing or undoing the current attempt first".to_owned(),
+                ));
+            }
+            std::future::pending().await
+        };
+        let outcome = tokio::select! {
+            // First, so that the signals are handled before anything is changed.
+            biased;
+            never = await_signal => never,
+            outcome = hand_over::run(driver, &options, &progress) => outcome,
+        };
+        is_interrupted = options.is_interrupted.load(Relaxed);
+        progress(Event::Step(match outcome? {
             // Another process has paused them.
             Outcome::Moved { to, pause } if pause.is_zero() => format!("{to} is master"),
             Outcome::Moved { to, pause } => {
@@ -202,7 +223,7 @@ pub async fn hand_over(
         Ok::<_, Failure>(())
     };
     let moved = moved.await.inspect_err(|failure| append(failure.message.trim_start_matches("segue: ")));
-    if args.command.is_empty() {
+    if args.command.is_empty() || is_interrupted {
         return moved;
     }
     moved.err().as_ref().map(Failure::report);
@@ -215,10 +236,17 @@ fn load(
     known: &[KnownProtocol<'_>],
     environment: Environment<'_>,
 ) -> Result<(Config, NodeDirectory, Option<tempfile::TempDir>), Failure> {
+    let temporary = || tempfile::tempdir().map_err(Error::cannot("write", &std::env::temp_dir()));
     let (config, state) = match file {
-        Some(file) => (Config::load(file, known)?, None),
+        Some(file) => {
+            let mut config = Config::load(file, known)?;
+            // Its sidecar has never run here, and would not own a directory that this process creates.
+            let state = if config.state.dir.is_dir() { None } else { Some(temporary()?) };
+            state.iter().for_each(|state| config.state.dir = state.path().to_owned());
+            (config, state)
+        }
         None => {
-            let state = tempfile::tempdir().map_err(Error::cannot("write", &std::env::temp_dir()))?;
+            let state = temporary()?;
             (server.config(state.path(), known, environment)?, Some(state))
         }
     };

@@ -3,7 +3,10 @@
 //! The commands and their order are those of an upgrade's switchover. There is no agreed state, so there is no commit point:
 //! `docs/switchover.md` lists what that means.
 
-use std::time::Duration;
+use std::{
+    sync::atomic::{AtomicBool, Ordering::Relaxed},
+    time::Duration,
+};
 
 use async_trait::async_trait;
 use parking_lot::Mutex;
@@ -36,6 +39,8 @@ const RETRY_PAUSE: Duration = Duration::from_millis(500);
 pub struct Options {
     pub to: Option<StoreAddress>,
     pub time_max: Duration,
+    /// Once this is set, the current attempt is the last. It is not cut short, because that could leave no master.
+    pub is_interrupted: AtomicBool,
     pub sentinel_login: Option<Credentials>,
 }
 
@@ -103,7 +108,8 @@ impl HandOver<'_> {
                 Err(error) => error,
             };
             let why = error.to_string();
-            if matches!(error, StepError::Failed(_)) || Instant::now() + RETRY_PAUSE >= until {
+            let is_last = self.options.is_interrupted.load(Relaxed) || Instant::now() + RETRY_PAUSE >= until;
+            if matches!(error, StepError::Failed(_)) || is_last {
                 return Err(Error::failed(why));
             }
             if why != reported {
@@ -140,6 +146,12 @@ impl HandOver<'_> {
         let to = self.state.lock().successor.clone();
         let to = to.ok_or_else(|| StepError::not_yet("no replica that may become master is in sync"))?;
         driver.directory.share_login(&to);
+        if read(&self.options_of(&to)).await.is_ok_and(|target| target.get("run_id") == before.get("run_id"))
+        {
+            return Err(StepError::failed(format!(
+                "{to} leads to the master itself: specify a replica with --to"
+            )));
+        }
         if before.is_of_cluster() {
             cluster::fail_over([own, &self.options_of(&to)], self).await?;
             return Ok(to);

@@ -282,7 +282,9 @@ impl<'a> Move<'a> {
             let is_in_place =
                 self.feed == Feed::InPlace && self.standby.as_ref().is_some_and(|slot| slot.node == to.node);
             if !is_in_place {
-                return Next::Close("it might have missed messages".to_owned());
+                return Next::Close(
+                    "its subscriptions were not in place on the new master in time".to_owned(),
+                );
             }
         } else {
             match self.poll_standby(cx, mover, to, Part::Settings) {

@@ -71,7 +71,7 @@ async fn follow(context: &RelayContext, master: &PeerName) {
     if let Err(error) = &followed
         && let Some(unsaid) = context.log_allowed("carry")
     {
-        tracing::warn!(%error, unsaid, "clients can't be carried across a switchover, and are disconnected instead");
+        tracing::warn!(%error, unsaid, "switchovers can't be followed at present, so one would disconnect the clients");
     }
     if !context.carried.is_moving() {
         let is_refusal = matches!(followed, Err(DriverError::Failed(_)));

@@ -121,3 +121,32 @@ fn a_hand_over_waits_for_a_script_that_keeps_the_master_busy() -> Result<()> {
     assert_eq!(script.join().unwrap()?, 1);
     Ok(())
 }
+
+#[test]
+fn an_interrupted_hand_over_ends_with_a_master() -> Result<()> {
+    let site = Site::start("redis-7.0", &[], "")?;
+    site.await_sidecars()?;
+    let mut client = Raw::connect(site.links[0])?;
+    client.ask("WATCH k")?;
+    let [from, to] = site.servers.each_ref().map(segue_lab::server::Server::address);
+    let mut command = std::process::Command::new(env!("CARGO_BIN_EXE_segue"));
+    command.args(["hand-over", "--store", &from, "--to", &to]).stderr(std::process::Stdio::piped());
+    let mut hand_over = command.spawn()?;
+    let mut printed = std::io::BufRead::lines(std::io::BufReader::new(hand_over.stderr.take().unwrap()));
+    ensure!(printed.next().unwrap()?.contains("open WATCH"));
+    std::process::Command::new("kill").arg(hand_over.id().to_string()).status()?;
+    ensure!(printed.next().unwrap()?.contains("interrupted"));
+    assert_eq!(hand_over.wait()?.code(), Some(1));
+    assert_eq!(client.ask("MULTI;INCR n;EXEC")?, "OK;QUEUED;[1]");
+    Ok(())
+}
+
+#[test]
+fn the_master_is_refused_as_its_own_successor() -> Result<()> {
+    let mut site = Site::start("redis-7.0", &[], "")?;
+    let (master, link) = (site.servers[0].address(), format!("127.0.0.1:{}", site.links[0]));
+    let arguments = ["hand-over", "--store", &master, "--to", &link];
+    let output = std::process::Command::new(env!("CARGO_BIN_EXE_segue")).args(arguments).output()?;
+    ensure!(String::from_utf8(output.stderr)?.contains("leads to the master itself"));
+    site.carry_over().map(drop)
+}

@@ -270,12 +270,15 @@ impl StorePair<'_> {
 
     /// Makes this node's server refuse writes. Returns `None` if that is impossible.
     async fn block_writes(&mut self) -> Option<WriteBlock> {
-        let Self { driver, own, switchover, .. } = self;
+        let Self { driver, own, switchover, notes, .. } = self;
         let block =
             WriteBlock::begin(&driver.tools, &mut own.connection, &own.options, switchover.pause_time_max);
         block.await.unwrap_or_else(|error| {
             tracing::info!(store = %own.options.address, %error,
                 "the server can't be made to refuse writes; all its clients are paused instead");
+            notes.push(format!(
+                "all clients were disconnected, because the server can't be made to refuse writes: {error}"
+            ));
             None
         })
     }

@@ -372,7 +372,7 @@ impl Carrier for RedisCarrier {
 
     fn obstacle(&self) -> &'static str {
         if self.end == Some(Standing::Bound) {
-            "its session can't be restored, as after MONITOR or CLIENT REPLY"
+            "its session can't be restored, as after MONITOR, CLIENT REPLY or an inline SUBSCRIBE"
         } else if self.is_watching {
             "it has an open WATCH"
         } else if self.has_pinned_transaction() {

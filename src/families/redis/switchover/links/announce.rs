@@ -191,13 +191,13 @@ impl<'a> Announcer<'a> {
     pub async fn resume(&mut self, successor: &mut Connection) {
         let mut audience = self.audience.take();
         if let Some(audience) = &mut audience {
-            log_late(audience.direct(successor, Step::MoveBlocked).await);
+            self.note_late(audience.direct(successor, Step::MoveBlocked).await);
         }
         if std::mem::take(&mut self.holds_earlier) {
             earlier::resume(successor).await;
         }
         if let Some(audience) = &mut audience {
-            log_late(audience.direct(successor, Step::Resume).await);
+            self.note_late(audience.direct(successor, Step::Resume).await);
         }
     }
 
@@ -232,11 +232,13 @@ impl<'a> Announcer<'a> {
         }
         Ok(())
     }
-}
 
-fn log_late(objection: Option<String>) {
-    if let Some(why) = objection {
-        tracing::warn!(why, "a sidecar may not have carried all its connections");
+    fn note_late(&mut self, objection: Option<String>) {
+        if let Some(why) = objection {
+            tracing::warn!(why, "a sidecar may not have carried all its connections");
+            self.notes
+                .push(format!("some clients may have waited longer than the reported pause, because {why}"));
+        }
     }
 }
 
@@ -262,7 +264,7 @@ impl Audience {
             let Ok(Some(reply)) = timeout_at(until, receive::<Reply>(&mut self.replies)).await else {
                 self.members.retain(|sidecar, _| answered.contains(sidecar));
                 return objection
-                    .or_else(|| Some("a sidecar with a link to the master does not answer".to_owned()));
+                    .or_else(|| Some("a sidecar with a link to the master does not answer, or the successor does not pass its answer on".to_owned()));
             };
             let Reply { node, sender: sidecar, connections, answer, .. } = reply;
             let is_awaited = step == Step::Prepare || self.members.contains_key(&sidecar);
