@@ -6,7 +6,7 @@ use tokio_rustls::rustls::{ClientConfig, crypto::ring};
 
 use super::{
     KeysError,
-    keys::{certificates, client, mismatch, private_key, roots},
+    keys::{certificates, client, pair_error, private_key, roots},
 };
 
 /// Files of a TLS client, in PEM.
@@ -35,8 +35,9 @@ impl ClientFiles {
             certificates(certificate).map_err(|why| KeysError::Certificate(certificate.clone(), why))?;
         let key_error = |why| KeysError::Key(key.clone(), why);
         let private_key = private_key(key).map_err(key_error)?;
-        let config =
-            builder.with_client_auth_cert(chain, private_key).map_err(|error| key_error(mismatch(&error)))?;
+        let config = builder
+            .with_client_auth_cert(chain, private_key)
+            .map_err(|error| pair_error(&error, certificate, key))?;
         Ok(Arc::new(config))
     }
 }

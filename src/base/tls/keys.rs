@@ -113,14 +113,14 @@ impl Keys {
             .map_err(|error| key_error(error.to_string()))?
             .with_client_cert_verifier(verifier)
             .with_single_cert(chain.clone(), private_key.clone_key())
-            .map_err(|error| key_error(mismatch(&error)))?;
+            .map_err(|error| pair_error(&error, &options.files.certificate, &options.files.key))?;
         // A replica that reads a session ticket outside of an answer takes it for the beginning of one, and waits for
         // the rest. Asked for its release, it would not reply.
         server.send_tls13_tickets = 0;
         let client = client(provider, roots, options.verify_name)
             .map_err(|error| ca_error(error.to_string()))?
             .with_client_auth_cert(chain, private_key)
-            .map_err(|error| key_error(mismatch(&error)))?;
+            .map_err(|error| pair_error(&error, &options.files.certificate, &options.files.key))?;
         Ok(Self { options, stamps, validities, server: Arc::new(server), client: Arc::new(client) })
     }
 
@@ -226,11 +226,22 @@ fn text(file: &Path) -> Result<Vec<u8>, String> {
     Ok(text)
 }
 
-pub(super) fn mismatch(error: &rustls::Error) -> String {
+/// Explains why a certificate and a key can't be used together, and blames the right file.
+pub(super) fn pair_error(error: &rustls::Error, certificate: &Path, key: &Path) -> KeysError {
     match error {
-        rustls::Error::InconsistentKeys(_) => {
-            "it is not the key of the certificate in certificate_file".to_owned()
+        rustls::Error::InconsistentKeys(_) => KeysError::Key(
+            key.to_owned(),
+            "it is not the key of the certificate in certificate_file".to_owned(),
+        ),
+        rustls::Error::InvalidCertificate(why) => {
+            // rustls has no variant for this cause.
+            let why = if format!("{why:?}").contains("UnsupportedCertVersion") {
+                "it is an X.509 v1 certificate: issue it as v3, for example with a subjectAltName in openssl's -extfile".to_owned()
+            } else {
+                error.to_string()
+            };
+            KeysError::Certificate(certificate.to_owned(), why)
         }
-        other => other.to_string(),
+        other => KeysError::Key(key.to_owned(), other.to_string()),
     }
 }
