@@ -134,6 +134,14 @@ fn guards_access(option: &str) -> bool {
         .contains(&option)
 }
 
+/// Returns whether a rule grants or denies a command that `ACL SAVE` of 6.x lists, and that this release no longer has. Nobody can
+/// run such a command, so the rule has no effect.
+fn is_about_removed_command(rule: &str, level: StoreVersion) -> bool {
+    const REMOVED_IN_7_0: [&str; 3] = ["post", "host:", "stralgo"];
+    let command = rule.strip_prefix(['+', '-']).and_then(|rule| rule.split('|').next()).unwrap_or_default();
+    level.number() >= (7, 0, 0) && REMOVED_IN_7_0.iter().any(|removed| command.eq_ignore_ascii_case(removed))
+}
+
 /// Removes the rules that a release doesn't know from a user's line.
 fn fit_user(words: Vec<Word>, level: StoreVersion, left_out: &mut Vec<String>) -> Edit {
     /// Rules that every newer release writes, and that restrict nothing.
@@ -141,6 +149,9 @@ fn fit_user(words: Vec<Word>, level: StoreVersion, left_out: &mut Vec<String>) -
     let (mut kept, mut is_in_selector) = (Vec::new(), false);
     for (index, word) in words.iter().enumerate() {
         let rule = String::from_utf8_lossy(word);
+        if index >= 2 && is_about_removed_command(&rule, level) {
+            continue;
+        }
         if index < 2 || !is_in_selector && !settings::lacks_user_rule(level, &rule) {
             kept.push(word.clone());
         } else if !is_in_selector && !IMPLIED.contains(&&*rule) {
@@ -192,6 +203,14 @@ mod tests {
         edit(&mut files);
         assert_eq!(files.contents().next().unwrap().1, once, "a repeated edit changes nothing");
         String::from_utf8(once).unwrap()
+    }
+
+    #[test]
+    fn rules_for_commands_that_7_0_has_removed_are_dropped_from_there_on() {
+        let text = "user post on -@all +post +get -HOST: +stralgo|lcs +poster\n";
+        let fitted = |release| edited(text, |files| drop(files.fit(level(release), &[])));
+        assert_eq!(fitted("redis-7.0"), "user post on -@all +get +poster\n");
+        assert_eq!(fitted("redis-6.2"), text);
     }
 
     #[test]
