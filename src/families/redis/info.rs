@@ -221,6 +221,12 @@ impl Info {
         self.get(name).and_then(|value| value.parse().ok()).unwrap_or_default()
     }
 
+    /// Returns the memory of the keys and values. A server derives it by subtracting estimates, which can wrap around, so a value
+    /// above its total memory is replaced by that total.
+    pub fn dataset_bytes(&self) -> u64 {
+        self.number("used_memory_dataset").min(self.number("used_memory"))
+    }
+
     pub fn build_id(&self) -> Option<&str> {
         self.get("redis_build_id").or_else(|| self.get("redict_build_id"))
     }
@@ -328,5 +334,13 @@ mod tests {
         };
         assert!(!can_pause("redis", "5.0.6") && !can_pause("redis", "6.0.16"));
         assert!(can_pause("redis", "6.2.0") && can_pause("redis", "8.10.2") && can_pause("valkey", "7.2.4"));
+    }
+
+    #[test]
+    fn the_dataset_is_never_larger_than_the_servers_memory() {
+        let dataset = |bytes: u64| {
+            Info::from(format!("used_memory:900\nused_memory_dataset:{bytes}\n")).dataset_bytes()
+        };
+        assert_eq!([600, u64::MAX - 5].map(dataset), [600, 900]);
     }
 }

@@ -275,7 +275,7 @@ fn bytes_of(size: &[u8]) -> Option<u64> {
 
 /// Returns the progress of a background save, in bytes of memory.
 fn saved_share(info: &Info, work: Work) -> Option<Activity> {
-    let (total, keys) = (info.number("used_memory_dataset"), info.number("current_save_keys_total"));
+    let (total, keys) = (info.dataset_bytes(), info.number("current_save_keys_total"));
     let done = u128::from(total >> 20 << 20) * u128::from(info.number("current_save_keys_processed"));
     Some(Activity {
         work,
