@@ -57,6 +57,17 @@ impl Process {
         Self::of(self.pid) == Some(self)
     }
 
+    #[must_use]
+    pub fn parent(self) -> Option<Self> {
+        Self::of(self.status("PPid")?.parse().ok()?)
+    }
+
+    /// Returns a field of its `status` file.
+    pub(crate) fn status(self, name: &str) -> Option<String> {
+        let status = self.read("status");
+        Some(status.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'))?.trim().to_owned())
+    }
+
     /// Sends SIGTERM.
     ///
     /// # Errors
@@ -70,7 +81,7 @@ impl Process {
         format!("/proc/{}/{name}", self.pid).into()
     }
 
-    fn read(self, name: &str) -> String {
+    pub(crate) fn read(self, name: &str) -> String {
         String::from_utf8_lossy(&fs::read(self.path(name)).unwrap_or_default()).into_owned()
     }
 
@@ -93,6 +104,12 @@ impl Process {
     #[must_use]
     pub fn title(self) -> String {
         self.read("cmdline").replace('\0', " ")
+    }
+
+    /// Returns the words of the command line.
+    #[must_use]
+    pub fn words(self) -> Vec<String> {
+        self.read("cmdline").split_terminator('\0').map(str::to_owned).collect()
     }
 
     /// Returns the environment. It is empty if the process has overwritten it with its title.

@@ -14,7 +14,7 @@ use rustix::process::{self, Resource, Rlimit, WaitOptions};
 use segue_base::accounts::user_name;
 use serde::{Deserialize, Serialize};
 
-use crate::{account::Account, command::tail, process::Process, systemd::Unit};
+use crate::{account::Account, command::tail, process::Process, properties::Properties, systemd::Unit};
 
 /// What a process needs to start again.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -27,6 +27,9 @@ pub struct Service {
     output: Option<PathBuf>,
     environment: BTreeMap<String, String>,
     files_max: Option<u64>,
+    /// Absent under a unit, which sets them itself.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub properties: Option<Properties>,
 }
 
 /// A start that is under way.
@@ -52,6 +55,7 @@ impl Service {
         let (account, unit, output) =
             (process.account()?, Unit::of(process), process.link("fd/1").filter(|file| file.is_file()));
         Ok(Self {
+            properties: unit.is_none().then(|| Properties::of(process)),
             account,
             unit,
             port,
@@ -129,12 +133,18 @@ impl Service {
             command.env_clear().envs(&self.environment);
         }
         command.stdin(Stdio::null()).stderr(errors.try_clone()?);
-        self.account.run(|| {
-            let output =
-                self.output.as_ref().and_then(|file| fs::File::options().append(true).open(file).ok());
-            let spawned = command.stdout(output.map_or_else(Stdio::null, Stdio::from)).spawn();
-            spawned.map(drop).with_context(|| format!("cannot run {}", program.display()))
-        })?;
+        let mut spawn = || {
+            self.account.run(|| {
+                let output =
+                    self.output.as_ref().and_then(|file| fs::File::options().append(true).open(file).ok());
+                let spawned = command.stdout(output.map_or_else(Stdio::null, Stdio::from)).spawn();
+                spawned.map(drop).with_context(|| format!("cannot run {}", program.display()))
+            })
+        };
+        match &self.properties {
+            Some(properties) => properties.pass_on(spawn)?,
+            None => spawn()?,
+        }
         Ok(Launch::Direct(errors))
     }
 

@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 use crate::{
     account::Account,
     command::{run, tail, tool},
+    packages::{copies::Copied, library_path},
     process::Process,
 };
 
@@ -39,6 +40,57 @@ struct Start {
 /// It fails.
 pub fn systemctl(arguments: &[&str]) -> Result<String> {
     run(&mut tool("systemctl", arguments))
+}
+
+/// A service as systemd has loaded it.
+#[derive(Debug, PartialEq, Eq)]
+pub struct Loaded {
+    pub unit: Unit,
+    /// Its command line.
+    pub words: Vec<String>,
+    /// True if it is running, or would start at the next boot.
+    pub is_in_use: bool,
+}
+
+/// Lists the services that systemd has loaded, and the `known` ones. It unloads one that is stopped and disabled.
+///
+/// # Errors
+/// systemd doesn't answer.
+pub fn services(known: &[Unit]) -> Result<Vec<Loaded>> {
+    if !Path::new(RUNTIME).is_dir() {
+        return Ok(Vec::new());
+    }
+    let mut show =
+        tool("systemctl", &["show", "--property=Id,ExecStart,ActiveState,UnitFileState", "--all", "--"]);
+    Ok(parse_services(&run(show.arg("*.service").args(known.iter().map(|unit| &unit.0)))?))
+}
+
+/// Returns the binaries at which [`Unit::set_program`] has pointed any unit, whether or not systemd has loaded it.
+#[must_use]
+pub fn selected_programs() -> Vec<PathBuf> {
+    let drop_ins = glob::glob(&format!("{PERSISTENT}/*.service.d/{RELEASE}")).into_iter().flatten().flatten();
+    drop_ins
+        .filter_map(|file| Some(last_start(&fs::read_to_string(file).ok()?, &[])?.program.into()))
+        .collect()
+}
+
+fn parse_services(shown: &str) -> Vec<Loaded> {
+    let parse = |block: &str| {
+        let property = |name: &str| block.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix('='));
+        let is_running = !matches!(property("ActiveState")?, "inactive" | "failed");
+        Some(Loaded {
+            unit: Unit(property("Id")?.to_owned()),
+            words: words_of(property("ExecStart")?),
+            is_in_use: is_running || property("UnitFileState") == Some("enabled"),
+        })
+    };
+    shown.split("\n\n").filter_map(parse).collect()
+}
+
+/// Returns the words of the property `ExecStart`.
+fn words_of(start: &str) -> Vec<String> {
+    let words = start.split_once("argv[]=").and_then(|(_, rest)| rest.split(" ; ignore_errors=").next());
+    words.unwrap_or_default().split(' ').map(str::to_owned).collect()
 }
 
 impl Unit {
@@ -78,9 +130,7 @@ impl Unit {
     /// # Errors
     /// systemd doesn't answer.
     pub fn words(&self) -> Result<Vec<String>> {
-        let shown = self.property("ExecStart")?;
-        let words = shown.split_once("argv[]=").and_then(|(_, rest)| rest.split(" ; ignore_errors=").next());
-        Ok(words.unwrap_or_default().split(' ').map(str::to_owned).collect())
+        Ok(words_of(&self.property("ExecStart")?))
     }
 
     /// Returns the user that the unit starts its process as.
@@ -127,10 +177,14 @@ impl Unit {
     /// The drop-in can't be written.
     pub fn set_program(&self, program: &Path) -> Result<()> {
         let Start { prefixes, program: own, arguments } = self.start(&[RELEASE, TRANSIENT])?;
-        let escaped = escaped(program);
-        let mut text = format!("[Service]\nExecStart=\nExecStart=\"{prefixes}{escaped}\" {arguments}\n");
+        let mut text =
+            format!("[Service]\nExecStart=\nExecStart=\"{prefixes}{}\" {arguments}\n", escaped(program));
+        let root = Copied::at(program).map(|copied| copied.root());
+        if let Some(root) = &root {
+            text += &format!("Environment=\"LD_LIBRARY_PATH={}\"\n", escaped(library_path(root).as_ref()));
+        }
         if !self.property("NoExecPaths")?.is_empty() {
-            text += &format!("ExecPaths=\"{escaped}\"\n");
+            text += &format!("ExecPaths=\"{}\"\n", escaped(root.as_deref().unwrap_or(program)));
         }
         self.drop_in(PERSISTENT, RELEASE, (Path::new(&own) != program).then_some(&text))
     }
@@ -230,6 +284,23 @@ fn last_start(text: &str, without: &[&str]) -> Option<Start> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_service_is_in_use_while_it_restarts_or_is_enabled() {
+        let block = |name, state, file| {
+            format!(
+                "ExecStart={{ path=/bin/db ; argv[]=/bin/db a.conf ; ignore_errors=no }}\nId={name}\nActiveState={state}\nUnitFileState={file}\n"
+            )
+        };
+        let blocks = [
+            block("a", "deactivating", "disabled"),
+            block("b", "inactive", "enabled"),
+            block("c", "failed", "disabled"),
+        ];
+        let services = parse_services(&(blocks.join("\n") + "\nId=masked\nActiveState=inactive\n"));
+        assert_eq!(services.iter().map(|service| service.is_in_use).collect::<Vec<_>>(), [true, true, false]);
+        assert_eq!(services[0].words, ["/bin/db", "a.conf"]);
+    }
 
     #[test]
     fn the_effective_command_line_is_found_with_and_without_the_drop_in_of_a_release() {

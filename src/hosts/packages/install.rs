@@ -6,11 +6,11 @@ use std::{
     process::Command,
 };
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use segue_base::atomic_file;
 use serde::{Deserialize, Serialize};
 
-use super::{CACHE, Manager, Packages, package_files};
+use super::{CACHE, DNF_NO_EXCLUDES, Manager, Packages, package_files};
 use crate::command::{run, tool};
 
 /// Option that makes apt wait for another installation, such as an unattended upgrade.
@@ -59,6 +59,31 @@ impl Packages {
         Ok(())
     }
 
+    /// Runs the command of [`Self::install`] with the option that makes it change nothing.
+    ///
+    /// # Errors
+    /// The installation would fail.
+    pub fn try_install(&self) -> Result<()> {
+        if self.are_installed()? {
+            return Ok(());
+        }
+        let files = self.fetched_files()?;
+        let tried = match self.manager {
+            Manager::Apt => run(self.apt_command(&files)?.arg("--simulate")),
+            Manager::Dnf => run(dnf_command("install", &files)?.arg("--setopt=tsflags=test")),
+        };
+        tried
+            .map(drop)
+            .with_context(|| format!("{} {} can't be installed", self.names.join(", "), self.version))
+    }
+
+    fn apt_command(&self, files: &[PathBuf]) -> Result<Command> {
+        fs::create_dir_all(self.directory().join("partial"))?;
+        let mut command = offline(apt_install());
+        command.arg(format!("-oDir::Cache::Archives={}", self.directory().display())).args(files);
+        Ok(command)
+    }
+
     fn fetched_files(&self) -> Result<Vec<PathBuf>> {
         self.fetch()?;
         Ok(package_files(&self.directory()))
@@ -83,9 +108,7 @@ impl Packages {
         let _failed = run(dpkg().args(["--configure", "--pending"]));
 
         if !self.are_installed()? {
-            fs::create_dir_all(self.directory().join("partial"))?;
-            let archives = format!("-oDir::Cache::Archives={}", self.directory().display());
-            run(offline(apt_install()).arg(archives).args(&files))?;
+            run(&mut self.apt_command(&files)?)?;
         }
         marks.restore()?;
         Ok(atomic_file::remove(&file)?)
@@ -107,15 +130,8 @@ impl Packages {
                 return Ok(());
             }
         }
-        let files = self.fetched_files()?;
-        // By default, dnf doesn't verify local files.
-        let format = "%{RSAHEADER:pgpsig}%{DSAHEADER:pgpsig}";
-        let signatures = run(tool("rpm", &["-qp", "--nosignature", "--qf", format]).args(&files))?;
-        let check = format!("--setopt=localpkg_gpgcheck={}", u8::from(signatures.contains("Key ID")));
-        let options =
-            ["-qy", "--disablerepo=*", "--disableexcludes=all", "--disableplugin=versionlock", &check];
-        let command = if is_listed { "reinstall" } else { "install" };
-        run(offline(tool("dnf", &options)).arg(command).args(&files)).map(drop)
+        let verb = if is_listed { "reinstall" } else { "install" };
+        run(&mut dnf_command(verb, &self.fetched_files()?)?).map(drop)
     }
 
     /// Removes the versions that an interrupted transaction of rpm has left beside this one.
@@ -136,6 +152,17 @@ impl Packages {
         let changed = tool("rpm", &options).args(&self.names).output()?.stdout;
         Ok(!String::from_utf8_lossy(&changed).contains(" /usr/bin/"))
     }
+}
+
+fn dnf_command(verb: &str, files: &[PathBuf]) -> Result<Command> {
+    // By default, dnf doesn't verify local files.
+    let format = "%{RSAHEADER:pgpsig}%{DSAHEADER:pgpsig}";
+    let signatures = run(tool("rpm", &["-qp", "--nosignature", "--qf", format]).args(files))?;
+    let check = format!("--setopt=localpkg_gpgcheck={}", u8::from(signatures.contains("Key ID")));
+    let options = ["-qy", "--disablerepo=*", DNF_NO_EXCLUDES, "--disableplugin=versionlock", &check];
+    let mut command = offline(tool("dnf", &options));
+    command.arg(verb).args(files);
+    Ok(command)
 }
 
 fn offline(mut command: Command) -> Command {

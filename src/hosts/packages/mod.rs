@@ -1,5 +1,6 @@
 //! Finds, downloads and unpacks the packages of a release, with apt or dnf.
 
+pub mod copies;
 mod install;
 
 use std::{
@@ -21,6 +22,13 @@ use install::apt_install;
 pub const CACHE: &str = "/var/cache/segue";
 /// Subdirectory with the unpacked files.
 const ROOT: &str = "root";
+/// Directories of a package's own libraries.
+const LIBRARIES: [&str; 4] =
+    ["usr/lib64", "usr/lib/x86_64-linux-gnu", "usr/lib/aarch64-linux-gnu", "usr/lib"];
+/// Overrides `excludepkgs`, and the version locks of dnf5. The first value is that of dnf 4, and the second that of dnf5.
+const DNF_NO_EXCLUDES: &str = "--setopt=disable_excludes=all,*";
+/// Shows the packages of all module streams, including the running version after its stream was switched.
+const DNF_ALL_STREAMS: &str = "--setopt=*.module_hotfixes=1";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 enum Manager {
@@ -81,6 +89,12 @@ impl Packages {
             run(&mut tool("apt-get", &["-qq", "update"]))?;
         }
         let Some(version) = newest()? else {
+            if let Some(stream) = manager.module_stream(&server, number) {
+                bail!(
+                    "{server} {number} is in a module stream that is not enabled: run dnf module reset {server} && dnf module \
+                     enable {server}:{stream}, which changes no package"
+                );
+            }
             let known = manager.versions(&server)?.join(", ");
             bail!(
                 "no repository has {server} {number}: add one that does (available: {})",
@@ -103,9 +117,19 @@ impl Packages {
         Ok(self.names.iter().all(|name| installed.iter().any(|it| it[0] == *name && it[2] == self.version)))
     }
 
-    fn directory(&self) -> PathBuf {
+    fn directory_name(&self) -> String {
         let name = self.names.first().map_or("", String::as_str);
-        Path::new(CACHE).join(format!("{name}_{}", self.version.replace(':', "_")))
+        format!("{name}_{}", self.version.replace(':', "_"))
+    }
+
+    fn cached(&self) -> PathBuf {
+        Path::new(CACHE).join(self.directory_name())
+    }
+
+    /// Returns the directory with the package files. A lasting copy has them too, and outlives the cache.
+    fn directory(&self) -> PathBuf {
+        let copy = self.copy();
+        if copy.exists() { copy } else { self.cached() }
     }
 
     /// Returns the directory in which [`Self::fetch`] unpacks the packages.
@@ -159,7 +183,10 @@ impl Packages {
             self.names.iter().map(|name| format!("{name}{joint}{}", self.version)).collect();
         if self.manager == Manager::Dnf {
             let download = |options: &[&str]| {
-                run(tool("dnf", &["-qy", "download"]).args(options).args(&wanted).current_dir(into))
+                run(tool("dnf", &["-qy", DNF_ALL_STREAMS, DNF_NO_EXCLUDES, "download"])
+                    .args(options)
+                    .args(&wanted)
+                    .current_dir(into))
             };
             download(&[])?;
             return if self.are_installed()? { Ok(()) } else { download(&["--resolve"]).map(drop) };
@@ -187,8 +214,14 @@ impl Packages {
 
     /// Deletes the cached files.
     pub fn forget(&self) {
-        let _absent = fs::remove_dir_all(self.directory());
+        let _absent = fs::remove_dir_all(self.cached());
     }
+}
+
+/// Returns the `LD_LIBRARY_PATH` for a binary among unpacked packages.
+#[must_use]
+pub fn library_path(root: &Path) -> String {
+    LIBRARIES.map(|directory| root.join(directory).display().to_string()).join(":")
 }
 
 fn package_files(directory: &Path) -> Vec<PathBuf> {
@@ -251,8 +284,11 @@ impl Manager {
             let binaries = listed.lines().filter(|line| !line.ends_with("Sources"));
             return Ok(binaries.filter_map(|line| Some(line.split('|').nth(1)?.trim().to_owned())).collect());
         }
-        let listed =
-            run(&mut tool("dnf", &["-qy", "repoquery", "--qf", "%{epoch}:%{version}-%{release}\n", name]))?;
+        let listed = run(tool("dnf", &["-qy", DNF_NO_EXCLUDES, "repoquery"]).args([
+            "--qf",
+            "%{epoch}:%{version}-%{release}\n",
+            name,
+        ]))?;
         let mut versions: Vec<_> = listed.split_whitespace().map(str::to_owned).collect();
         let numbers = |version: &String| {
             version.split(|c: char| !c.is_ascii_digit()).filter_map(|it| it.parse().ok()).collect()
@@ -261,6 +297,19 @@ impl Manager {
             std::cmp::Reverse(numbers(version))
         });
         Ok(versions)
+    }
+
+    /// Returns the module stream that has a release of a package. dnf shows only the packages of one stream at a time.
+    fn module_stream(self, name: &str, number: &str) -> Option<String> {
+        if self != Self::Dnf {
+            return None;
+        }
+        let query = ["-qy", DNF_ALL_STREAMS, DNF_NO_EXCLUDES, "repoquery", "--qf", "%{version}\n", name];
+        let hidden = run(&mut tool("dnf", &query)).ok()?;
+        hidden.split_whitespace().find(|version| has_number(version, number))?;
+        let listed =
+            run(&mut tool("dnf", &["-qy", DNF_NO_EXCLUDES, "module", "list", name])).unwrap_or_default();
+        Some(stream_of(&listed, name, number).unwrap_or("STREAM").to_owned())
     }
 
     fn unpack_all(self, files: &[PathBuf], into: &Path) -> Result<()> {
@@ -276,6 +325,15 @@ impl Manager {
         run(tool("rpm2archive", &["-"]).stdin(File::open(file)?).stdout(archive.reopen()?))?;
         run(tool("tar", &["--no-same-owner", "-xf"]).arg(archive.path()).current_dir(into)).map(drop)
     }
+}
+
+/// Finds the stream of a release number in the output of `dnf module list`. Streams are named like `7` or `7.2`.
+fn stream_of<'a>(listed: &'a str, module: &str, number: &str) -> Option<&'a str> {
+    let stream = |line: &'a str| {
+        let mut words = line.split_whitespace();
+        words.next().filter(|name| *name == module).and(words.next())
+    };
+    listed.lines().filter_map(stream).find(|stream| has_number(number, stream))
 }
 
 /// Returns whether a package's version, such as `5:7.0.15-1`, belongs to a release number such as `7.0`.
@@ -298,6 +356,13 @@ mod tests {
         assert!(create(&directory, |into| write(into, "truncated").and_then(|()| unpack(into))).is_err());
         assert_eq!(fs::read_dir(cache.path()).unwrap().count(), 1);
         assert_eq!(fs::read_to_string(directory.join("a.deb")).unwrap(), "first");
+    }
+
+    #[test]
+    fn the_stream_of_a_release_is_found_among_those_of_its_module() {
+        let listed = "AppStream\nName  Stream  Profiles    Summary\nredis 6 [d][e] common [d] A server\nredis 7       common [d] A server\n";
+        let streams = ["6.2", "7.2", "8.0"].map(|number| stream_of(listed, "redis", number));
+        assert_eq!(streams, [Some("6"), Some("7"), None]);
     }
 
     #[test]

@@ -1,0 +1,110 @@
+//! Lasting copies of unpacked packages. A unit starts its server from one while the installed packages have to stay as they are.
+
+use std::{
+    fs,
+    path::{Component, Path, PathBuf},
+};
+
+use anyhow::{Context, Result};
+use segue_base::atomic_file;
+
+use super::{Packages, ROOT, create, create_public};
+use crate::command::{run, tool};
+
+/// Directory with a subdirectory for each copy. Unlike the cache, it stays after Segue is removed, for as long as a unit needs it.
+pub const COPIES: &str = "/opt/segue-packages";
+/// File that records which packages a copy has.
+const DESCRIPTION: &str = "packages.json";
+
+/// A file inside a copy.
+#[derive(Debug, PartialEq, Eq)]
+pub struct Copied {
+    copy: PathBuf,
+    /// Its path once the packages are installed.
+    pub installed: PathBuf,
+}
+
+impl Copied {
+    /// Returns `None` for a file elsewhere.
+    #[must_use]
+    pub fn at(file: &Path) -> Option<Self> {
+        let mut parts = file.strip_prefix(COPIES).ok()?.components();
+        let Component::Normal(name) = parts.next()? else { return None };
+        let installed = Path::new("/").join(parts.as_path().strip_prefix(ROOT).ok()?);
+        Some(Self { copy: Path::new(COPIES).join(name), installed })
+    }
+
+    /// Returns the directory that stands for `/`.
+    #[must_use]
+    pub fn root(&self) -> PathBuf {
+        self.copy.join(ROOT)
+    }
+
+    /// Returns the packages that it belongs to.
+    ///
+    /// # Errors
+    /// The copy is damaged.
+    pub fn packages(&self) -> Result<Packages> {
+        let file = self.copy.join(DESCRIPTION);
+        atomic_file::read_json(&file)?.with_context(|| format!("{} is missing", file.display()))
+    }
+}
+
+impl Packages {
+    pub(super) fn copy(&self) -> PathBuf {
+        Path::new(COPIES).join(self.directory_name())
+    }
+
+    /// Returns where the copy has a file of these packages.
+    #[must_use]
+    pub fn in_copy(&self, installed: &Path) -> PathBuf {
+        self.copy().join(ROOT).join(installed.strip_prefix("/").unwrap_or(installed))
+    }
+
+    /// Makes a lasting copy, unless there is one.
+    ///
+    /// # Errors
+    /// The packages are unavailable, or the copy can't be written.
+    pub fn keep_copy(&self) -> Result<()> {
+        let copy = self.copy();
+        if copy.exists() {
+            return Ok(());
+        }
+        self.fetch()?;
+        create_public(COPIES.as_ref())?;
+        let fill = |into: &Path| {
+            // New files get the SELinux label of their new place.
+            run(tool("cp", &["-RPT", "--preserve=mode"]).arg(self.cached()).arg(into))?;
+            Ok(fs::write(into.join(DESCRIPTION), serde_json::to_vec(self)?)?)
+        };
+        create(&copy, fill).with_context(|| format!("cannot write {}", copy.display()))
+    }
+}
+
+/// Deletes the copies that contain none of these programs, and that aren't of these packages.
+pub fn remove_unused(programs: &[PathBuf], packages: &[&Packages]) {
+    for copy in fs::read_dir(COPIES).into_iter().flatten().flatten().map(|entry| entry.path()) {
+        let is_started = programs.iter().any(|program| program.starts_with(&copy));
+        if !is_started && packages.iter().all(|packages| packages.copy() != copy) {
+            let _stays = fs::remove_dir_all(&copy);
+        }
+    }
+    let _has_copies = fs::remove_dir(COPIES);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{super::Manager, *};
+
+    #[test]
+    fn a_file_of_a_copy_knows_its_installed_path() {
+        let packages =
+            Packages { manager: Manager::Apt, names: vec!["db".to_owned()], version: "5:8.0-1".to_owned() };
+        let copied = Copied::at(&packages.in_copy("/usr/bin/db".as_ref())).unwrap();
+        assert_eq!(copied.root(), Path::new("/opt/segue-packages/db_5_8.0-1/root"));
+        assert_eq!(copied.installed, Path::new("/usr/bin/db"));
+        for elsewhere in ["/usr/bin/db", "/opt/segue-packages/db/db.deb", "/opt/segue-packages/../root/db"] {
+            assert_eq!(Copied::at(elsewhere.as_ref()), None);
+        }
+    }
+}
