@@ -11,6 +11,7 @@ use std::{
     },
 };
 
+use crate::cli::upgrade::confirm;
 use crate::{
     cli::{
         self, Cli, Command, Exit, Failure, RunArgs, Terminal, VerdictsArgs,
@@ -77,7 +78,13 @@ fn route(given: &ArgMatches) -> Result<(), Failure> {
         }
         _ => given,
     };
-    dispatch(Cli::from_arg_matches(completed).unwrap_or_else(|error| error.exit()).command)
+    let command = Cli::from_arg_matches(completed).unwrap_or_else(|error| error.exit()).command;
+    if let Command::Upgrade(args) = &command
+        && confirm::is_wanted(given, operator().asks)
+    {
+        wait(confirm::ask(args))?;
+    }
+    dispatch(command)
 }
 
 fn operator() -> Operator {

@@ -39,6 +39,7 @@ pub(crate) mod gateway;
 mod hidden_keys;
 mod http;
 mod page;
+mod remarks;
 mod routes;
 mod server;
 mod tap;

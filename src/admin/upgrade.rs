@@ -111,7 +111,13 @@ pub(super) async fn report(sidecar: &dyn AdminBackend) -> Result<Answer, ApiErro
     control.fetch_reports().await;
     let report = segue_upgrade::report::report(&control.state(), &control.tallies());
     let missing = || ApiError(StatusCode::NOT_FOUND, "no upgrade has been started yet".to_owned());
-    Ok(json(StatusCode::OK, &report.ok_or_else(missing)?))
+    let report = report.ok_or_else(missing)?;
+    let is_going_up = report.reason.is_none();
+    let to = report.to.parse().ok().filter(|_| is_going_up);
+    Ok(json(
+        StatusCode::OK,
+        &super::remarks::on_report(report, to.as_ref(), &control.manager_processes().await),
+    ))
 }
 
 /// Handles `POST /v1/upgrade/…`.
@@ -156,7 +162,8 @@ pub(super) async fn run_action(
                 {
                     first_move.does += &format!("; {effect}");
                 }
-                Ok(json(StatusCode::OK, &plan))
+                let managers = control.manager_processes().await;
+                Ok(json(StatusCode::OK, &super::remarks::on_plan(plan, &transaction, &managers)))
             }
             _ => {
                 let mut who = author(request.who, client);

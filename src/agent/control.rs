@@ -11,7 +11,10 @@ use futures_util::future::join_all;
 use segue_api::{report::Tally, upgrade::UpgradeNode};
 use segue_consensus::{ConsensusStatus, ProposeError};
 use segue_core::{PeerName, Release};
-use segue_store::driver::{ClusterNode, JOIN_REMEDY};
+use segue_store::{
+    control::ManagerProcess,
+    driver::{ClusterNode, JOIN_REMEDY},
+};
 use segue_upgrade::{
     format,
     options::Options,
@@ -91,6 +94,12 @@ pub trait UpgradeControl: Send + Sync + 'static {
     #[doc(hidden)]
     fn effect_on_clients(&self, _transaction: &Transaction) -> Option<&'static str> {
         None
+    }
+
+    /// Queries the manager processes that this node knows.
+    #[doc(hidden)]
+    async fn manager_processes(&self) -> Vec<ManagerProcess> {
+        Vec::new()
     }
 
     /// Names the modules that the servers have now and that a release does not bring by itself.
@@ -220,6 +229,12 @@ impl UpgradeControl for Agent {
         // A witness has neither rules nor a view of the managers.
         self.driver.as_ref()?;
         self.client_route(transaction).effect()
+    }
+
+    async fn manager_processes(&self) -> Vec<ManagerProcess> {
+        let Some(driver) = &self.driver else { return Vec::new() };
+        driver.managers().set_login(self.config().node.sentinel_login.as_ref());
+        driver.managers().processes().await
     }
 
     fn modules_to_load(&self, release: &Release) -> Vec<String> {

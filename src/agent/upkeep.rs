@@ -6,7 +6,7 @@ use std::{
 };
 
 use segue_config::Config;
-use segue_hosts::helper::{Request, Task};
+use segue_hosts::helper::{Event, Request, Task};
 use segue_store::{cause::DriverError, upkeep::Upkeep};
 use segue_upgrade::transaction::{Phase, Transaction};
 
@@ -116,7 +116,12 @@ pub async fn finish(config: &Config, upkeep: &dyn Upkeep, transaction: u64) -> R
     upkeep.release_backlog().await.map_err(|error| error.to_string())?;
     match config.upgrade.as_ref().and_then(|upgrade| upgrade.host.as_ref()) {
         Some(host) => {
-            Request { transaction, ..Request::outside_upgrade(Task::Finish, None) }.send(host, drop).await
+            let log = |event| {
+                if let Event::Note(note) = event {
+                    tracing::info!(note, "the upgrade is being completed on this host");
+                }
+            };
+            Request { transaction, ..Request::outside_upgrade(Task::Finish, None) }.send(host, log).await
         }
         None => upkeep.persist_role().await.map_err(|error| error.to_string()),
     }

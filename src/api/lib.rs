@@ -12,6 +12,8 @@
 
 pub mod agreement;
 pub mod code;
+#[doc(hidden)]
+pub mod remarks;
 pub mod report;
 pub mod strategy;
 pub mod tap;

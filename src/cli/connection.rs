@@ -73,8 +73,9 @@ impl<'a> Connection<'a> {
         match &self.token {
             Some(token) if client::may_change(&self.sidecar()).await? => Ok(token.clone()),
             _ => Err(Error::failed(format_args!(
-                "the sidecar on {name} doesn't accept a token from its config: run systemctl reload segue there if you have \
-                 replaced the token, or else run segue deploy"
+                "the sidecar on {name} doesn't accept a token from its config: run systemctl reload {} there if you have \
+                 replaced the token, or else run segue deploy",
+                self.host.instance.name()
             ))),
         }
     }

@@ -1,6 +1,12 @@
 //! `segue deploy` and `segue remove`: a cluster's hosts, over SSH.
 
-use std::{io, path::PathBuf, thread, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    io,
+    path::PathBuf,
+    thread,
+    time::Duration,
+};
 
 use clap::{Arg, ArgAction, ArgMatches, Args, FromArgMatches};
 use segue_config::StoreAddress;
@@ -8,8 +14,10 @@ use segue_family_redis::{RedisFamily, init::inspect};
 use segue_ops::{
     Error,
     check::Outcome,
-    deploy::{self, Change, Cluster, Deployment, Intent, Inventory, Options, Planned, node, parse_name},
-    init::Questions,
+    deploy::{
+        self, Change, Cluster, Deployment, Host, Intent, Inventory, Options, Planned, node, parse_name,
+    },
+    init::{Instance, Plan, Questions},
 };
 use segue_store::family::Family;
 use serde_json::json;
@@ -17,6 +25,7 @@ use tokio::sync::oneshot;
 
 use super::{
     Failure,
+    brief::fit,
     init::{self, questions::Prompts},
     laptop::{self, Operator},
     print, progress, sample,
@@ -34,12 +43,13 @@ const SIGNAL_TIME_MAX: Duration = Duration::from_millis(100);
 #[command(after_help = "\
 Examples:
   segue deploy --store db1 --ssh admin   find the cluster of db1, and set up a sidecar on each host
+  segue deploy --store db1:6380          the same for one of several clusters on db1
   segue deploy --store db1 --dry-run     only show what would be done
   segue deploy                           again: add new nodes, update Segue, renew the certificates
 
-Each host needs systemd, nftables and one server. The servers are neither restarted nor reconfigured.")]
+Each host needs systemd and nftables. The servers are neither restarted nor reconfigured.")]
 pub struct DeployArgs {
-    /// SSH host with a server or a Sentinel of the cluster. A port selects one of the two.
+    /// SSH host with a server or a Sentinel of the cluster. A port selects one of several.
     #[arg(long, value_name = "HOST[:PORT]")]
     pub store: Option<String>,
     /// User to log in as, who must be root or have sudo [default: as in ~/.ssh/config].
@@ -57,7 +67,7 @@ pub struct DeployArgs {
     /// Server binary of every release, with VERSION for its number, if it doesn't come from a package.
     #[arg(long, value_name = "PATH")]
     pub program: Option<String>,
-    /// Address of a host for a third sidecar, which only votes, in a cluster of two nodes.
+    /// Hosts without a server, separated by commas, for sidecars that only vote. Two servers need one. Sentinels there are upgraded too.
     #[arg(long, value_name = "HOST")]
     pub witness: Option<String>,
     /// Binary of Segue to install [default: this one].
@@ -208,8 +218,7 @@ fn plan_text(deployment: &Deployment) -> String {
         table(["NODE", "HOST", "ROLE", "RELEASE", "PLAN"].map(|it| (it, Align::Left)), &rows)
     );
     if deployment.nodes.iter().any(|node| node.changes.contains(&Change::Install)) {
-        text += "Installing adds /usr/bin/segue, /etc/segue, the user segue, its systemd units\n\
-                 and nftables rules. The hosts connect to each other on port 9902. No server\nrestarts.\n";
+        text += &installation_text(&deployment.plan);
     }
     if deployment.plan.keeps_address()
         && deployment.nodes.iter().all(|node| node.changes.contains(&Change::Install))
@@ -220,7 +229,7 @@ fn plan_text(deployment: &Deployment) -> String {
     }
     if deployment.nodes.iter().any(|node| node.changes.contains(&Change::ProtectAdmin)) {
         text += "From now on, changes and values need root on a host, this machine, or the token\n\
-                 that [admin] token_file in /etc/segue/segue.toml specifies.\n";
+                 that [admin] token_file in the sidecar's config specifies.\n";
     }
     if let Some(upgrade) = &deployment.upgrade {
         let (from, to) = (escape_control(&upgrade.from), escape_control(&upgrade.to));
@@ -232,7 +241,27 @@ fn plan_text(deployment: &Deployment) -> String {
     text
 }
 
-fn confirm(questions: &Prompts, is_confirmed: bool) -> Result<(), Failure> {
+fn installation_text(plan: &Plan) -> String {
+    let directories: BTreeSet<_> = plan.members.iter().map(|member| member.instance.directory()).collect();
+    let directories = Vec::from_iter(directories).join(", ");
+    let ports: BTreeSet<_> = plan.members.iter().map(|member| member.ports.mesh).collect();
+    let ports: Vec<_> = ports.iter().map(u16::to_string).collect();
+    let rest = match &*ports {
+        _ if plan.is_single() => {
+            " and its systemd units. No server restarts now. This one has no replica, so an upgrade restarts it, and clients wait \
+             meanwhile."
+                .to_owned()
+        }
+        [port] => format!(", its systemd units and nftables rules. The hosts connect to each other on port {port}. No server restarts."),
+        _ => format!(
+            ", its systemd units and nftables rules. The hosts connect to each other on ports {}. No server restarts.",
+            ports.join(", ")
+        ),
+    };
+    fit(&format!("Installing adds /usr/bin/segue, {directories}, the user segue{rest}\n"))
+}
+
+pub(super) fn confirm(questions: &Prompts, is_confirmed: bool) -> Result<(), Failure> {
     let is_yes = || {
         questions.ask("Continue? [y/N]").is_some_and(|answer| ["y", "yes"].contains(&&*answer.to_lowercase()))
     };
@@ -287,22 +316,23 @@ pub(crate) async fn remove_as_given(given: &ArgMatches, operator: Operator) -> R
 async fn remove_except(args: RemoveArgs, skipped: Vec<String>, operator: Operator) -> Result<(), Failure> {
     let inventory = Inventory(operator.clusters);
     let cluster = inventory.get(args.cluster.as_deref())?;
-    let find = |name: &String| match cluster.host(name) {
-        Some(host) => Ok(host.clone()),
-        None => Err(Error::invalid(format_args!("{} has no host or node {name}", cluster.name))),
-    };
-    let skipped = skipped.iter().map(find).collect::<Result<Vec<_>, _>>()?;
-    let remaining: Vec<_> = skipped.iter().map(|host| host.ssh.host.clone()).collect();
-    let (name, hosts) = (
-        cluster.name.clone(),
-        cluster
-            .hosts
-            .iter()
-            .filter(|host| !skipped.contains(host))
-            .map(|host| &*host.ssh.host)
-            .collect::<Vec<_>>()
-            .join(", "),
-    );
+    let mut skipped_nodes: Vec<Host> = Vec::new();
+    for name in &skipped {
+        let nodes = cluster.nodes_at(name);
+        if nodes.is_empty() {
+            return Err(Error::invalid(format_args!("{} has no host or node {name}", cluster.name)).into());
+        }
+        skipped_nodes.extend(nodes.into_iter().cloned());
+    }
+    let skipped = skipped_nodes;
+    let mut left_behind: BTreeMap<String, Vec<Instance>> = BTreeMap::new();
+    for node in &skipped {
+        left_behind.entry(node.ssh.host.clone()).or_default().push(node.instance);
+    }
+    let mut hosts: Vec<_> =
+        cluster.hosts.iter().filter(|host| !skipped.contains(host)).map(|host| &*host.ssh.host).collect();
+    hosts.dedup();
+    let (name, hosts) = (cluster.name.clone(), hosts.join(", "));
     if !args.json {
         print(&format!("cluster {name}: removing Segue from {hosts}\n"))?;
     }
@@ -324,17 +354,17 @@ async fn remove_except(args: RemoveArgs, skipped: Vec<String>, operator: Operato
     if args.json {
         return print(&format!(
             "{:#}\n",
-            json!({ "cluster": name, "packaged": packaged, "skipped": remaining })
+            json!({ "cluster": name, "packaged": packaged, "skipped": Vec::from_iter(left_behind.keys()) })
         ));
     }
     let mut text = match &*packaged {
         [] => "Segue is removed; snapshots from before an upgrade stay\n".to_owned(),
         nodes => format!("Segue is removed, except for its package on {}\n", nodes.join(", ")),
     };
-    for host in remaining {
+    for (host, instances) in left_behind {
         text += &format!(
             "{host} was skipped; if it returns, run this there as root:\n  {}\n",
-            deploy::manual_removal()
+            deploy::manual_removal(&instances)
         );
     }
     print(&text)

@@ -26,7 +26,7 @@ use super::{
 It refuses while the node's server or sidecar answers, and for a master that nobody has replaced. On the machine that deployed the \
 cluster, it also removes the node from the other hosts' configs. A rerun of segue deploy adds a rebuilt host again.")]
 pub struct ForgetArgs {
-    /// Name of the node, or of its host in a deployed cluster.
+    /// Name of the node. In a deployed cluster, that of a host drops all its nodes.
     #[arg(value_name = "NODE")]
     pub name: String,
     /// Print the result as JSON.
@@ -49,31 +49,36 @@ pub async fn run(args: ForgetArgs, given: &ArgMatches, operator: &Operator) -> R
         return report(&args.name, &steps, args.json);
     };
 
-    let host = cluster.host(&args.name).cloned();
-    let node = host.as_ref().map_or(args.name, |host| host.id.clone());
-    let remaining = cluster.without(&[&node]);
+    let lost: Vec<_> = cluster.nodes_at(&args.name).into_iter().cloned().collect();
+    let nodes: Vec<_> =
+        if lost.is_empty() { vec![&*args.name] } else { lost.iter().map(|host| &*host.id).collect() };
+    let remaining = cluster.without(&nodes);
     let connection = Connection::open(&remaining, through.as_deref(), Access::Control, operator).await?;
     let sidecar = connection.sidecar();
     let mut status = fetch(&sidecar).await?;
-    // Another operator may have dropped it already.
-    if host.is_none() || status.mesh.members.iter().any(|member| member.id == node) {
-        status = post(&sidecar, &node, who).await?;
+    for node in &nodes {
+        // Another operator may have dropped it already.
+        if lost.is_empty() || status.mesh.members.iter().any(|member| member.id == *node) {
+            status = post(&sidecar, node, who.clone()).await?;
+        }
     }
     drop(connection);
-    let mut steps = remaining_steps(&status);
-    if let Some(host) = host {
+    let (nodes, mut steps) = (nodes.join(", "), remaining_steps(&status));
+    if let Some(first) = lost.first() {
+        let instances: Vec<_> = lost.iter().map(|host| host.instance).collect();
         steps.push(format!(
             "if {} returns, add it again with segue deploy, or run this there as root: {}",
-            host.ssh.host,
-            deploy::manual_removal()
+            first.ssh.host,
+            deploy::manual_removal(&instances)
         ));
         let (inventory, asks) = (Inventory(operator.clusters.clone()), operator.asks);
         let edit_configs = move || {
-            Ok(deploy::drop_host((&inventory, &cluster), &host, &Prompts::new(asks), &progress::on_stderr())?)
+            let lost: Vec<_> = lost.iter().collect();
+            Ok(deploy::drop_host((&inventory, &cluster), &lost, &Prompts::new(asks), &progress::on_stderr())?)
         };
         interruptible(edit_configs, "the node is dropped: run the command again to complete that").await?;
     }
-    report(&node, &steps, args.json)
+    report(&nodes, &steps, args.json)
 }
 
 async fn fetch(sidecar: &Sidecar) -> Result<UpgradeStatus, Failure> {

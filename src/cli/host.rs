@@ -79,8 +79,10 @@ pub async fn hook(args: &HookArgs, variable: impl Fn(&str) -> Option<String>) ->
         })
     };
     let has_succeeded = match *words {
-        ["set-up", dir] => return print(set_up::install(dir.as_ref(), sample::text).map_err(failed)?),
-        ["set-up", _, "remove"] => return print(set_up::remove().map_err(failed)?),
+        ["set-up", dir] => return print(&set_up::install(dir.as_ref(), sample::text).map_err(failed)?),
+        ["set-up", dir, "remove"] => {
+            return print(set_up::remove(set_up::instance_of(dir.as_ref())).map_err(failed)?);
+        }
         ["run-as-root", outputs, hooks, "--in-unit", words] => {
             root_hooks::run_in_unit(outputs.as_ref(), hooks.as_ref(), words)
         }

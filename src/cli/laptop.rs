@@ -9,13 +9,16 @@ use std::{
 };
 
 use clap::{Arg, ArgMatches, CommandFactory, FromArgMatches, parser::ValueSource};
+use segue_api::upgrade::UpgradeStatus;
 use segue_config::{ADMIN_DEFAULT, admin};
+use segue_core::Release;
 use segue_ops::{
     Error,
     check::{NO_ACTION, Outcome},
     client,
-    deploy::{Cluster, Finding, Fleet, Inventory},
+    deploy::{Cluster, Finding, Fleet, Inventory, upgrade_sentinels},
 };
+use segue_upgrade::transaction::Phase;
 
 use super::{
     AdminArgs, CheckArgs, Cli, Command, Exit, Failure, SYSTEM_CONFIG, Terminal,
@@ -27,7 +30,7 @@ use super::{
     losses, print, progress, status,
     table::escape_control,
     tap, translate,
-    upgrade::{self, Until, UpgradeCommand},
+    upgrade::{self, Until, UpgradeCommand, confirm},
 };
 
 /// The operator's environment.
@@ -67,6 +70,9 @@ pub fn command() -> clap::Command {
     <Added>::extend(Cli::command())
         .mut_subcommands(|command| with_target(command, true))
         .mut_subcommand("remove", |it| it.arg(super::deploy::skip_option()))
+        .mut_subcommand("upgrade", |upgrade| {
+            upgrade.mut_subcommand("start", |start| start.arg(confirm::yes_option()))
+        })
         .mut_subcommand("rehearse", |it| it.mut_arg("to", optional).mut_arg("scratch", optional))
 }
 
@@ -126,6 +132,7 @@ impl Target {
             }
             let (mut fleet, mut findings) = fleet();
             findings.extend(fleet.check(to.as_ref()));
+            findings.extend(to.iter().flat_map(|to| fleet.check_sentinels(&self.cluster, to)));
             return print_findings(&findings, hosts.len(), *json);
         }
         let has_own_token = admin_of(&mut command).is_some_and(|admin| admin.token_file.is_some());
@@ -155,10 +162,45 @@ impl Target {
                     UpgradeCommand::Rollback(args) => args.waiting.wait = true,
                     _ => {}
                 }
-                upgrade::run_until(&args, operator.user.clone(), operator.terminal, Until::Decision).await
+                if confirm::is_wanted(given, operator.asks) {
+                    confirm::ask(&args).await?;
+                }
+                let run =
+                    upgrade::run_until(&args, operator.user.clone(), operator.terminal, Until::Decision);
+                match args.command {
+                    UpgradeCommand::Finalize(_) => self.finalize(run, &connection, operator).await,
+                    _ => run.await,
+                }
             }
             _ => Err(Failure::failed("this command runs only on a node")),
         }
+    }
+
+    /// Finalizes the upgrade, and then upgrades the Sentinels on the witnesses' hosts. A rerun does only the latter.
+    async fn finalize(
+        &self,
+        finalize: impl Future<Output = Result<(), Failure>>,
+        connection: &Connection<'_>,
+        operator: &Operator,
+    ) -> Result<(), Failure> {
+        let witnesses: Vec<_> = self.cluster.hosts.iter().filter(|host| host.is_witness()).collect();
+        if witnesses.is_empty() {
+            return finalize.await;
+        }
+        let final_release = async || {
+            let status: UpgradeStatus =
+                status::typed(client::get(&connection.sidecar(), "/v1/upgrade").await?)?;
+            let done = status.transaction.filter(|transaction| transaction.phase == Phase::Done.label());
+            Ok::<_, Failure>(
+                done.filter(|_| !status.managers.is_empty()).and_then(|done| done.to.parse::<Release>().ok()),
+            )
+        };
+        if final_release().await?.is_none() {
+            finalize.await?;
+        }
+        let Some(release) = final_release().await? else { return Ok(()) };
+        let questions = Prompts::new(operator.asks);
+        Ok(upgrade_sentinels(&self.cluster, &witnesses, &release, &questions, &progress::on_stderr())?)
     }
 }
 
@@ -227,13 +269,15 @@ pub(super) fn print_findings(findings: &[Finding], nodes: usize, json: bool) -> 
     } else {
         print(&problems(findings))?;
     }
+    let (place, paths) = match nodes {
+        1 => ("1 node".to_owned(), ""),
+        _ => (format!("{nodes} nodes"), " and the paths between them"),
+    };
     match (failures, findings.len()) {
         (0, _) if json => Ok(()),
-        (0, all) => {
-            print(&format!("ready: {all} checks passed on {nodes} nodes and the paths between them\n"))
-        }
+        (0, all) => print(&format!("ready: {all} checks passed on {place}{paths}\n")),
         (_, all) => Err(Failure::failed(format_args!(
-            "{failures} of {all} checks failed on {nodes} nodes; an upgrade would fail"
+            "{failures} of {all} checks failed on {place}; an upgrade would fail"
         ))),
     }
 }

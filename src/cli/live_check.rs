@@ -60,12 +60,20 @@ fn as_table(findings: &[Finding]) -> String {
             Outcome::Note => "note",
             Outcome::Failed => "FAILED",
         };
-        let remedy = remedy.as_deref().map(|remedy| format!("\nwhat to do: {}", escape_control(remedy)));
+        let remedy = remedy.as_deref().and_then(|remedy| remedy.lines().next());
+        let remedy = remedy.map(|remedy| format!("\nwhat to do: {}", escape_control(remedy)));
         let text = escape_control(text) + &remedy.unwrap_or_default();
         [result.to_owned(), format!("{check} {}", escape_control(node)), text]
     };
     let headers = [("RESULT", Align::Left), ("CHECK", Align::Left), ("FOUND", Align::Left)];
-    table(headers, &findings.iter().map(row).collect::<Vec<_>>())
+    // These are to be copied, so they are neither wrapped nor indented.
+    let further_lines = findings
+        .iter()
+        .filter_map(|finding| finding.remedy.as_deref())
+        .flat_map(|remedy| remedy.lines().skip(1));
+    let further_lines: String = further_lines.map(|line| escape_control(line) + "\n").collect();
+    let separator = if further_lines.is_empty() { "" } else { "\n" };
+    table(headers, &findings.iter().map(row).collect::<Vec<_>>()) + separator + &further_lines
 }
 
 #[cfg(test)]

@@ -43,6 +43,7 @@ pub(super) fn check(
     let mesh = raw.mesh.map(|mesh| mesh::check(mesh, raw.node.as_ref(), &raw.peers, folder, problems));
     let etcd = raw.etcd.map(|etcd| etcd::check(etcd, raw.node.as_ref(), &raw.peers, folder, problems));
     let protocol_name = raw.protocol;
+    let is_single = mesh.is_some() && raw.peers.iter().all(|peer| peer.witness);
     let is_witness = raw.node.as_ref().is_some_and(|node| node.witness);
     let of_store = StoreContext { folder, protocol, has_tls };
     let own_id = raw.node.as_ref().and_then(|node| Some(node.id.as_ref()?.value.clone()));
@@ -53,7 +54,7 @@ pub(super) fn check(
     let peers: Vec<Peer> = stores.filter_map(|peer| store(peer, of_store, problems)).collect();
     if is_witness {
         witness_without_links(&raw.links, raw.intercept.is_some(), problems);
-    } else if raw.links.is_empty() && raw.intercept.is_none() {
+    } else if raw.links.is_empty() && raw.intercept.is_none() && !(is_single && raw.upgrade.is_some()) {
         problems.add(1, "[[link]]", "there is no link; expected at least one, or a table [intercept]");
     }
     let links: Vec<_> = raw.links.into_iter().filter_map(|raw| link(raw, &ids, has_tls, problems)).collect();
@@ -63,7 +64,8 @@ pub(super) fn check(
     }
     let upgrade = raw.upgrade.map(|upgrade| {
         let nodes = own_id.iter().chain(&ids);
-        upgrade::check(upgrade, file, nodes, problems)
+        let checked = upgrade::check(upgrade, file, nodes, problems);
+        if is_single { checked.map(upgrade::with_restart) } else { checked }
     });
     let state_dir = state_dir(raw.state_dir, folder);
     let admin = admin::check(raw.admin, folder, &state_dir, problems);

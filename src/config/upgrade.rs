@@ -224,6 +224,16 @@ pub(super) fn read(mut section: Section<'_>, problems: &mut Problems) -> RawUpgr
     }
 }
 
+/// Lets a server without peers restart in place. Only the built-in steps can make sure that it keeps its data, so hooks need the key.
+pub(super) fn with_restart(mut upgrade: Upgrade) -> Upgrade {
+    const SINGLE_RESTART_TIME_MAX: Duration = Duration::from_secs(3600);
+    if upgrade.host.is_some() && upgrade.hooks.set_aside.is_built_in() {
+        let restart = MasterRestart { time_max: SINGLE_RESTART_TIME_MAX, is_one_way: false };
+        upgrade.strategy.master_restart.get_or_insert(restart);
+    }
+    upgrade
+}
+
 fn master_restart(section: &mut Section<'_>, problems: &mut Problems) -> Option<MasterRestart> {
     let time_max = section.text("restart_master_within", TIME_EXPECTED, time::time, problems);
     let is_one_way = section.flag("one_way_master", problems);

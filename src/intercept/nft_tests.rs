@@ -20,13 +20,25 @@ fn hosts_that_are_not_included_pass_in_either_family() {
     assert!(rules.contains(clients), "{rules}");
 }
 
+#[test]
+fn a_peer_on_the_same_host_is_intercepted_on_loopback() {
+    let rules = |store| plan_at(store, "open", "mode = \"tproxy\"\noutbound_ports = []").ruleset();
+    let (shared, alone) = (rules("10.77.0.2:7002"), rules("10.77.0.1:7002"));
+    assert!(shared.contains("inbound ours") && !shared.contains("inbound loopback"), "{shared}");
+    assert!(alone.contains("inbound loopback"), "{alone}");
+}
+
 fn plan_with(on_failure: &str, intercept: &str) -> Plan {
+    plan_at("127.0.0.1:6379", on_failure, intercept)
+}
+
+fn plan_at(store: &str, on_failure: &str, intercept: &str) -> Plan {
     let text = format!(
         r#"
         [node]
         id = "n1"
         protocol = "redis"
-        store = "127.0.0.1:6379"
+        store = "{store}"
         [[peer]]
         id = "n2"
         store = "10.77.0.2:6379"

@@ -99,9 +99,12 @@ impl Plan {
         }
 
         let mut inbound = Vec::new();
-        // The kernel evaluates nat chains once for each connection. Those of this host have already passed the outbound
-        // chain, if there is one.
-        if tproxy || outbound.is_empty() {
+        if tproxy && outbound.is_empty() && has_peer_on_own_host(config) {
+            // That peer connects over loopback, and no outbound rule catches it.
+            inbound.push(rule("inbound ours", Action::Accept, Match::Own));
+        } else if tproxy || outbound.is_empty() {
+            // The kernel evaluates nat chains once for each connection. Those of this host have already passed the outbound
+            // chain, if there is one.
             inbound.push(rule("inbound loopback", Action::Accept, Match::Loopback));
         }
         inbound.extend(excluded("inbound"));
@@ -163,6 +166,14 @@ impl Plan {
         plan.outbound.retain(|rule| !matches!(rule.when, Match::FromStore(..)));
         plan
     }
+}
+
+/// Returns whether a peer's server has the address of this node's, and other hosts can have it too.
+fn has_peer_on_own_host(config: &Config) -> bool {
+    let Some(own) = &config.node.store else { return false };
+    let is_loopback =
+        own.host() == "localhost" || own.socket_addr().is_some_and(|own| own.ip().is_loopback());
+    !is_loopback && config.peers.iter().any(|peer| peer.store.host() == own.host())
 }
 
 #[cfg(test)]

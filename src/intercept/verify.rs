@@ -218,7 +218,7 @@ fn connection(plan: &Plan, config: &Config, network: &Network, rule: &Rule) -> R
             let ipv4 = plan.families.contains(&Family::Ipv4);
             let loopback =
                 if ipv4 { IpAddr::V4(Ipv4Addr::LOCALHOST) } else { IpAddr::V6(Ipv6Addr::LOCALHOST) };
-            let to = peer(None, ipv4).unwrap_or(loopback);
+            let to = peer(None, ipv4).filter(|_| !is_inbound).unwrap_or(loopback);
             let origin = Origin::Local { mark: Some(plan.mark), uid: None };
             Ok(Connection { origin, from: None, to: SocketAddr::new(to, port) })
         }
@@ -237,7 +237,7 @@ fn connection(plan: &Plan, config: &Config, network: &Network, rule: &Rule) -> R
             let mut included =
                 intercept.include.iter().filter(|range| Family::of(range) == *family).map(host_in);
             let from = included
-                .find(|ip| !is_excluded(ip))
+                .find(|ip| !is_excluded(ip) && !segue_base::net::is_own_ip(*ip))
                 .ok_or(Outcome::Unneeded("`include` has no address of this kind"))?;
             Ok(from_outside(Some(from), *family))
         }

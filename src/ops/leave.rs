@@ -20,7 +20,6 @@ use crate::{
     Error, Event, Progress, Servers,
     client::{self, Sidecar, typed},
     escape_control,
-    init::{CONFIG_FILE, hooks::SYSTEM_FOLDER},
 };
 
 /// Time for a replica to begin to replicate from its master directly. A full sync that has begun may take any time.
@@ -271,7 +270,8 @@ async fn check_fixed_address(config: &Config) -> Result<(), Error> {
     let clients = led_away.iter().map(|link| escape_control(&link.dialer.address)).collect();
     Err(Error::failed(format_args!(
         "these clients reach the master {master} by the address of {}: {}; point them at the master, or move the role back \
-         by running this as root on the master's host: segue hand-over --config {SYSTEM_FOLDER}/{CONFIG_FILE} --to {own}",
+         by running this as root on the master's host: segue hand-over --config FILE --to {own}, with the config file \
+         of the sidecar there",
         config.node.id,
         list(&clients)
     )))

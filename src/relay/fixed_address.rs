@@ -54,19 +54,19 @@ pub fn divert(
     Some(config::Link { listen, to: LinkTarget::Master, peer: None, tls, bus: false }.into())
 }
 
-/// Returns whether a server or a sidecar may be at this address.
+/// Returns whether a server, a sidecar or an administrator may be at this address.
 fn needs_real_server(context: &RelayContext, ip: IpAddr) -> bool {
     let config = context.config();
     let is_included =
         config.intercept.iter().flat_map(|intercept| &intercept.include).any(|range| range.contains(ip));
     let has_replica = context.fixed_address.0.read().replica_hosts.contains(&ip);
-    is_included || has_replica || context.directory.any_at(ip)
+    ip.is_loopback() || is_included || has_replica || context.directory.any_at(ip)
 }
 
 /// Returns whether a new connection from this address would be led to the master.
 pub fn would_divert(context: &RelayContext, from: IpAddr) -> bool {
     let from = from.to_canonical();
-    let is_local = from.is_loopback() || net::is_own_ip(from);
+    let is_local = net::is_own_ip(from);
     let config = context.config();
     let is_excluded =
         config.intercept.iter().flat_map(|intercept| &intercept.exclude).any(|range| range.contains(from));

@@ -150,8 +150,26 @@ pub trait Managers: Send + Sync {
     /// Describes the commands with which an unknown party keeps changing the server's master.
     fn foreign_orders(&self) -> Option<String>;
 
+    /// Queries the manager processes that [`Managers::watch`] has discovered.
+    #[doc(hidden)]
+    async fn processes(&self) -> Vec<ManagerProcess> {
+        Vec::new()
+    }
+
     /// Explains why managers need the server to announce its address while interception hides it.
     fn hidden_address(&self) -> &'static str;
+}
+
+/// One process of a manager.
+#[doc(hidden)]
+#[derive(Clone, Debug)]
+pub struct ManagerProcess {
+    /// Its kind and address, for an operator.
+    pub name: String,
+    /// Its exact version, such as `redis-7.0.15`, if it has answered.
+    pub version: Option<String>,
+    /// True if a node's server runs on its host.
+    pub is_beside_server: bool,
 }
 
 /// The [`Setup`] and [`Managers`] of a server that reports neither.

@@ -83,17 +83,20 @@ impl Transaction {
 
     /// Records that an action has advanced, and restarts its time limit unless the operator has fixed that.
     pub(super) fn progress(&mut self, id: ActionId, text: String, now: Timestamp) {
+        let follows_servers = self.follows_servers();
         let pending = self.pending.iter_mut().find(|it| it.action.id == id && it.action.deadline > now);
         let (Some(pending), Some(options)) = (pending, &self.options) else { return };
         let (follows_progress, time_max) = match pending.action.step.is_gate() {
             true => (options.gates_follow_progress, self.strategy.gate_time_max),
             false => (options.steps_follow_progress, self.strategy.step_time_max),
         };
-        // Clients wait for a master that is restarted in its role.
-        let is_awaited =
-            self.strategy.master_restart.is_some() && self.topology.is_master(&pending.action.node);
-        if follows_progress && !is_awaited {
-            pending.action.deadline = pending.action.deadline.max(now.after(time_max));
+        // Clients wait for a master that is restarted in its role, so its limit for the whole absence stays.
+        let restart = self.strategy.master_restart.filter(|_| self.topology.is_master(&pending.action.node));
+        let away_since = self.nodes.get(&pending.action.node).and_then(|node| node.progress?.away_since);
+        let latest = restart.zip(away_since).map(|(restart, since)| since.after(restart.time_max));
+        if follows_progress && (restart.is_none() || follows_servers) {
+            let extended = latest.map_or(now.after(time_max), |latest| latest.min(now.after(time_max)));
+            pending.action.deadline = pending.action.deadline.max(extended);
         }
         pending.waits_for = Some(text);
     }

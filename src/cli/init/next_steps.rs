@@ -47,7 +47,7 @@ pub fn text(plan: &Plan, out: &Path) -> String {
     let config = plan.nodes.first().map(|first| first.folder.join(CONFIG_FILE)).unwrap_or_default();
     let on_node = |command: &str| vec![format!("segue {command} --config {}", config.display())];
     let follow = redis::follow_commands(plan);
-    let needs_rules = plan.way != Way::Links && !plan.uses_systemd;
+    let needs_rules = plan.way != Way::Links && !plan.uses_systemd && !plan.is_single();
     let steps = [
         ("Start the sidecars", plan.members.iter().map(|member| start(plan, out, member)).collect()),
         (
@@ -110,10 +110,15 @@ fn notes(plan: &Plan) -> Vec<String> {
         ));
     }
     if plan.runs_stores {
+        let under_systemd = if plan.shares_host() { "use segue deploy instead" } else { "add --systemd" };
+        notes.push(format!(
+            "the sidecars stop and start the servers directly. If systemd runs them, {under_systemd}; under another supervisor, \
+             segue check --live shows which hooks to add"
+        ));
+    }
+    if plan.is_single() {
         notes.push(
-            "the sidecars stop and start the servers directly. A service manager that runs these would start them again: for \
-             systemd, add --systemd; for another, give its commands with --hook stop=COMMAND and --hook start=COMMAND"
-                .to_owned(),
+            "the server has no replica, so an upgrade restarts it, and clients wait meanwhile".to_owned(),
         );
     }
     let sentinels = plan.managers();
@@ -129,7 +134,7 @@ fn notes(plan: &Plan) -> Vec<String> {
     if plan.keeps_address() {
         notes.push(
             "no Sentinel leads clients to a new master, so the master's address keeps working during an upgrade, and the role \
-             returns at the end. Clients reconnect once; those on the nodes' own hosts can't write while the role is away"
+             returns at the end. Clients reconnect once; applications on the servers' own hosts can't write while the role is away"
                 .to_owned(),
         );
     }

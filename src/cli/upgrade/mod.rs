@@ -4,6 +4,7 @@
 //! |---|---|
 //! | this file | the commands |
 //! | `arguments` | the command line |
+//! | `confirm` | asks before an upgrade that has downtime |
 //! | `render` | status, plan and explanations as text |
 //! | `view` | their summaries for a large cluster |
 //! | `causes` | codes of the causes that `explain` names |
@@ -15,6 +16,7 @@
 
 mod arguments;
 mod causes;
+pub(crate) mod confirm;
 mod problems;
 mod render;
 mod report;
@@ -26,7 +28,10 @@ mod watch;
 use std::io::{self, Write};
 
 use hyper::Method;
-use segue_api::upgrade::{NodeProblem, PlanStatus, UpgradeStatus};
+use segue_api::{
+    remarks::Remarked,
+    upgrade::{NodeProblem, PlanStatus, UpgradeStatus},
+};
 use segue_ops::client::{self, Sidecar};
 use serde_json::{Value, json};
 
@@ -77,7 +82,11 @@ pub(super) async fn run_until(
         UpgradeCommand::Explain(args) => explain(args).await,
         UpgradeCommand::Report(args) => {
             let response = client::get(&args.admin.sidecar()?, "/v1/upgrade/report").await?;
-            print(&if args.json { format!("{response:#}\n") } else { report::markdown(&typed(response)?) })
+            if args.json {
+                return print(&format!("{response:#}\n"));
+            }
+            let Remarked { main, remarks } = typed(response)?;
+            print(&report::markdown(&main, &remarks.notes))
         }
         UpgradeCommand::Pause(args) => {
             run_action(args, "pause", user, "paused; continue with segue upgrade resume").await
@@ -117,8 +126,9 @@ async fn plan(args: &RequestArgs) -> Result<(), Failure> {
         return print(&format!("{response:#}\n"));
     }
     let view = View { details: args.details };
-    let plan: PlanStatus = typed(response)?;
-    print(&format!("{}\n{}", view.plan(&plan), view.rehearsal(&watch::fetch(&admin).await?)))
+    let Remarked::<PlanStatus> { main: plan, remarks } = typed(response)?;
+    let rehearsal = view.rehearsal(&watch::fetch(&admin).await?);
+    print(&format!("{}{}\n{rehearsal}", confirm::remarks_text(&remarks), view.plan(&plan)))
 }
 
 async fn start(

@@ -16,7 +16,7 @@ const CHECKS: [(Step, &str); 4] = [
 /// The steps from the stop of a server until it is in sync again.
 const AWAY: [Step; 5] = [Step::Stop, Step::SetAside, Step::Install, Step::Start, Step::CatchUp];
 
-pub(super) fn markdown(report: &Report) -> String {
+pub(super) fn markdown(report: &Report, notes: &[String]) -> String {
     let Report { id, from, to, nodes, .. } = report;
     let sum = |count: fn(&Tally) -> u64| {
         nodes.iter().filter_map(|node| node.tally.as_ref()).map(count).sum::<u64>()
@@ -74,12 +74,14 @@ pub(super) fn markdown(report: &Report) -> String {
     });
     let snapshots: String =
         report.snapshots.iter().map(|snapshot| format!("* {}\n", text(snapshot))).collect();
+    let notes: String = notes.iter().map(|note| format!("* {}\n", text(note))).collect();
+    let left = if notes.is_empty() { notes } else { format!("## Not upgraded\n\n{notes}\n") };
     // The tables above cover the steps that went well.
     let routine = report.journal.iter().filter(|line| {
         line.action.is_none() || ![" begins", " is done"].iter().any(|end| line.text.ends_with(end))
     });
     format!(
-        "# Upgrade {id}: {} to {}\n\n{}\n## Commands\n\n{}\n## Nodes\n\n{}\n## Checks\n\n{}\n## Snapshots\n\n{}\n## Timeline\n\n{}",
+        "# Upgrade {id}: {} to {}\n\n{}\n## Commands\n\n{}\n## Nodes\n\n{}\n{left}## Checks\n\n{}\n## Snapshots\n\n{}\n## Timeline\n\n{}",
         text(from),
         text(to),
         table(["", ""], summary.map(|(name, value)| [name.to_owned(), value])),

@@ -14,7 +14,7 @@ use segue_config::{Credentials, StoreAddress};
 use segue_core::{Protocol, Release};
 use segue_store::{
     cause::{Cause, StepError},
-    control::{DataPlan, Managers, Setup, Store},
+    control::{DataPlan, ManagerProcess, Managers, Setup, Store},
     directory::{DriverOptions, NodeDirectory},
     driver::{
         ClusterDriver, ConnectOptions, Demoted, DriverError, Manager, Moved, RoleListener, StoreStatus,
@@ -340,6 +340,10 @@ impl Managers for RedisDriver {
 
     fn silent(&self, since: Option<Instant>) -> Option<String> {
         self.sentinels.silent(since)
+    }
+
+    async fn processes(&self) -> Vec<ManagerProcess> {
+        super::sentinels::processes(&self.sentinels.groups(), &self.directory).await
     }
 
     fn are_on_own_host(&self) -> bool {

@@ -26,6 +26,7 @@ pub async fn check(
     let Ok(own) = driver.status().await else { return Ok(()) };
     if let Some(upkeep) = driver.setup().upkeep() {
         let (shard, master) = shard(config, &*driver).await;
+        note_shared_host(config, &shard, master.as_ref(), findings);
         let is_chained = own
             .follows
             .and_then(|source| config.peer_at(&source))
@@ -79,8 +80,29 @@ pub async fn check(
             "the running build starts with the server's settings; add --to RELEASE to try another".to_owned()
         }
     };
-    findings.result("start", node, problem, &fine, "correct that before the upgrade");
+    // Further lines are for the config file.
+    match problem.as_ref().and_then(|problem| problem.split_once('\n')) {
+        Some((problem, lines)) => {
+            findings.failed("start", node, problem, format!("add the lines below\n{lines}"))
+        }
+        None => findings.result("start", node, problem, &fine, "correct that before the upgrade"),
+    }
     Ok(())
+}
+
+/// Notes on a master that all its replicas share its host, which then has every copy of the data.
+fn note_shared_host(config: &Config, shard: &[PeerName], master: Option<&PeerName>, findings: &mut Findings) {
+    let Some(own) = config.node.store.as_ref().filter(|_| master == Some(&config.node.id)) else { return };
+    let replicas: Vec<_> = shard.iter().filter_map(|node| config.peer(node)).collect();
+    let is_local = own.socket_addr().is_some_and(|own| own.ip().is_loopback());
+    if !is_local && !replicas.is_empty() && replicas.iter().all(|replica| replica.store.host() == own.host())
+    {
+        let text = format!(
+            "the master and all its replicas run on {}, so a failure of that host takes them all",
+            own.host()
+        );
+        findings.note("hosts", &config.node.id, text, "give it a replica on another host");
+    }
 }
 
 /// Returns the nodes that replicate the same data as this one, and their master.

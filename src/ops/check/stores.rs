@@ -296,7 +296,8 @@ fn check_status(
 fn check_ways_to_master(config: &Config, is_watched: bool, wording: &Wording, findings: &mut Findings) {
     let returns = config.upgrade.as_ref().is_some_and(|upgrade| upgrade.return_master);
     let can_serve = fixed_address::can_serve(config);
-    if is_watched || fixed_address::leads_clients(config) || returns && can_serve {
+    let keeps_role = config.upgrade.as_ref().is_some_and(|upgrade| upgrade.strategy.master_restart.is_some());
+    if keeps_role || is_watched || fixed_address::leads_clients(config) || returns && can_serve {
         return;
     }
     findings.note(

@@ -10,11 +10,7 @@ use super::{
     members::Members,
     ssh::{Shell, quote},
 };
-use crate::{
-    Error,
-    init::{CONFIG_FILE, hooks::SYSTEM_FOLDER},
-    token,
-};
+use crate::{Error, token};
 
 /// The token that a host will have after the deployment.
 pub(super) struct Token {
@@ -36,8 +32,10 @@ impl Token {
             };
             return Ok(Self { secret, is_managed: false });
         }
-        let is_exposed =
-            !shell.run(&format!("find -L {SYSTEM_FOLDER}/{TOKEN_FILE} -perm -o+r"))?.stdout.is_empty();
+        let is_exposed = !shell
+            .run(&format!("find -L {}/{TOKEN_FILE} -perm -o+r", shell.instance.directory()))?
+            .stdout
+            .is_empty();
         let is_usable = |existing: &Secret| has_challenge || !token::needs_challenge(existing);
         let secret = match read(shell, TOKEN_FILE)? {
             Some(existing) if !is_exposed && is_usable(&existing) => existing,
@@ -61,12 +59,12 @@ pub fn fetch_token(shell: &mut Shell) -> Result<Option<Secret>, Error> {
 
 /// Reads the config of a host through a root shell.
 pub(super) fn installed_members(shell: &mut Shell) -> Result<Members, Error> {
-    let config = shell.run(&format!("cat {SYSTEM_FOLDER}/{CONFIG_FILE}"))?;
+    let config = shell.run(&format!("cat {}", shell.instance.config()))?;
     Members::parse(&config.stdout).map_err(Error::failed)
 }
 
 fn read(shell: &mut Shell, file: &str) -> Result<Option<Secret>, Error> {
-    let path = Path::new(SYSTEM_FOLDER).join(file);
+    let path = Path::new(&shell.instance.directory()).join(file);
     let output = shell.run(&format!("cat {}", quote(&path.to_string_lossy())))?;
     Ok(secret::from_text(&output.stdout))
 }

@@ -1,24 +1,33 @@
-//! Learns a deployed cluster from the config of one host. This changes nothing, and works while other hosts are down.
+//! Learns a deployed cluster from the config of one node. This changes nothing, and works while other hosts are down.
 
 use segue_config::{ADMIN_DEFAULT, StoreAddress};
 
 use super::{
-    Destination, Host, Options, Shell, access, members::Member, node::Neighbour, routes::Routes, ssh::quote,
+    Destination, Host, Options, Shell, access,
+    members::{Member, Members},
+    naming::instance_in,
+    node::Neighbour,
+    routes::Routes,
+    ssh::quote,
 };
-use crate::{Error, init::Questions};
+use crate::{
+    Error,
+    init::{Instance, Ports, Questions, SLOTS_MAX},
+};
 
-/// Returns the hosts in the config of the first one. There are none if it has no config.
+/// Returns the nodes in a config on the first host. There are none if it has no config.
 pub fn hosts(first: &Destination, options: &Options, questions: &dyn Questions) -> Result<Vec<Host>, Error> {
     let mut shell = Shell::open(first, &[], questions.is_interactive())?;
     shell.become_root(&mut None, questions)?;
-    let members = access::installed_members(&mut shell)?;
-    if members.node.id.is_empty() {
-        return Ok(Vec::new());
-    }
+    let Some(members) = read_config(&mut shell, options.port)? else { return Ok(Vec::new()) };
     let admin_port = members.admin.listen.as_ref().map_or(ADMIN_DEFAULT.port(), StoreAddress::port);
-    let host = |member: &Member, ssh| {
-        let address = member.address().map_or(&*first.host, StoreAddress::host).to_owned();
-        Host { id: member.id.clone(), address, ssh, admin_port }
+    let host = |member: &Member, ssh| Host {
+        id: member.id.clone(),
+        address: member.address().map_or(&*first.host, StoreAddress::host).to_owned(),
+        ssh,
+        admin_port: admin_port_of(member).unwrap_or(admin_port),
+        instance: instance_in(&member.id),
+        port: member.store.as_ref().map(StoreAddress::port),
     };
     let routes = Routes::new(first.clone(), options.home.as_deref());
     let mut hosts = vec![host(&members.node, first.clone())];
@@ -26,7 +35,32 @@ pub fn hosts(first: &Destination, options: &Options, questions: &dyn Questions) 
         let Some(address) = peer.address().map(StoreAddress::host) else { continue };
         let names = shell.run(&format!("timeout 2 getent hosts {}", quote(address)))?.stdout;
         let names = names.split_whitespace().map(str::to_owned).collect();
-        hosts.push(host(peer, routes.to(&Neighbour { host: address.to_owned(), ips: Vec::new(), names })));
+        hosts.push(host(
+            peer,
+            routes.to(&Neighbour { host: address.to_owned(), names, ..Neighbour::default() }),
+        ));
     }
     Ok(hosts)
+}
+
+/// Reads the config of the server on this port, or else that of the host's first sidecar.
+fn read_config(shell: &mut Shell, port: Option<u16>) -> Result<Option<Members>, Error> {
+    let directories = shell.run("ls -d /etc/segue /etc/segue-*")?.stdout;
+    let mut configs = Vec::new();
+    for instance in directories.lines().filter_map(|directory| Instance::of_directory(directory.as_ref())) {
+        shell.instance = instance;
+        configs.extend(Some(access::installed_members(shell)?).filter(|members| !members.node.id.is_empty()));
+    }
+    let wanted =
+        configs.iter().position(|members| members.node.store.as_ref().map(StoreAddress::port) == port);
+    Ok(configs.into_iter().nth(wanted.unwrap_or_default()))
+}
+
+/// Returns the admin port of a peer that shares its host, which follows from its port in the mesh.
+fn admin_port_of(member: &Member) -> Option<u16> {
+    let mesh = member.mesh.as_ref()?.port();
+    (0..SLOTS_MAX)
+        .filter_map(|slot| Ports::of(slot, None, false))
+        .find(|ports| ports.mesh == mesh)
+        .map(|ports| ports.admin)
 }

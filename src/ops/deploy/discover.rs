@@ -1,7 +1,11 @@
 //! Finds the hosts of a cluster by logging in to one after the other. This machine never connects to a server.
 
-use std::{collections::VecDeque, net::IpAddr};
+use std::{
+    collections::{BTreeMap, VecDeque},
+    net::IpAddr,
+};
 
+use segue_config::StoreAddress;
 use serde::de::DeserializeOwned;
 
 use super::{
@@ -13,13 +17,13 @@ use super::{
 };
 use crate::{
     Error, Event, Progress,
-    init::{CONFIG_FILE, Questions, hooks::SYSTEM_FOLDER, set_up::PROGRAM},
+    init::{CONFIG_FILE, Questions, set_up::PROGRAM},
 };
 
-/// A host with a root shell.
+/// A server or a witness, with a root shell on its host.
 pub struct Visited {
     pub shell: Shell,
-    /// Path of this Segue there, if the host's own is another one.
+    /// Path of this Segue there, if the host's own is another one. The visits of one host share it.
     pub upload: Option<String>,
     /// The name or address by which the others know the host.
     pub address: Option<String>,
@@ -32,8 +36,37 @@ impl Visited {
         if let Found::Server(server) = &self.inspection.found { Some(server) } else { None }
     }
 
+    fn has_address_of(&self, neighbour: &Neighbour) -> bool {
+        let has_ip = neighbour.ips.iter().any(|ip| !ip.is_loopback() && self.inspection.ips.contains(ip));
+        has_ip || self.address.as_ref() == Some(&neighbour.host)
+    }
+
     fn is(&self, neighbour: &Neighbour) -> bool {
-        neighbour.ips.iter().any(|ip| !ip.is_loopback() && self.inspection.ips.contains(ip))
+        let is_other_server =
+            self.server().zip(neighbour.port).is_some_and(|(server, port)| server.is_beside(port));
+        self.has_address_of(neighbour) && !is_other_server
+    }
+
+    /// Refuses a layout of the host's servers that interception can't tell apart.
+    fn check_layout(&self) -> Result<(), Error> {
+        let (Some(server), host) = (self.server(), &self.shell.destination.host) else { return Ok(()) };
+        if server.is_beside(server.port) {
+            return Err(Error::failed(format_args!(
+                "several servers on {host} use port {}, each on an address of its own: use segue init with --links",
+                server.port
+            )));
+        }
+        let is_on_loopback = |neighbour: &&Neighbour| neighbour.ips.iter().any(IpAddr::is_loopback);
+        let mut ports =
+            self.inspection.neighbours.iter().filter(is_on_loopback).filter_map(|neighbour| neighbour.port);
+        match ports.find(|port| server.is_beside(*port)) {
+            Some(port) => Err(Error::failed(format_args!(
+                "the servers on ports {} and {port} of {host} know each other by a loopback address: use the host's own \
+                 address there, or segue init",
+                server.port
+            ))),
+            None => Ok(()),
+        }
     }
 }
 
@@ -47,48 +80,64 @@ pub struct Discovery<'a> {
     pub sudo_password: Option<String>,
     /// True once a host with a sidecar's config has been visited.
     pub has_met_sidecar: bool,
+    /// The binary that an earlier visit has uploaded to each host.
+    pub uploads: BTreeMap<String, String>,
 }
 
 impl Discovery<'_> {
-    pub fn run(&mut self, first: Destination, login: Option<Login>) -> Result<Vec<Visited>, Error> {
+    /// `likely_port` is that of a server that was deployed on the first host.
+    pub fn run(
+        &mut self,
+        first: Destination,
+        likely_port: Option<u16>,
+        login: Option<Login>,
+    ) -> Result<Vec<Visited>, Error> {
         let routes = Routes::new(first.clone(), self.options.home.as_deref());
         let search = Search {
             port: self.options.port,
+            likely_port,
             may_guess: login.is_none(),
             logins: vec![login],
-            is_witness: false,
+            ..Search::default()
         };
-        let mut start = self.visit(&first, search.clone())?;
-        if let (Found::Manager(_), Some(master)) =
-            (&start.inspection.found, start.inspection.neighbours.first())
-        {
-            let is_here = start.is(master) || master.ips.iter().any(IpAddr::is_loopback);
-            let master = if is_here { first } else { self.route(&routes, master) };
-            drop(start);
-            start = self.visit(&master, Search { port: None, ..search })?;
-        }
+        let start = self.visit_start(first, search, &routes)?;
         let logins = vec![start.server().and_then(|server| server.login.clone())];
-        let witness = self.options.witness.iter().map(|host| Neighbour {
-            host: host.clone(),
+        let address_of =
+            |neighbour: &Neighbour| StoreAddress::from_parts(&neighbour.host, &neighbour.port?.to_string());
+        let cluster: Vec<_> = start.inspection.neighbours.iter().filter_map(address_of).collect();
+        let witnesses = self.options.witnesses().map(|host| Neighbour {
+            host: host.to_owned(),
             ips: host.parse().into_iter().collect(),
-            names: Vec::new(),
+            is_witness: true,
+            ..Neighbour::default()
         });
-        let mut waiting: VecDeque<_> = start.inspection.neighbours.iter().cloned().chain(witness).collect();
+        let mut waiting: VecDeque<_> = start.inspection.neighbours.iter().cloned().chain(witnesses).collect();
         let mut hosts = vec![start];
         while let Some(neighbour) = waiting.pop_front() {
             if neighbour.ips.iter().any(IpAddr::is_loopback) {
                 continue;
             }
-            let is_named = |host: &Visited| host.address.as_ref() == Some(&neighbour.host);
-            if let Some(host) = hosts.iter_mut().find(|host| host.is(&neighbour) || is_named(host)) {
+            if let Some(host) = hosts.iter_mut().find(|host| host.is(&neighbour)) {
                 host.address.get_or_insert(neighbour.host);
                 continue;
             }
-            let is_witness = self.options.witness.as_ref() == Some(&neighbour.host);
-            let search = Search { logins: logins.clone(), is_witness, ..Search::default() };
-            let host = self
-                .visit(&self.route(&routes, &neighbour), search)
-                .map_err(|error| self.with_way_out(error, &neighbour))?;
+            // A witness waits until it is certain that its host has no server of the cluster.
+            if neighbour.is_witness && waiting.iter().any(|other| !other.is_witness) {
+                waiting.push_back(neighbour);
+                continue;
+            }
+            let search = Search {
+                logins: logins.clone(),
+                is_witness: neighbour.is_witness,
+                likely_port: neighbour.port,
+                cluster: cluster.clone(),
+                ..Search::default()
+            };
+            let visited = hosts.iter().find(|host| host.has_address_of(&neighbour));
+            let destination = visited
+                .map_or_else(|| self.route(&routes, &neighbour), |host| host.shell.destination.clone());
+            let host =
+                self.visit(&destination, search).map_err(|error| self.with_way_out(error, &neighbour))?;
             // With NAT, a host doesn't have the address by which the others know it.
             let run = |host: &Visited| host.server().map(|server| server.description.run_id.clone());
             match hosts.iter_mut().find(|other| run(other).is_some() && run(other) == run(&host)) {
@@ -104,7 +153,28 @@ impl Discovery<'_> {
                 ));
             }
         }
+        hosts.iter().try_for_each(Visited::check_layout)?;
+        if self.options.port.is_none() && likely_port.is_none() {
+            check_unambiguous(&hosts)?;
+        }
         Ok(hosts)
+    }
+
+    /// Visits the first host, or the master of the Sentinel there.
+    fn visit_start(&mut self, first: Destination, search: Search, routes: &Routes) -> Result<Visited, Error> {
+        let start = self.visit(&first, search.clone())?;
+        let (Found::Manager(_), Some(master)) =
+            (&start.inspection.found, start.inspection.neighbours.first())
+        else {
+            return Ok(start);
+        };
+        let is_here = start.has_address_of(master) || master.ips.iter().any(IpAddr::is_loopback);
+        let (destination, likely_port) =
+            (if is_here { first } else { self.route(routes, master) }, master.port);
+        // Its upload ends with its shell.
+        drop(start);
+        self.uploads.clear();
+        self.visit(&destination, Search { port: None, likely_port, ..search })
     }
 
     /// Adds the remedy for a deployed host that can't be inspected.
@@ -127,17 +197,26 @@ impl Discovery<'_> {
     }
 
     fn visit(&mut self, destination: &Destination, mut search: Search) -> Result<Visited, Error> {
-        (self.progress)(Event::Step(format!("inspecting {destination}")));
+        let port = search.likely_port.filter(|_| self.uploads.contains_key(&destination.host));
+        (self.progress)(Event::Step(format!(
+            "inspecting {destination}{}",
+            port.map(|port| format!(", port {port}")).unwrap_or_default()
+        )));
         let mut shell = Shell::open(destination, &[], self.questions.is_interactive())?;
         shell.become_root(&mut self.sudo_password, self.questions)?;
-        self.has_met_sidecar |= shell.run(&format!("test -e {SYSTEM_FOLDER}/{CONFIG_FILE}"))?.code == 0;
-        let upload = self.provide(&mut shell)?;
+        self.has_met_sidecar |= shell.run(&format!("ls /etc/segue*/{CONFIG_FILE}"))?.code == 0;
+        let upload = match self.uploads.get(&destination.host) {
+            Some(upload) => Some(upload.clone()),
+            None => self.provide(&mut shell)?,
+        };
+        self.uploads.extend(upload.clone().map(|upload| (destination.host.clone(), upload)));
         loop {
             let request = Request::Inspect(search.clone());
             let inspection: Inspection = ask(&mut shell, upload.as_deref().unwrap_or(PROGRAM), &request)?;
             if !matches!(inspection.found, Found::Locked) {
                 let members =
                     inspection.config.as_deref().map(Members::parse).transpose().map_err(Error::failed)?;
+                shell.instance = inspection.instance;
                 return Ok(Visited {
                     shell,
                     upload,
@@ -196,6 +275,28 @@ impl Discovery<'_> {
         }
         Ok(Some(upload))
     }
+}
+
+/// Refuses to guess which cluster is meant, if the first host has a server that doesn't belong to the one that was found.
+fn check_unambiguous(hosts: &[Visited]) -> Result<(), Error> {
+    let Some((first, server)) = hosts.first().and_then(|first| Some((first, first.server()?))) else {
+        return Ok(());
+    };
+    let on_host =
+        hosts.iter().filter(|host| host.inspection.ips == first.inspection.ips).filter_map(Visited::server);
+    let found: Vec<_> = on_host.map(|server| server.port).collect();
+    let others = server.others.iter().filter(|ports| !ports.iter().any(|port| found.contains(port)));
+    let mut ports: Vec<_> = others.filter_map(|ports| ports.iter().min()).collect();
+    if ports.is_empty() || first.inspection.config.is_some() && first.inspection.instance.is_default() {
+        return Ok(());
+    }
+    ports.insert(0, &server.port);
+    let host = &first.shell.destination.host;
+    let choices: Vec<_> = ports.iter().map(|port| format!("--store {host}:{port}")).collect();
+    Err(Error::invalid(format_args!(
+        "{host} has servers of several clusters: choose one with {}",
+        choices.join(" or ")
+    )))
 }
 
 /// Has a binary on the host answer a request.

@@ -28,7 +28,7 @@ const MESH_TIME_MAX: Duration = Duration::from_secs(30);
 pub(super) const RECONNECT_TIME_MAX: Duration = Duration::from_secs(10);
 const POLL_PERIOD: Duration = Duration::from_millis(250);
 
-/// A root shell on each host, with the name of its node.
+/// A root shell for each node, with its name.
 pub struct Fleet(pub(super) Vec<(String, Shell)>);
 
 /// A [`Finding`](crate::check::Finding) of one node's check.
@@ -62,7 +62,7 @@ impl Finding {
 
 /// Returns the view of a host's sidecar, if it answers.
 pub(super) fn status_on(shell: &mut Shell) -> Option<UpgradeStatus> {
-    let output = shell.run(&format!("{PROGRAM} upgrade status --json --config /etc/segue/segue.toml"));
+    let output = shell.run(&format!("{PROGRAM} upgrade status --json --config {}", shell.instance.config()));
     serde_json::from_str(&output.ok()?.stdout).ok()
 }
 
@@ -71,10 +71,13 @@ impl Fleet {
     #[must_use]
     pub fn open(hosts: &[&Host], questions: &dyn Questions) -> (Self, Vec<Finding>) {
         let (mut shells, mut failures, mut password) = (Vec::new(), Vec::new(), None);
-        for Host { id, ssh, .. } in hosts {
+        for Host { id, ssh, instance, .. } in hosts {
             let shell = Shell::open(ssh, &[], questions.is_interactive());
             match shell.and_then(|mut shell| shell.become_root(&mut password, questions).map(|()| shell)) {
-                Ok(shell) => shells.push((id.clone(), shell)),
+                Ok(mut shell) => {
+                    shell.instance = *instance;
+                    shells.push((id.clone(), shell));
+                }
                 Err(error) => failures.push(Finding::failure(id, "ssh", error.to_string())),
             }
         }
@@ -99,8 +102,9 @@ impl Fleet {
         }
         let to = to.map(|to| format!("--to {}", quote(&to.to_string()))).unwrap_or_default();
         let check = |id: &str, shell: &mut Shell| {
-            let output =
-                shell.run(&format!("{PROGRAM} check --live --json {to}")).map_err(|error| error.to_string());
+            let output = shell
+                .run(&format!("{PROGRAM} check --live --json --config {} {to}", shell.instance.config()))
+                .map_err(|error| error.to_string());
             let answer =
                 output.and_then(|output| serde_json::from_str(&output.stdout).map_err(|_| output.reason()));
             match answer {
@@ -178,6 +182,6 @@ impl Fleet {
         let (id, shell) = best.ok_or_else(|| Error::failed("no host can be reached"))?;
         progress(Event::Step(format!("rehearsing on {id}")));
         let arguments: Vec<_> = arguments.iter().map(|argument| quote(argument)).collect();
-        shell.run(&format!("{PROGRAM} rehearse {}", arguments.join(" ")))
+        shell.run(&format!("{PROGRAM} rehearse --config {} {}", shell.instance.config(), arguments.join(" ")))
     }
 }

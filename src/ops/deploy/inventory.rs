@@ -12,7 +12,10 @@ use segue_config::Secret;
 use serde::{Deserialize, Serialize};
 
 use super::ssh::Destination;
-use crate::{Error, init::create_folder};
+use crate::{
+    Error,
+    init::{Instance, create_folder},
+};
 
 const FILE: &str = "cluster.json";
 
@@ -25,6 +28,7 @@ pub struct Cluster {
     pub program: Option<String>,
 }
 
+/// A node, and the way to it. A host with several servers has an entry for each.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Host {
     /// Name of its node.
@@ -33,6 +37,19 @@ pub struct Host {
     pub address: String,
     pub ssh: Destination,
     pub admin_port: u16,
+    #[serde(default, skip_serializing_if = "Instance::is_default")]
+    pub instance: Instance,
+    /// The port of its server. Absent for a witness, and in the entries of Segue 0.3.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub port: Option<u16>,
+}
+
+impl Host {
+    /// Returns whether the node has no server. `deploy` names such nodes w1, w2 and so on.
+    #[must_use]
+    pub fn is_witness(&self) -> bool {
+        self.port.is_none() && self.id.starts_with('w')
+    }
 }
 
 impl Cluster {
@@ -45,6 +62,19 @@ impl Cluster {
             self.hosts.iter().find(|host| ips.contains(&host.address) || ips.contains(&host.ssh.host))
         };
         self.hosts.iter().find(|host| host.id == name).or_else(by_host).or_else(by_address)
+    }
+
+    /// Returns the node with this name, or all nodes on the host that [`Self::host`] finds.
+    #[must_use]
+    pub fn nodes_at(&self, name: &str) -> Vec<&Host> {
+        match self.host(name) {
+            Some(node) if node.id == name => vec![node],
+            found => self
+                .hosts
+                .iter()
+                .filter(|host| found.is_some_and(|found| found.ssh.host == host.ssh.host))
+                .collect(),
+        }
     }
 
     /// Returns the cluster without these nodes.

@@ -12,7 +12,13 @@ pub struct Members {
     pub node: Member,
     pub peer: Vec<Member>,
     pub admin: Admin,
-    intercept: Intercept,
+    pub mesh: Mesh,
+    intercept: Option<Intercept>,
+}
+
+#[derive(Default, Deserialize)]
+pub struct Mesh {
+    pub listen: Option<StoreAddress>,
 }
 
 #[derive(Default, Deserialize)]
@@ -20,7 +26,7 @@ pub struct Members {
 pub struct Member {
     pub id: String,
     pub store: Option<StoreAddress>,
-    mesh: Option<StoreAddress>,
+    pub mesh: Option<StoreAddress>,
     pub witness: bool,
     pub username: Option<String>,
 }
@@ -52,7 +58,16 @@ impl Member {
 
 impl Members {
     pub fn parse(config: &str) -> Result<Self> {
-        toml::from_str(config).context("/etc/segue/segue.toml is invalid; correct or delete it")
+        toml::from_str(config).context("the sidecar's segue.toml is invalid; correct or delete it")
+    }
+
+    /// Returns whether this is the config of a single server, which has no way to translate for a replica.
+    pub fn is_single(&self) -> bool {
+        self.node.store.is_some() && self.intercept.is_none() && self.peer.iter().all(|peer| peer.witness)
+    }
+
+    fn include(self) -> Option<Spanned<Vec<String>>> {
+        self.intercept?.include
     }
 }
 
@@ -64,8 +79,7 @@ pub fn add_joined(existing: &str, fresh: &str) -> Result<String> {
     let joined: String = joined.map(|(table, _)| format!("\n{table}\n")).collect();
     let mut text = existing.to_owned();
     // An empty list includes everybody.
-    if let (Some(include), Some(all)) =
-        (old.intercept.include.filter(|it| !it.get_ref().is_empty()), new.intercept.include)
+    if let (Some(include), Some(all)) = (old.include().filter(|it| !it.get_ref().is_empty()), new.include())
         && !joined.is_empty()
     {
         let (span, mut hosts) = (include.span(), include.into_inner());
@@ -122,9 +136,9 @@ mod tests {
         assert_eq!(add_joined(&merged, &fresh).unwrap(), merged);
 
         let left = remove_peer(&merged, "n2", &["10.0.0.2".to_owned()]).unwrap();
-        let Members { peer, intercept, .. } = Members::parse(&left).unwrap();
-        assert_eq!(peer.iter().map(|peer| &*peer.id).collect::<Vec<_>>(), ["n3"]);
-        assert_eq!(intercept.include.unwrap().into_inner(), ["10.9.0.0/16", "10.0.0.3"]);
+        let members = Members::parse(&left).unwrap();
+        assert_eq!(members.peer.iter().map(|peer| &*peer.id).collect::<Vec<_>>(), ["n3"]);
+        assert_eq!(members.include().unwrap().into_inner(), ["10.9.0.0/16", "10.0.0.3"]);
         assert!(left.starts_with("# é") && left.contains("# mine"), "{left}");
     }
 }

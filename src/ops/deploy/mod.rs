@@ -7,12 +7,14 @@
 //! | `tunnel` | a local socket that leads to a sidecar |
 //! | `access` | the tokens of the sidecars |
 //! | `discover` | finds all hosts from one of them |
+//! | `naming` | gives each server a node |
 //! | [`node`] | the requests that run on a host |
 //! | `members` | the nodes in an existing config |
 //! | `inventory` | the clusters that this machine remembers |
 //! | `attach` | learns a cluster that another machine has deployed |
 //! | `rules` | installs the interception rules once the checks pass |
 //! | `fleet` | check and rehearsal on all hosts |
+//! | `sentinels` | upgrades the Sentinels on the witnesses' hosts |
 //! | `removal` | drops a lost host, and removes Segue from all |
 
 mod access;
@@ -21,10 +23,12 @@ mod discover;
 mod fleet;
 mod inventory;
 mod members;
+mod naming;
 pub mod node;
 mod removal;
 mod routes;
 mod rules;
+mod sentinels;
 mod ssh;
 mod tunnel;
 
@@ -44,7 +48,7 @@ use serde::Serialize;
 use crate::{
     Error, Event, Progress,
     init::{
-        self, Access, CA_FOLDER, CONFIG_FILE, Context, Node, SYSTEM_STATE_DIR,
+        self, Access, CA_FOLDER, CONFIG_FILE, Context, Member, Node,
         keys::{self, Identity, MeshCa},
         set_up::PROGRAM,
     },
@@ -54,9 +58,11 @@ pub use access::fetch_token;
 use discover::{Discovery, Visited, ask};
 pub use fleet::{Finding, Fleet};
 pub use inventory::{Cluster, Host, Inventory, parse_name};
+use naming::Named;
 use node::{Login, Request};
 pub use removal::{drop_host, manual_removal, remove};
 use rules::Situation;
+pub use sentinels::upgrade_sentinels;
 pub use ssh::{Destination, Shell};
 pub use tunnel::Tunnel;
 
@@ -74,6 +80,13 @@ pub struct Options {
     pub inventory: Inventory,
     /// The directory with `.ssh`.
     pub home: Option<PathBuf>,
+}
+
+impl Options {
+    /// Returns the hosts of `--witness`, which commas separate.
+    fn witnesses(&self) -> impl Iterator<Item = &str> {
+        self.witness.iter().flat_map(|hosts| hosts.split(',')).map(str::trim).filter(|host| !host.is_empty())
+    }
 }
 
 /// What `segue deploy` has found to do.
@@ -134,9 +147,9 @@ struct Trust {
 }
 
 impl Trust {
-    fn of(hosts: &[(String, String, Visited)], own: Option<&str>) -> Self {
+    fn of(hosts: &[Named], own: Option<&str>) -> Self {
         const END: &str = "-----END CERTIFICATE-----";
-        let deployed = hosts.iter().map(|(.., host)| &host.inspection).filter(|it| it.config.is_some());
+        let deployed = hosts.iter().map(|named| &named.host.inspection).filter(|it| it.config.is_some());
         let bundles: Vec<_> = deployed.map(|it| it.mesh_ca.as_deref().unwrap_or_default()).collect();
         let certificates = bundles.iter().flat_map(|bundle| bundle.split_inclusive(END));
         Self {
@@ -170,7 +183,7 @@ struct Job {
 /// # Errors
 /// A host refuses the login or lacks something.
 pub fn plan(options: &Options, context: &Context<'_>, progress: &Progress) -> Result<Intent, Error> {
-    if let Some((_, host)) = options.witness.as_ref().and_then(|witness| witness.split_once('@')) {
+    if let Some((_, host)) = options.witnesses().find_map(|witness| witness.split_once('@')) {
         return Err(Error::invalid(format_args!(
             "--witness takes a host, such as {host}; give the user with --ssh"
         )));
@@ -199,26 +212,28 @@ pub fn plan(options: &Options, context: &Context<'_>, progress: &Progress) -> Re
         progress,
         sudo_password: None,
         has_met_sidecar: false,
+        uploads: BTreeMap::new(),
     };
-    let name = options
-        .cluster
-        .clone()
-        .or(known.as_ref().map(|it| it.name.clone()))
-        .unwrap_or_else(|| first.host.clone());
-    let program = options.program.clone().or(known.as_ref().and_then(|cluster| cluster.program.clone()));
-    let cluster = Cluster { name: parse_name(&name).map_err(Error::Invalid)?, hosts: Vec::new(), program };
-    let ca = MeshCa::read(&options.inventory.directory(&name).join(CA_FOLDER)).ok().map(|ca| ca.certificate);
-    let hosts = match discovery.run(first.clone(), login) {
-        Ok(hosts) => name_hosts(hosts)?,
-        Err(error) if known.is_none() && discovery.has_met_sidecar => {
+    let is_named = options.host.is_none() || options.cluster.is_some();
+    let on_first = known.iter().flat_map(|cluster| &cluster.hosts).find(|host| host.ssh.host == first.host);
+    let likely_port = on_first.and_then(|host| host.port).filter(|_| is_named);
+    let hosts = match discovery.run(first.clone(), likely_port, login) {
+        Ok(hosts) => naming::name_all(hosts)?,
+        Err(error @ Error::Failed(_)) if known.is_none() && discovery.has_met_sidecar => {
             let hosts = attach::hosts(&first, options, questions)?;
             if hosts.is_empty() {
                 return Err(error);
             }
-            return Ok(Intent::Attach { cluster: Cluster { hosts, ..cluster }, reason: error.to_string() });
+            let cluster = Cluster { hosts, ..identify(options, None, &first)? };
+            return Ok(Intent::Attach { cluster, reason: error.to_string() });
         }
         Err(error) => return Err(error),
     };
+    let known = if is_named { known } else { remembered_with(options, &hosts) };
+    let cluster = identify(options, known.as_ref(), &first)?;
+    let ca = MeshCa::read(&options.inventory.directory(&cluster.name).join(CA_FOLDER))
+        .ok()
+        .map(|ca| ca.certificate);
     let (plan, trust) = (sidecars(&hosts, &cluster, context)?, Trust::of(&hosts, ca.as_deref()));
     let (fleet, inventory) = (Fleet(Vec::new()), options.inventory.clone());
     let mut deployment = Deployment {
@@ -232,116 +247,133 @@ pub fn plan(options: &Options, context: &Context<'_>, progress: &Progress) -> Re
         trust,
     };
     let left_over = left_over(&hosts, known.as_ref());
-    for (id, address, host) in hosts {
-        let is_left_over = left_over.contains(&id);
-        deployment.add((id, address), host, is_left_over, context)?;
+    for named in hosts {
+        let is_left_over = left_over.contains(&named.id);
+        deployment.add(named, is_left_over, context)?;
     }
     deployment.check_discarding(&left_over)?;
     deployment.during_upgrade(&left_over)
 }
 
 /// Returns the nodes with a sidecar that neither this machine nor any other host counts as a member.
-fn left_over(hosts: &[(String, String, Visited)], known: Option<&Cluster>) -> BTreeSet<String> {
-    let peers = hosts.iter().flat_map(|(.., host)| &host.members.peer).map(|peer| &peer.id);
+fn left_over(hosts: &[Named], known: Option<&Cluster>) -> BTreeSet<String> {
+    let peers = hosts.iter().flat_map(|named| &named.host.members.peer).map(|peer| &peer.id);
     let remembered = known.iter().flat_map(|cluster| &cluster.hosts).map(|host| &host.id);
     let members: BTreeSet<_> = peers.chain(remembered).collect();
-    let deployed = hosts.iter().filter(|(.., host)| host.inspection.config.is_some());
-    deployed.map(|(id, ..)| id).filter(|id| !members.contains(id)).cloned().collect()
+    // The sidecar of a single server is nobody's peer.
+    let deployed = hosts
+        .iter()
+        .filter(|named| named.host.inspection.config.is_some() && !named.host.members.is_single());
+    deployed.map(|named| &named.id).filter(|id| !members.contains(id)).cloned().collect()
 }
 
-/// Returns the cluster that the options refer to, if it was deployed before.
+fn all_remembered(inventory: &Inventory) -> impl Iterator<Item = Cluster> {
+    inventory.names().into_iter().filter_map(|name| inventory.get(Some(&name)).ok())
+}
+
+/// Returns the cluster that the options most likely refer to, if it was deployed before. Several may share a host.
 fn remembered(options: &Options) -> Result<Option<Cluster>, Error> {
     let (inventory, name) = (&options.inventory, options.cluster.as_ref());
     let Some(host) = &options.host else { return inventory.get(name.map(String::as_str)).map(Some) };
-    let has_host =
-        |cluster: &Cluster| cluster.hosts.iter().any(|it| it.ssh.host == *host || it.address == *host);
-    let mut clusters = inventory.names().into_iter().filter_map(|name| inventory.get(Some(&name)).ok());
-    Ok(clusters.find(|cluster| {
-        name.map_or_else(|| has_host(cluster) || cluster.name == *host, |name| cluster.name == *name)
+    let is_meant = |node: &Host| {
+        let has_port = node.port.zip(options.port).is_none_or(|(own, wanted)| own == wanted);
+        (node.ssh.host == *host || node.address == *host) && has_port
+    };
+    Ok(all_remembered(inventory).find(|cluster| match name {
+        Some(name) => cluster.name == *name,
+        None => cluster.hosts.iter().any(is_meant) || cluster.name == *host && options.port.is_none(),
     }))
 }
 
-/// Returns each host with its node's name and its address. Existing configs determine both, and new nodes get the next numbers.
-fn name_hosts(mut hosts: Vec<Visited>) -> Result<Vec<(String, String, Visited)>, Error> {
-    let members = hosts.iter().flat_map(|host| host.members.peer.iter().chain([&host.members.node]));
-    let mut taken: BTreeMap<_, _> =
-        members.filter_map(|it| Some((it.id.clone(), it.address()?.host().to_owned()))).collect();
-    hosts.sort_by_key(|host| {
-        (
-            host.server().is_none(),
-            host.address.as_ref().map(|it| (it.parse::<std::net::IpAddr>().ok(), it.clone())),
-        )
-    });
-    let name = |host: Visited| {
-        let Some(address) = taken.get(&host.members.node.id).cloned().or(host.address.clone()) else {
-            return Err(Error::failed(format_args!(
-                "the server on {} has no replica on another host, and an upgrade needs one",
-                host.shell.destination.host
-            )));
-        };
-        let prefix = if host.server().is_some() { 'n' } else { 'w' };
-        let known = taken.iter().find(|(_, known)| **known == address).map(|(id, _)| id.clone());
-        let id = known
-            .or_else(|| (1..).map(|number| format!("{prefix}{number}")).find(|id| !taken.contains_key(id)))
-            .unwrap_or_default();
-        taken.insert(id.clone(), address.clone());
-        Ok((id, address, host))
+/// Returns the cluster that was deployed before with one of these nodes.
+fn remembered_with(options: &Options, nodes: &[Named]) -> Option<Cluster> {
+    let is_found = |known: &Host| {
+        nodes.iter().any(|Named { address, host, .. }| {
+            let is_loopback = address.parse().is_ok_and(|ip: std::net::IpAddr| ip.is_loopback());
+            let is_same_host =
+                known.ssh.host == host.shell.destination.host || known.address == *address && !is_loopback;
+            let is_same_node = match known.port.zip(host.server()) {
+                Some((port, server)) => port == server.port,
+                None => {
+                    known.instance == host.inspection.instance
+                        && known.is_witness() == host.server().is_none()
+                }
+            };
+            // One host may be the witness of several clusters.
+            is_same_host && is_same_node && (host.server().is_some() || host.inspection.config.is_some())
+        })
     };
-    hosts.into_iter().map(name).collect()
+    all_remembered(&options.inventory).find(|cluster| cluster.hosts.iter().any(is_found))
 }
 
-/// Plans the sidecars as `segue init` does, always under systemd and with interception, so that no server is reconfigured.
-fn sidecars(
-    hosts: &[(String, String, Visited)],
-    cluster: &Cluster,
-    context: &Context<'_>,
-) -> Result<init::Plan, Error> {
-    let servers = || hosts.iter().filter_map(|(id, address, host)| Some((id, address, host.server()?)));
-    let node = |(id, address, server): (&String, &String, &node::Server)| {
-        let address = StoreAddress::from_parts(address, &server.port.to_string())?;
-        Some(Node { id: id.clone(), address, description: server.description.clone() })
-    };
-    let nodes: Vec<_> = servers().filter_map(node).collect();
-    let Some(((.., first), Node { address, .. })) = servers().next().zip(nodes.first()) else {
-        return Err(Error::failed("no host has a server"));
-    };
-    let options = init::Options {
-        store: address.clone(),
-        username: None,
-        password_file: None,
-        manager_password_file: None,
-        tls: None,
-        out: PathBuf::new(),
-        program: cluster.program.clone(),
-        hooks: Vec::new(),
-        systemd: true,
-        store_user: Some(first.user.clone()),
-        links: false,
-        witness: hosts
-            .iter()
-            .find(|(.., host)| host.server().is_none())
-            .map(|(_, address, _)| address.clone()),
-        ports: None,
-    };
+/// Returns the cluster without its nodes. A new one is named after its first host, and after its port if that name is taken.
+fn identify(options: &Options, known: Option<&Cluster>, first: &Destination) -> Result<Cluster, Error> {
+    let taken = options.inventory.names();
+    let numbered = (2..).map(|number| format!("{}-{number}", first.host));
+    let mut candidates = [first.host.clone()]
+        .into_iter()
+        .chain(options.port.map(|port| format!("{}:{port}", first.host)))
+        .chain(numbered);
+    let name = options.cluster.clone().or(known.map(|known| known.name.clone()));
+    let name = name.or_else(|| candidates.find(|name| !taken.contains(name))).unwrap_or_default();
+    let program = options.program.clone().or(known.and_then(|known| known.program.clone()));
+    Ok(Cluster { name: parse_name(&name).map_err(Error::Invalid)?, hosts: Vec::new(), program })
+}
+
+/// Plans the sidecars' files.
+fn sidecars(hosts: &[Named], cluster: &Cluster, context: &Context<'_>) -> Result<init::Plan, Error> {
+    let neighbours = || hosts.iter().flat_map(|named| &named.host.inspection.neighbours);
+    let (mut nodes, mut members) = (Vec::new(), Vec::new());
+    for Named { id, address, ports, host } in hosts {
+        let instance = host.inspection.instance;
+        let Some(server) = host.server() else {
+            members.push(Member { instance, ..Member::witness(id.clone(), address.clone(), *ports) });
+            continue;
+        };
+        let store = StoreAddress::from_parts(address, &server.port.to_string());
+        let store =
+            store.ok_or_else(|| Error::failed(format_args!("{address} is not a host name or address")))?;
+        let node = Node { id: id.clone(), address: store, description: server.description.clone() };
+        members.push(Member {
+            // This machine may resolve the names differently, or not at all.
+            addresses: neighbours()
+                .filter(|other| other.host == *address)
+                .flat_map(|other| other.ips.clone())
+                .collect(),
+            user: Some(server.user.clone()),
+            instance,
+            has_neighbours: !server.others.is_empty(),
+            ..Member::of(&node, *ports)
+        });
+        nodes.push(node);
+    }
+    let servers = || hosts.iter().filter_map(|named| named.host.server());
+    let first = servers().next().ok_or_else(|| Error::failed("no host has a server"))?;
+    if let Some(single) =
+        hosts.iter().find(|named| named.host.members.is_single()).filter(|_| nodes.len() > 1)
+    {
+        return Err(Error::failed(format_args!(
+            "the sidecar on {} was deployed for a single server, which now has a replica: run segue remove, and deploy again",
+            single.host.shell.destination.host
+        )));
+    }
+    if nodes.len() == 1 && (first.description.has_shards || members.len() > 1) {
+        let remedy = if members.len() > 1 {
+            "a single server needs no witness: omit --witness"
+        } else {
+            "a cluster needs a replica for each master"
+        };
+        return Err(Error::failed(remedy));
+    }
     let credentials = first.login.clone().map(|Login { username, password }| Credentials {
         username,
         password_file: PathBuf::new(),
         password: Secret::new(password),
     });
-    let manager_password =
-        servers().find_map(|(.., server)| server.manager_password.clone()).map(Secret::new);
+    let manager_password = servers().find_map(|server| server.manager_password.clone()).map(Secret::new);
     let access =
         Access { credentials, manager_password, keys: None, has_own_keys: !first.tls_files.is_empty() };
-    // A witness has to be visited, so it is too late to ask for one.
-    let mut plan = init::Plan::new(&options, nodes, access, &Context { questions: &Silence, ..*context })?;
-    // This machine may resolve the names differently, or not at all.
-    let neighbours = || hosts.iter().flat_map(|(.., host)| &host.inspection.neighbours);
-    for member in plan.members.iter_mut().filter(|member| member.store.is_some()) {
-        member.addresses =
-            neighbours().filter(|it| it.host == member.host).flat_map(|it| it.ips.clone()).collect();
-        member.user = servers().find(|(id, ..)| **id == member.id).map(|(.., server)| server.user.clone());
-    }
-    Ok(plan)
+    init::Plan::for_deployment(nodes, members, access, cluster.program.as_deref(), context)
 }
 
 /// Returns the config that a host is to have, and what changes there.
@@ -373,31 +405,10 @@ fn config_and_changes(
     Ok((protected, changes))
 }
 
-struct Silence;
-
-impl init::Questions for Silence {
-    fn is_interactive(&self) -> bool {
-        false
-    }
-
-    fn ask(&self, _: &str) -> Option<String> {
-        None
-    }
-
-    fn ask_secretly(&self, _: &str) -> Option<String> {
-        None
-    }
-}
-
 impl Deployment {
-    fn add(
-        &mut self,
-        (id, address): (String, String),
-        mut host: Visited,
-        is_left_over: bool,
-        context: &Context<'_>,
-    ) -> Result<(), Error> {
-        let member = self.plan.members.iter().find(|member| member.host == address);
+    fn add(&mut self, named: Named, is_left_over: bool, context: &Context<'_>) -> Result<(), Error> {
+        let Named { id, address, ports, mut host } = named;
+        let member = self.plan.members.iter().find(|member| member.id == id);
         let member = member.ok_or_else(|| Error::failed(format_args!("{address} has no server")))?;
         let mut files: Vec<_> =
             self.plan.files(member, context)?.into_iter().map(|(name, text, _)| (name, text)).collect();
@@ -424,14 +435,18 @@ impl Deployment {
             is_master: description.map(|it| it.is_master),
             changes,
         });
-        let admin_port = host.members.admin.listen.as_ref().map_or(ADMIN_DEFAULT.port(), StoreAddress::port);
+        let default_port = if host.inspection.config.is_some() { ADMIN_DEFAULT.port() } else { ports.admin };
+        let admin_port = host.members.admin.listen.as_ref().map_or(default_port, StoreAddress::port);
         self.cluster.hosts.push(Host {
             id: id.clone(),
             address,
             ssh: host.shell.destination.clone(),
             admin_port,
+            instance: host.inspection.instance,
+            port: host.server().map(|server| server.port),
         });
-        let (is_new, intercepts) = (host.inspection.config.is_none(), host.server().is_some());
+        let (is_new, intercepts) =
+            (host.inspection.config.is_none(), host.server().is_some() && !self.plan.is_single());
         self.jobs
             .insert(id.clone(), Job { upload: host.upload, files, token, is_new, is_left_over, intercepts });
         self.fleet.0.push((id, host.shell));
@@ -456,7 +471,7 @@ impl Deployment {
                 "the sidecar of {id} {doubt}. To continue that upgrade, deploy from the machine that deployed {id}. \
                  To start afresh, run this as root on {}, and deploy again:\n  {}",
                 shell.destination.host,
-                manual_removal()
+                manual_removal(&[shell.instance])
             )));
         }
         Ok(())
@@ -514,22 +529,28 @@ impl Deployment {
             // The config goes last, because it marks a host as set up.
             job.files.sort_by_key(|(name, _)| name == CONFIG_FILE);
         }
+        // Before any sidecar is set up, because the nodes of a host share the binary and its upload.
+        for (id, shell) in &mut self.fleet.0 {
+            if let Some(upload) = self.jobs.get(id).and_then(|job| job.upload.as_deref()).map(ssh::quote) {
+                shell.succeed(&format!("test ! -e {upload} || mv {upload} {PROGRAM}"))?;
+            }
+        }
         let install = |id: &str, shell: &mut Shell| {
-            let Some(Job { upload, files, is_new, is_left_over, intercepts, .. }) = self.jobs.get(id) else {
+            let Some(Job { files, is_new, is_left_over, intercepts, .. }) = self.jobs.get(id) else {
                 return Ok(());
             };
             progress(Event::Step(format!("{id}: installing")));
             if *is_left_over {
-                shell.succeed(&format!("systemctl stop segue && rm -rf {SYSTEM_STATE_DIR}"))?;
+                shell.succeed(&format!(
+                    "systemctl stop {} && rm -rf {}",
+                    shell.instance.name(),
+                    shell.instance.state_dir()
+                ))?;
             }
             if (*is_new || *is_left_over) && *intercepts {
                 rules::withhold(shell)?;
             }
-            upload
-                .as_deref()
-                .map(|upload| shell.run(&format!("mv {} {PROGRAM}", ssh::quote(upload))))
-                .transpose()?;
-            ask::<()>(shell, PROGRAM, &Request::Install(files.clone()))?;
+            ask::<()>(shell, PROGRAM, &Request::install(shell.instance, files.clone()))?;
             progress(Event::Step(format!("{id}: the sidecar is running")));
             Ok::<_, Error>(())
         };

@@ -3,7 +3,7 @@
 use std::{
     fs,
     net::{IpAddr, ToSocketAddrs},
-    path::Path,
+    path::{Path, PathBuf},
     thread,
     time::{Duration, Instant},
 };
@@ -13,7 +13,8 @@ use segue_config::{Secret, StoreAddress};
 use segue_hosts::{
     command::{run, tool},
     packages::Packages,
-    systemd::{Unit, systemctl},
+    process::is_listened_on,
+    systemd::Unit,
 };
 use segue_store::driver::StoreDescription;
 use serde::{Deserialize, Serialize};
@@ -21,14 +22,12 @@ use serde_json::{Value, json};
 
 use super::members::Members;
 use crate::init::{
-    CONFIG_FILE,
-    hooks::{PASSWORD_FILE, SYSTEM_FOLDER},
+    Instance, Ports, SLOTS_MAX,
+    hooks::PASSWORD_FILE,
     keys,
     set_up::{self, PROGRAM},
 };
 
-/// Exists from a change of the config until the sidecar has been replaced, so that a rerun completes that.
-const STALE: &str = "/run/segue-deploy.stale";
 const TAKEOVER_TIME_MAX: Duration = Duration::from_secs(60);
 const POLL_PERIOD: Duration = Duration::from_millis(100);
 
@@ -39,6 +38,21 @@ pub enum Request {
     /// Names and texts of the sidecar's files.
     Install(Vec<(String, String)>),
     Remove,
+    /// The same two for a sidecar that isn't its host's default one. Segue 0.3 doesn't know them.
+    InstallInstance(Instance, Vec<(String, String)>),
+    RemoveInstance(Instance),
+}
+
+impl Request {
+    #[must_use]
+    pub fn install(instance: Instance, files: Vec<(String, String)>) -> Self {
+        if instance.is_default() { Self::Install(files) } else { Self::InstallInstance(instance, files) }
+    }
+
+    #[must_use]
+    pub const fn remove(instance: Instance) -> Self {
+        if instance.is_default() { Self::Remove } else { Self::RemoveInstance(instance) }
+    }
 }
 
 #[derive(Clone, Default, Serialize, Deserialize)]
@@ -50,6 +64,12 @@ pub struct Search {
     /// True if those in the server's own config may be tried as well.
     pub may_guess: bool,
     pub is_witness: bool,
+    /// The port by which the cluster knows the server. It decides only among several, because a server may announce any.
+    #[serde(default)]
+    pub likely_port: Option<u16>,
+    /// Servers of the cluster, by which its witness is told from that of another one.
+    #[serde(default)]
+    pub cluster: Vec<StoreAddress>,
 }
 
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -80,6 +100,20 @@ pub struct Server {
     pub manager_password: Option<String>,
     /// Names and texts of the sidecar's copies of its TLS files.
     pub tls_files: Vec<(String, String)>,
+    /// An address at which it answers on its own host.
+    #[serde(default)]
+    pub local_ip: Option<IpAddr>,
+    /// The ports of each other server on the host.
+    #[serde(default)]
+    pub others: Vec<Vec<u16>>,
+}
+
+impl Server {
+    /// Returns whether this port belongs to another server of its host.
+    #[must_use]
+    pub fn is_beside(&self, port: u16) -> bool {
+        self.others.iter().any(|ports| ports.contains(&port))
+    }
 }
 
 #[derive(Serialize, Deserialize)]
@@ -94,14 +128,25 @@ pub struct Inspection {
     /// False in the answer of a package of Segue 0.3, which would reject `[admin] hide_keys` and has no challenge for its token.
     #[serde(default)]
     pub is_after_0_3: bool,
+    /// The sidecar that `config` belongs to, or that is to be installed.
+    #[serde(default)]
+    pub instance: Instance,
+    /// The slots whose ports a new sidecar can have. Absent in the answer of Segue 0.3, which has only the first.
+    #[serde(default)]
+    pub free_slots: Option<Vec<u16>>,
 }
 
-/// Another host, as this one resolves it.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+/// Another member of the cluster, as this host resolves it.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Neighbour {
     pub host: String,
     pub ips: Vec<IpAddr>,
     pub names: Vec<String>,
+    /// The port of its server.
+    #[serde(default)]
+    pub port: Option<u16>,
+    #[serde(default)]
+    pub is_witness: bool,
 }
 
 /// Carries out a request. `find` is the family's search for its server.
@@ -115,79 +160,179 @@ pub async fn answer(
 ) -> Result<Value> {
     Ok(match request {
         Request::Inspect(search) => json!(inspect(search, find).await?),
-        Request::Install(files) => json!(install(&files, sample)?),
-        Request::Remove => json!(remove()?),
+        Request::Install(files) => json!(install(Instance::default(), &files, sample)?),
+        Request::InstallInstance(instance, files) => json!(install(instance, &files, sample)?),
+        Request::Remove => json!(remove(Instance::default())?),
+        Request::RemoveInstance(instance) => json!(remove(instance)?),
     })
 }
 
-async fn inspect(mut search: Search, find: impl AsyncFn(&Search) -> Result<Found>) -> Result<Inspection> {
-    let directory = Path::new(SYSTEM_FOLDER);
-    let config = fs::read_to_string(directory.join(CONFIG_FILE)).ok();
-    let members = config.as_deref().map(Members::parse).transpose()?.unwrap_or_default();
-    if let (true, Ok(password)) = (search.may_guess, Secret::from_file(&directory.join(PASSWORD_FILE))) {
-        let login = Login { username: members.node.username.clone(), password: password.reveal().to_owned() };
-        search.logins.insert(0, Some(login));
+/// A sidecar on this host.
+struct Installed {
+    instance: Instance,
+    config: String,
+    members: Members,
+}
+
+impl Installed {
+    fn all() -> Result<Vec<Self>> {
+        let read = |instance: Instance| {
+            let config = fs::read_to_string(instance.config())?;
+            let members = Members::parse(&config).with_context(|| instance.directory())?;
+            Ok(Self { instance, config, members })
+        };
+        Instance::installed().into_iter().map(read).collect()
     }
-    let found =
-        if search.is_witness || members.node.witness { Found::Nothing } else { find(&search).await? };
-    let known = match &found {
+
+    fn port(&self) -> Option<u16> {
+        self.members.node.store.as_ref().map(StoreAddress::port)
+    }
+
+    fn login(&self) -> Option<Login> {
+        let password = Secret::from_file(&Path::new(&self.instance.directory()).join(PASSWORD_FILE)).ok()?;
+        Some(Login { username: self.members.node.username.clone(), password: password.reveal().to_owned() })
+    }
+
+    /// Returns whether it is the witness of a cluster with one of these servers. Without any, every witness counts.
+    fn is_witness_of(&self, cluster: &[StoreAddress]) -> bool {
+        let mut stores = self.members.peer.iter().filter_map(|peer| peer.store.as_ref());
+        self.members.node.witness && (cluster.is_empty() || stores.any(|store| cluster.contains(store)))
+    }
+}
+
+async fn inspect(mut search: Search, find: impl AsyncFn(&Search) -> Result<Found>) -> Result<Inspection> {
+    let installed = Installed::all()?;
+    if search.port.is_none() && search.likely_port.is_none() {
+        let default = installed.iter().find(|sidecar| sidecar.instance.is_default());
+        search.likely_port = default.and_then(Installed::port);
+        search.is_witness |= default.is_some_and(|default| default.members.node.witness);
+    }
+    let wanted_port = search.port.or(search.likely_port);
+    let likely = installed
+        .iter()
+        .filter(|sidecar| wanted_port.is_none() || installed.len() == 1 || sidecar.port() == wanted_port);
+    if search.may_guess {
+        search.logins.splice(..0, likely.filter_map(Installed::login).map(Some));
+    }
+    let found = if search.is_witness { Found::Nothing } else { find(&search).await? };
+
+    let own = installed.iter().find(|sidecar| match &found {
+        Found::Server(server) => sidecar.port() == Some(server.port),
+        Found::Nothing => sidecar.is_witness_of(&search.cluster),
+        Found::Manager(_) | Found::Locked => false,
+    });
+    let instance =
+        own.map_or_else(|| new_instance(&found, &search, installed.is_empty()), |own| own.instance);
+    if !matches!(found, Found::Manager(_)) {
+        let intercepts = matches!(&found, Found::Server(server) if !server.description.neighbours.is_empty());
+        set_up::check_host(intercepts)?;
+    }
+    let listed = run(&mut tool("ip", &["-brief", "address"]))?;
+    Ok(Inspection {
+        ips: listed.split([' ', '/', '\n']).filter_map(|word| word.parse().ok()).collect(),
+        neighbours: neighbours(&found, own),
+        found,
+        config: own.map(|own| own.config.clone()),
+        mesh_ca: fs::read_to_string(Path::new(&instance.directory()).join(keys::CA_FILE)).ok(),
+        is_after_0_3: true,
+        instance,
+        free_slots: Some(free_slots(&installed)),
+    })
+}
+
+/// Chooses the name of a new sidecar.
+fn new_instance(found: &Found, search: &Search, is_first: bool) -> Instance {
+    match found {
+        Found::Server(server) if !is_first || !server.others.is_empty() => Instance(Some(server.port)),
+        Found::Nothing if !is_first => {
+            // A witness is named after its cluster's port, or the next number that is free.
+            let (first, taken) =
+                (search.cluster.first().map_or(1, StoreAddress::port), Instance::installed());
+            let is_free = |port: &u16| !taken.contains(&Instance(Some(*port))) && !is_listened_on(*port);
+            Instance((first..=u16::MAX).find(is_free))
+        }
+        _ => Instance::default(),
+    }
+}
+
+fn free_slots(installed: &[Installed]) -> Vec<u16> {
+    let taken: Vec<_> = installed
+        .iter()
+        .filter_map(|sidecar| sidecar.members.mesh.listen.as_ref())
+        .map(StoreAddress::port)
+        .collect();
+    let is_free = |ports: &Ports| {
+        let listeners = [ports.mesh, ports.admin, ports.metrics].into_iter().chain(ports.intercepting());
+        !taken.contains(&ports.mesh) && !listeners.into_iter().any(is_listened_on)
+    };
+    (0..SLOTS_MAX)
+        .filter_map(|slot| Ports::of(slot, None, false))
+        .filter(is_free)
+        .map(|ports| ports.slot)
+        .collect()
+}
+
+/// Returns the members that the server or its sidecar's config refers to.
+fn neighbours(found: &Found, own: Option<&Installed>) -> Vec<Neighbour> {
+    let known = match found {
         Found::Server(server) => &*server.description.neighbours,
         Found::Manager(master) => std::slice::from_ref(master),
         Found::Locked | Found::Nothing => &[],
     };
-    let hosts = known.iter().chain(members.peer.iter().filter_map(|peer| peer.address()));
-    let neighbours = hosts.map(|address| resolve(address.host())).collect();
-    if !matches!(found, Found::Manager(_)) {
-        set_up::check_host(matches!(found, Found::Server(_)))?;
-    }
-    let listed = run(&mut tool("ip", &["-brief", "address"]))?;
-    let ips = listed.split([' ', '/', '\n']).filter_map(|word| word.parse().ok()).collect();
-    Ok(Inspection {
-        found,
-        ips,
-        neighbours,
-        config,
-        mesh_ca: fs::read_to_string(directory.join(keys::CA_FILE)).ok(),
-        is_after_0_3: true,
-    })
+    let peers = own.iter().flat_map(|own| &own.members.peer);
+    let configured = peers.filter_map(|peer| Some(resolve(peer.address()?, peer.witness)));
+    known.iter().map(|address| resolve(address, false)).chain(configured).collect()
 }
 
-fn resolve(host: &str) -> Neighbour {
+fn resolve(address: &StoreAddress, is_witness: bool) -> Neighbour {
+    let host = address.host();
     let ips = (host, 0).to_socket_addrs().into_iter().flatten().map(|address| address.ip()).collect();
     let listed = run(&mut tool("timeout", &["2", "getent", "hosts", host])).unwrap_or_default();
     Neighbour {
         host: host.to_owned(),
         ips,
         names: listed.split_whitespace().skip(1).map(str::to_owned).collect(),
+        port: (!is_witness).then_some(address.port()),
+        is_witness,
     }
 }
 
+/// Returns the file that exists from a change of the config until the sidecar has been replaced, so that a rerun completes that.
+fn stale_file(instance: Instance) -> PathBuf {
+    format!("/run/{}-deploy.stale", instance.name()).into()
+}
+
 /// Writes the files, and starts the sidecar. A running one is replaced without a refused connection, and only if that is needed.
-fn install(files: &[(String, String)], sample: fn(&str) -> Option<&'static str>) -> Result<()> {
-    let (directory, group) = (Path::new(SYSTEM_FOLDER), set_up::add_user()?);
-    set_up::create_directory(directory)?;
+fn install(
+    instance: Instance,
+    files: &[(String, String)],
+    sample: fn(&str) -> Option<&'static str>,
+) -> Result<()> {
     // An interrupted deployment may still be running here.
-    let lock = fs::File::open(directory)?;
-    lock.lock()?;
+    let _lock = set_up::lock_host()?;
+    let (directory, group) = (&PathBuf::from(instance.directory()), set_up::add_user()?);
+    set_up::create_directory(directory)?;
+    let stale = stale_file(instance);
     for (name, text) in files {
         let (file, is_reloaded) =
             (directory.join(name), [keys::CERTIFICATE_FILE, keys::KEY_FILE].contains(&&**name));
         if fs::read(&file).ok().as_deref() != Some(text.as_bytes()) && !is_reloaded {
-            fs::write(STALE, "")?;
+            fs::write(&stale, "")?;
         }
         set_up::place(&file, text.as_bytes(), group)?;
     }
-    let config = directory.join(CONFIG_FILE);
+    let config = instance.config();
     run(tool(PROGRAM, &["check", "--config"]).arg(&config))?;
-    let intercepts = set_up::enable(directory, sample)? && !Path::new(set_up::WITHHELD).exists();
-    let unit = Unit("segue.service".to_owned());
+    let intercepts =
+        set_up::enable(instance, sample)? && !Path::new(&instance.drop_in(set_up::WITHHELD)).exists();
+    let unit = Unit(instance.unit("segue.service"));
     let pid = unit.property("MainPID")?;
     let is_current =
         fs::read_link(format!("/proc/{pid}/exe")).is_ok_and(|running| running == Path::new(PROGRAM));
     if pid == "0" {
-        systemctl(&["restart", "segue"])
+        unit.control(&["restart"])
             .with_context(|| format!("the sidecar doesn't start: {}", unit.journal()))?;
-    } else if !is_current || Path::new(STALE).exists() {
+    } else if !is_current || stale.exists() {
         unit.control(&["kill", "--kill-who=main", "--signal=SIGUSR2"])?;
         let until = Instant::now() + TAKEOVER_TIME_MAX;
         while unit.property("MainPID")? == pid {
@@ -202,19 +347,22 @@ fn install(files: &[(String, String)], sample: fn(&str) -> Option<&'static str>)
             .then(|| run(tool(PROGRAM, &["intercept", "install", "--config"]).arg(&config)))
             .transpose()?;
     }
-    Ok(segue_base::atomic_file::remove(STALE.as_ref())?)
+    Ok(segue_base::atomic_file::remove(&stale)?)
 }
 
-/// Returns whether a package of Segue stays installed. Otherwise the binary goes last, because a rerun needs it.
-fn remove() -> Result<bool> {
-    set_up::remove()?;
-    segue_base::atomic_file::remove(STALE.as_ref())?;
-    if Packages::owning(PROGRAM.as_ref()).is_ok() {
-        return Ok(true);
+/// Returns whether a package of Segue stays installed. Otherwise the binary goes with the host's last sidecar, and last of all,
+/// because a rerun needs it.
+fn remove(instance: Instance) -> Result<bool> {
+    let _lock = set_up::lock_host()?;
+    set_up::remove(instance)?;
+    segue_base::atomic_file::remove(&stale_file(instance))?;
+    let is_packaged = Packages::owning(PROGRAM.as_ref()).is_ok();
+    if is_packaged || !Instance::installed().is_empty() {
+        return Ok(is_packaged);
     }
     if segue_base::accounts::uid("segue").is_ok() {
         run(&mut tool("userdel", &["segue"]))?;
     }
-    fs::remove_file(PROGRAM)?;
+    segue_base::atomic_file::remove(PROGRAM.as_ref())?;
     Ok(false)
 }

@@ -1,5 +1,7 @@
 //! Takes a lost node out of the other hosts' configs, and removes Segue from all hosts.
 
+use segue_hosts::packages::copies::COPIES;
+
 use super::{
     Fleet, Shell,
     discover::ask,
@@ -11,21 +13,29 @@ use super::{
 };
 use crate::{
     Error, Event, Progress,
-    init::{CONFIG_FILE, Questions, hooks::SYSTEM_FOLDER, set_up::PROGRAM},
+    init::{CONFIG_FILE, Instance, Questions, set_up::PROGRAM},
 };
 
 /// Copy of a host's config without the peers that a removal skips.
 const LEAVE_FILE: &str = "leave.toml";
 
-/// Returns the commands that remove Segue from a host by hand.
+/// Returns the commands that remove these sidecars from their host by hand.
 #[must_use]
-pub fn manual_removal() -> String {
-    format!("sh {SYSTEM_FOLDER}/set-up.sh remove && userdel segue && rm {PROGRAM}")
+pub fn manual_removal(instances: &[Instance]) -> String {
+    let removals: Vec<_> =
+        instances.iter().map(|instance| format!("sh {}/set-up.sh remove", instance.directory())).collect();
+    // Another cluster's sidecar may still need the rest.
+    let shared = if instances.iter().all(Instance::is_default) {
+        ""
+    } else {
+        "! ls /etc/segue*/segue.toml 2>/dev/null && "
+    };
+    format!("{} && {shared}userdel segue && rm {PROGRAM}", removals.join(" && "))
 }
 
-/// Returns a host's config without these peers.
-fn config_without(shell: &mut Shell, peers: &[&Host]) -> Result<String, Error> {
-    let output = shell.run(&format!("cat {SYSTEM_FOLDER}/{CONFIG_FILE}"))?;
+/// Returns a node's config without these peers. Their hosts stay intercepted for as long as they have a `remaining` node.
+fn config_without(shell: &mut Shell, peers: &[&Host], remaining: &Cluster) -> Result<String, Error> {
+    let output = shell.run(&format!("cat {}", shell.instance.config()))?;
     if output.code != 0 {
         return Err(Error::failed(format_args!("{}: {}", shell.destination.host, output.reason())));
     }
@@ -33,29 +43,33 @@ fn config_without(shell: &mut Shell, peers: &[&Host]) -> Result<String, Error> {
     for Host { id, address, .. } in peers {
         let resolved = shell.run(&format!("timeout 2 getent ahosts {}", quote(address)))?.stdout;
         let ips = resolved.lines().filter_map(|line| line.split_whitespace().next());
-        let addresses: Vec<_> = ips.chain([&**address]).map(str::to_owned).collect();
+        let is_abandoned = remaining.hosts.iter().all(|host| host.address != *address);
+        let addresses: Vec<_> = ips.chain([&**address]).filter(|_| is_abandoned).map(str::to_owned).collect();
         config = members::remove_peer(&config, id, &addresses).map_err(Error::failed)?;
     }
     Ok(config)
 }
 
-/// Removes a node that the sidecars have dropped from the configs of the others, and from the inventory.
+/// Removes nodes that the sidecars have dropped from the configs of the others, and from the inventory.
 ///
 /// # Errors
 /// A host can't be reached. The others are up to date then, and a rerun completes the job.
 pub fn drop_host(
     (inventory, cluster): (&Inventory, &Cluster),
-    lost: &Host,
+    lost: &[&Host],
     questions: &dyn Questions,
     progress: &Progress,
 ) -> Result<(), Error> {
-    let remaining = cluster.without(&[&lost.id]);
+    let names: Vec<_> = lost.iter().map(|host| &*host.id).collect();
+    let remaining = cluster.without(&names);
     let (mut fleet, failures) = Fleet::open(&remaining.select(None)?, questions);
     // One at a time, so that the mesh keeps its majority.
     for (id, shell) in &mut fleet.0 {
-        let files = vec![(CONFIG_FILE.to_owned(), config_without(shell, &[lost])?)];
-        ask::<()>(shell, PROGRAM, &Request::Install(files))?;
-        progress(Event::Step(format!("{id}: {} is no longer a peer", lost.id)));
+        let files = vec![(CONFIG_FILE.to_owned(), config_without(shell, lost, &remaining)?)];
+        ask::<()>(shell, PROGRAM, &Request::install(shell.instance, files))?;
+        for name in &names {
+            progress(Event::Step(format!("{id}: {name} is no longer a peer")));
+        }
     }
     if let Some(failure) = failures.into_iter().next() {
         let state =
@@ -89,20 +103,25 @@ pub fn remove(
     }
     let mut refused = Vec::new();
     for (id, shell) in &mut fleet.0 {
-        if leave(shell, skipped, accepts_full_sync)?.is_some() {
+        if leave(shell, skipped, &remaining, accepts_full_sync)?.is_some() {
             refused.push((id, shell));
         }
     }
     // A master refuses as long as replicas connect to its sidecar.
     for (id, shell) in refused {
-        if let Some(reason) = leave(shell, skipped, accepts_full_sync)? {
+        if let Some(reason) = leave(shell, skipped, &remaining, accepts_full_sync)? {
             return Err(Error::Aborted { cause: format!("{id}: {reason}"), state: "nothing was removed" });
         }
     }
     let packaged = fleet.each(|id, shell| {
         let is_packaged =
-            shell.run(&format!("test -e {PROGRAM}"))?.code == 0 && ask(shell, PROGRAM, &Request::Remove)?;
+            shell.run(&format!("test -e {PROGRAM}"))?.code == 0 && ask(shell, PROGRAM, &Request::remove(shell.instance))?;
         progress(Event::Step(format!("{id}: removed")));
+        if shell.run(&format!("test -e {COPIES}"))?.code == 0 {
+            progress(Event::Warning(format!(
+                "{id}: {COPIES} stays, because a server starts from it until the others on its host have the same release"
+            )));
+        }
         Ok(is_packaged.then(|| id.to_owned()))
     });
     let packaged = packaged.into_iter().collect::<Result<Vec<_>, Error>>()?;
@@ -111,16 +130,27 @@ pub fn remove(
 }
 
 /// Runs `segue leave` on a host, and returns the reason if it refuses.
-fn leave(shell: &mut Shell, skipped: &[&Host], accepts_full_sync: bool) -> Result<Option<String>, Error> {
+fn leave(
+    shell: &mut Shell,
+    skipped: &[&Host],
+    remaining: &Cluster,
+    accepts_full_sync: bool,
+) -> Result<Option<String>, Error> {
     // Nothing depends on a sidecar that doesn't run, or that has no rules.
-    if shell.run("systemctl --quiet is-active segue")?.code != 0 || rules::are_withheld(shell)? {
+    let instance = shell.instance;
+    if shell.run(&format!("systemctl --quiet is-active {}", instance.name()))?.code != 0
+        || rules::are_withheld(shell)?
+    {
         return Ok(None);
     }
     let options = if accepts_full_sync { "--full-sync" } else { "" };
     let output = if skipped.is_empty() {
-        shell.run(&format!("{PROGRAM} leave {options}"))?
+        shell.run(&format!("{PROGRAM} leave {options} --config {}", instance.config()))?
     } else {
-        let (text, file) = (quote(&config_without(shell, skipped)?), format!("{SYSTEM_FOLDER}/{LEAVE_FILE}"));
+        let (text, file) = (
+            quote(&config_without(shell, skipped, remaining)?),
+            format!("{}/{LEAVE_FILE}", instance.directory()),
+        );
         shell.succeed(&format!("(umask 077 && printf %s {text} >{file})"))?;
         let output = shell.run(&format!("{PROGRAM} leave {options} --config {file}"))?;
         shell.succeed(&format!("rm {file}"))?;

@@ -8,34 +8,30 @@ use super::{Finding, Fleet, Shell, fleet::RECONNECT_TIME_MAX};
 use crate::{
     Error,
     check::{MESH, Outcome, PATHS, RULES},
-    init::{
-        CONFIG_FILE,
-        hooks::SYSTEM_FOLDER,
-        set_up::{PROGRAM, WITHHELD},
-    },
+    init::set_up::{PROGRAM, WITHHELD},
 };
 
 /// Keeps the sidecar from installing its rules when it starts, also after a reboot.
 pub fn withhold(shell: &mut Shell) -> Result<(), Error> {
-    shell.succeed(&format!(
-        r#"mkdir -p "$(dirname {WITHHELD})" && printf '[Service]\nExecStartPost=\n' >{WITHHELD}"#
-    ))
+    let file = shell.instance.drop_in(WITHHELD);
+    shell.succeed(&format!(r#"mkdir -p "$(dirname {file})" && printf '[Service]\nExecStartPost=\n' >{file}"#))
 }
 
 pub fn are_withheld(shell: &mut Shell) -> Result<bool, Error> {
-    Ok(shell.run(&format!("test -e {WITHHELD}"))?.code == 0)
+    Ok(shell.run(&format!("test -e {}", shell.instance.drop_in(WITHHELD)))?.code == 0)
 }
 
 fn install(shell: &mut Shell) -> Result<(), Error> {
+    let (config, file) = (shell.instance.config(), shell.instance.drop_in(WITHHELD));
     shell.succeed(&format!(
-        "{PROGRAM} intercept install --config {SYSTEM_FOLDER}/{CONFIG_FILE} && rm {WITHHELD} && systemctl daemon-reload"
+        "{PROGRAM} intercept install --config {config} && rm {file} && systemctl daemon-reload"
     ))
 }
 
 /// A sidecar that stops removes its rules, and resets the connections that depended on them.
 fn withdraw(shell: &mut Shell) -> Result<(), Error> {
     withhold(shell)?;
-    shell.succeed("systemctl daemon-reload && systemctl restart segue")
+    shell.succeed(&format!("systemctl daemon-reload && systemctl restart {}", shell.instance.name()))
 }
 
 /// What the cluster is doing, which decides the meaning of a failed check.

@@ -13,10 +13,15 @@ use std::{
 use segue_hosts::command::tail;
 use serde::{Deserialize, Serialize};
 
-use crate::{Error, escape_control, init::Questions};
+use crate::{
+    Error, escape_control,
+    init::{Instance, Questions},
+};
 
 /// Line that separates the parts of the shell's output.
 const MARK: &str = "--segue-4f1c9a7e--";
+/// Number of times that the operator is asked for sudo's password, as by sudo itself.
+const PASSWORD_TRIES_MAX: usize = 3;
 const OPTIONS: [&str; 4] =
     ["ConnectTimeout=10", "ServerAliveInterval=10", "RemoteCommand=none", "RequestTTY=no"];
 
@@ -66,6 +71,8 @@ impl Output {
 /// The connection closes when this value is dropped.
 pub struct Shell {
     pub destination: Destination,
+    /// The sidecar on that host which this shell's commands concern.
+    pub instance: Instance,
     ssh: Child,
     input: Option<ChildStdin>,
     output: BufReader<ChildStdout>,
@@ -98,7 +105,15 @@ impl Shell {
             String::from_utf8_lossy(&bytes).into_owned()
         });
         let (destination, input, output) = (destination.clone(), ssh.stdin.take(), BufReader::new(output));
-        let mut shell = Self { destination, ssh, input, output, errors: Some(errors), has_upload: false };
+        let mut shell = Self {
+            destination,
+            instance: Instance::default(),
+            ssh,
+            input,
+            output,
+            errors: Some(errors),
+            has_upload: false,
+        };
         // This also skips whatever the login scripts print.
         match shell.say(&format!("PATH=$PATH:/usr/sbin:/sbin; echo; echo {MARK}")) {
             Ok(()) => Ok(shell),
@@ -123,12 +138,18 @@ impl Shell {
         if tried.code == 0 {
             return self.say(&format!("exec sudo -n {shell}")).map_err(|_| self.lost());
         }
+        if tried.stderr.contains("must have a tty") {
+            let user = self.run("id -un")?.stdout;
+            return Err(Error::failed(format_args!(
+                "sudo on {} has requiretty, and Segue's connection has no terminal: add Defaults:{} !requiretty with visudo, or \
+                 deploy with --ssh root",
+                self.destination.host,
+                escape_control(user.trim())
+            )));
+        }
         let question = format!("Password for sudo on {}:", self.destination);
-        for candidate in password
-            .take()
-            .into_iter()
-            .chain(std::iter::once_with(|| questions.ask_secretly(&question)).flatten())
-        {
+        let typed = std::iter::from_fn(|| questions.ask_secretly(&question)).take(PASSWORD_TRIES_MAX);
+        for candidate in password.take().into_iter().chain(typed) {
             tried = self.run(&format!("printf '%s\\n' {} | sudo -kS -p '' sh -c true", quote(&candidate)))?;
             if tried.code == 0 {
                 let started = self.say(&format!("echo {MARK}; exec sudo -kS -p '' {shell}"));

@@ -30,7 +30,8 @@ impl Tunnel {
         let directory = directory.map_err(Error::cannot("create a directory in", &std::env::temp_dir()))?;
         let socket = directory.path().join("admin");
         let forward = format!("{}:127.0.0.1:{}", socket.display(), host.admin_port);
-        let shell = Shell::open(&host.ssh, &["-L", &forward], may_prompt)?;
+        let mut shell = Shell::open(&host.ssh, &["-L", &forward], may_prompt)?;
+        shell.instance = host.instance;
         Ok((Self { socket, destination: host.ssh.clone(), forward, _directory: directory }, shell))
     }
 }

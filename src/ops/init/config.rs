@@ -6,10 +6,15 @@ use std::{
     net::{IpAddr, Ipv4Addr, SocketAddr, ToSocketAddrs as _},
 };
 
-use segue_config::{StoreAddress, admin::TOKEN_FILE, host};
+use segue_config::{
+    StoreAddress,
+    admin::TOKEN_FILE,
+    intercept::{INBOUND_LISTEN_PORT_DEFAULT, MARK_DEFAULT, OUTBOUND_LISTEN_PORT_DEFAULT},
+};
 use toml::Value;
 
 use super::{
+    Instance,
     cluster::Node,
     hooks::{Hook, PASSWORD_FILE, Starter},
     keys, tls,
@@ -24,10 +29,15 @@ pub struct Ports {
     pub mesh: u16,
     pub admin: u16,
     pub metrics: u16,
+    /// The sidecar's number on its host, from which the ports and marks of its interception follow.
+    pub slot: u16,
 }
 
 /// Ports of the first sidecar of a host. The admin API and the metrics have their defaults.
-pub const USUAL: Ports = Ports { link: 7401, bus_link: 17401, mesh: 9902, admin: 9901, metrics: 9464 };
+pub const USUAL: Ports =
+    Ports { link: 7401, bus_link: 17401, mesh: 9902, admin: 9901, metrics: 9464, slot: 0 };
+/// Number of sidecars on a host up to which their usual ports and marks don't collide.
+pub const SLOTS_MAX: u16 = 32;
 /// Distance between the usual ports of two sidecars on one host.
 const STEP: u16 = 10;
 
@@ -43,6 +53,7 @@ impl Ports {
                 mesh: link.checked_add(1)?,
                 admin: link.checked_add(2)?,
                 metrics: link.checked_add(3)?,
+                slot: number,
             });
         }
         let add = STEP.checked_mul(number)?;
@@ -53,7 +64,19 @@ impl Ports {
             mesh: port(USUAL.mesh)?,
             admin: port(USUAL.admin)?,
             metrics: port(USUAL.metrics)?,
+            slot: number,
         })
+    }
+
+    /// Returns the ports at which the sidecar accepts intercepted connections, inbound and outbound.
+    pub fn intercepting(self) -> [u16; 2] {
+        [INBOUND_LISTEN_PORT_DEFAULT, OUTBOUND_LISTEN_PORT_DEFAULT]
+            .map(|port| port.saturating_add(STEP.saturating_mul(self.slot)))
+    }
+
+    /// Returns its packet mark. It uses the next number too.
+    fn mark(self) -> u32 {
+        MARK_DEFAULT + 2 * u32::from(self.slot)
     }
 }
 
@@ -81,9 +104,27 @@ pub struct Member {
     /// The user that its server runs as, if that has been observed.
     pub user: Option<String>,
     pub ports: Ports,
+    pub instance: Instance,
+    /// True if its host has other servers, whose outgoing connections can't be told from those of its own.
+    pub has_neighbours: bool,
 }
 
 impl Member {
+    pub fn witness(id: String, host: String, ports: Ports) -> Self {
+        let (addresses, instance) = (Vec::new(), Instance::default());
+        Self {
+            id,
+            store: None,
+            bus_port: None,
+            host,
+            addresses,
+            user: None,
+            ports,
+            instance,
+            has_neighbours: false,
+        }
+    }
+
     pub fn of(node: &Node, ports: Ports) -> Self {
         Self {
             id: node.id.clone(),
@@ -100,6 +141,8 @@ impl Member {
                 .collect(),
             user: None,
             ports,
+            instance: Instance::default(),
+            has_neighbours: false,
         }
     }
 
@@ -127,8 +170,6 @@ pub struct Content<'a> {
     pub username: Option<&'a str>,
     /// Name of the file with the managers' password, if they have one.
     pub manager_password_file: Option<&'a str>,
-    /// Directory for the sidecar's state, unless it is beside the file.
-    pub state_dir: Option<&'a str>,
     pub data_dir: Option<String>,
     /// True for a cluster with shards, whose servers can't be told their master when they start.
     pub has_shards: bool,
@@ -191,8 +232,8 @@ impl Content<'_> {
         write_files(text, [keys::CERTIFICATE_FILE, keys::KEY_FILE, keys::CA_FILE])?;
         writeln!(text, "verify_name = true")?;
         self.write_admin(text)?;
-        if let Some(dir) = self.state_dir {
-            writeln!(text, "\n[state]\ndir = {}", quoted(dir))?;
+        if self.uses_systemd {
+            writeln!(text, "\n[state]\ndir = {}", quoted(&own.instance.state_dir()))?;
         }
         if own.store.is_some() {
             self.write_upgrade(text)?;
@@ -243,14 +284,34 @@ impl Content<'_> {
                      to = \"store\"\nbus = true"
                 )
             }
+            // Nothing replicates from a single server, and its clients need no sidecar.
+            Way::Interception { .. }
+                if self.members.iter().filter(|member| member.store.is_some()).count() == 1 =>
+            {
+                Ok(())
+            }
             // With tproxy, the firewall sees the usual port, and managers see the replicas' real addresses.
             Way::Interception { store_user, bus } => {
                 writeln!(
                     text,
                     "\n# The kernel redirects the servers' connections, so that they keep their addresses.\n[intercept]\n\
-                     mode = \"tproxy\"\non_failure = \"open\"\nstore_user = {}",
-                    quoted(self.own.user.as_ref().unwrap_or(store_user))
+                     mode = \"tproxy\"\non_failure = \"open\""
                 )?;
+                if self.own.has_neighbours {
+                    writeln!(
+                        text,
+                        "# The host has other servers, so only connections to this one are intercepted.\noutbound_ports = []"
+                    )?;
+                } else {
+                    writeln!(text, "store_user = {}", quoted(self.own.user.as_ref().unwrap_or(store_user)))?;
+                }
+                if self.own.ports.slot > 0 {
+                    let ([inbound, outbound], mark) = (self.own.ports.intercepting(), self.own.ports.mark());
+                    writeln!(
+                        text,
+                        "inbound_listen_port = {inbound}\noutbound_listen_port = {outbound}\nmark = {mark}"
+                    )?;
+                }
                 if *bus {
                     writeln!(text, "bus = true")?;
                 }
@@ -270,6 +331,12 @@ impl Content<'_> {
         if self.has_shards {
             writeln!(text, "start_as_secondary = true")?;
         }
+        if self.has_shards && self.members.iter().any(|member| member.has_neighbours) {
+            writeln!(
+                text,
+                "# Each host has the same masters afterwards, so none gets a majority of them.\nreturn_master = true"
+            )?;
+        }
         if self.keeps_address {
             writeln!(
                 text,
@@ -277,11 +344,16 @@ impl Content<'_> {
             )?;
         }
         match self.starter {
-            Starter::Package(_) => writeln!(text, "\n[upgrade.host]\nkind = \"packages\"")?,
+            Starter::Package(_) => {
+                writeln!(text, "\n[upgrade.host]\nkind = \"packages\"")?;
+                if !self.own.instance.is_default() {
+                    writeln!(text, "socket = {}", quoted(&self.own.instance.host_socket()))?;
+                }
+            }
             Starter::Program(program) => {
                 writeln!(text, "\n[upgrade.host]\nkind = \"directory\"\nprogram = {}", quoted(program))?;
                 if self.uses_systemd {
-                    writeln!(text, "socket = {}", quoted(host::SOCKET))?;
+                    writeln!(text, "socket = {}", quoted(&self.own.instance.host_socket()))?;
                 }
             }
             Starter::Unknown => {}
@@ -311,4 +383,21 @@ fn write_files(text: &mut String, files: [&str; 3]) -> std::fmt::Result {
 
 fn quoted(text: &str) -> String {
     Value::from(text).to_string()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::*;
+
+    #[test]
+    fn the_most_sidecars_of_a_host_share_no_port_or_mark() {
+        let (mut ports, mut marks) = (BTreeSet::new(), BTreeSet::new());
+        for own in (0..SLOTS_MAX).map(|slot| Ports::of(slot, None, true).unwrap()) {
+            let mut listeners = [own.mesh, own.admin, own.metrics].into_iter().chain(own.intercepting());
+            assert!(listeners.all(|port| ports.insert(port)), "slot {}", own.slot);
+            assert!([own.mark(), own.mark() + 1].into_iter().all(|mark| mark <= 0xff && marks.insert(mark)));
+        }
+    }
 }

@@ -5,6 +5,7 @@
 //! | `cluster` | finds all servers from one of them |
 //! | `hooks` | hooks, and the trait by which a family recognizes the kind of host |
 //! | `set_up` | installs a written directory under systemd |
+//! | `instance` | the names of a sidecar's files and units there |
 //! | `config` | the text of each config file |
 //! | `ports` | finds out whether the ports of the new sidecars are free |
 //! | `keys` | the CA of the mesh, and its certificates |
@@ -16,36 +17,40 @@ mod files;
 #[cfg(any(test, feature = "fixtures"))]
 pub mod fixtures;
 pub mod hooks;
+mod instance;
 pub(crate) mod keys;
 mod ports;
 pub mod set_up;
 pub mod tls;
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     fs,
     path::{Path, PathBuf},
     sync::Arc,
 };
 
 use segue_base::tls::{Files, Keys};
-use segue_config::{Config, Credentials, KnownProtocol, Secret, StoreAddress, admin::TOKEN_FILE};
+use segue_config::{
+    Config, ConfigError, Credentials, KnownProtocol, Secret, StoreAddress, admin::TOKEN_FILE,
+    problem::ConfigErrorKind,
+};
 use segue_store::{driver::Probe, family::Wording};
 
 use crate::{Error, token};
 pub use cluster::Node;
-use config::{Content, Ports};
+use config::Content;
 pub use config::{Member, Way};
+pub(crate) use config::{Ports, SLOTS_MAX};
 pub(crate) use files::create_folder;
 use files::{replace, write_new};
 use hooks::{Hook, PASSWORD_FILE, REQUIRED, Recipes, SYSTEM_FOLDER, Starter};
+pub use instance::Instance;
 pub use keys::CERTIFICATE_DAYS;
 use keys::MeshCa;
 
 pub const CONFIG_FILE: &str = "segue.toml";
 pub const CA_FOLDER: &str = "ca";
-/// Directory of the sidecar's state that `segue.service` provides.
-pub(crate) const SYSTEM_STATE_DIR: &str = "/var/lib/segue";
 /// Name of the file with the managers' password, beside the config.
 const MANAGER_PASSWORD_FILE: &str = "sentinel.password";
 const WITNESS: &str = "w1";
@@ -208,15 +213,7 @@ impl Plan {
         });
         if let Some(host) = witness {
             let ports = ports(&host)?;
-            members.push(Member {
-                id: WITNESS.to_owned(),
-                store: None,
-                bus_port: None,
-                host,
-                addresses: Vec::new(),
-                user: None,
-                ports,
-            });
+            members.push(Member::witness(WITNESS.to_owned(), host, ports));
         }
         let shares_host = on_host.values().any(|number| *number > 1);
 
@@ -224,7 +221,7 @@ impl Plan {
         let way = way(options, &nodes, &starter, has_shards, shares_host, context)?;
         if options.systemd && shares_host {
             return Err(Error::failed(
-                "--systemd sets up one sidecar per host, and a host has several servers: use --hook instead",
+                "--systemd sets up one sidecar per host, and a host has several servers: use segue deploy, which sets up one for each",
             ));
         }
         let uses_systemd = matches!(starter, Starter::Package(_)) || options.systemd;
@@ -234,7 +231,8 @@ impl Plan {
         let starter = if REQUIRED.into_iter().all(is_given) {
             Starter::Unknown
         } else {
-            check_starter(starter, &nodes, context.wording)?
+            let hooks = format!("or give your own hooks with --hook: {}", REQUIRED.join(", "));
+            check_starter(starter, &nodes, context.wording, &hooks)?
         };
         let planned = nodes
             .into_iter()
@@ -250,6 +248,47 @@ impl Plan {
             starter,
             hooks: options.hooks.clone(),
         })
+    }
+
+    /// Returns the plan of a deployment: under systemd and with interception, so that no server is reconfigured.
+    pub(crate) fn for_deployment(
+        nodes: Vec<Node>,
+        members: Vec<Member>,
+        access: Access,
+        program: Option<&str>,
+        context: &Context<'_>,
+    ) -> Result<Self, Error> {
+        let starter = nodes.first().map_or(Starter::Unknown, |first| context.recipes.starter(first, program));
+        let has_shards = nodes.iter().any(|node| node.description.has_shards);
+        let store_user = members.iter().find_map(|member| member.user.clone()).unwrap_or_default();
+        let planned = |(node, member): (Node, &Member)| PlannedNode {
+            node,
+            folder: member.instance.directory().into(),
+        };
+        Ok(Self {
+            starter: check_starter(starter, &nodes, context.wording, "or use segue init with hooks")?,
+            nodes: nodes.into_iter().zip(&members).map(planned).collect(),
+            members,
+            way: Way::Interception { store_user, bus: has_shards },
+            access,
+            has_shards,
+            uses_systemd: true,
+            runs_stores: false,
+            hooks: Vec::new(),
+        })
+    }
+
+    /// Returns whether the only server is upgraded by a restart.
+    #[must_use]
+    pub fn is_single(&self) -> bool {
+        self.nodes.len() == 1 && !self.has_shards
+    }
+
+    /// Returns whether any host has more than one of the sidecars.
+    #[must_use]
+    pub fn shares_host(&self) -> bool {
+        let hosts: BTreeSet<_> = self.members.iter().map(|member| &member.host).collect();
+        hosts.len() < self.members.len()
     }
 
     /// Returns the server of a member, or `None` for a witness.
@@ -316,7 +355,7 @@ impl Plan {
                 file.parent().map_or(Ok(()), create_folder).map_err(failed)?;
                 write_new(&file, &text, mode).map_err(failed)?;
             }
-            Config::load(&folder.join(CONFIG_FILE), context.protocols)?;
+            Config::load(&folder.join(CONFIG_FILE), context.protocols).map_err(rejected_options)?;
         }
         fs::rename(new.path(), out).map_err(failed)?;
         // The directory has moved, so there is nothing to remove.
@@ -355,7 +394,6 @@ impl Plan {
             has_login: self.access.credentials.is_some(),
             username: self.access.credentials.as_ref().and_then(|login| login.username.as_deref()),
             manager_password_file: self.access.manager_password.as_ref().map(|_| MANAGER_PASSWORD_FILE),
-            state_dir: self.uses_systemd.then_some(SYSTEM_STATE_DIR),
             data_dir: description.and_then(|found| Some(found.data_dir.as_ref()?.display().to_string())),
             has_shards: self.has_shards,
             keeps_address: self.keeps_address(),
@@ -375,9 +413,19 @@ impl Plan {
     }
 }
 
-/// Checks that Segue can restart the servers itself.
-fn check_starter(starter: Starter, nodes: &[Node], wording: &Wording) -> Result<Starter, Error> {
-    let hooks = format!("or give your own hooks with --hook: {}", REQUIRED.join(", "));
+/// Explains an error in a generated config without its file, which is deleted.
+fn rejected_options(error: ConfigError) -> Error {
+    let ConfigErrorKind::Problems(problems) = &error.why else { return error.into() };
+    let problems: Vec<_> =
+        problems.iter().map(|problem| format!("{}: {}", problem.place, problem.message)).collect();
+    Error::invalid(format_args!(
+        "these options give an invalid config: {}. For supervisord or runit, omit --hook: segue check --live then prints the hooks",
+        problems.join("; ")
+    ))
+}
+
+/// Checks that Segue can restart the servers itself. `hooks` is the alternative that a refusal offers.
+fn check_starter(starter: Starter, nodes: &[Node], wording: &Wording, hooks: &str) -> Result<Starter, Error> {
     if let Some(Node { address, .. }) = nodes.iter().find(|node| node.description.config_file.is_none()) {
         return Err(Error::failed(format_args!(
             "the server at {address} was started without a configuration file, so it can't be restarted: start it with one, {hooks}"
@@ -432,9 +480,9 @@ fn way(
     let question = format!("User that the servers run as, such as {}:", context.wording.example_user);
     let asked = || needs_user.then(|| context.questions.ask(&question)).flatten();
     match store_user.or_else(asked) {
-        Some(_) if shares_host => Err(Error::failed(
-            "several servers run on one host, whose connections can't be told apart: omit --store-user",
-        )),
+        Some(_) if shares_host => {
+            Err(Error::failed("several servers run on one host: use segue deploy, or omit --store-user"))
+        }
         Some(store_user) => Ok(Way::Interception { store_user, bus: has_shards }),
         None if needs_user && !has_shards => Err(Error::failed(format_args!(
             "{}s watch the servers, and would take them off explicit links: specify the user that the servers run as with \

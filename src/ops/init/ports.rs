@@ -32,10 +32,10 @@ pub async fn check(plan: &mut Plan, probe: &dyn Probe) -> Result<(), Error> {
                 format!("port {port} of {host} is in use: choose other ports with --ports. {OWN}")
             }
             Found::Interception => format!(
-                "a sidecar already intercepts on {host}, and only one can: use --links and --ports instead of --store-user. {OWN}"
+                "a sidecar already intercepts on {host}, and segue init sets up only one: use segue deploy, or --links and --ports instead of --store-user. {OWN}"
             ),
             Found::Sidecar if plan.uses_systemd => format!(
-                "{host} already has a sidecar, and systemd's unit runs only one: use --program or --hook without --systemd. {OWN}"
+                "{host} already has a sidecar, and segue init sets up only one under systemd: use segue deploy, or --program or --hook without --systemd. {OWN}"
             ),
             Found::Sidecar => {
                 let shares_directory = |planned: &&mut super::PlannedNode| {
@@ -55,7 +55,7 @@ pub async fn check(plan: &mut Plan, probe: &dyn Probe) -> Result<(), Error> {
 async fn examine(plan: &Plan, member: &Member, probe: &dyn Probe) -> Found {
     let Some(host) = StoreAddress::from_parts(&member.host, "1") else { return Found::Nothing };
     let is_in_use = async |port| probe.is_in_use(&host.with_port(port)).await;
-    let Ports { link, bus_link, mesh, admin, metrics } = member.ports;
+    let Ports { link, bus_link, mesh, admin, metrics, .. } = member.ports;
     let has_links = plan.way == Way::Links && member.store.is_some();
     if has_links && is_in_use(link).await {
         return if leads_to_own_server(plan, member, &host.with_port(link), probe).await {

@@ -6,10 +6,10 @@ use std::{
     time::Duration,
 };
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, bail};
 use segue_base::{accounts::user_name, tls::Files};
 use segue_config::{Credentials, Secret, StoreAddress};
-use segue_hosts::{process::Process, systemd::Unit};
+use segue_hosts::{process::Process, supervisor::Supervisor, systemd::Unit};
 use segue_ops::{
     deploy::node::{Found, Login, Search, Server},
     init::tls,
@@ -19,7 +19,7 @@ use segue_store::driver::ConnectOptions;
 use crate::{
     describe::describe,
     files::ConfigFiles,
-    node::{PRODUCTS, is_sentinel},
+    node::{PRODUCTS, is_sentinel, watched},
 };
 
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(5);
@@ -34,8 +34,12 @@ struct Settings {
 impl Settings {
     fn of(process: Process) -> Result<Self> {
         let pid = process.pid;
-        let unit = Unit::of(process)
-            .with_context(|| format!("process {pid} has no systemd unit: use segue init instead"))?;
+        let unit = Unit::of(process).with_context(|| match Supervisor::of(process, Path::new("")) {
+            Some(Supervisor { name, .. }) => {
+                format!("process {pid} runs under {name}: use segue init and hooks instead")
+            }
+            None => format!("process {pid} has no systemd unit: use segue init instead"),
+        })?;
         let words = unit.words()?;
         let file = words.get(1).map(Path::new).filter(|file| file.is_file());
         let file =
@@ -65,7 +69,7 @@ impl Settings {
 /// Returns the server on this host, or the master of its Sentinel.
 ///
 /// # Errors
-/// The host has no server, several, or one that systemd doesn't run.
+/// The host has no such server, or one that systemd doesn't run.
 pub async fn inspect(search: &Search) -> Result<Found> {
     let is_ours = |process: &Process| {
         // Some file systems no longer show the name of a binary that a package has replaced.
@@ -75,26 +79,45 @@ pub async fn inspect(search: &Search) -> Result<Found> {
         names.any(|name| PRODUCTS.iter().any(|product| name.starts_with(product)))
     };
     let listening = Process::all().filter(is_ours).filter(|process| !process.addresses().is_empty());
-    let (sentinels, servers): (Vec<_>, Vec<_>) = listening.partition(|process| is_sentinel(*process));
-    let has_port = |process: &&Process| {
-        search.port.is_none_or(|port| process.addresses().iter().any(|it| it.port() == port))
+    // A child that saves a snapshot may still have the server's sockets.
+    let listening = listening.filter(|process| !process.parent().as_ref().is_some_and(is_ours));
+    let (sentinels, mut servers): (Vec<_>, Vec<_>) = listening.partition(|process| is_sentinel(*process));
+    servers.sort_by_key(|server| ports_of(*server).into_iter().min());
+    let on_port = |processes: &[Process], port: Option<u16>| {
+        processes.iter().copied().find(|process| port.is_none_or(|port| ports_of(*process).contains(&port)))
     };
-    let sentinel = sentinels.iter().find(has_port);
-    match (servers.iter().find(has_port), sentinel, search.port) {
+    let server = match (search.port, &*servers) {
+        (None, [only]) => Some(*only),
+        (port, _) => on_port(&servers, port.or(search.likely_port)),
+    };
+    match (server, on_port(&sentinels, search.port), search.port.or(search.likely_port)) {
         (Some(server), ..) => {
-            ensure!(
-                servers.len() == 1,
-                "{} servers run here, and segue deploy supports one per host: use segue init",
-                servers.len()
-            );
-            let manager_password = sentinels.iter().find_map(|it| Settings::of(*it).ok()?.get("requirepass"));
-            log_in(*server, search, manager_password).await
+            let others =
+                servers.iter().filter(|other| **other != server).map(|other| ports_of(*other)).collect();
+            log_in(server, search, &sentinels, others).await
         }
-        (None, Some(sentinel), _) if search.port.is_some() || search.may_guess => {
-            monitored(&Settings::of(*sentinel)?)
+        (None, Some(sentinel), _) if search.port.is_some() || search.may_guess && servers.is_empty() => {
+            monitored(&Settings::of(sentinel)?)
         }
-        (.., Some(port)) => bail!("no server or Sentinel listens on port {port}"),
+        (.., Some(port)) if search.port.is_some() || !servers.is_empty() => {
+            bail!("no server or Sentinel listens on port {port}")
+        }
         _ => bail!("no Redis or Valkey server is running: start it, or specify another host"),
+    }
+}
+
+fn ports_of(process: Process) -> Vec<u16> {
+    process.addresses().iter().map(SocketAddr::port).collect()
+}
+
+/// Returns the password of a Sentinel on this host, preferably of one that watches a server on this port.
+fn sentinel_password(sentinels: &[Process], port: u16) -> Option<String> {
+    let all: Vec<_> = sentinels.iter().filter_map(|sentinel| Settings::of(*sentinel).ok()).collect();
+    let watches_port =
+        |sentinel: &&Settings| watched(&sentinel.files).iter().any(|(_, server)| server.port() == port);
+    match all.iter().find(watches_port) {
+        Some(sentinel) => sentinel.get("requirepass"),
+        None => all.iter().find_map(|sentinel| sentinel.get("requirepass")),
     }
 }
 
@@ -105,12 +128,17 @@ fn monitored(sentinel: &Settings) -> Result<Found> {
     let masters: Vec<_> =
         lines.filter_map(|line| StoreAddress::from_parts(&line.keyword(3), &line.keyword(4))).collect();
     let [master] = &*masters else {
-        bail!("the Sentinel monitors {} masters: specify the host of a server with --store", masters.len());
+        bail!("the Sentinel monitors {} masters: specify a server with --store HOST:PORT", masters.len());
     };
     Ok(Found::Manager(master.clone()))
 }
 
-async fn log_in(process: Process, search: &Search, manager_password: Option<String>) -> Result<Found> {
+async fn log_in(
+    process: Process,
+    search: &Search,
+    sentinels: &[Process],
+    others: Vec<Vec<u16>>,
+) -> Result<Found> {
     let (settings, account) = (Settings::of(process)?, process.account()?);
     let uses_tls = ["tls-replication", "tls-cluster"]
         .iter()
@@ -159,8 +187,10 @@ async fn log_in(process: Process, search: &Search, manager_password: Option<Stri
                     port,
                     user,
                     login,
-                    manager_password,
+                    manager_password: sentinel_password(sentinels, port),
                     tls_files,
+                    local_ip: Some(address.ip()),
+                    others,
                 })));
             }
         }

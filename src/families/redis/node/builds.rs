@@ -8,7 +8,11 @@ use std::{
 use anyhow::{Context, Result, ensure};
 use segue_config::host::{HostKind, VERSION};
 use segue_core::Release;
-use segue_hosts::{account::Account, command, directory, packages::Packages};
+use segue_hosts::{
+    account::Account,
+    command, directory,
+    packages::{Packages, copies::Copied, library_path},
+};
 use segue_redis::releases::{self, StoreKind, StoreVersion};
 use serde::{Deserialize, Serialize};
 
@@ -17,9 +21,6 @@ use crate::info::Info;
 
 pub const PRODUCTS: [&str; 3] =
     [StoreKind::Redis.store(), StoreKind::Valkey.store(), StoreKind::Redict.store()];
-/// Directories of a package's own libraries.
-const LIBRARIES: [&str; 4] =
-    ["usr/lib64", "usr/lib/x86_64-linux-gnu", "usr/lib/aarch64-linux-gnu", "usr/lib"];
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Build {
@@ -96,10 +97,7 @@ impl Build {
             return Command::new(&self.program);
         };
         let mut command = Command::new(root.join(self.program.strip_prefix("/").unwrap_or(&self.program)));
-        command.env(
-            "LD_LIBRARY_PATH",
-            std::env::join_paths(LIBRARIES.map(|dir| root.join(dir))).unwrap_or_default(),
-        );
+        command.env("LD_LIBRARY_PATH", library_path(&root));
         command
     }
 
@@ -136,13 +134,18 @@ pub fn running(kind: &HostKind, running: &Running) -> Result<Build> {
             .unit_program
             .as_ref()
             .context("the server has no systemd unit, which kind = \"packages\" requires")?;
-        let build = Build::identify(program, None, account)?;
+        let copied = Copied::at(program);
+        let build = match &copied {
+            Some(copied) => Build::identify(&copied.installed, Some(copied.packages()?), account)?,
+            None => Build::identify(program, None, account)?,
+        };
         ensure!(
             is_running(&build),
             "the server runs {name}, but {} has been replaced since: restart the server first",
             program.display()
         );
-        return Ok(Build { packages: Some(Packages::owning(program)?), ..build });
+        let packages = build.packages.clone().map_or_else(|| Packages::owning(program), Ok)?;
+        return Ok(Build { packages: Some(packages), ..build });
     };
     let short = version.version.rsplit_once('.').map_or(&*version.version, |(short, _)| short);
     let found = directory::candidates(template, &version.store, &PRODUCTS, short);

@@ -29,11 +29,13 @@ const PARENTS: [&str; 5] = ["/etc", "/var/lib", "/var/log", "/run", "/var/run"];
 
 /// Returns the unit of a server that has to move for a build.
 fn unit_to_leave<'a>(server: &'a Server, build: &Build) -> Option<&'a Unit> {
+    let changes_product = build.packages.is_some() && build.product != server.product && !server.keeps_place;
+    // After an earlier upgrade that kept its place, the unit is already that of another product.
     server
         .service
         .unit
         .as_ref()
-        .filter(|unit| build.packages.is_some() && build.product != server.product && unit.is_packaged())
+        .filter(|unit| changes_product && unit.0.contains(&server.product) && unit.is_packaged())
 }
 
 /// Returns where a path of the product `from` is under the product `to`. Data on a volume of its own stays there.
@@ -60,8 +62,14 @@ pub fn destination(server: &Server, build: &Build, file: &Path) -> Option<PathBu
 
 /// Notes what the operator has to adapt to a move.
 pub fn announce(server: &Server, build: &Build, reporter: &Reporter) {
-    let Some(Unit(unit)) = unit_to_leave(server, build) else { return };
     let (from, to) = (&server.product, &build.product);
+    if let Some(Unit(unit)) = server.service.unit.as_ref().filter(|_| server.keeps_place && from != to) {
+        reporter.note(format!(
+            "the host has other servers, so {unit} keeps its name, user and paths, and starts the binary of {to}; keep the \
+             packages of {from} for that unit"
+        ));
+    }
+    let Some(Unit(unit)) = unit_to_leave(server, build) else { return };
     reporter.note(format!(
         "{unit} is replaced by {}, with the user {to} and {}; paths in /var/lib/{from}, /var/log/{from} and /run/{from} move likewise, \
          so adapt backups, clients of a Unix socket, and store_user in [intercept]",

@@ -9,6 +9,10 @@
 //! | `trial` | starts a release with the node's settings, but without its data, ports and role |
 //! | `carry` | finds the edits with which another release has the same settings, users and modules |
 //! | `restart` | snapshots, stops and starts the server |
+//! | `neighbours`, `placement` | the host's other servers, and whether a build is installed or runs from a copy |
+//! | `install` | points the server and its Sentinels at a build |
+//! | `sentinels`, `sentinel_host` | the Sentinels beside the server, and those on a host without one |
+//! | `supervised` | the hooks for supervisord and runit |
 //! | `migrate` | moves a server between the units, users and paths of two products' packages |
 //! | [`scripts`] | the same steps for the sample hooks |
 //!
@@ -16,11 +20,17 @@
 
 mod builds;
 mod carry;
+mod install;
 mod migrate;
+mod neighbours;
+mod placement;
 mod record;
 mod restart;
 pub mod scripts;
+mod sentinel_host;
+mod sentinels;
 mod server;
+mod supervised;
 mod trial;
 
 use std::{
@@ -30,24 +40,24 @@ use std::{
     process::Command,
 };
 
-use anyhow::{Context, Result, anyhow, ensure};
+use anyhow::{Context, Result, anyhow, bail, ensure};
 use segue_base::atomic_file;
 use segue_config::{Config, Credentials, Upgrade, hook::Hook, host::Host};
 use segue_core::Release;
 use segue_hosts::{
     helper::{Reporter, Request, Task},
     process::{available_bytes, is_listened_on},
+    properties::Properties,
 };
 use segue_store::driver::ConnectOptions;
 
-use crate::{
-    effective::is_ignored,
-    files::{Fitted, fit_nodes},
-};
+use crate::files::{Fitted, fit_nodes};
 pub use builds::Build;
 pub(crate) use builds::PRODUCTS;
 use carry::Changes;
+use install::Installer;
 use record::{Record, Side};
+pub(crate) use sentinels::watched;
 use server::{Running, Server};
 pub(crate) use server::{is_sentinel, log_tail};
 
@@ -149,13 +159,12 @@ impl Node<'_> {
         if let Some(record) = self.stored_record()? {
             return Ok(record);
         }
-        let running = self.observe().await.with_context(|| {
+        let mut running = self.observe().await.with_context(|| {
             format!("start the server, because {} has no record of it", self.record_file.display())
         })?;
         let current = builds::running(&self.host.kind, &running)?;
         let sides = [(); 2].map(|()| Side { build: current.clone(), changes: Changes::default() });
-        let mut record =
-            Record::new(self.request.transaction, sides, &running, self.sentinels(&running).await);
+        let mut record = self.new_record(sides, &mut running).await?;
         self.choose_target(&mut record, &current)?;
         self.save(&record)?;
         Ok(record)
@@ -174,8 +183,21 @@ impl Node<'_> {
         build.fetch()
     }
 
-    async fn sentinels(&self, running: &Running) -> Vec<Server> {
-        running.sentinels(&self.options, self.sentinel_login, self.reporter).await
+    async fn new_record(&self, sides: [Side; 2], running: &mut Running) -> Result<Record> {
+        let neighbours = neighbours::find(Some(&running.server), &[])?;
+        running.server.keeps_place = !neighbours.is_empty();
+        let [old, _] = &sides;
+        let account = &running.server.service.account;
+        let is_build_shared = neighbours.iter().any(|other| old.build.is_at(&other.program, account));
+        let sentinels = self.sentinels(running, is_build_shared).await;
+        let mut record = Record::new(self.request.transaction, sides, running, sentinels);
+        record.neighbours = neighbours.into_iter().filter_map(|other| other.unit).collect();
+        Ok(record)
+    }
+
+    fn installer(&self) -> Installer<'_> {
+        let selects_server = self.upgrade.hooks.start.is_built_in();
+        Installer { record_file: &self.record_file, reporter: self.reporter, selects_server }
     }
 
     /// Returns whether the server restarts as the master, so that nobody can give it its data back.
@@ -184,15 +206,15 @@ impl Node<'_> {
     }
 
     fn save(&self, record: &Record) -> Result<()> {
-        let dir = self.record_file.parent().unwrap_or(Path::new("/"));
-        atomic_file::write_json(dir, &self.record_file, record)
-            .with_context(|| format!("cannot write {}", self.record_file.display()))
+        record.save(&self.record_file)
     }
 
     async fn check(&self) -> Result<()> {
-        let (running, hooks) = (self.observe().await?, &self.upgrade.hooks);
+        let (mut running, hooks) = (self.observe().await?, &self.upgrade.hooks);
         if hooks.stop.is_built_in() || hooks.start.is_built_in() {
+            self.check_supervisor(&running.server)?;
             running.check_control()?;
+            self.note_lost_properties(&running.server);
         }
         if hooks.save_snapshot.as_ref().is_some_and(Hook::is_built_in) {
             self.check_snapshot(&running).await?;
@@ -200,46 +222,30 @@ impl Node<'_> {
         check_room(&running)?;
         let old = builds::running(&self.host.kind, &running)?;
         let Some(to) = &self.request.to else {
-            if let Err(shared) = self.check_neighbours(&running, &old) {
-                self.reporter.note(shared.to_string());
-            }
             return self.carry(&running, &old, &old, None).await.map(|changes| changes.report(self.reporter));
         };
         let new =
             builds::next(&self.host.kind, &running.server.service.account, &old, &to.parse::<Release>()?)?;
-        self.check_neighbours(&running, &new)?;
+        self.check_placement(&running.server, &new)?;
         old.fetch()?;
         let (old, new) = (
             Side { changes: self.carry(&running, &old, &old, None).await?, build: old.clone() },
             Side { changes: self.carry(&running, &old, &new, None).await?, build: new },
         );
         new.changes.report(self.reporter);
-        migrate::announce(&running.server, &new.build, self.reporter);
-        if self.request.transaction == 0 {
-            return Ok(());
-        }
-        self.save(&Record::new(
-            self.request.transaction,
-            [old, new],
-            &running,
-            self.sentinels(&running).await,
-        ))
+        let record = self.new_record([old, new], &mut running).await?;
+        migrate::announce(&running.server, &record.new.build, self.reporter);
+        if self.request.transaction == 0 { Ok(()) } else { self.save(&record) }
     }
 
-    /// Checks that installing a build replaces the binary of no other server.
-    fn check_neighbours(&self, running: &Running, build: &Build) -> Result<()> {
-        if build.packages.is_none() || build.product != running.server.product {
-            return Ok(());
+    fn note_lost_properties(&self, server: &Server) {
+        let lost = server.service.properties.as_ref().map(Properties::out_of_reach).unwrap_or_default();
+        if !lost.is_empty() {
+            self.reporter.note(format!(
+                "the sidecar can't give the restarted server {}: start the sidecar with the same",
+                lost.join(", ")
+            ));
         }
-        for port in running.neighbours() {
-            ensure!(
-                is_ignored(&format!("server {port}"), &self.upgrade.ignore_settings),
-                "the server on port {port} also starts from {}, so after an upgrade it would restart with the new release, and could \
-                 not return: give it a binary of its own, or accept that with ignore_settings = [\"server {port}\"] in [upgrade]",
-                build.program.display()
-            );
-        }
-        Ok(())
     }
 
     async fn prepare(&self) -> Result<()> {
@@ -261,11 +267,19 @@ impl Node<'_> {
             self.check_survival(&mut running, &record.target(self.request).build).await?;
         }
         if record.server()?.service.unit != running.server.service.unit {
-            record.servers.splice(1.., self.sentinels(&running).await);
+            record.servers.splice(1.., self.sentinels(&running, !record.neighbours.is_empty()).await);
         }
         (record.data, record.config_command) = (running.data(), running.config_command());
         record.servers[0].update(running.server);
-        self.save(&record)
+        self.save(&record)?;
+        // Clients wait from the stop on, so everything that can precede it does.
+        if self.has_only_copy(&record)
+            && self.upgrade.hooks.install.is_built_in()
+            && self.upgrade.hooks.start.is_built_in()
+        {
+            self.provide_build(&mut record)?;
+        }
+        Ok(())
     }
 
     /// Records the edits with which the target has what the running server has.
@@ -277,7 +291,9 @@ impl Node<'_> {
             record.old.changes.report(self.reporter);
             return Ok(());
         }
-        self.check_neighbours(running, &new)?;
+        if !self.upgrade.hooks.start.is_built_in() {
+            self.check_placement(&running.server, &new)?;
+        }
         if old.is_run_by(&running.info) {
             record.old.changes = self.carry(running, current, &old, None).await?;
             record.before = running.effective.settings.clone();
@@ -299,9 +315,11 @@ impl Node<'_> {
     async fn set_aside(&self) -> Result<()> {
         self.check_down()?;
         let mut record = self.record().await?;
-        self.complete_move(&mut record)?;
+        self.installer().complete_move(&mut record)?;
         // The data come first, because a refusal has to leave everything as it is.
-        self.fit_data(&mut record)?;
+        if let Err(why) = self.fit_data(&mut record) {
+            return self.serve_again(record, why).await;
+        }
 
         let (Side { build, changes }, server) = (record.target(self.request), record.server()?.clone());
         let level = build.level()?;
@@ -330,7 +348,7 @@ impl Node<'_> {
         if self.has_only_copy(record) {
             let fitted = service.account.run(|| data.fit_without_loss(dir, &writer, &reader, self.reporter));
             return fitted.map_err(|why| {
-                anyhow!("the master would start empty, because {why:#}; its files are intact, so start it with {writer} again")
+                anyhow!("the master would start empty, because {why:#}; its files are intact")
             });
         }
         let uses_snapshot = self.may_start_from_snapshot(record);
@@ -344,78 +362,47 @@ impl Node<'_> {
         Ok(())
     }
 
-    /// Installs the packages of a build, if it has any. A reboot meanwhile starts none of another product's units.
-    fn install_packages(&self, record: &mut Record, build: &Build) -> Result<()> {
-        let Some(packages) = &build.packages else { return Ok(()) };
-        if record.held_units.is_empty() {
-            record.held_units = migrate::units_to_hold(record.server()?, build)?;
-            self.save(record)?;
-        } else if let Some(interrupted) = record.new.build.packages.as_ref().filter(|it| *it != packages) {
-            // The rollback doesn't depend on them, but the package manager's next run does.
-            let _stays_broken = interrupted.install();
+    /// Fails for this reason. Before that, it restarts a server without a replica whose rollback can't go on, because the pause
+    /// would leave its clients without one. On the way up, the agent returns to the old release by itself.
+    async fn serve_again(&self, record: Record, why: anyhow::Error) -> Result<()> {
+        if !self.has_only_copy(&record) || !self.request.is_rollback {
+            return Err(why);
         }
-        record.held_units.iter().try_for_each(|unit| unit.control(&["mask"]))?;
-        packages.install()?;
-        self.reporter.note(format!("installed {} {}", packages.names.join(", "), packages.version));
-        migrate::release_units(&std::mem::take(&mut record.held_units))?;
-        self.save(record)
+        let (writer, new) = (record.writer()?, record.new.build.clone());
+        if !self.upgrade.hooks.start.is_built_in() || new.release()? != writer {
+            bail!("{why:#}, so start it with {writer} again");
+        }
+        self.start_as(record, &new)
+            .await
+            .with_context(|| format!("{why:#}, but it doesn't start with {writer} either"))?;
+        bail!("{why:#}, and it serves with {writer} again")
     }
 
     async fn install(&self) -> Result<()> {
         self.check_down()?;
         let mut record = self.record().await?;
-        self.complete_move(&mut record)?;
+        self.installer().complete_move(&mut record)?;
+        self.provide_build(&mut record)?;
         let build = record.target(self.request).build.clone();
-        self.install_packages(&mut record, &build)?;
-        // The server comes first, so that it takes its data along before a Sentinel takes over the directory.
-        for index in 0..record.servers.len() {
-            let is_sentinel = index > 0;
-            if is_sentinel {
-                self.stop_sentinel(&record.servers[index], &build).await?;
-            }
-            if let Some(moved) = migrate::copy_config(&record.servers[index], &build)? {
-                record.moving = Some((index, std::mem::replace(&mut record.servers[index], moved)));
-                self.save(&record)?;
-                self.complete_move(&mut record)?;
-            }
-            if is_sentinel || self.upgrade.hooks.start.is_built_in() {
-                record.servers[index].select(&build)?;
-            }
-            if is_sentinel {
-                self.start_sentinel(&record.servers[index], &build).await?;
-            }
-        }
-        Ok(())
-    }
-
-    fn complete_move(&self, record: &mut Record) -> Result<()> {
-        let Some((index, left)) = record.moving.take() else { return Ok(()) };
-        // A boot may have started a Sentinel in its old place.
-        left.service.unit.as_ref().map(|unit| unit.control(&["stop"])).transpose()?;
-        migrate::take_over(
-            &left,
-            &record.servers[index],
-            (index == 0).then_some(&record.data),
-            self.reporter,
-        )?;
-        self.save(record)
+        self.installer().switch_to(&mut record, &build).await
     }
 
     async fn finish(&self) -> Result<()> {
         let running = self.observe().await?;
         running.persist_role()?;
         let is_over = |record: &Record| [0, record.transaction].contains(&self.request.transaction);
-        let Some(record) = atomic_file::read_json(&self.record_file)?.filter(is_over) else { return Ok(()) };
+        let Some(mut record) = atomic_file::read_json(&self.record_file)?.filter(is_over) else {
+            return Ok(());
+        };
         let server = &running.server;
         if !record.keeps_aside {
             server.service.account.run(|| record.data.clear_aside(&server.dir))?;
         }
-        // The running packages stay, because their repository may drop them before the next upgrade.
-        for packages in [record.old, record.new].iter().filter_map(|side| side.build.packages.as_ref()) {
-            if !packages.are_installed()? {
-                packages.forget();
-            }
+        if let Err(why) = self.settle_packages(&mut record, &running) {
+            self.reporter
+                .note(format!("the server keeps starting from a copy of its package, because {why:#}"));
         }
+        self.forget_packages(&record)?;
         Ok(atomic_file::remove(&self.record_file)?)
     }
 }

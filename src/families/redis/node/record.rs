@@ -1,8 +1,11 @@
 //! What the tasks of one upgrade know about the node. It says where things are and how to return, but not what runs at present.
 
+use std::path::Path;
+
 use anyhow::{Context, Result};
+use segue_base::atomic_file;
 use segue_core::Release;
-use segue_hosts::{helper::Request, systemd::Unit};
+use segue_hosts::{helper::Request, packages::Packages, systemd::Unit};
 use segue_store::upkeep::Settings;
 use serde::{Deserialize, Serialize};
 
@@ -43,6 +46,12 @@ pub struct Record {
     /// Units that are masked while their package is installed.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub held_units: Vec<Unit>,
+    /// The units of the host's other servers when the upgrade began. One that is stopped and disabled later still counts.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub neighbours: Vec<Unit>,
+    /// True on a host that has only Sentinels, so that the first of `servers` is one too.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    lacks_server: bool,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -55,21 +64,63 @@ impl Record {
     pub fn new(transaction: u64, [old, new]: [Side; 2], running: &Running, sentinels: Vec<Server>) -> Self {
         Self {
             transaction,
-            old,
-            new,
-            servers: [vec![running.server.clone()], sentinels].concat(),
-            moving: None,
             before: running.effective.settings.clone(),
             data: running.data(),
             is_of_cluster: running.info.is_of_cluster(),
             config_command: running.config_command(),
+            ..Self::of(old, new, [vec![running.server.clone()], sentinels].concat())
+        }
+    }
+
+    pub fn of_sentinels(builds: [Build; 2], sentinels: Vec<Server>) -> Self {
+        let [old, new] = builds.map(|build| Side { build, changes: Changes::default() });
+        Self { lacks_server: true, ..Self::of(old, new, sentinels) }
+    }
+
+    fn of(old: Side, new: Side, servers: Vec<Server>) -> Self {
+        Self {
+            transaction: 0,
+            old,
+            new,
+            servers,
+            moving: None,
+            before: Settings::new(),
+            data: DataFiles::of(&Settings::new()),
+            is_of_cluster: false,
+            config_command: None,
             edits: Vec::new(),
             has_new_data: false,
             keeps_aside: false,
             stopped: None,
             has_stray_snapshot: false,
             held_units: Vec::new(),
+            neighbours: Vec::new(),
+            lacks_server: false,
         }
+    }
+
+    pub fn save(&self, file: &Path) -> Result<()> {
+        let dir = file.parent().unwrap_or(Path::new("/"));
+        atomic_file::write_json(dir, file, self).with_context(|| format!("cannot write {}", file.display()))
+    }
+
+    /// Returns whether this one of `servers` is a Sentinel.
+    pub const fn is_sentinel(&self, index: usize) -> bool {
+        index > 0 || self.lacks_server
+    }
+
+    pub fn packages(&self) -> impl Iterator<Item = &Packages> {
+        [&self.old, &self.new].into_iter().filter_map(|side| side.build.packages.as_ref())
+    }
+
+    /// Returns the units of the server, its Sentinels and its neighbours.
+    pub fn known_units(&self) -> Vec<Unit> {
+        self.servers
+            .iter()
+            .filter_map(|server| server.service.unit.as_ref())
+            .chain(&self.neighbours)
+            .cloned()
+            .collect()
     }
 
     pub const fn target(&self, request: &Request) -> &Side {
@@ -96,7 +147,6 @@ impl Record {
 
 #[cfg(test)]
 mod tests {
-    use segue_base::atomic_file;
     use serde_json::{Value, json};
 
     use super::*;

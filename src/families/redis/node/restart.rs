@@ -141,10 +141,17 @@ impl Node<'_> {
         if !data.needs_snapshot(&writer, &reader) {
             return Ok(());
         }
-        let saves_at_exit = running.files.config.value("save").is_none_or(|points| !points.is_empty());
+        let has_config = running.effective.has_config;
+        let saves_at_exit = if has_config {
+            !running.effective.text("save").is_empty()
+        } else {
+            running.files.config.value("save").is_none_or(|points| !points.is_empty())
+        };
+        let can_add_save_point = has_config && self.upgrade.hooks.stop.is_built_in();
+        let other_remedy = if has_config { "remove the hook stop" } else { "allow CONFIG" };
         ensure!(
-            running.effective.has_config || saves_at_exit,
-            "the server saves no snapshot when it stops, so {reader} would start empty: allow CONFIG, or add a save point to {}",
+            can_add_save_point || saves_at_exit,
+            "the server saves no snapshot when it stops, so {reader} would start empty: {other_remedy}, or add a save point to {}",
             running.server.config.display()
         );
         if releases::reads_snapshots(&writer, &reader) {
@@ -243,16 +250,20 @@ impl Node<'_> {
 
     pub(super) async fn start(&self) -> Result<()> {
         let mut record = self.record().await?;
-        self.complete_move(&mut record)?;
-        let (server, build) = (record.server()?, &record.target(self.request).build);
+        self.installer().complete_move(&mut record)?;
+        let build = record.target(self.request).build.clone();
+        self.start_as(record, &build).await
+    }
+
+    /// Starts the server with the build that its files and its unit are set up for.
+    pub(super) async fn start_as(&self, mut record: Record, build: &Build) -> Result<()> {
+        let server = record.server()?;
         let may_use_snapshot = self.may_start_from_snapshot(&record);
         let mut launch = None;
         if !is_listened_on(server.service.port) {
-            let mut files = server.read()?;
             if !record.is_of_cluster {
                 let master = self.request.master.as_deref().map(str::parse::<StoreAddress>).transpose();
-                files.config.set_role(master.map_err(|why| anyhow!("{why}"))?.as_ref());
-                server.write(&files)?;
+                server.set_role(master.map_err(|why| anyhow!("{why}"))?.as_ref())?;
             }
             let mut more = Vec::new();
             if let Some(daemonize) = server.daemonize.as_deref().filter(|_| server.service.unit.is_none()) {
@@ -323,44 +334,42 @@ impl Node<'_> {
         }
         Ok(true)
     }
+}
 
-    /// Stops a Sentinel, and fits its file, which it rewrites for as long as it runs. Like the installation, this isn't abandoned.
-    pub(super) async fn stop_sentinel(&self, sentinel: &Server, build: &Build) -> Result<()> {
-        let (process, until) =
-            (Process::listening(sentinel.service.port, None), Instant::now() + SENTINEL_TIME_MAX);
-        sentinel.service.request_stop(process)?;
-        while !sentinel.service.has_stopped(process)? {
-            ensure!(Instant::now() < until, "the Sentinel does not stop{}", sentinel.log_tail(""));
-            let _abandoned = self.reporter.pause().await;
-        }
-        sentinel.service.unit.as_ref().map(|unit| unit.restore()).transpose()?;
-        let (mut files, level) = (sentinel.read()?, build.level()?);
-        files.config.fit_sentinel(level);
-        files.acl.iter_mut().for_each(|acl| drop(acl.fit(level, &[])));
-        sentinel.write(&files)
+/// Stops a Sentinel, and fits its file, which it rewrites for as long as it runs. Like the installation, this isn't abandoned.
+pub async fn stop_sentinel(sentinel: &Server, build: &Build, reporter: &Reporter) -> Result<()> {
+    let (process, until) =
+        (Process::listening(sentinel.service.port, None), Instant::now() + SENTINEL_TIME_MAX);
+    sentinel.service.request_stop(process)?;
+    while !sentinel.service.has_stopped(process)? {
+        ensure!(Instant::now() < until, "the Sentinel does not stop{}", sentinel.log_tail(""));
+        let _abandoned = reporter.pause().await;
     }
+    sentinel.service.unit.as_ref().map(|unit| unit.restore()).transpose()?;
+    let (mut files, level) = (sentinel.read()?, build.level()?);
+    files.config.fit_sentinel(level);
+    files.acl.iter_mut().for_each(|acl| drop(acl.fit(level, &[])));
+    sentinel.write(&files)
+}
 
-    pub(super) async fn start_sentinel(&self, sentinel: &Server, build: &Build) -> Result<()> {
-        let launch = sentinel.service.launch(
-            &build.program,
-            &[&sentinel.config, Path::new("--sentinel")],
-            &[],
-            &sentinel.cwd,
-        )?;
-        let until = Instant::now() + SENTINEL_TIME_MAX;
-        loop {
-            match launch.state()? {
-                LaunchState::Started if is_listened_on(sentinel.service.port) => break,
-                state if state != LaunchState::Exited && Instant::now() < until => {
-                    drop(self.reporter.pause().await)
-                }
-                _ => bail!(
-                    "the Sentinel of {} does not start{}",
-                    build.name(),
-                    sentinel.log_tail(&launch.abandon())
-                ),
-            }
+pub async fn start_sentinel(sentinel: &Server, build: &Build, reporter: &Reporter) -> Result<()> {
+    let launch = sentinel.service.launch(
+        &build.program,
+        &[&sentinel.config, Path::new("--sentinel")],
+        &[],
+        &sentinel.cwd,
+    )?;
+    let until = Instant::now() + SENTINEL_TIME_MAX;
+    loop {
+        match launch.state()? {
+            LaunchState::Started if is_listened_on(sentinel.service.port) => break,
+            state if state != LaunchState::Exited && Instant::now() < until => drop(reporter.pause().await),
+            _ => bail!(
+                "the Sentinel of {} does not start{}",
+                build.name(),
+                sentinel.log_tail(&launch.abandon())
+            ),
         }
-        sentinel.service.unit.as_ref().map_or(Ok(()), |unit| unit.restore())
     }
+    sentinel.service.unit.as_ref().map_or(Ok(()), |unit| unit.restore())
 }

@@ -8,7 +8,7 @@ use std::{
 };
 
 use anyhow::{Context, Result, bail, ensure};
-use segue_config::StoreAddress;
+use segue_config::{StoreAddress, host::HostKind};
 use segue_core::Release;
 use segue_hosts::{
     account::Account,
@@ -16,6 +16,7 @@ use segue_hosts::{
     helper::Reporter,
     packages::Packages,
     process::{Process, is_listened_on},
+    supervisor::Entry,
     systemd::systemctl,
 };
 use segue_redis::releases::{self, StoreVersion, settings::lacks_option};
@@ -24,7 +25,9 @@ use segue_store::{driver::ConnectOptions, upkeep::Settings};
 use super::{
     builds::{self, Build},
     restart::keep_snapshot,
+    sentinel_host::{self, Goal},
     server::ServerFiles,
+    supervised,
     trial::trial,
 };
 use crate::{
@@ -47,7 +50,24 @@ pub async fn run(
     };
     let program =
         |release: &str, template| anyhow::Ok(builds::in_directory(template, &release.parse()?, own)?.program);
+    if let Some((entry, arguments)) = Entry::parse(words) {
+        return supervised::run(&entry, arguments);
+    }
     match *words {
+        ["sentinels", verb @ ("check" | "upgrade"), release, template, ref servers @ ..] => {
+            let kind = if template.is_empty() {
+                HostKind::Packages
+            } else {
+                HostKind::Directory(template.to_owned())
+            };
+            let servers = servers.iter().filter_map(|server| server.parse().ok()).collect();
+            let goal = Goal { release: release.parse()?, kind, servers };
+            if verb == "check" {
+                sentinel_host::check(&goal)
+            } else {
+                sentinel_host::upgrade(&goal, reporter).await
+            }
+        }
         ["check-start", release, _, server] if !Path::new(server).is_file() => {
             reporter.note(format!("{release} was not tried, because there is no binary {server}"));
             Ok(())

@@ -8,8 +8,10 @@ use std::{
 
 use anyhow::{Context, Result, anyhow, ensure};
 use segue_base::accounts::user_name;
-use segue_config::{Credentials, StoreAddress};
-use segue_hosts::{command::tail, helper::Reporter, process::Process, service::Service};
+use segue_config::StoreAddress;
+use segue_hosts::{
+    command::tail, packages::copies::Copied, process::Process, service::Service, supervisor::Supervisor,
+};
 use segue_redis::releases::settings::portable_name;
 use segue_store::{driver::ConnectOptions, switchover::parking_address};
 use serde::{Deserialize, Serialize};
@@ -46,6 +48,9 @@ pub struct Server {
     /// True if its unit is to start at boot once a move is complete.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub starts_at_boot: bool,
+    /// True if it keeps its unit, user and paths under another product, because it may share those with other servers.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub keeps_place: bool,
     /// True if its unit names the config file, so that root may write that for it.
     is_trusted: bool,
 }
@@ -86,23 +91,33 @@ impl ServerFiles {
 }
 
 impl Server {
-    fn describe(process: Process, port: u16, info: &Info) -> Result<(Self, ConfigFiles)> {
-        let service = Service::of(process, port)?;
+    pub fn describe(process: Process, port: u16, info: &Info) -> Result<(Self, ConfigFiles)> {
         let config = info.get("config_file").filter(|file| !file.is_empty()).map(PathBuf::from);
         let config = config.context(
             "the server was started without a config file: start it with one, or use [upgrade.hooks]",
         )?;
+        Self::with_config(process, port, config, info.version().context("its INFO has no version")?.store)
+    }
+
+    pub fn with_config(
+        process: Process,
+        port: u16,
+        config: PathBuf,
+        product: String,
+    ) -> Result<(Self, ConfigFiles)> {
+        let service = Service::of(process, port)?;
         let dir = process
             .link("cwd")
             .with_context(|| format!("the working directory of process {} is unknown", process.pid))?;
         let (files, cwd) = service.account.run(|| ConfigFiles::locate(&config, &dir))?;
         let words = service.unit.as_ref().map(|unit| unit.words()).transpose()?.unwrap_or_default();
         let server = Self {
-            product: info.version().context("its INFO has no version")?.store,
+            product,
             log: files.value("logfile").filter(|file| !file.is_empty()).map(|file| dir.join(path_of(&file))),
             daemonize: None,
             named: Vec::new(),
             starts_at_boot: false,
+            keeps_place: false,
             unit_program: words.first().map(PathBuf::from),
             is_trusted: words.iter().any(|word| Path::new(word) == config),
             service,
@@ -122,8 +137,18 @@ impl Server {
         *self = Self {
             unit_program: self.unit_program.take(),
             product: std::mem::take(&mut self.product),
+            keeps_place: self.keeps_place,
             ..now
         };
+    }
+
+    /// Returns its supervisor, unless that is systemd.
+    pub fn supervisor(&self) -> Option<Supervisor> {
+        // A daemon's parent has only adopted it.
+        if self.service.unit.is_some() || self.daemonize.as_deref() == Some("yes") {
+            return None;
+        }
+        Supervisor::of(Process::listening(self.service.port, None)?, &self.config)
     }
 
     pub fn read(&self) -> Result<ServerFiles> {
@@ -134,6 +159,13 @@ impl Server {
         let account = &self.service.account;
         self.changed(files)
             .try_for_each(|(path, content, is_trusted)| account.replace(path, &content, is_trusted))
+    }
+
+    /// Makes the server start as a replica of `master`, or else as a master.
+    pub fn set_role(&self, master: Option<&StoreAddress>) -> Result<()> {
+        let mut files = self.read()?;
+        files.config.set_role(master);
+        self.write(&files)
     }
 
     /// Checks that [`Self::write`] will succeed, with `sets_role` for either role. Also checks the log, because a running server
@@ -171,11 +203,17 @@ impl Server {
     pub fn select(&self, build: &Build) -> Result<()> {
         let (Some(unit), Some(original)) = (&self.service.unit, &self.unit_program) else { return Ok(()) };
         let sentinel = build.program.with_file_name(format!("{}-sentinel", build.product));
-        let program = match original.to_string_lossy() {
-            _ if build.packages.is_some() => renamed(&original.to_string_lossy(), &build.product).into(),
-            _ if build.is_at(original, &self.service.account) => original.clone(),
-            name if name.ends_with("sentinel") => sentinel,
-            _ => build.program.clone(),
+        let program = match &build.packages {
+            Some(packages) => {
+                let original =
+                    Copied::at(original).map_or_else(|| original.clone(), |copied| copied.installed);
+                let installed = PathBuf::from(renamed(&original.to_string_lossy(), &build.product));
+                let copied = packages.in_copy(&installed);
+                if !packages.are_installed()? && copied.exists() { copied } else { installed }
+            }
+            None if build.is_at(original, &self.service.account) => original.clone(),
+            None if original.to_string_lossy().ends_with("sentinel") => sentinel,
+            None => build.program.clone(),
         };
         unit.set_program(&program)
     }
@@ -231,6 +269,11 @@ impl Running {
             }
         }
         server.daemonize = effective.settings.contains_key("daemonize").then(|| effective.text("daemonize"));
+        if let Some(properties) = &mut server.service.properties
+            && !["", "no"].contains(&&*effective.text("oom-score-adj"))
+        {
+            properties.oom_score = None;
+        }
         server.log =
             Some(effective.text("logfile")).filter(|file| !file.is_empty()).map(|file| server.dir.join(file));
         let files = server
@@ -262,19 +305,6 @@ impl Running {
         Ok(())
     }
 
-    /// Returns the ports of the other servers on this host that start from the same binary.
-    pub fn neighbours(&self) -> Vec<u16> {
-        let Some(own) = Process::listening(self.server.service.port, None) else { return Vec::new() };
-        let program = own.program();
-        let is_neighbour = |other: &Process| {
-            *other != own && program.is_some() && other.program() == program && !is_sentinel(*other)
-        };
-        let first_port = |other: Process| other.addresses().iter().map(|address| address.port()).min();
-        // A child that has just been forked still has the server's sockets.
-        let ports = Process::all().filter(is_neighbour).filter_map(first_port);
-        ports.filter(|port| Some(*port) != first_port(own)).collect()
-    }
-
     /// Returns whether the server neither has a snapshot nor would save one. It would load a forgotten one at a later restart.
     pub fn keeps_no_snapshot(&self) -> bool {
         !self.server.dir.join(self.data().snapshot).exists() && self.effective.text("save").is_empty()
@@ -291,7 +321,7 @@ impl Running {
     /// Estimates the size of the next snapshot.
     pub fn snapshot_bytes(&self) -> u64 {
         let saved = fs::metadata(self.server.dir.join(self.data().snapshot)).map_or(0, |file| file.len());
-        saved.max(self.info.number("used_memory_dataset") / 3)
+        saved.max(self.info.dataset_bytes() / 3)
     }
 
     pub fn persist_role(&self) -> Result<()> {
@@ -300,48 +330,6 @@ impl Running {
         settings.retain(|name, _| self.given.iter().all(|(given, _)| given != name));
         align_role(&mut files.config, &self.info, &settings, true);
         self.server.write(&files)
-    }
-
-    /// Returns the Sentinels on this host that run the same build as the server, and that this process can restart.
-    pub async fn sentinels(
-        &self,
-        options: &ConnectOptions,
-        login: Option<&Credentials>,
-        reporter: &Reporter,
-    ) -> Vec<Server> {
-        let mut found = Vec::new();
-        for process in Process::all().filter(|process| is_sentinel(*process)) {
-            let addresses = process.addresses();
-            let mut described = None;
-            for (address, keys) in addresses.iter().flat_map(|it| [(it, None), (it, options.keys.clone())]) {
-                let options = ConnectOptions {
-                    address: StoreAddress::from(*address),
-                    credentials: login.cloned(),
-                    keys,
-                    ..options.clone()
-                };
-                if let Ok(info) = async { Connection::open(&options).await?.info().await }.await {
-                    described = Some((address.port(), info));
-                    break;
-                }
-            }
-            let Some((port, info)) = described.filter(|(_, info)| info.build_id() == self.info.build_id())
-            else {
-                if let Some(address) = addresses.first() {
-                    reporter.note(format!("the Sentinel on port {} is not restarted: it runs another build, or refuses the login", address.port()));
-                }
-                continue;
-            };
-            match Server::describe(process, port, &info)
-                .and_then(|(server, _)| server.service.check_rights().map(|()| server))
-            {
-                Ok(server) => found.push(server),
-                Err(error) => {
-                    reporter.note(format!("the Sentinel on port {port} is not restarted: {error:#}"))
-                }
-            }
-        }
-        found
     }
 }
 

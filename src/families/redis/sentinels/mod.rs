@@ -7,6 +7,7 @@ mod check;
 mod hello;
 mod inform;
 mod priority;
+mod processes;
 mod verdict;
 mod view;
 
@@ -25,6 +26,7 @@ pub use check::count;
 pub use hello::{CHANNEL, Hello};
 pub use inform::{await_adoption, check_way, confirm, tell};
 pub use priority::OldPriority;
+pub use processes::processes;
 pub use view::{address_of, check_at_rest};
 
 /// Age up to which a hello counts. A Sentinel sends one every 2 s.

@@ -1,0 +1,121 @@
+//! Upgrades the Sentinels of a host without a server. They have no data, so this happens once the cluster's upgrade is final.
+
+use std::{
+    collections::BTreeSet,
+    fs,
+    net::{SocketAddr, ToSocketAddrs},
+    os::unix::fs::DirBuilderExt,
+    path::{Path, PathBuf},
+};
+
+use anyhow::{Context, Result, anyhow, ensure};
+use segue_base::atomic_file;
+use segue_config::{StoreAddress, host::HostKind};
+use segue_core::Release;
+use segue_hosts::{helper::Reporter, packages::Packages, process::Process, systemd::Unit};
+
+use super::{
+    ROOT_STATE_DIR,
+    builds::{self, Build},
+    install::Installer,
+    neighbours,
+    record::Record,
+    sentinels::watched,
+    server::{Server, is_sentinel},
+};
+
+const RECORD_FILE: &str = "sentinels.json";
+
+/// What the Sentinels are to run.
+pub struct Goal {
+    pub release: Release,
+    pub kind: HostKind,
+    /// The cluster's servers. A host at which no Sentinel watches one of them is left alone.
+    pub servers: Vec<StoreAddress>,
+}
+
+/// Checks that [`upgrade`] can get and install the release.
+pub fn check(goal: &Goal) -> Result<()> {
+    let Some(record) = plan(goal)? else { return Ok(()) };
+    record.new.build.packages.as_ref().map_or(Ok(()), Packages::try_install)
+}
+
+/// Restarts the Sentinels with the release, or else with their old build again. A rerun completes an interrupted call.
+pub async fn upgrade(goal: &Goal, reporter: &Reporter) -> Result<()> {
+    let record_file = &Path::new(ROOT_STATE_DIR).join(RECORD_FILE);
+    let interrupted: Option<Record> = atomic_file::read_json(record_file)?;
+    let Some(mut record) = interrupted.map_or_else(|| plan(goal), |record| Ok(Some(record)))? else {
+        return Ok(());
+    };
+    fs::DirBuilder::new().recursive(true).mode(0o700).create(ROOT_STATE_DIR)?;
+    record.save(record_file)?;
+
+    let installer = Installer { record_file, reporter, selects_server: false };
+    let (old, new) = (record.old.build.clone(), record.new.build.clone());
+    let mut switch_to = async |build: &Build| {
+        installer.complete_move(&mut record)?;
+        installer.install_packages(&mut record, build)?;
+        installer.switch_to(&mut record, build).await
+    };
+    let upgraded = switch_to(&new).await;
+    if let Err(why) = &upgraded {
+        switch_to(&old)
+            .await
+            .with_context(|| format!("{why:#}; returning to {} has failed too", old.name()))?;
+    }
+    atomic_file::remove(record_file)?;
+    upgraded.map_err(|why| anyhow!("{why:#}; the Sentinel runs {} again", old.name()))?;
+    reporter.note(format!("the Sentinel runs {}", new.name()));
+    Ok(())
+}
+
+/// Returns `None` if there is nothing to do.
+fn plan(goal: &Goal) -> Result<Option<Record>> {
+    let ours = resolve(&goal.servers);
+    let (mut sentinels, mut watches_cluster) = (Vec::new(), false);
+    for process in Process::all().filter(|process| is_sentinel(*process)) {
+        let (Some(address), Some(unit)) = (process.addresses().first().copied(), Unit::of(process)) else {
+            continue;
+        };
+        let words = unit.words()?;
+        let [program, config, ..] = &*words else { continue };
+        let build = Build::identify(program.as_ref(), None, &process.account()?)?;
+        let (sentinel, files) =
+            Server::with_config(process, address.port(), PathBuf::from(config), build.product.clone())?;
+        let servers: Vec<_> = watched(&files).into_iter().map(|(_, address)| address).collect();
+        watches_cluster |= !resolve(&servers).is_disjoint(&ours);
+        // A package may have replaced the binary without a restart.
+        let is_replaced = process.link("exe").is_none_or(|program| !program.exists());
+        if is_replaced || !build.belongs_to(&goal.release) {
+            sentinels.push((sentinel, build));
+        }
+    }
+    let Some((first, running)) = sentinels.first().filter(|_| watches_cluster) else { return Ok(None) };
+    let others = neighbours::find(None, &[])?;
+    ensure!(
+        others.is_empty() || goal.kind != HostKind::Packages,
+        "the Sentinel shares its package with {}: upgrade it with that server, or disable the unit",
+        neighbours::list(&others)
+    );
+    let old = as_server(running, &goal.kind)?;
+    old.fetch()?;
+    let new = builds::next(&goal.kind, &first.service.account, &old, &goal.release)?;
+    Ok(Some(Record::of_sentinels([old, new], sentinels.into_iter().map(|(sentinel, _)| sentinel).collect())))
+}
+
+/// Returns a Sentinel's build with the server's binary, by which the packages and the other builds are found.
+fn as_server(build: &Build, kind: &HostKind) -> Result<Build> {
+    let mut server = build.clone();
+    server.program = build.program.with_file_name(format!("{}-server", build.product));
+    if !server.program.exists() {
+        server.program.clone_from(&build.program);
+    }
+    if *kind == HostKind::Packages {
+        server.packages = Some(Packages::owning(&server.program)?);
+    }
+    Ok(server)
+}
+
+fn resolve(addresses: &[StoreAddress]) -> BTreeSet<SocketAddr> {
+    addresses.iter().flat_map(|address| address.to_string().to_socket_addrs()).flatten().collect()
+}

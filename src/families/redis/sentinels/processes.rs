@@ -1,0 +1,46 @@
+//! Finds out which release each Sentinel runs, and whether it shares a host with a node.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use futures_util::future::join_all;
+use segue_store::{control::ManagerProcess, directory::NodeDirectory, driver::ConnectOptions};
+use tokio::{net::lookup_host, time::timeout};
+
+use super::{ReceivedHello, SentinelGroup, inform::open};
+
+/// Time for which a plan or a report waits for a Sentinel.
+const ANSWER_TIME_MAX: Duration = Duration::from_secs(2);
+
+pub async fn processes(groups: &[SentinelGroup], directory: &NodeDirectory) -> Vec<ManagerProcess> {
+    let Ok(own) = directory.own_options().await else { return Vec::new() };
+    directory.resolve_names().await;
+    let heard = groups
+        .iter()
+        .flat_map(|group| group.heard.iter().map(move |heard| (&heard.hello.sentinel, (heard, group))));
+    let by_address: BTreeMap<_, _> = heard.collect();
+    join_all(
+        by_address
+            .into_values()
+            .map(|(heard, group)| describe(heard, group, directory, &own))
+            .collect::<Vec<_>>(),
+    )
+    .await
+}
+
+async fn describe(
+    heard: &ReceivedHello,
+    group: &SentinelGroup,
+    directory: &NodeDirectory,
+    own: &ConnectOptions,
+) -> ManagerProcess {
+    let address = &heard.hello.sentinel;
+    let query = async { open(&heard.hello, group, own).await.ok()?.info().await.ok()?.version() };
+    let version = timeout(ANSWER_TIME_MAX, query).await.ok().flatten();
+    let resolved = timeout(ANSWER_TIME_MAX, lookup_host(address.to_string())).await.into_iter().flatten();
+    let is_at_peer = resolved.flatten().any(|at| directory.any_at(at.ip()));
+    ManagerProcess {
+        name: format!("the Sentinel at {address}"),
+        version: version.map(|version| format!("{}-{}", version.store, version.version)),
+        is_beside_server: heard.is_on_own_host || is_at_peer,
+    }
+}
