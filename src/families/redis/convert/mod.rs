@@ -30,6 +30,7 @@ use segue_redis::{
 use tokio::sync::oneshot;
 
 pub use self::output::copy_permissions;
+pub(crate) use self::rewrite::cause_of;
 pub use self::{
     inspect::{Inspection, Inspector},
     rewrite::Report,

@@ -204,21 +204,30 @@ impl Work {
         match fault {
             FaultKind::Refused(Refusal::Loss { to, loss }) => {
                 let remedy = match loss.kind {
-                    "module-aux" | "module-type" | "module-command" | "key-metadata" => {
-                        "if that server has the module too, list it with --modules; otherwise omit the content with \
-                         --loss degrade"
-                    }
-                    "unknown-command" => {
-                        "if it is of a module that both servers have, name that with --modules; if both have renamed a \
-                         command, add --renamed COMMAND=NAME; otherwise omit it with --loss degrade"
-                    }
-                    _ => "delete it from the server, or omit it with --loss degrade",
+                    "module-aux" | "module-type" | "module-command" | "key-metadata" => MODULE_REMEDY,
+                    "unknown-command" => COMMAND_REMEDY,
+                    _ => CONTENT_REMEDY,
                 };
                 Error::failed(format_args!("refused: {to} cannot represent {loss}; {remedy}"))
             }
             fault => Error::failed(format_args!("{part} at byte {position_bytes}: {fault}")),
         }
     }
+}
+
+const MODULE_REMEDY: &str = "if that server has the module too, list it with --modules; otherwise omit the content with --loss degrade";
+const COMMAND_REMEDY: &str = "if it is of a module that both servers have, name that with --modules; if both have renamed a \
+                              command, add --renamed COMMAND=NAME; otherwise omit it with --loss degrade";
+const CONTENT_REMEDY: &str = "delete it from the server, or omit it with --loss degrade";
+
+/// Returns why a conversion has failed, without the advice that refers to the arguments of `segue convert`.
+pub(crate) fn cause_of(error: Error) -> String {
+    let text = match error {
+        Error::Aborted { cause, .. } => cause,
+        other => other.to_string(),
+    };
+    let without = |remedy: &str| text.strip_suffix(remedy)?.strip_suffix("; ");
+    [MODULE_REMEDY, COMMAND_REMEDY, CONTENT_REMEDY].into_iter().find_map(without).unwrap_or(&text).to_owned()
 }
 
 impl std::fmt::Display for CutOff {

@@ -125,8 +125,9 @@ impl DataFiles {
             .flatten()
             .flatten()
             .map(|entry| entry.file_name());
+        // A release that takes over a single file moves it into the directory under its own name.
         let parts = parts
-            .filter(|name| name.to_string_lossy().starts_with(&start))
+            .filter(|name| *name == *self.append_file || name.to_string_lossy().starts_with(&start))
             .map(|name| self.append_dir.join(name));
         parts.chain(dir.join(&self.append_file).exists().then(|| self.append_file.clone())).collect()
     }
@@ -301,7 +302,7 @@ fn rewrite(input: &Path, output: &Path, to: &Release, work: Work, reporter: &Rep
     runtime
         .block_on(convert::run(&options, abandoned, &progress))
         .map(drop)
-        .map_err(|error| anyhow!("{error}"))
+        .map_err(|error| anyhow!(convert::cause_of(error)))
 }
 
 /// Returns the size of the newest snapshot or append-only file that is being written in a directory.
