@@ -165,10 +165,13 @@ impl Target {
                 if confirm::is_wanted(given, operator.asks) {
                     confirm::ask(&args).await?;
                 }
+                let sidecar = connection.sidecar();
+                let _tunnel =
+                    connection.tunnel.keep_open(connection.shell, hosts.into_iter().cloned().collect());
                 let run =
                     upgrade::run_until(&args, operator.user.clone(), operator.terminal, Until::Decision);
                 match args.command {
-                    UpgradeCommand::Finalize(_) => self.finalize(run, &connection, operator).await,
+                    UpgradeCommand::Finalize(_) => self.finalize(run, &sidecar, operator).await,
                     _ => run.await,
                 }
             }
@@ -180,7 +183,7 @@ impl Target {
     async fn finalize(
         &self,
         finalize: impl Future<Output = Result<(), Failure>>,
-        connection: &Connection<'_>,
+        sidecar: &client::Sidecar,
         operator: &Operator,
     ) -> Result<(), Failure> {
         let witnesses: Vec<_> = self.cluster.hosts.iter().filter(|host| host.is_witness()).collect();
@@ -188,8 +191,7 @@ impl Target {
             return finalize.await;
         }
         let final_release = async || {
-            let status: UpgradeStatus =
-                status::typed(client::get(&connection.sidecar(), "/v1/upgrade").await?)?;
+            let status: UpgradeStatus = status::typed(client::get(sidecar, "/v1/upgrade").await?)?;
             let done = status.transaction.filter(|transaction| transaction.phase == Phase::Done.label());
             Ok::<_, Failure>(
                 done.filter(|_| !status.managers.is_empty()).and_then(|done| done.to.parse::<Release>().ok()),

@@ -64,7 +64,7 @@ pub use removal::{drop_host, manual_removal, remove};
 use rules::Situation;
 pub use sentinels::upgrade_sentinels;
 pub use ssh::{Destination, Shell};
-pub use tunnel::Tunnel;
+pub use tunnel::{LastingTunnel, Tunnel};
 
 /// Options of `segue deploy`; its help describes them.
 pub struct Options {

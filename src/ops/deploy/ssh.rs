@@ -92,6 +92,10 @@ impl Shell {
         Self::start(destination.command(&options).arg("sh"), destination)
     }
 
+    pub(super) fn has_ended(&mut self) -> bool {
+        !matches!(self.ssh.try_wait(), Ok(None))
+    }
+
     fn start(command: &mut Command, destination: &Destination) -> Result<Self, Error> {
         let started = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn();
         let mut ssh = started

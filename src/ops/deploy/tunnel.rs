@@ -1,6 +1,17 @@
 //! An SSH tunnel to a sidecar's admin API. Its local end is a socket that only this user can reach.
 
-use std::{fs::Permissions, os::unix::fs::PermissionsExt, path::PathBuf, process::Stdio};
+use std::{
+    fs::{self, Permissions},
+    os::unix::fs::PermissionsExt,
+    path::PathBuf,
+    process::Stdio,
+    sync::{
+        Arc,
+        mpsc::{self, RecvTimeoutError},
+    },
+    thread::{self, JoinHandle},
+    time::Duration,
+};
 
 use tempfile::TempDir;
 
@@ -10,13 +21,21 @@ use super::{
 };
 use crate::Error;
 
+const CHECK_PERIOD: Duration = Duration::from_secs(1);
+
 /// The tunnel closes when this value is dropped.
 pub struct Tunnel {
     pub socket: PathBuf,
     destination: Destination,
     /// The value of ssh's `-L`.
     forward: String,
-    _directory: TempDir,
+    directory: Arc<TempDir>,
+}
+
+/// A tunnel that is reopened whenever its connection ends, until this value is dropped.
+pub struct LastingTunnel {
+    stop: mpsc::Sender<()>,
+    thread: Option<JoinHandle<()>>,
 }
 
 impl Tunnel {
@@ -28,11 +47,42 @@ impl Tunnel {
         let directory =
             tempfile::Builder::new().prefix("segue-").permissions(Permissions::from_mode(0o700)).tempdir();
         let directory = directory.map_err(Error::cannot("create a directory in", &std::env::temp_dir()))?;
+        Self::open_in(Arc::new(directory), host, may_prompt)
+    }
+
+    fn open_in(directory: Arc<TempDir>, host: &Host, may_prompt: bool) -> Result<(Self, Shell), Error> {
         let socket = directory.path().join("admin");
+        let _absent = fs::remove_file(&socket);
         let forward = format!("{}:127.0.0.1:{}", socket.display(), host.admin_port);
         let mut shell = Shell::open(&host.ssh, &["-L", &forward], may_prompt)?;
         shell.instance = host.instance;
-        Ok((Self { socket, destination: host.ssh.clone(), forward, _directory: directory }, shell))
+        Ok((Self { socket, destination: host.ssh.clone(), forward, directory }, shell))
+    }
+
+    /// Keeps the socket leading to the sidecar of one of these hosts, so that a wait for an upgrade survives the loss of its own.
+    #[must_use]
+    pub fn keep_open(self, shell: Shell, mut hosts: Vec<Host>) -> LastingTunnel {
+        let (stop, stopped) = mpsc::channel();
+        let watch = move || {
+            let (mut tunnel, mut shell) = (self, shell);
+            while stopped.recv_timeout(CHECK_PERIOD) == Err(RecvTimeoutError::Timeout) {
+                if !shell.has_ended() || hosts.is_empty() {
+                    continue;
+                }
+                hosts.rotate_left(1);
+                if let Ok(reopened) = Self::open_in(tunnel.directory.clone(), &hosts[0], false) {
+                    (tunnel, shell) = reopened;
+                }
+            }
+        };
+        LastingTunnel { stop, thread: Some(thread::spawn(watch)) }
+    }
+}
+
+impl Drop for LastingTunnel {
+    fn drop(&mut self) {
+        let _has_ended = self.stop.send(());
+        let _has_panicked = self.thread.take().map(JoinHandle::join);
     }
 }
 
