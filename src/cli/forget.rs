@@ -46,7 +46,7 @@ pub async fn run(args: ForgetArgs, given: &ArgMatches, operator: &Operator) -> R
             args.name
         )];
         steps.extend(remaining_steps(&status));
-        return report(&args.name, &steps, args.json);
+        return report(&[&args.name], &steps, args.json);
     };
 
     let lost: Vec<_> = cluster.nodes_at(&args.name).into_iter().cloned().collect();
@@ -63,7 +63,7 @@ pub async fn run(args: ForgetArgs, given: &ArgMatches, operator: &Operator) -> R
         }
     }
     drop(connection);
-    let (nodes, mut steps) = (nodes.join(", "), remaining_steps(&status));
+    let mut steps = remaining_steps(&status);
     if let Some(first) = lost.first() {
         let instances: Vec<_> = lost.iter().map(|host| host.instance).collect();
         steps.push(format!(
@@ -72,6 +72,7 @@ pub async fn run(args: ForgetArgs, given: &ArgMatches, operator: &Operator) -> R
             deploy::manual_removal(&instances)
         ));
         let (inventory, asks) = (Inventory(operator.clusters.clone()), operator.asks);
+        let lost = lost.clone();
         let edit_configs = move || {
             let lost: Vec<_> = lost.iter().collect();
             Ok(deploy::drop_host((&inventory, &cluster), &lost, &Prompts::new(asks), &progress::on_stderr())?)
@@ -102,7 +103,7 @@ fn remaining_steps(status: &UpgradeStatus) -> Vec<String> {
     }
     if status.nodes.iter().any(|node| node.shard.is_some()) {
         steps.push(
-            "find its ID in CLUSTER NODES, and run CLUSTER FORGET with that on every remaining server"
+            "run CLUSTER FORGET on every remaining server, with each lost server's ID from CLUSTER NODES"
                 .to_owned(),
         );
     }
@@ -118,10 +119,11 @@ fn remaining_steps(status: &UpgradeStatus) -> Vec<String> {
     steps
 }
 
-fn report(node: &str, steps: &[String], as_json: bool) -> Result<(), Failure> {
+fn report(nodes: &[&str], steps: &[String], as_json: bool) -> Result<(), Failure> {
+    let (node, verb) = (nodes.join(", "), if nodes.len() == 1 { "is" } else { "are" });
     if as_json {
         return print(&format!("{:#}\n", json!({ "done": true, "node": node, "next": steps })));
     }
     let steps: String = steps.iter().map(|step| format!("next: {}\n", escape_control(step))).collect();
-    print(&format!("{} is dropped\n{steps}", escape_control(node)))
+    print(&format!("{} {verb} dropped\n{steps}", escape_control(&node)))
 }

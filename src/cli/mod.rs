@@ -84,7 +84,7 @@ use segue_api::INHERIT;
 use segue_config::{Config, Secret, time::time};
 use segue_core::{LossPolicy, Mode, Release};
 pub use segue_ops::client::AdminAddress;
-use segue_ops::client::Sidecar;
+use segue_ops::{client::Sidecar, init::Instance};
 
 use crate::admin::advice;
 pub use crate::failure::{Exit, Failure};
@@ -508,6 +508,12 @@ impl AdminArgs {
         if let Some(file) = &self.config {
             return Ok(Sidecar::of_config(Config::admin_client(file)?));
         }
+        if self.admin.is_none()
+            && self.token_file.is_none()
+            && let Some(file) = config_of_instance(&Instance::installed())?
+        {
+            return Ok(Sidecar::of_config(Config::admin_client(file.as_ref())?));
+        }
         let address =
             self.admin.clone().unwrap_or_else(|| AdminAddress::Tcp(segue_config::ADMIN_DEFAULT.into()));
         let Some(file) = &self.token_file else {
@@ -520,6 +526,17 @@ impl AdminArgs {
         })?;
         Ok(Sidecar::at(address, Some(token)))
     }
+}
+
+/// Returns the config of a host's only sidecar, unless the host has one with the default name.
+fn config_of_instance(installed: &[Instance]) -> Result<Option<String>, Failure> {
+    if installed.len() > 1 && !installed.iter().any(Instance::is_default) {
+        let choices: Vec<_> =
+            installed.iter().map(|instance| format!("--config {}", instance.config())).collect();
+        let message = format!("this host has several sidecars: choose one with {}", choices.join(" or "));
+        return Err(segue_ops::Error::Invalid(message).into());
+    }
+    Ok(installed.first().filter(|first| !first.is_default()).map(|only| only.config()))
 }
 
 /// Returns the sidecar at an address with the socket and the credentials in its config, if this user can read that among `configs`.

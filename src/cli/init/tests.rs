@@ -168,7 +168,7 @@ fn what_the_operator_has_to_look_after_is_noted() {
 
     let in_a_folder: &dyn Fn(&mut StoreDescription) =
         &|store| store.program = Some("/opt/redis-7.0/redis-server".into());
-    let managed = "A service manager that runs these";
+    let managed = "the sidecars stop and start the servers directly";
     assert!(!modules.contains(managed), "{modules}");
     assert!(told("segue init --store a:1", in_a_folder).contains(managed));
     assert!(told("segue init --store a:1 --hook stop=/a", in_a_folder).contains(managed));

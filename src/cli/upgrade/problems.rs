@@ -16,6 +16,9 @@ use super::{
 
 /// Returns a single finding if a sidecar reports that there is no master, or if the status shows none that answers.
 pub(super) fn no_master(status: &UpgradeStatus) -> Option<Cause> {
+    if let [single] = &*status.nodes {
+        return single_is_down(single, status);
+    }
     let has_shards = status.nodes.iter().any(|node| node.shard.is_some());
     let command = if has_shards { "CLUSTER FAILOVER FORCE" } else { "REPLICAOF NO ONE" };
     let promote = format!("promote the replica with the newest data ({command})");
@@ -44,6 +47,18 @@ pub(super) fn no_master(status: &UpgradeStatus) -> Option<Cause> {
         ),
     };
     Some(Cause::new(NodeProblem::NO_MASTER, problem, remedy))
+}
+
+/// Returns a finding if a server without replicas is down, unless the upgrade is restarting it.
+fn single_is_down(single: &UpgradeNode, status: &UpgradeStatus) -> Option<Cause> {
+    let is_going_on =
+        status.transaction.as_ref().is_some_and(|upgrade| !upgrade.over && upgrade.paused.is_none());
+    let is_restarting = is_going_on && single.part.as_ref().is_some_and(|part| part.heading.is_some());
+    if single.reachable || is_restarting {
+        return None;
+    }
+    let problem = format!("The server of {} does not answer", escape_control(&single.id));
+    Some(Cause::new(NodeProblem::NO_MASTER, problem, "see its log, and start it".to_owned()))
 }
 
 /// Describes the masters that don't answer and have no successor. Such a master may still accept writes, because the status
@@ -189,6 +204,17 @@ pub(super) fn loop_of_stores(nodes: &[UpgradeNode]) -> Option<(String, String)> 
 #[cfg(test)]
 mod tests {
     use super::{super::tests::upgrading, *};
+
+    #[test]
+    fn a_single_server_is_missed_only_outside_its_planned_restart() {
+        let mut status = upgrading();
+        status.nodes.retain(|node| node.part.as_ref().is_some_and(|part| part.heading.is_some()));
+        status.nodes.truncate(1);
+        status.nodes[0].reachable = false;
+        assert!(no_master(&status).is_none());
+        status.transaction = None;
+        assert_eq!(no_master(&status).unwrap().remedy, "see its log, and start it");
+    }
 
     #[test]
     fn refused_links_and_missing_addresses_of_other_nodes_are_explained() {

@@ -392,6 +392,10 @@ fn other_releases(status: &UpgradeStatus, expected: &str) -> Option<String> {
 /// Describes what a rollback costs, as long as one is possible.
 pub(super) fn cost(status: &UpgradeStatus) -> Option<String> {
     let transaction = status.transaction.as_ref().filter(|transaction| !transaction.over)?;
+    // Losses are counted on links, which a single server doesn't have.
+    if status.nodes.len() == 1 {
+        return Some("the data is checked before the server stops\n".to_owned());
+    }
     Some(match transaction.losses {
         // A loss of the last seconds may still be on its way here, and then stops the rollback.
         0 => "no data would be lost, according to the latest reports\n".to_owned(),

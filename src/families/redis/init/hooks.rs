@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use segue_hosts::packages::copies::Copied;
 use segue_ops::init::{
     Node,
     hooks::{Recipes, Starter, VERSION},
@@ -19,7 +20,9 @@ impl Recipes for RedisRecipes {
             return Starter::Unknown;
         };
         let product = &description.version.store;
-        if *running == Path::new("/usr/bin").join(format!("{product}-server")) && config.starts_with("/etc") {
+        let installed = Copied::at(running).map_or_else(|| running.clone(), |copied| copied.installed);
+        if installed == Path::new("/usr/bin").join(format!("{product}-server")) && config.starts_with("/etc")
+        {
             return Starter::Package(product.clone());
         }
         with_placeholder(&running.display().to_string(), &description.version.version)
@@ -60,6 +63,10 @@ mod tests {
         let starter = |program, config| RedisRecipes.starter(&node(program, config), None);
         assert_eq!(
             starter("/usr/bin/redis-server", "/etc/redis/redis.conf"),
+            Starter::Package("redis".to_owned())
+        );
+        assert_eq!(
+            starter("/opt/segue-packages/redis_7.0.15/root/usr/bin/redis-server", "/etc/redis/a.conf"),
             Starter::Package("redis".to_owned())
         );
         let program = |path: &str| Starter::Program(path.to_owned());

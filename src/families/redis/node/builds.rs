@@ -5,7 +5,7 @@ use std::{
     process::Command,
 };
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use segue_config::host::{HostKind, VERSION};
 use segue_core::Release;
 use segue_hosts::{
@@ -139,11 +139,18 @@ pub fn running(kind: &HostKind, running: &Running) -> Result<Build> {
             Some(copied) => Build::identify(&copied.installed, Some(copied.packages()?), account)?,
             None => Build::identify(program, None, account)?,
         };
-        ensure!(
-            is_running(&build),
-            "the server runs {name}, but {} has been replaced since: restart the server first",
-            program.display()
-        );
+        if !is_running(&build) {
+            let remedy = if build.belongs_to(&release_of(info)?.short()) {
+                "restart the server first".to_owned()
+            } else {
+                format!("install {name} again, because a restart would change the release without a way back")
+            };
+            bail!(
+                "the server runs {name}, but {} has been replaced with {}: {remedy}",
+                program.display(),
+                build.name()
+            );
+        }
         let packages = build.packages.clone().map_or_else(|| Packages::owning(program), Ok)?;
         return Ok(Build { packages: Some(packages), ..build });
     };

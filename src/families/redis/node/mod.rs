@@ -73,6 +73,8 @@ struct Node<'a> {
     request: &'a Request,
     reporter: &'a Reporter,
     record_file: PathBuf,
+    /// False for the sidecar of a single server, which has no links and intercepts nothing.
+    can_translate: bool,
 }
 
 /// Carries out a request on the server that `options` lead to.
@@ -97,7 +99,8 @@ pub async fn run(
         reporter.pause().await?;
     }
     let sentinel_login = config.node.sentinel_login.as_ref();
-    let node = Node { upgrade, host, options, sentinel_login, request, reporter, record_file };
+    let can_translate = !config.links.is_empty() || config.intercept.is_some();
+    let node = Node { upgrade, host, options, sentinel_login, request, reporter, record_file, can_translate };
     match request.task {
         Task::Check => node.check().await,
         Task::Snapshot => node.snapshot().await,
@@ -219,6 +222,8 @@ impl Node<'_> {
         if hooks.save_snapshot.as_ref().is_some_and(Hook::is_built_in) {
             self.check_snapshot(&running).await?;
         }
+        self.check_single(&running)?;
+        self.note_copy(&running.server);
         check_room(&running)?;
         let old = builds::running(&self.host.kind, &running)?;
         let Some(to) = &self.request.to else {
@@ -236,6 +241,18 @@ impl Node<'_> {
         let record = self.new_record([old, new], &mut running).await?;
         migrate::announce(&running.server, &record.new.build, self.reporter);
         if self.request.transaction == 0 { Ok(()) } else { self.save(&record) }
+    }
+
+    /// Refuses a server that has begun to replicate since it was set up as a single one.
+    fn check_single(&self, running: &Running) -> Result<()> {
+        let replicates =
+            running.info.number("connected_slaves") > 0 || running.info.get("role") != Some("master");
+        ensure!(
+            self.can_translate || !replicates,
+            "the server now has a replica or a master, and this sidecar of a single server can't translate for that: remove \
+             Segue, and set it up again"
+        );
+        Ok(())
     }
 
     fn note_lost_properties(&self, server: &Server) {

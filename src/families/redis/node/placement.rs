@@ -57,6 +57,14 @@ impl Node<'_> {
         build.packages.as_ref().filter(|_| hooks.install.is_built_in()).map_or(Ok(()), Packages::try_install)
     }
 
+    pub(super) fn note_copy(&self, server: &Server) {
+        if server.unit_program.as_deref().and_then(Copied::at).is_some() {
+            self.reporter.note(format!(
+                "the server starts from a copy of its package in {COPIES}, which gets no updates"
+            ));
+        }
+    }
+
     /// Makes sure that the target build is on disk.
     pub(super) fn provide_build(&self, record: &mut Record) -> Result<()> {
         let (server, build) = (record.server()?, record.target(self.request).build.clone());
@@ -65,9 +73,16 @@ impl Node<'_> {
         let keeps_clients_waiting =
             self.has_only_copy(record) && build.product == server.product && !packages.are_installed()?;
         let can_use_copy = self.upgrade.hooks.start.is_built_in() && record.held_units.is_empty();
-        if can_use_copy
-            && (keeps_clients_waiting || !self.dependents(server, &record.neighbours, &build)?.is_empty())
-        {
+        if can_use_copy && keeps_clients_waiting {
+            return packages.keep_copy();
+        }
+        let dependents = self.dependents(server, &record.neighbours, &build)?;
+        if can_use_copy && !dependents.is_empty() {
+            self.reporter.note(format!(
+                "{} starts from a copy in {COPIES}, because {} needs the installed package",
+                build.name(),
+                neighbours::list(&dependents)
+            ));
             return packages.keep_copy();
         }
         self.installer().install_packages(record, &build)

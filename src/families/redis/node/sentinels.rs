@@ -24,15 +24,30 @@ pub fn watched(files: &ConfigFiles) -> Vec<(String, StoreAddress)> {
         .collect()
 }
 
-/// Returns whether all groups of a Sentinel include the server on this port of this host.
-fn watches_only(files: &ConfigFiles, port: u16) -> bool {
+/// The groups of a Sentinel, relative to one server.
+#[derive(PartialEq, Eq)]
+enum Groups {
+    OnlyOwn,
+    OwnAndOthers,
+    OnlyOthers,
+}
+
+/// Returns which groups a Sentinel watches, from the view of the server on this port of this host.
+fn groups_of(files: &ConfigFiles, port: u16) -> Groups {
     let is_own = |address: &StoreAddress| {
         let is_here =
             || address.to_string().to_socket_addrs().into_iter().flatten().any(|at| is_own_ip(at.ip()));
         address.port() == port && is_here()
     };
     let servers = watched(files);
-    servers.iter().all(|(group, _)| servers.iter().any(|(other, address)| other == group && is_own(address)))
+    let own: Vec<_> = servers.iter().filter(|(_, address)| is_own(address)).map(|(group, _)| group).collect();
+    if servers.iter().all(|(group, _)| own.contains(&group)) {
+        Groups::OnlyOwn
+    } else if own.is_empty() {
+        Groups::OnlyOthers
+    } else {
+        Groups::OwnAndOthers
+    }
 }
 
 impl Node<'_> {
@@ -43,7 +58,7 @@ impl Node<'_> {
         for process in Process::all().filter(|process| is_sentinel(*process)) {
             let Some(first) = process.addresses().first().copied() else { continue };
             match self.sentinel(process, running, is_build_shared).await {
-                Ok(sentinel) => found.push(sentinel),
+                Ok(sentinel) => found.extend(sentinel),
                 Err(why) => self
                     .reporter
                     .note(format!("the Sentinel on port {} is not restarted: {why:#}", first.port())),
@@ -52,15 +67,21 @@ impl Node<'_> {
         found
     }
 
+    /// Returns `None` for a Sentinel that belongs to another server of this host.
     async fn sentinel(
         &self,
         process: Process,
         running: &Running,
         is_build_shared: bool,
-    ) -> anyhow::Result<Server> {
-        let answer = self.query(process).await.filter(|(_, info)| info.build_id() == running.info.build_id());
-        let Some((port, info)) = answer else { anyhow::bail!("it runs another build, or refuses the login") };
+    ) -> anyhow::Result<Option<Server>> {
+        let Some((port, info)) = self.query(process).await else { anyhow::bail!("it refuses the login") };
         let (mut sentinel, files) = Server::describe(process, port, &info)?;
+        let (groups, has_same_build) =
+            (groups_of(&files, running.server.service.port), info.build_id() == running.info.build_id());
+        if groups == Groups::OnlyOthers && (is_build_shared || !has_same_build) {
+            return Ok(None);
+        }
+        anyhow::ensure!(has_same_build, "it runs another build");
         sentinel.service.check_rights()?;
         sentinel.keeps_place = running.server.keeps_place;
         sentinel.daemonize = files.is_on("daemonize").then(|| "yes".to_owned());
@@ -68,10 +89,10 @@ impl Node<'_> {
             anyhow::bail!("it runs under {}", supervisor.name);
         }
         anyhow::ensure!(
-            !is_build_shared || watches_only(&files, running.server.service.port),
+            !is_build_shared || groups == Groups::OnlyOwn,
             "it watches other groups too, and changes its release with the last of them on this host"
         );
-        Ok(sentinel)
+        Ok(Some(sentinel))
     }
 
     /// Returns the port on which a Sentinel answers, and its `INFO`.

@@ -25,8 +25,10 @@ use crate::{
     upkeep::align_role,
 };
 
-/// Size of the end of a log that is searched for its last lines.
-const LOG_TAIL_BYTES: u64 = 8 << 10;
+/// Size of the end of a log that is searched for its last lines. It holds a whole crash report.
+const LOG_TAIL_BYTES: u64 = 256 << 10;
+/// Number of lines at the start of a crash report that give its cause.
+const CAUSE_LINES: usize = 2;
 
 /// What a server or a Sentinel needs to start again.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -239,11 +241,27 @@ pub fn log_tail(file: &Path) -> Option<String> {
     log.seek(SeekFrom::Start(size.saturating_sub(LOG_TAIL_BYTES))).ok()?;
     log.take(LOG_TAIL_BYTES).read_to_end(&mut end).ok()?;
     let text = String::from_utf8_lossy(&end);
-    let lines = text.lines().filter(|line| !line.contains("# WARNING")).map(|line| {
+    let lines = up_to_cause(&text).into_iter().filter(|line| !line.contains("# WARNING")).map(|line| {
         let has_prefix = line.starts_with(|c: char| c.is_ascii_digit());
         line.splitn(7, ' ').nth(6).filter(|_| has_prefix).unwrap_or(line)
     });
     Some(tail(&lines.collect::<Vec<_>>().join("\n")))
+}
+
+/// Returns the lines of a log. If it ends with a crash report, that is reduced to its cause.
+fn up_to_cause(log: &str) -> Vec<&str> {
+    let lines: Vec<_> = log.lines().collect();
+    let last_with = |text: &str| lines.iter().rposition(|line| line.contains(text));
+    let (Some(start), Some(end)) = (last_with("BUG REPORT START"), last_with("BUG REPORT END")) else {
+        return lines;
+    };
+    // The lines of a later run begin with its process ID.
+    let has_run_again = lines[end..].iter().any(|line| line.starts_with(|c: char| c.is_ascii_digit()));
+    if has_run_again && end > start {
+        lines
+    } else {
+        lines[start + 1..].iter().take(CAUSE_LINES).copied().collect()
+    }
 }
 
 impl Running {
@@ -338,6 +356,13 @@ mod tests {
     use std::os::unix::fs::PermissionsExt;
 
     use super::*;
+
+    #[test]
+    fn a_crash_report_at_the_end_of_a_log_is_reduced_to_its_cause() {
+        let crash = "1:M ready\n=== REDIS BUG REPORT START\n1:M ASSERTION FAILED\n1:M aof.c:621\nstack\n=== REDIS BUG REPORT END\n  Report it\n";
+        assert_eq!(up_to_cause(crash), ["1:M ASSERTION FAILED", "1:M aof.c:621"]);
+        assert_eq!(up_to_cause(&format!("{crash}2:M no space\n")).last(), Some(&"2:M no space"));
+    }
 
     #[test]
     fn a_read_only_file_is_refused_only_if_it_has_to_be_written() {
