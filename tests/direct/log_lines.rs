@@ -3,7 +3,8 @@
 use std::{fs, path::Path};
 
 /// Calls of the relay that concern no single link, by the text that they log.
-const WITHOUT_LINK: [&str; 16] = [
+const WITHOUT_LINK: [&str; 17] = [
+    "switchovers can't be followed at present",
     "the clients' scripts can't be saved",
     "clients can't be carried across a switchover",
     "this address accepts no links",

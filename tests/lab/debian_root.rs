@@ -10,14 +10,14 @@ use anyhow::{Result, ensure};
 
 use crate::workspace;
 
-/// Returns a root that has been made before, or makes it.
+/// Returns a root that today's script has made before, or makes it.
 pub fn prepare() -> Result<PathBuf> {
     let root = workspace().join("target/packages-root");
     fs::create_dir_all(workspace().join("target"))?;
     let lock = File::create(root.with_extension("lock"))?;
     lock.lock()?;
-    if !root.join("usr/sbin/sshd").exists() {
-        let script = workspace().join("tests/netns/packages/root.sh");
+    let script = workspace().join("tests/netns/packages/root.sh");
+    if fs::read(root.join("srv/root.sh")).ok() != Some(fs::read(&script)?) {
         let output = Command::new("sh").arg(script).arg(&root).stdin(Stdio::null()).output()?;
         let errors = String::from_utf8_lossy(&output.stderr);
         ensure!(output.status.success(), "no Debian root (this needs a mirror): {errors}");

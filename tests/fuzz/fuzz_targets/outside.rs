@@ -2,6 +2,7 @@
 
 use segue::{consensus::etcd, relay::stream_state, stores};
 
+const SUPERVISORD_CONFIG: u8 = 253;
 const FROM_ETCD: u8 = 254;
 const SAVED_STREAM: u8 = 255;
 
@@ -10,6 +11,7 @@ pub fn read(data: &[u8]) {
     let Some((&from, answer)) = data.split_first() else { return };
     let text = || String::from_utf8_lossy(answer);
     match from {
+        SUPERVISORD_CONFIG => segue_hosts::supervisor::fuzz_config(answer),
         FROM_ETCD => etcd::fuzz_answer(answer),
         SAVED_STREAM => stream_state::fuzz_file(answer),
         _ if from & 1 == 0 => stores::redis::fuzz_answer(&text()),

@@ -1,5 +1,9 @@
 //! Servers that are not what the upgrade has recorded, and a master that has the only copy of its data.
 
+use std::process::Command;
+
+use segue_lab::child::ChildProcess;
+
 use super::*;
 
 const RELEASES: [&str; 2] = ["redis-7.0", "redis-8.0"];
@@ -15,12 +19,14 @@ fn a_single_server_keeps_its_data_in_both_directions() -> Result<()> {
     for persistence in ["appendonly yes\nsave \"\"\n", "appendonly yes\nsave 900 1\n", "save \"\"\n"] {
         let mut site = site(&RELEASES, 1, persistence)?;
         site.start(RELEASES[0], &[])?;
-        site.init(&[], IN_PLACE)?;
+        site.init(&[], "")?;
         let server = &site.nodes[0];
-        server.ask::<()>("RPUSH list old")?;
-        site.upgrade("start --to redis-8.0")?;
-        server.ask::<()>("RPUSH list new")?;
-        site.upgrade("rollback")?;
+        // The second round starts from the files that the first has converted.
+        for element in ["old", "new"] {
+            site.upgrade("start --to redis-8.0")?;
+            server.ask::<()>(&format!("RPUSH list {element}"))?;
+            site.upgrade("rollback")?;
+        }
         assert_all_run(&site, RELEASES[0])?;
         assert_eq!(server.ask::<Vec<String>>("LRANGE list 0 -1")?, ["old", "new"], "{persistence}");
 
@@ -41,12 +47,67 @@ fn a_single_server_with_new_content_keeps_running_until_that_is_deleted() -> Res
     for command in ["SET kept 1", "HSET new field 1", "HEXPIRE new 9000 FIELDS 1 field"] {
         server.ask::<()>(command)?;
     }
-    assert_fails_with(site.upgrade("rollback --accept-losses"), &["delete what redis-7.0"])?;
+    assert_fails_with(site.upgrade("rollback --accept-losses"), &["delete what redis-7.0", "\"new\""])?;
+    ensure!(!site.segue(0, "upgrade explain")?.contains("--loss"), "the remedy is that of another command");
     server.ask::<()>("DEL new")?;
     site.upgrade("resume")?;
     assert_all_run(&site, RELEASES[0])?;
     ensure!(server.ask::<u8>("GET kept")? == 1);
     Ok(())
+}
+
+#[test]
+fn a_single_server_that_has_gained_a_replica_is_refused() -> Result<()> {
+    let mut site = site(&RELEASES, 1, "")?;
+    site.start(RELEASES[0], &[])?;
+    // As with `segue deploy`, the sidecar then gets no link.
+    site.init(&["--store-user", "nobody"], "")?;
+    let later = super::site(&RELEASES, 1, &format!("replicaof 127.0.0.1 {}\n", site.nodes[0].port))?;
+    later.start(RELEASES[0], &[])?;
+    assert_fails_with(site.upgrade("start --to redis-8.0"), &["set it up again"])?;
+    assert_all_run(&site, RELEASES[0])
+}
+
+#[test]
+fn a_server_without_a_unit_keeps_the_properties_of_its_process() -> Result<()> {
+    let mut site = site(&RELEASES, 1, "")?;
+    let script = "umask 027; ulimit -c 1234; ulimit -Ss 4096; echo 700 >/proc/self/oom_score_adj; exec nice -n 3 \"$@\"";
+    let mut start = Command::new("sh");
+    start.args(["-c", script, "sh"]).arg(Store::want(RELEASES[0])?.server).arg(site.nodes[0].file());
+    ensure!(start.status()?.success());
+    site.await_links()?;
+    site.init(&[], "")?;
+    let properties = || {
+        let info = site.nodes[0].info()?;
+        let pid = info.get("process_id").context("no pid")?;
+        let read = |name: &str| fs::read_to_string(format!("/proc/{pid}/{name}"));
+        let umask = read("status")?.lines().find(|line| line.starts_with("Umask")).map(str::to_owned);
+        let nice = read("stat")?.split(' ').nth(18).map(str::to_owned);
+        anyhow::Ok((umask, nice, read("limits")?, read("oom_score_adj")?))
+    };
+    let before = properties()?;
+    assert_eq!(before.0.as_deref(), Some("Umask:\t0027"));
+    for command in ["start --to redis-8.0", "rollback"] {
+        site.upgrade(command)?;
+        assert_eq!(properties()?, before, "{command}");
+    }
+    Ok(())
+}
+
+#[test]
+fn a_server_under_an_unknown_supervisor_is_refused() -> Result<()> {
+    let mut site = site(&RELEASES, 1, "daemonize no\n")?;
+    let supervisor = site.nodes[0].dir.join("s6-supervise");
+    std::os::unix::fs::symlink("/bin/sh", &supervisor)?;
+    let mut start = Command::new(supervisor);
+    start.args(["-c", "\"$@\"; exit", "sh"]).arg(Store::want(RELEASES[0])?.server).arg(site.nodes[0].file());
+    let _supervisor = ChildProcess::spawn(&mut start)?;
+    site.await_links()?;
+    site.init(&[], "")?;
+    for command in ["check --live", "upgrade start --to redis-8.0 --wait"] {
+        assert_fails_with(site.segue(0, command), &["s6-supervise"])?;
+    }
+    assert_all_run(&site, RELEASES[0])
 }
 
 #[test]

@@ -33,7 +33,17 @@ pub struct Site {
 }
 
 impl Site {
+    /// Boots three hosts with a master, its replicas and their Sentinels.
     pub fn start() -> Result<Self> {
+        let site = Self::without_servers()?;
+        for machine in &site.machines {
+            machine.start_store("apt", &site.machines[0].host)?;
+        }
+        site.machines[0].await_secondaries()?;
+        Ok(site)
+    }
+
+    pub fn without_servers() -> Result<Self> {
         let (network, root, folder) = (network(HOSTS + 2)?, debian_root::prepare()?, tempfile::tempdir()?);
         let (clients, hosts) = network.hosts.split_last().context("no host")?;
         let boot = |host: &Host| Machine::boot(host, &root, folder.path().join(host.ipv4()));
@@ -43,7 +53,6 @@ impl Site {
             laptop.run("ssh-keygen -q -t ed25519 -N '' -f ~/.ssh/id_ed25519 && cat ~/.ssh/id_ed25519.pub")?;
         let (mut config, mut known) = (String::new(), String::new());
         for (number, machine) in (1..).zip(&machines) {
-            machine.start_store("apt", &machines[0].host)?;
             config += &format!("Host db{number}\n  HostName {}\n", machine.host.ipv4());
             known += &machine.admit(&key)?;
         }
@@ -63,7 +72,6 @@ impl Site {
             _ => ("/usr/bin/segue", "true"),
         };
         copy(&artifact, &laptop.path(file)).and_then(|()| laptop.run(install))?;
-        machines[0].await_secondaries()?;
         Ok(Self { laptop, machines, clients: clients.clone(), folder, _network: network })
     }
 
@@ -232,6 +240,11 @@ fn each_obstacle_to_a_deployment_is_explained_and_a_rerun_completes_it() -> Resu
     n2.run("mv /etc/sudoers.d/admin /etc/sudoers.d/admin.off")?;
     site.expect(DEPLOY, 1, &["admin@db2 can't become root", "grant that user sudo"])?;
     n2.run("mv /etc/sudoers.d/admin.off /etc/sudoers.d/admin")?;
+    n2.run("echo 'Defaults requiretty' >/etc/sudoers.d/tty")?;
+    site.expect(DEPLOY, 1, &["sudo on db2 has requiretty", "Defaults:admin !requiretty"])?;
+    n2.run("echo 'Defaults:admin !requiretty' >>/etc/sudoers.d/tty")?;
+    site.expect(&format!("{DEPLOY} --dry-run"), 0, &["nothing was changed"])?;
+    n2.run("rm /etc/sudoers.d/tty")?;
     site.expect(
         &format!("echo wrong >password; {DEPLOY} --password-file password"),
         1,

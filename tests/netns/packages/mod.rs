@@ -5,8 +5,10 @@ mod access;
 mod disturbed;
 mod fixed_address;
 mod laptop;
+mod layouts;
 mod members;
 mod previous;
+mod supervisors;
 
 use std::{
     collections::BTreeMap,
@@ -134,11 +136,15 @@ impl Machine {
         PathBuf::from(format!("/proc/{}/root{file}", self.init))
     }
 
+    /// Makes this a host of a kind that `hosts.sh` knows, and returns the unit of its server.
+    fn become_kind(&self, kind: &str) -> Result<String> {
+        copy(&workspace().join("tests/netns/packages/hosts.sh"), &self.path("/root/hosts.sh"))?;
+        Ok(self.run(&format!("sh /root/hosts.sh {kind}"))?.trim().to_owned())
+    }
+
     /// Starts the server and its Sentinel with the files of the packages. The first host's store is the master.
     fn start_store(&self, kind: &str, master: &Host) -> Result<()> {
-        copy(&workspace().join("tests/netns/packages/hosts.sh"), &self.path("/root/hosts.sh"))?;
-        let unit = self.run(&format!("sh /root/hosts.sh {kind}"))?;
-        let unit = unit.trim();
+        let unit = self.become_kind(kind)?;
         let (own, master) = (self.host.ipv4(), master.ipv4());
         let replicaof = if own == master {
             String::new()
@@ -156,10 +162,23 @@ impl Machine {
 
     /// Returns the release of the server and that of its Sentinel.
     fn releases(&self) -> Result<[String; 2]> {
-        let release = |port: u16| {
-            self.run(&format!("redis-cli -p {port} info server | sed -n 's/^\\(redis\\|valkey\\)_version:/\\1-/p' | tail -n 1"))
-        };
-        Ok([release(STORE_PORT)?, release(SENTINEL_PORT)?])
+        Ok([self.release_at(STORE_PORT)?, self.release_at(SENTINEL_PORT)?])
+    }
+
+    fn release_at(&self, port: u16) -> Result<String> {
+        self.run(&format!(
+            "redis-cli -p {port} info server | sed -n 's/^\\(redis\\|valkey\\)_version:/\\1-/p' | tail -n 1"
+        ))
+    }
+
+    /// Waits until the server on this port has loaded its data, and checks its release.
+    fn assert_serves(&self, port: u16, release: &str) -> Result<()> {
+        let answers = || Ok(self.run(&format!("redis-cli -p {port} ping | grep -q PONG")).ok());
+        let host = self.host.ipv4();
+        wait_for(SETTLE_TIME_MAX, answers)?.with_context(|| format!("{host}:{port} is down"))?;
+        let own = self.release_at(port)?;
+        ensure!(own.starts_with(release), "{host}:{port} runs {own} and not {release}");
+        Ok(())
     }
 
     /// Returns the settings other than the role, and each user's rights, in a form that the products share.

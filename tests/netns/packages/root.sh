@@ -1,6 +1,6 @@
 #!/bin/sh
-# Makes a Debian root with systemd and Redis 7.0, with the packages of Redis 8.0 and Valkey, SSH, and the tools to build and
-# install RPMs.
+# Makes a Debian root with systemd and Redis 7.0, with the packages of Redis 8.0, Valkey and two supervisors, SSH, and the tools
+# to build and install RPMs.
 #
 #   root.sh FOLDER
 set -eu
@@ -23,9 +23,14 @@ cd /srv/packages
 for version in "$old" "$new"; do
     apt-get -qq -o APT::Sandbox::User=root download "redis-server=$version" "redis-sentinel=$version" "redis-tools=$version"
 done
-# shellcheck disable=SC2046 # one package per word
-apt-get -qq -o APT::Sandbox::User=root download \
-    $(apt-get -s install --no-install-recommends valkey-server valkey-sentinel | awk '$1 == "Inst" { print $2 }')
+download_missing() {
+    # shellcheck disable=SC2046 # one package per word
+    apt-get -qq -o APT::Sandbox::User=root download \
+        $(apt-get -s install --no-install-recommends "$@" | awk '$1 == "Inst" { print $2 }')
+}
+download_missing valkey-server valkey-sentinel
+mkdir supervisors
+(cd supervisors && download_missing supervisor runit)
 apt-ftparchive packages . >Packages
 # The hosts of the test reach no mirror.
 echo 'deb [trusted=yes] file:/srv/packages ./' >/etc/apt/sources.list
@@ -33,5 +38,6 @@ apt-get -qq update
 apt-get -qq clean
 systemctl disable --quiet redis-server redis-sentinel ssh
 END
+cp "$0" "$root.new/srv/root.sh"
 rm -rf "$root"
 mv "$root.new" "$root"

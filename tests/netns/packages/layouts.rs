@@ -1,0 +1,245 @@
+//! Layouts other than one server of a replicated set on each host, from the laptop: up, back, up and out.
+
+use std::{
+    sync::atomic::{AtomicBool, Ordering::Relaxed},
+    thread,
+};
+
+use segue_lab::shard_writes;
+
+use super::{
+    laptop::{DEPLOY, Site},
+    *,
+};
+
+const OLD: &str = "redis-7.0";
+const CLUSTER_PORTS: [u16; 2] = [7001, 7002];
+const OTHER_PORT: u16 = 6380;
+const OTHER_KEYS: u32 = 100;
+/// Time between two restarts in the other group. systemd allows each unit five starts in ten seconds.
+const RESTART_PERIOD: Duration = Duration::from_secs(2);
+
+impl Machine {
+    /// Starts `redis-server@PORT` with Debian's config, an append-only file, and these lines.
+    fn start_instance(&self, port: u16, lines: &str) -> Result<()> {
+        let own = self.host.ipv4();
+        self.run(&format!(
+            "cd /etc/redis && cp -p redis.conf redis-{port}.conf && printf 'port {port}\\nbind {own} 127.0.0.1\\nprotected-mode no\\n\
+             pidfile /run/redis-{port}/redis-server.pid\\nlogfile /var/log/redis/{port}.log\\ndbfilename dump-{port}.rdb\\n\
+             appendonly yes\\nappenddirname aof-{port}\\nrepl-diskless-sync-delay 0\\n{lines}\\n' >>redis-{port}.conf && \
+             systemctl enable --now redis-server@{port}"
+        ))
+        .map(drop)
+    }
+
+    fn restart(&self, unit: &str, port: u16, release: &str) -> Result<()> {
+        self.run(&format!("systemctl reset-failed {unit}; systemctl restart {unit}"))?;
+        self.assert_serves(port, release)
+    }
+
+    /// Checks that no file, unit or rule of Segue is left.
+    fn assert_clean(&self) -> Result<()> {
+        let left =
+            self.run("find /etc /var/lib /var/cache /opt /usr/bin -xdev -name '*segue*'; nft list tables")?;
+        ensure!(left.is_empty(), "{}: {left}", self.host.ipv4());
+        Ok(())
+    }
+}
+
+/// Runs the commands after `deploy`. `check` is called after each, with the release that the servers then run.
+fn journey(site: &Site, release: &str, check: impl Fn(&str) -> Result<()>) -> Result<()> {
+    let start = format!("segue upgrade start --to {release} --wait --timeout 5m");
+    check(OLD)?;
+    for (command, release) in [
+        (&*start, release),
+        ("segue upgrade rollback --wait --timeout 5m", OLD),
+        (&start, release),
+        ("segue upgrade finalize && segue upgrade report", release),
+        ("segue remove", release),
+    ] {
+        site.expect(command, 0, &[])?;
+        check(release).with_context(|| format!("after {command}"))?;
+    }
+    Ok(())
+}
+
+#[test]
+#[ignore = "too long for every change: boots four Debian hosts"]
+fn six_cluster_nodes_on_three_hosts_go_to_a_newer_redis() -> Result<()> {
+    cluster_journey("redis-8.0")
+}
+
+#[test]
+#[ignore = "too long for every change: boots four Debian hosts"]
+fn six_cluster_nodes_on_three_hosts_go_to_valkey() -> Result<()> {
+    cluster_journey("valkey-8.1")
+}
+
+fn cluster_journey(release: &str) -> Result<()> {
+    let site = Site::without_servers()?;
+    let nodes = || CLUSTER_PORTS.into_iter().flat_map(|port| site.machines.iter().map(move |on| (on, port)));
+    for (machine, port) in nodes() {
+        machine
+            .start_instance(port, &format!("cluster-enabled yes\\ncluster-config-file nodes-{port}.conf"))?;
+    }
+    let addresses: Vec<_> = nodes().map(|(machine, port)| machine.host.address(port)).collect();
+    let listed: Vec<_> = addresses.iter().map(SocketAddr::to_string).collect();
+    let first = &site.machines[0];
+    first.run(&format!(
+        "redis-cli --cluster create {} --cluster-replicas 1 --cluster-yes",
+        listed.join(" ")
+    ))?;
+    let writers = site.clients.enter(|| Ok(shard_writes::Writers::start(addresses)))?;
+
+    site.expect(DEPLOY, 0, &["n1-7001", "n3-7002", "ready:"])?;
+    first.run("segue status 2>&1 | grep -e '--config /etc/segue-7002/segue.toml'")?;
+    journey(&site, release, |release| {
+        let known = first.run("redis-cli -p 7001 cluster nodes")?;
+        ensure!(listed.iter().all(|address| known.contains(address)), "an address has changed: {known}");
+        nodes().try_for_each(|(machine, port)| machine.assert_serves(port, release))
+    })?;
+    let pause = site.clients.enter(|| writers.assert_nothing_lost())?;
+    println!("longest pause {pause:?}");
+    site.machines.iter().try_for_each(Machine::assert_clean)?;
+    nodes().try_for_each(|(machine, port)| machine.restart(&format!("redis-server@{port}"), port, release))
+}
+
+#[test]
+#[ignore = "too long for every change: boots four Debian hosts"]
+fn one_of_two_groups_is_upgraded_while_the_other_restarts() -> Result<()> {
+    let site = Site::start()?;
+    let (master, release) = (&site.machines[0], "redis-8.0");
+    for machine in &site.machines {
+        let replicaof = format!("replicaof {} {OTHER_PORT}", master.host.ipv4());
+        machine.start_instance(OTHER_PORT, if machine.init == master.init { "" } else { &replicaof })?;
+        machine.run(&format!(
+            "redis-cli -p {SENTINEL_PORT} sentinel monitor other {} {OTHER_PORT} 2",
+            master.host.ipv4()
+        ))?;
+    }
+    master.run(&format!(
+        "{{ seq -f 'set %g 1' {OTHER_KEYS}; echo wait 2 30000; }} | redis-cli -p {OTHER_PORT} | tail -n 1 | grep -x 2"
+    ))?;
+    let restart_other = |machine: &Machine| {
+        machine.restart(&format!("redis-server@{OTHER_PORT}"), OTHER_PORT, OLD)?;
+        let has_data =
+            || Ok(machine.run(&format!("redis-cli -p {OTHER_PORT} dbsize | grep -x {OTHER_KEYS}")).ok());
+        wait_for(SETTLE_TIME_MAX, has_data)?.map(drop).context("the other group has lost keys")
+    };
+    let writers = site.write()?;
+
+    site.expect(DEPLOY, 2, &["db1 has servers of several clusters", "--store db1:6379 or --store db1:6380"])?;
+    let is_over = AtomicBool::new(false);
+    thread::scope(|scope| {
+        let restarts = scope.spawn(|| {
+            let mut machines = site.machines.iter().cycle().take_while(|_| !is_over.load(Relaxed));
+            machines.try_for_each(|machine| restart_other(machine).map(|()| thread::sleep(RESTART_PERIOD)))
+        });
+        let done = site.expect("segue deploy --store db1:6379 --ssh admin", 0, &["ready:"]).and_then(|_| {
+            journey(&site, release, |release| {
+                site.machines.iter().try_for_each(|machine| machine.assert_serves(STORE_PORT, release))
+            })
+        });
+        is_over.store(true, Relaxed);
+        restarts.join().unwrap().and(done)
+    })?;
+    site.assert_nothing_lost(writers)?;
+    for machine in &site.machines {
+        restart_other(machine)?;
+        machine.restart("redis-server", STORE_PORT, release)?;
+        machine.restart("redis-sentinel", SENTINEL_PORT, OLD)?;
+    }
+
+    site.expect("segue deploy --store db1:6379 --ssh admin", 0, &["starts from a copy of its package"])?;
+    ensure!(master.run("grep ^kind /etc/segue-6379/segue.toml")?.contains("packages"));
+    master.run("segue status").map(drop)
+}
+
+#[test]
+#[ignore = "too long for every change: boots four Debian hosts"]
+fn a_single_server_with_an_append_only_file_is_restarted_with_its_data() -> Result<()> {
+    let site = Site::without_servers()?;
+    let (server, release) = (&site.machines[0], "redis-8.0");
+    server.start_store("apt", &server.host)?;
+    server.run("systemctl disable --now redis-sentinel && redis-cli config set appendonly yes && redis-cli config rewrite")?;
+    let writers = site.write()?;
+
+    site.expect(DEPLOY, 0, &["an upgrade restarts it", "ready:"])?;
+    site.expect(&format!("segue upgrade plan --to {release}"), 0, &["expected downtime"])?;
+    let declined = format!("echo n | script -qec 'segue upgrade start --to {release}' /dev/null");
+    site.expect(&declined, 1, &["expected downtime", "Continue? [y/N]"])?;
+    journey(&site, release, |release| {
+        // From here on, the files are in this release's format.
+        server.run("redis-cli bgrewriteaof")?;
+        server.assert_serves(STORE_PORT, release)
+    })?;
+    let history = writers.stop()?;
+    println!("{} writes, longest pause {:?}", history.writes.len(), history.longest_pause);
+    server.assert_clean()?;
+    server.restart("redis-server", STORE_PORT, release)?;
+    let lost = server.host.enter(|| history.lost(STORE_PORT))?;
+    ensure!(lost.is_empty(), "{} acknowledged writes are lost", lost.len());
+    Ok(())
+}
+
+#[test]
+#[ignore = "too long for every change: boots four Debian hosts"]
+fn a_sentinel_on_a_host_of_its_own_is_upgraded_at_the_end() -> Result<()> {
+    let site = Site::without_servers()?;
+    let [master, _replica, alone] = &site.machines[..] else { unreachable!("three hosts were asked for") };
+    site.machines.iter().try_for_each(|machine| machine.start_store("apt", &master.host))?;
+    alone.run("systemctl disable --now redis-server")?;
+    let forget_replica = format!("redis-cli -p {SENTINEL_PORT} sentinel reset mymaster");
+    site.machines.iter().try_for_each(|machine| machine.run(&forget_replica).map(drop))?;
+
+    site.expect(&format!("{DEPLOY} --witness {}", alone.host.ipv4()), 0, &["ready:"])?;
+    // The wait outlasts the SSH connection that it has begun with.
+    let cut_connection = "until test -s log; do sleep 0.1; done; pkill -P $! ssh";
+    let start = "segue upgrade start --to valkey-8.1 --wait --timeout 5m";
+    site.expect(&format!(": >log; {start} >log & {cut_connection} && wait $!"), 0, &[])?;
+    site.expect("segue upgrade report", 0, &["## Not upgraded", "remains on redis-7.0"])?;
+    site.expect("segue upgrade finalize", 0, &["w1: the Sentinel runs valkey-8.1"])?;
+    site.machines.iter().try_for_each(|machine| machine.assert_serves(SENTINEL_PORT, "valkey-8.1"))?;
+    site.expect("segue upgrade report | grep 'Not upgraded'", 1, &[])?;
+    site.expect("segue remove", 0, &["Segue is removed"])?;
+    alone.assert_clean()
+}
+
+#[test]
+#[ignore = "too long for every change: boots four Debian hosts, and builds RPMs"]
+fn a_release_in_another_module_stream_is_installed_once_that_is_enabled() -> Result<()> {
+    let site = Site::without_servers()?;
+    let server = &site.machines[0];
+    server.start_store("dnf", &server.host)?;
+    copy(&workspace().join("tests/netns/packages/streams.sh"), &server.path("/root/streams.sh"))?;
+    server.run("systemctl disable --now redis-sentinel && sh /root/streams.sh && redis-cli set kept 1")?;
+
+    site.expect(DEPLOY, 0, &["ready:"])?;
+    let remedy = "dnf module reset redis && dnf module enable redis:8";
+    site.expect("segue check --live --to redis-8.0", 1, &[remedy])?;
+    server.run(&remedy.replace("dnf", "dnf -y"))?;
+    journey(&site, "redis-8.0", |release| server.assert_serves(STORE_PORT, release))?;
+    ensure!(server.run("redis-cli get kept")? == "1\n");
+    server.assert_clean()
+}
+
+#[test]
+#[ignore = "too long for every change: boots four Debian hosts"]
+fn layouts_that_deploy_lacks_are_refused_with_another_way() -> Result<()> {
+    let site = Site::without_servers()?;
+    let [on_loopback, on_one_port, without_unit] = &site.machines[..] else {
+        unreachable!("three hosts were asked for")
+    };
+    on_loopback.start_instance(7001, "")?;
+    on_loopback.start_instance(7002, "replicaof 127.0.0.1 7001")?;
+    site.expect("segue deploy --store db1:7002 --ssh admin", 1, &["by a loopback address", "segue init"])?;
+
+    on_one_port.start_instance(7001, "")?;
+    on_one_port.start_instance(7002, "port 7001\\nbind 127.0.0.2")?;
+    site.expect("segue deploy --store db2:7001 --ssh admin", 1, &["use port 7001", "segue init"])?;
+
+    without_unit
+        .run("redis-server --daemonize yes --dir /tmp && until redis-cli ping; do sleep 0.1; done")?;
+    site.expect("segue deploy --store db3 --ssh admin", 1, &["has no systemd unit", "segue init"])?;
+    site.machines.iter().try_for_each(Machine::assert_clean)
+}
