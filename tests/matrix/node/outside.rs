@@ -25,10 +25,18 @@ fn a_single_server_keeps_its_data_in_both_directions() -> Result<()> {
         for element in ["old", "new"] {
             site.upgrade("start --to redis-8.0")?;
             server.ask::<()>(&format!("RPUSH list {element}"))?;
+            if element == "old" && persistence.contains("appendonly") {
+                server.ask::<()>("BGREWRITEAOF")?;
+                let is_done =
+                    || Ok((server.info()?.get("aof_rewrite_in_progress") == Some("0")).then_some(()));
+                wait_for(SYNC_TIME_MAX, is_done)?.context("the rewrite doesn't end")?;
+            }
             site.upgrade("rollback")?;
         }
         assert_all_run(&site, RELEASES[0])?;
         assert_eq!(server.ask::<Vec<String>>("LRANGE list 0 -1")?, ["old", "new"], "{persistence}");
+        let has_only_log = persistence == "appendonly yes\nsave \"\"\n";
+        assert_eq!(server.log().contains("Saving the final RDB snapshot"), !has_only_log, "{persistence}");
 
         server.stop()?;
         server.start(RELEASES[0], &[])?;
@@ -39,7 +47,8 @@ fn a_single_server_keeps_its_data_in_both_directions() -> Result<()> {
 
 #[test]
 fn a_single_server_with_new_content_keeps_running_until_that_is_deleted() -> Result<()> {
-    let mut site = site(&RELEASES, 1, "appendonly yes\n")?;
+    // The append-only file still has that content afterwards, so the rollback needs a snapshot after all.
+    let mut site = site(&RELEASES, 1, "appendonly yes\nsave \"\"\n")?;
     site.start(RELEASES[0], &[])?;
     site.init(&[], IN_PLACE)?;
     site.upgrade("start --to redis-8.0")?;
@@ -53,6 +62,15 @@ fn a_single_server_with_new_content_keeps_running_until_that_is_deleted() -> Res
     site.upgrade("resume")?;
     assert_all_run(&site, RELEASES[0])?;
     ensure!(server.ask::<u8>("GET kept")? == 1);
+
+    // The next round finds that snapshot in the append-only directory.
+    site.upgrade("start --to redis-8.0")?;
+    for command in ["HSET new field 1", "HEXPIRE new 9000 FIELDS 1 field", "DEL new", "INCR kept"] {
+        server.ask::<()>(command)?;
+    }
+    site.upgrade("rollback --accept-losses")?;
+    assert_all_run(&site, RELEASES[0])?;
+    ensure!(server.ask::<u8>("GET kept")? == 2);
     Ok(())
 }
 

@@ -17,6 +17,7 @@ use segue_ops::Event;
 use segue_redis::{aof, releases};
 use segue_store::upkeep::{Activity, Settings, Work};
 use serde::{Deserialize, Serialize};
+use tempfile::TempPath;
 
 use super::{header, path_of};
 use crate::convert;
@@ -138,7 +139,7 @@ impl DataFiles {
         let modified = |name: &PathBuf| fs::metadata(dir.join(name)).and_then(|file| file.modified()).ok();
         // From Redis 8.0 on, a server that exits rewrites its manifest after it has saved the snapshot.
         let mut commands = self.append_only(dir);
-        commands.retain(|name| name.extension().is_none_or(|extension| extension != "manifest"));
+        commands.retain(|name| !is_manifest(name));
         let appended = commands.iter().filter_map(modified).max().unwrap_or(SystemTime::UNIX_EPOCH);
         modified(&self.snapshot).is_some_and(|saved| saved >= appended)
     }
@@ -169,7 +170,7 @@ impl DataFiles {
         let snapshot = dir.join(&self.snapshot);
         if snapshot.exists()
             && !writer.is_some_and(|writer| reads_snapshot(&snapshot, writer, reader))
-            && let Err(why) = rewrite(&snapshot, &snapshot, reader, Work::Converting, reporter)
+            && let Err(why) = rewrite(&snapshot, &snapshot, None, reader, Work::Converting, reporter)
         {
             reporter.check()?;
             self.set_aside(dir, std::slice::from_ref(&self.snapshot))?;
@@ -186,8 +187,52 @@ impl DataFiles {
         !(self.appends && reads_log(writer, reader, true))
     }
 
+    /// Returns whether the append-only files of a running server can be converted as they are. Their history may have content that
+    /// `reader` can't hold, even if the server no longer has it.
+    #[must_use]
+    pub fn can_convert_log(
+        &self,
+        dir: &Path,
+        writer: &Release,
+        reader: &Release,
+        reporter: &Reporter,
+    ) -> bool {
+        let verify = |file: &PathBuf| {
+            rewrite(file, Path::new("/dev/null"), Some(writer), reader, Work::Verifying, reporter).is_ok()
+        };
+        self.keeps_layout(dir, writer, reader) && self.log_parts(dir).iter().all(verify)
+    }
+
+    fn keeps_layout(&self, dir: &Path, writer: &Release, reader: &Release) -> bool {
+        self.appends && aof::layout(writer) == aof::layout(reader) && !self.append_only(dir).is_empty()
+    }
+
+    /// Returns the paths of the append-only files that have data.
+    fn log_parts(&self, dir: &Path) -> Vec<PathBuf> {
+        let is_empty = |file: &PathBuf| fs::metadata(file).is_ok_and(|file| file.len() == 0);
+        let files = self.append_only(dir).into_iter().map(|name| dir.join(name));
+        files.filter(|file| !is_manifest(file) && !is_empty(file)).collect()
+    }
+
+    /// Converts each append-only file in its place, or none of them.
+    fn convert_log(&self, dir: &Path, writer: &Release, reader: &Release, reporter: &Reporter) -> Result<()> {
+        let mut converted = Vec::new();
+        for file in self.log_parts(dir) {
+            let name = format!("temp-{}", file.file_name().unwrap_or_default().display());
+            let temporary = TempPath::try_from_path(file.with_file_name(name))?;
+            rewrite(&file, &temporary, Some(writer), reader, Work::Converting, reporter)?;
+            converted.push((temporary, file));
+        }
+        for (temporary, file) in converted {
+            temporary.persist(&file)?;
+            fs::File::open(file.parent().unwrap_or(dir))?.sync_all()?;
+        }
+        Ok(())
+    }
+
     /// Same as [`Self::fit`] for a server that has no master to sync from. Append-only files that `reader` can't load are replaced
-    /// with a copy of the snapshot, which every release accepts as such a file.
+    /// with a copy of the snapshot, which every release accepts as such a file. They are converted instead if the server has not
+    /// saved when it stopped, which is certain with `skipped_save`.
     ///
     /// # Errors
     /// The server would lose data. Nothing has been set aside then.
@@ -196,18 +241,24 @@ impl DataFiles {
         dir: &Path,
         writer: &Release,
         reader: &Release,
+        skipped_save: bool,
         reporter: &Reporter,
     ) -> Result<()> {
         let (snapshot, append_only) = (dir.join(&self.snapshot), self.append_only(dir));
         if !self.needs_snapshot(writer, reader) && !append_only.is_empty() {
             return self.fit(dir, Some(writer), reader, false, reporter).map(drop);
         }
+        if self.keeps_layout(dir, writer, reader) && (skipped_save || !self.has_fresh_snapshot(dir)) {
+            return self
+                .convert_log(dir, writer, reader, reporter)
+                .context("its append-only files can't be converted");
+        }
         ensure!(
             if self.appends { self.has_fresh_snapshot(dir) } else { snapshot.exists() },
             "the server has not saved a snapshot when it stopped, and {reader} has nothing else to load"
         );
         if !reads_snapshot(&snapshot, writer, reader) {
-            rewrite(&snapshot, &snapshot, reader, Work::Converting, reporter)
+            rewrite(&snapshot, &snapshot, None, reader, Work::Converting, reporter)
                 .context("its snapshot can't be converted")?;
         }
         if !self.appends {
@@ -252,6 +303,10 @@ impl DataFiles {
     }
 }
 
+fn is_manifest(file: &Path) -> bool {
+    file.extension().is_some_and(|extension| extension == "manifest")
+}
+
 /// Returns whether `reader` can keep the append-only files of `writer`.
 fn reads_log(writer: &Release, reader: &Release, starts_from_log: bool) -> bool {
     // A release that keeps a directory takes over a single file only if it starts from that.
@@ -269,17 +324,25 @@ fn reads_snapshot(file: &Path, last_writer: &Release, reader: &Release) -> bool 
 /// # Errors
 /// It is damaged, or has content that the release lacks.
 pub fn verify_snapshot(file: &Path, release: &Release, reporter: &Reporter) -> Result<()> {
-    rewrite(file, Path::new("/dev/null"), release, Work::Verifying, reporter)
+    rewrite(file, Path::new("/dev/null"), None, release, Work::Verifying, reporter)
 }
 
-fn rewrite(input: &Path, output: &Path, to: &Release, work: Work, reporter: &Reporter) -> Result<()> {
+/// Converts a snapshot, or with `from` an append-only file.
+fn rewrite(
+    input: &Path,
+    output: &Path,
+    from: Option<&Release>,
+    to: &Release,
+    work: Work,
+    reporter: &Reporter,
+) -> Result<()> {
     let (input, output, to, modules) =
         (input.to_owned(), output.to_owned(), to.clone(), vec!["all".to_owned()]);
     let (total_bytes, done, sink) =
         (fs::metadata(&input).ok().map(|file| file.len()), AtomicU64::new(0), reporter.clone());
     let options = convert::Options {
         to,
-        from: None,
+        from: from.cloned(),
         loss: LossPolicy::Refuse,
         modules,
         lacking_types: Vec::new(),

@@ -280,7 +280,9 @@ impl Node<'_> {
         if !record.target(self.request).build.is_run_by(&running.info) {
             self.plan_changes(&mut record, &running, &current).await?;
         }
-        if self.has_only_copy(&record) {
+        let target = &record.target(self.request).build;
+        record.skips_save = self.has_only_copy(&record) && self.can_skip_save(&running, target)?;
+        if self.has_only_copy(&record) && !record.skips_save {
             self.check_survival(&mut running, &record.target(self.request).build).await?;
         }
         if record.server()?.service.unit != running.server.service.unit {
@@ -363,7 +365,9 @@ impl Node<'_> {
         let (writer, reader) = (record.writer()?, record.target(self.request).build.release()?);
         let (Server { dir, service, .. }, data) = (record.server()?, &record.data);
         if self.has_only_copy(record) {
-            let fitted = service.account.run(|| data.fit_without_loss(dir, &writer, &reader, self.reporter));
+            let fitted = service
+                .account
+                .run(|| data.fit_without_loss(dir, &writer, &reader, record.skips_save, self.reporter));
             return fitted.map_err(|why| {
                 anyhow!("the master would start empty, because {why:#}; its files are intact")
             });

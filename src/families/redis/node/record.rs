@@ -43,6 +43,9 @@ pub struct Record {
     /// True if the snapshot exists only to carry a server without persistence across its restart.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_stray_snapshot: bool,
+    /// True if the server stops without a snapshot, because its append-only files can be converted.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub skips_save: bool,
     /// Units that are masked while their package is installed.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub held_units: Vec<Unit>,
@@ -93,6 +96,7 @@ impl Record {
             keeps_aside: false,
             stopped: None,
             has_stray_snapshot: false,
+            skips_save: false,
             held_units: Vec::new(),
             neighbours: Vec::new(),
             lacks_server: false,

@@ -135,6 +135,21 @@ impl Node<'_> {
         Ok(())
     }
 
+    /// Returns whether a server without save points can get to `target` by a conversion of its append-only files, which is several
+    /// times faster than a save.
+    pub(super) fn can_skip_save(&self, running: &Running, target: &Build) -> Result<bool> {
+        let (data, writer, reader) = (running.data(), release_of(&running.info)?, target.release()?);
+        let never_saves = running.effective.has_config && running.effective.text("save").is_empty();
+        if !never_saves
+            || !data.needs_snapshot(&writer, &reader)
+            || !self.upgrade.hooks.set_aside.is_built_in()
+        {
+            return Ok(false);
+        }
+        let Server { dir, service, .. } = &running.server;
+        service.account.run(|| Ok(data.can_convert_log(dir, &writer, &reader, self.reporter)))
+    }
+
     /// Checks that a server without a master keeps its data when it restarts as `target`.
     pub(super) async fn check_survival(&self, running: &mut Running, target: &Build) -> Result<()> {
         let (data, writer, reader) = (running.data(), release_of(&running.info)?, target.release()?);
@@ -178,7 +193,8 @@ impl Node<'_> {
         let has_snapshot = record.server()?.dir.join(&record.data.snapshot).exists();
         // A replica resumes only from a snapshot. One that keeps nothing on disk gets none.
         let needs_snapshot = if self.has_only_copy(record) {
-            record.data.needs_snapshot(&writer, &record.target(self.request).build.release()?)
+            !record.skips_save
+                && record.data.needs_snapshot(&writer, &record.target(self.request).build.release()?)
         } else {
             self.request.master.is_some() && (record.data.appends || has_snapshot)
         };
