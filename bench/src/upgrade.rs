@@ -1,5 +1,7 @@
 //! Upgrades three nodes with millions of keys under writes, rolls them back, and compares each absence with a plain restart.
 
+mod single;
+
 use std::{
     fs, io,
     net::SocketAddr,
@@ -35,6 +37,9 @@ struct Arguments {
     /// Acknowledged writes per second. Another client adds 1 MB/s, which overruns the default backlog in a second.
     #[arg(long, default_value_t = 500)]
     writes: u32,
+    /// Measure the downtime of one server without replicas, which has these lines in its config.
+    #[arg(long, value_name = "LINES")]
+    single: Option<String>,
     /// The binary to measure, instead of the one built from this tree.
     #[arg(long)]
     segue: Option<PathBuf>,
@@ -71,19 +76,15 @@ struct Observed {
 }
 
 fn main() -> Result<()> {
-    let Arguments { keys, from, to, writes, segue } = Arguments::parse();
-    let mut site =
-        Site::new(&std::path::absolute(segue.map_or_else(build::sidecar, Ok)?)?, &[&from, &to], 3)?;
+    let Arguments { keys, from, to, writes, single, segue } = Arguments::parse();
+    let segue = std::path::absolute(segue.map_or_else(build::sidecar, Ok)?)?;
+    let mut site = Site::new(&segue, &[&from, &to], if single.is_some() { 1 } else { 3 })?;
+    site.nodes[0].configure(&format!("{}\n", single.as_deref().unwrap_or_default()))?;
     site.nodes[0].start(&from, &[])?;
-    let fill = "for i = ARGV[1], ARGV[2] do if i % 5 > 0 then redis.call('set', 'key:' .. i, redis.sha1hex(i)) \
-                else redis.call('hset', 'key:' .. i, 'id', i, 'name', 'someone', 'token', redis.sha1hex(i)) end end";
-    for first in (0..keys).step_by(BATCH_KEYS.try_into()?) {
-        redis::cmd("EVAL")
-            .arg(fill)
-            .arg(0)
-            .arg(first)
-            .arg(keys.min(first + BATCH_KEYS) - 1)
-            .exec(&mut site.nodes[0].connect()?)?;
+    fill(&site.nodes[0], keys)?;
+    if single.is_some() {
+        site.init(&[], "")?;
+        return single::measure(&site, &from, &to);
     }
     site.replicate()?;
     site.nodes[1..].iter().try_for_each(|node| node.start(&from, &[]))?;
@@ -113,6 +114,16 @@ fn main() -> Result<()> {
         history.writes.len(),
         peak >> 10
     );
+    Ok(())
+}
+
+fn fill(node: &Node, keys: u64) -> Result<()> {
+    let script = "for i = ARGV[1], ARGV[2] do if i % 5 > 0 then redis.call('set', 'key:' .. i, redis.sha1hex(i)) \
+                  else redis.call('hset', 'key:' .. i, 'id', i, 'name', 'someone', 'token', redis.sha1hex(i)) end end";
+    for first in (0..keys).step_by(BATCH_KEYS.try_into()?) {
+        let last = keys.min(first + BATCH_KEYS) - 1;
+        redis::cmd("EVAL").arg(script).arg(0).arg(first).arg(last).exec(&mut node.connect()?)?;
+    }
     Ok(())
 }
 
@@ -170,21 +181,25 @@ fn measure(site: &Site, from: &str, to: &str) -> Result<()> {
     Ok(())
 }
 
-/// Restarts a replica into the new release and back. Releases differ in how fast they save and load.
+/// Restarts a server into the new release and back. Releases differ in how fast they save and load.
 fn restart_by_hand(site: &Site, at: usize, from: &str, to: &str) -> Result<[Absence; 2]> {
     let node = &site.nodes[at];
-    let source = node.info()?.get("master_port").context("no master")?.to_owned();
+    let source = node.info()?.get("master_port").map(str::to_owned);
+    let arguments: Vec<_> = source.iter().flat_map(|port| ["--replicaof", "127.0.0.1", port]).collect();
     let restart = |release: &str, change_files: &dyn Fn() -> io::Result<()>| {
         let (absences, ()) = watch(site, || {
             node.stop()?;
             change_files()?;
-            node.start(release, &["--replicaof", "127.0.0.1", &source])
+            node.start(release, &arguments)
         })?;
         site.await_links().map(|()| absences[at])
     };
     let (snapshot, old_snapshot) = (node.dir.join("dump.rdb"), node.dir.join("old.rdb"));
-    let up = restart(to, &|| fs::hard_link(&snapshot, &old_snapshot))?;
-    Ok([up, restart(from, &|| fs::rename(&old_snapshot, &snapshot))?])
+    // A server with only an append-only file writes no snapshot.
+    let saves = node.settings()?.get("save").is_some_and(|points| !points.is_empty());
+    let up = restart(to, &|| if saves { fs::hard_link(&snapshot, &old_snapshot) } else { Ok(()) })?;
+    let back = restart(from, &|| if saves { fs::rename(&old_snapshot, &snapshot) } else { Ok(()) })?;
+    Ok([up, back])
 }
 
 /// Restarts a replica without its data, and returns the median time from its start until its link is up.
