@@ -191,6 +191,26 @@ pub struct Translation {
     pub second_connection: SecondConnection,
 }
 
+/// The sidecar's own files.
+///
+/// Every release reads the files of earlier ones. Most are replaced atomically, so a leftover `.tmp…` file can be deleted.
+///
+/// | file | content | if it is lost |
+/// |---|---|---|
+/// | `*.stream` | offset maps, in checksummed frames; the latest 1,024 | full sync |
+/// | `spoken.json` | the upgrade's pin | restored from the mesh |
+/// | `mesh/mesh.redb` | Raft log, vote and snapshot | restored by the other members |
+/// | `upgrade-before.json` | the server's version, settings and users | they aren't compared |
+/// | `host-PORT.json` | both builds and the config edits; for root in `/var/lib/segue-host` | the step fails |
+/// | `intercept-replicas.json` | up to 256 hosts with a replica outside the deployment | they are found again |
+/// | `fixed-address.json` | the server's addresses that lead to the master while the role is away | their clients reach a replica |
+/// | `client-scripts.json` | the scripts of carried clients | `NOSCRIPT` after a switchover |
+/// | `store-settings.json`, `upkeep.json` | settings to restore after a switchover or upgrade | they stay changed |
+/// | `upgrade-given.json` | the successor of a switchover without a commit point | |
+/// | `upgrade-*losses*.json` | loss counts | taken from the mesh |
+/// | `translation-*.json*` | the audit log and temporary settings | those settings end |
+/// | `master-moved.json`, `rehearsal.json`, `etcd-lease.json` | the latest hook run, rehearsal and lease | |
+/// | `*.running`, `*.repeating`, `*.lock`, `*.sock`, `intercept.installed` | running hooks, repeated steps, locks, sockets and the guard's rules | |
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StateDir {
     /// Directory of `state.dir`, created at start if it is missing.

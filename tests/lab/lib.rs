@@ -1,6 +1,18 @@
 //! The lab that the tests, the benchmarks and the demo share: real servers, local clusters, write loads and comparisons.
 //!
 //! Internal. It runs the sidecar as a process and must not depend on the crates that test with it.
+//!
+//! These environment variables control the tests:
+//!
+//! | variable | effect |
+//! |---|---|
+//! | `SEGUE_TIER` | `all` tries every case, and `idle` also asserts pauses. |
+//! | `SEGUE_SEED`, `PROPTEST_RNG_SEED` | Replay or vary randomized tests. |
+//! | `SEGUE_ONLY` | Selects servers or cases, such as `redis-8.10`. |
+//! | `CI=true` | Fails tests instead of skipping them. |
+//! | `SEGUE_ARTIFACT` | The binary or package that `packages::laptop` installs. |
+//! | `SEGUE_STORES`, `SEGUE_KAITAI`, `SEGUE_MODULES`, `SEGUE_FILES` | Directories of servers, Kaitai tools, modules, and snapshots to convert. |
+//! | `SEGUE_SCREENSHOTS` | A directory for pictures of the status page. |
 
 pub mod acked_writes;
 pub mod blockd;
