@@ -18,4 +18,5 @@ mod protocol_cli;
 mod reload;
 mod restart;
 mod root_hooks;
+mod supported;
 mod verdicts;
