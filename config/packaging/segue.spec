@@ -27,8 +27,11 @@ getent passwd segue >/dev/null ||
 if [ -d /run/systemd/system ]; then
     systemctl daemon-reload
     # The running sidecar starts the new binary, which takes over its sockets.
-    if [ "$1" -gt 1 ] && systemctl --quiet is-active segue; then
-        systemctl kill --kill-who=main --signal=SIGUSR2 segue
+    if [ "$1" -gt 1 ]; then
+        for sidecar in $(systemctl list-units --state=active --plain --no-legend 'segue*.service' |
+            grep -oE '^segue(-[0-9]+)?\.service'); do
+            systemctl kill --kill-who=main --signal=SIGUSR2 "$sidecar"
+        done
     fi
 fi
 
@@ -38,7 +41,12 @@ if [ "$1" = 0 ]; then
     for config in /etc/segue*/segue.toml; do
         [ ! -e "$config" ] || segue leave --check --config "$config" || exit 1
     done
-    [ ! -d /run/systemd/system ] || systemctl --quiet disable --now segue.service segue-host.socket
+    if [ -d /run/systemd/system ]; then
+        for unit in $(systemctl list-unit-files --plain --no-legend 'segue*' |
+            grep -oE '^segue(-[0-9]+)?(\.service|-host\.socket)'); do
+            systemctl --quiet disable --now "$unit"
+        done
+    fi
 fi
 
 %postun
