@@ -66,14 +66,23 @@ pub fn command() -> clap::Command {
             .arg(option("cluster", "Cluster that was deployed from this machine [default: the only one]"))
             .arg(option("node", "Node of that cluster to run this on"))
     }
-    let optional = |argument: Arg| argument.required(false);
     <Added>::extend(Cli::command())
         .mut_subcommands(|command| with_target(command, true))
-        .mut_subcommand("remove", |it| it.arg(super::deploy::skip_option()))
-        .mut_subcommand("upgrade", |upgrade| {
-            upgrade.mut_subcommand("start", |start| start.arg(confirm::yes_option()))
-        })
-        .mut_subcommand("rehearse", |it| it.mut_arg("to", optional).mut_arg("scratch", optional))
+        .mut_subcommands(with_added_options)
+}
+
+/// Adds the options that the released argument types can't hold. `mut_subcommand` would move a command to the end of the help.
+fn with_added_options(command: clap::Command) -> clap::Command {
+    let optional = |argument: Arg| argument.required(false);
+    match command.get_name() {
+        "remove" => command.arg(super::deploy::skip_option()),
+        "rehearse" => command.mut_arg("to", optional).mut_arg("scratch", optional),
+        "upgrade" => command.mut_subcommands(|inner| match inner.get_name() {
+            "start" => inner.arg(confirm::yes_option()),
+            _ => inner,
+        }),
+        _ => command,
+    }
 }
 
 pub struct Target {
@@ -170,8 +179,10 @@ impl Target {
                     connection.tunnel.keep_open(connection.shell, hosts.into_iter().cloned().collect());
                 let run =
                     upgrade::run_until(&args, operator.user.clone(), operator.terminal, Until::Decision);
-                match args.command {
-                    UpgradeCommand::Finalize(_) => self.finalize(run, &sidecar, operator).await,
+                match &args.command {
+                    UpgradeCommand::Finalize(args) => {
+                        self.finalize(run, args.action.json, &sidecar, operator).await
+                    }
                     _ => run.await,
                 }
             }
@@ -183,6 +194,7 @@ impl Target {
     async fn finalize(
         &self,
         finalize: impl Future<Output = Result<(), Failure>>,
+        json: bool,
         sidecar: &client::Sidecar,
         operator: &Operator,
     ) -> Result<(), Failure> {
@@ -199,6 +211,8 @@ impl Target {
         };
         if final_release().await?.is_none() {
             finalize.await?;
+        } else if json {
+            print(&format!("{:#}\n", client::get(sidecar, "/v1/upgrade").await?))?;
         }
         let Some(release) = final_release().await? else { return Ok(()) };
         let questions = Prompts::new(operator.asks);

@@ -7,7 +7,7 @@ use segue_ops::client;
 
 use super::{RequestArgs, UpgradeArgs, UpgradeCommand};
 use crate::cli::{
-    Failure, brief::fit, deploy::confirm, init::questions::Prompts, print, render::seconds,
+    Failure, brief::fit, deploy::confirm, init::questions::Prompts, print, render::seconds, status::typed,
     table::escape_control,
 };
 
@@ -30,22 +30,23 @@ pub fn is_wanted(given: &ArgMatches, has_terminal: bool) -> bool {
 /// Shows the downtime of an upgrade that has any, and asks.
 ///
 /// # Errors
-/// The operator declines.
+/// There is no plan, or the operator declines.
 pub async fn ask(args: &UpgradeArgs) -> Result<(), Failure> {
     let UpgradeCommand::Start(start) = &args.command else { return Ok(()) };
-    // The command itself reports why there is no plan.
-    let remarks =
-        remarks_of(&start.request).await.filter(|remarks| remarks.restarts_master && !start.request.json);
-    let Some(remarks) = remarks else { return Ok(()) };
+    if start.request.json {
+        return Ok(());
+    }
+    let remarks = remarks_of(&start.request).await?;
+    if !remarks.restarts_master {
+        return Ok(());
+    }
     print(&remarks_text(&remarks))?;
     confirm(&Prompts::new(true), false)
 }
 
-async fn remarks_of(args: &RequestArgs) -> Option<Remarks> {
-    let body = serde_json::to_vec(&args.request(None)).ok()?;
-    let plan =
-        client::request(&args.admin.sidecar().ok()?, Method::POST, "/v1/upgrade/plan", body).await.ok()?;
-    serde_json::from_value(plan).ok()
+async fn remarks_of(args: &RequestArgs) -> Result<Remarks, Failure> {
+    let body = serde_json::to_vec(&args.request(None)).map_err(Failure::failed)?;
+    typed(client::request(&args.admin.sidecar()?, Method::POST, "/v1/upgrade/plan", body).await?)
 }
 
 pub fn remarks_text(remarks: &Remarks) -> String {

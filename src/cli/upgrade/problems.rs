@@ -16,7 +16,9 @@ use super::{
 
 /// Returns a single finding if a sidecar reports that there is no master, or if the status shows none that answers.
 pub(super) fn no_master(status: &UpgradeStatus) -> Option<Cause> {
-    if let [single] = &*status.nodes {
+    if let [single] = &*status.nodes
+        && !single.reachable
+    {
         return single_is_down(single, status);
     }
     let has_shards = status.nodes.iter().any(|node| node.shard.is_some());
@@ -54,7 +56,7 @@ fn single_is_down(single: &UpgradeNode, status: &UpgradeStatus) -> Option<Cause>
     let is_going_on =
         status.transaction.as_ref().is_some_and(|upgrade| !upgrade.over && upgrade.paused.is_none());
     let is_restarting = is_going_on && single.part.as_ref().is_some_and(|part| part.heading.is_some());
-    if single.reachable || is_restarting {
+    if is_restarting {
         return None;
     }
     let problem = format!("The server of {} does not answer", escape_control(&single.id));
