@@ -24,6 +24,8 @@ use tokio::{
     process::Command,
 };
 
+/// State directory of `segue-host@.service`. The sidecar's user must not control what root reads.
+pub const ROOT_STATE_DIR: &str = "/var/lib/segue-host";
 /// Size up to which a request is read.
 const REQUEST_BYTES_MAX: u64 = 64 << 10;
 /// Shortest and longest time between two checks of a condition that a step waits for.

@@ -125,14 +125,13 @@ impl Process {
     /// # Errors
     /// The process has exited.
     pub fn account(self) -> Result<Account> {
-        let status = self.read("status");
         let numbers = |name: &str| -> Vec<u32> {
-            let line = status.lines().find_map(|line| line.strip_prefix(name)).unwrap_or_default();
-            line.split_whitespace().filter_map(|number| number.parse().ok()).collect()
+            let field = self.status(name).unwrap_or_default();
+            field.split_whitespace().filter_map(|number| number.parse().ok()).collect()
         };
         let effective =
             |name| numbers(name).get(1).copied().with_context(|| format!("process {} has exited", self.pid));
-        Ok(Account { uid: effective("Uid:")?, gid: effective("Gid:")?, groups: numbers("Groups:") })
+        Ok(Account { uid: effective("Uid")?, gid: effective("Gid")?, groups: numbers("Groups") })
     }
 
     /// Returns the hard limit of open files.

@@ -69,6 +69,14 @@ impl Supervisor {
     }
 }
 
+/// Returns the name of a process's parent, unless the process has been orphaned.
+#[must_use]
+pub fn parent_name(process: Process) -> Option<String> {
+    let name = process.parent().filter(|parent| parent.pid != 1)?.status("Name")?;
+    // A user's systemd adopts the orphans of that user's sessions.
+    Some(name).filter(|name| name != "systemd")
+}
+
 /// Returns the name of a process's program, and that of its script if the program is Python.
 fn names_of(process: Process) -> Vec<String> {
     let name = |word: &String| word.rsplit('/').next().unwrap_or_default().to_owned();

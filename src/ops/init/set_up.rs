@@ -13,6 +13,7 @@ use segue_config::StoreAddress;
 use segue_hosts::{
     account::Account,
     command::{run, tool},
+    helper::ROOT_STATE_DIR,
     hooks::check_program,
     packages::CACHE,
     process::Process,
@@ -31,7 +32,6 @@ const INTERCEPT: &str = "intercept.conf";
 pub(crate) const WITHHELD: &str = "withheld.conf";
 /// Drop-in that starts the sidecar before a server whose unit has none of the usual names.
 const ORDER: &str = "order.conf";
-const HOST_STATE_DIR: &str = "/var/lib/segue-host";
 const POLKIT_RULE: &str = "/etc/polkit-1/rules.d/50-segue-hooks.rules";
 const TOOL_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 
@@ -194,7 +194,7 @@ pub fn remove(instance: Instance) -> Result<&'static str> {
     files.extend([INTERCEPT, WITHHELD, ORDER].map(|name| instance.drop_in(name)));
     let is_last = Instance::installed().iter().all(|other| *other == instance);
     if is_last {
-        dirs.extend([HOST_STATE_DIR, CACHE].map(str::to_owned));
+        dirs.extend([ROOT_STATE_DIR, CACHE].map(str::to_owned));
         files.extend([format!("{UNIT_DIR}/{HOOK_UNIT}"), POLKIT_RULE.to_owned()]);
     }
     for dir in dirs.iter().filter(|dir| Path::new(dir).exists()) {

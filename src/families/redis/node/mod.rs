@@ -45,7 +45,7 @@ use segue_base::atomic_file;
 use segue_config::{Config, Credentials, Upgrade, hook::Hook, host::Host};
 use segue_core::Release;
 use segue_hosts::{
-    helper::{Reporter, Request, Task},
+    helper::{ROOT_STATE_DIR, Reporter, Request, Task},
     process::{available_bytes, is_listened_on},
     properties::Properties,
 };
@@ -60,9 +60,6 @@ use record::{Record, Side};
 pub(crate) use sentinels::watched;
 use server::{Running, Server};
 pub(crate) use server::{is_sentinel, log_tail};
-
-/// State directory of `segue-host@.service`. The sidecar's user must not control what root reads.
-const ROOT_STATE_DIR: &str = "/var/lib/segue-host";
 
 /// This node, for the duration of one task.
 struct Node<'a> {
@@ -259,7 +256,7 @@ impl Node<'_> {
         let lost = server.service.properties.as_ref().map(Properties::out_of_reach).unwrap_or_default();
         if !lost.is_empty() {
             self.reporter.note(format!(
-                "the sidecar can't give the restarted server {}: start the sidecar with the same",
+                "the sidecar can't give the restarted server {}: start the sidecar with those settings too",
                 lost.join(", ")
             ));
         }

@@ -12,10 +12,14 @@ use anyhow::{Context, Result, anyhow, ensure};
 use segue_base::atomic_file;
 use segue_config::{StoreAddress, host::HostKind};
 use segue_core::Release;
-use segue_hosts::{helper::Reporter, packages::Packages, process::Process, systemd::Unit};
+use segue_hosts::{
+    helper::{ROOT_STATE_DIR, Reporter},
+    packages::Packages,
+    process::Process,
+    systemd::Unit,
+};
 
 use super::{
-    ROOT_STATE_DIR,
     builds::{self, Build},
     install::Installer,
     neighbours,
@@ -30,7 +34,7 @@ const RECORD_FILE: &str = "sentinels.json";
 pub struct Goal {
     pub release: Release,
     pub kind: HostKind,
-    /// The cluster's servers. A host at which no Sentinel watches one of them is left alone.
+    /// The cluster's servers. A Sentinel that monitors none of them is left alone.
     pub servers: Vec<StoreAddress>,
 }
 
@@ -43,10 +47,17 @@ pub fn check(goal: &Goal) -> Result<()> {
 /// Restarts the Sentinels with the release, or else with their old build again. A rerun completes an interrupted call.
 pub async fn upgrade(goal: &Goal, reporter: &Reporter) -> Result<()> {
     let record_file = &Path::new(ROOT_STATE_DIR).join(RECORD_FILE);
-    let interrupted: Option<Record> = atomic_file::read_json(record_file)?;
-    let Some(mut record) = interrupted.map_or_else(|| plan(goal), |record| Ok(Some(record)))? else {
-        return Ok(());
-    };
+    // The interrupted call may have been for another release or cluster, so a new plan follows it.
+    if let Some(interrupted) = atomic_file::read_json(record_file)? {
+        switch(interrupted, record_file, reporter).await?;
+    }
+    match plan(goal)? {
+        Some(record) => switch(record, record_file, reporter).await,
+        None => Ok(()),
+    }
+}
+
+async fn switch(mut record: Record, record_file: &Path, reporter: &Reporter) -> Result<()> {
     fs::DirBuilder::new().recursive(true).mode(0o700).create(ROOT_STATE_DIR)?;
     record.save(record_file)?;
 
@@ -72,7 +83,8 @@ pub async fn upgrade(goal: &Goal, reporter: &Reporter) -> Result<()> {
 /// Returns `None` if there is nothing to do.
 fn plan(goal: &Goal) -> Result<Option<Record>> {
     let ours = resolve(&goal.servers);
-    let (mut sentinels, mut watches_cluster) = (Vec::new(), false);
+    let mut sentinels = Vec::new();
+    let mut foreign_ports = Vec::new();
     for process in Process::all().filter(|process| is_sentinel(*process)) {
         let (Some(address), Some(unit)) = (process.addresses().first().copied(), Unit::of(process)) else {
             continue;
@@ -83,14 +95,26 @@ fn plan(goal: &Goal) -> Result<Option<Record>> {
         let (sentinel, files) =
             Server::with_config(process, address.port(), PathBuf::from(config), build.product.clone())?;
         let servers: Vec<_> = watched(&files).into_iter().map(|(_, address)| address).collect();
-        watches_cluster |= !resolve(&servers).is_disjoint(&ours);
         // A package may have replaced the binary without a restart.
         let is_replaced = process.link("exe").is_none_or(|program| !program.exists());
-        if is_replaced || !build.belongs_to(&goal.release) {
+        if !is_replaced && build.belongs_to(&goal.release) {
+            continue;
+        }
+        if resolve(&servers).is_disjoint(&ours) {
+            foreign_ports.push(address.port());
+        } else {
             sentinels.push((sentinel, build));
         }
     }
-    let Some((first, running)) = sentinels.first().filter(|_| watches_cluster) else { return Ok(None) };
+    let Some((first, running)) = sentinels.first() else { return Ok(None) };
+    if let Some(port) = foreign_ports.first() {
+        ensure!(
+            goal.kind != HostKind::Packages,
+            "the Sentinel shares its package with the one on port {port}, which monitors only other clusters: install {} there \
+             yourself, and restart both",
+            goal.release
+        );
+    }
     let others = neighbours::find(None, &[])?;
     ensure!(
         others.is_empty() || goal.kind != HostKind::Packages,

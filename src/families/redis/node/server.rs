@@ -146,11 +146,16 @@ impl Server {
 
     /// Returns its supervisor, unless that is systemd.
     pub fn supervisor(&self) -> Option<Supervisor> {
+        Supervisor::of(self.foreground_process()?, &self.config)
+    }
+
+    /// Returns its process if the parent of that could be a supervisor.
+    pub fn foreground_process(&self) -> Option<Process> {
         // A daemon's parent has only adopted it.
         if self.service.unit.is_some() || self.daemonize.as_deref() == Some("yes") {
             return None;
         }
-        Supervisor::of(Process::listening(self.service.port, None)?, &self.config)
+        Process::listening(self.service.port, None)
     }
 
     pub fn read(&self) -> Result<ServerFiles> {

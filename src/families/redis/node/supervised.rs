@@ -10,7 +10,7 @@ use segue_base::atomic_file;
 use segue_config::{StoreAddress, host::HostKind};
 use segue_hosts::{
     process::is_listened_on,
-    supervisor::{Entry, Supervisor},
+    supervisor::{self, Entry, Supervisor},
 };
 
 use super::{Node, record::Record, server::Server};
@@ -18,7 +18,10 @@ use super::{Node, record::Record, server::Server};
 impl Node<'_> {
     /// Refuses a server that a supervisor would restart behind Segue's back, or later with the old build.
     pub(super) fn check_supervisor(&self, server: &Server) -> Result<()> {
-        let Some(Supervisor { name, entry }) = server.supervisor() else { return Ok(()) };
+        let Some(Supervisor { name, entry }) = server.supervisor() else {
+            self.note_unknown_parent(server);
+            return Ok(());
+        };
         let problem = format!("the server runs under {name}, which Segue doesn't manage");
         let Some(entry) = entry.filter(|_| matches!(self.host.kind, HostKind::Directory(_))) else {
             bail!(
@@ -35,6 +38,16 @@ impl Node<'_> {
             "{problem}: add these hooks to {}, and reload the sidecar\n{hooks}",
             self.host.config_file.display()
         )
+    }
+
+    /// Warns about a parent that Segue doesn't recognize. It can't be refused, because it may just be a terminal.
+    fn note_unknown_parent(&self, server: &Server) {
+        if let Some(parent) = server.foreground_process().and_then(supervisor::parent_name) {
+            self.reporter.note(format!(
+                "the server is a child of {parent}. If that restarts it, write the hooks stop, install and start (docs/hooks.md, \
+                 Other supervisors)"
+            ));
+        }
     }
 }
 
