@@ -42,6 +42,12 @@ impl StoreAddress {
         Self { host: self.host.clone(), port }
     }
 
+    /// Returns whether the host is `localhost` or a loopback address.
+    #[must_use]
+    pub fn is_loopback(&self) -> bool {
+        self.host == "localhost" || self.socket_addr().is_some_and(|address| address.ip().is_loopback())
+    }
+
     /// Returns the socket address, or `None` if the host is a name.
     #[must_use]
     pub fn socket_addr(&self) -> Option<SocketAddr> {

@@ -117,8 +117,7 @@ pub(super) fn check(
     if let (Some(file), None) = (&raw.password_file, &raw.user) {
         file.problem(problems, "a password requires a user name; set etcd_user");
     }
-    if let Some(remote) =
-        endpoints.iter().find(|endpoint| !endpoint.tls && !mesh::is_loopback(&endpoint.address))
+    if let Some(remote) = endpoints.iter().find(|endpoint| !endpoint.tls && !endpoint.address.is_loopback())
         && let Some(user) = &raw.user
     {
         user.warning(problems, format!("its password is sent to {remote} unencrypted; use https"));

@@ -103,7 +103,7 @@ pub(super) fn check(
         let message = format!("{} members are too many; expected at most {MEMBERS_MAX}", members.len());
         problems.add(raw.line, "[mesh]", message);
     }
-    if !has_tls && let Some(remote) = members.iter().find(|member| !is_loopback(&member.address)) {
+    if !has_tls && let Some(remote) = members.iter().find(|member| !member.address.is_loopback()) {
         let message = format!(
             "member \"{}\" is at {}, which requires TLS because it is not a loopback address; set \
              certificate_file, key_file and ca_file",
@@ -144,8 +144,4 @@ pub(super) fn missing(node: Option<&RawStore>, peers: &[RawStore], problems: &mu
             problems.add(id.line, format!("{title} witness"), message);
         }
     }
-}
-
-pub(super) fn is_loopback(address: &StoreAddress) -> bool {
-    address.host() == "localhost" || address.socket_addr().is_some_and(|address| address.ip().is_loopback())
 }

@@ -171,9 +171,7 @@ impl Plan {
 /// Returns whether a peer's server has the address of this node's, and other hosts can have it too.
 fn has_peer_on_own_host(config: &Config) -> bool {
     let Some(own) = &config.node.store else { return false };
-    let is_loopback =
-        own.host() == "localhost" || own.socket_addr().is_some_and(|own| own.ip().is_loopback());
-    !is_loopback && config.peers.iter().any(|peer| peer.store.host() == own.host())
+    !own.is_loopback() && config.peers.iter().any(|peer| peer.store.host() == own.host())
 }
 
 #[cfg(test)]

@@ -288,9 +288,7 @@ fn left_to_sidecars() -> StepError {
 /// towards the old master.
 #[must_use]
 pub fn reachable_from(own: &StoreAddress, old: Option<&StoreAddress>) -> StoreAddress {
-    let is_loopback =
-        own.socket_addr().is_some_and(|own| own.ip().is_loopback()) || own.host() == "localhost";
-    let towards = old.and_then(StoreAddress::socket_addr).filter(|_| is_loopback);
+    let towards = old.and_then(StoreAddress::socket_addr).filter(|_| own.is_loopback());
     let source = towards.and_then(|old| net::source_ip(old).ok());
     source.map_or_else(|| own.clone(), |ip| SocketAddr::new(ip, own.port()).into())
 }

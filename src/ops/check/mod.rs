@@ -17,7 +17,7 @@ mod stores;
 
 use std::{ffi::OsStr, net::SocketAddr, sync::Arc};
 
-use segue_config::{Config, LinkTarget, ReleaseSetting, StoreAddress};
+use segue_config::{Config, LinkTarget, ReleaseSetting};
 use segue_core::{Protocol, Release};
 use segue_store::{
     driver::{ConnectOptions, Probe},
@@ -87,7 +87,7 @@ async fn store_warnings(
     wording: &Wording,
 ) -> Vec<String> {
     let node = &config.node;
-    let Some(store) = node.store.as_ref().filter(|store| is_on_loopback(store)) else { return Vec::new() };
+    let Some(store) = node.store.as_ref().filter(|store| store.is_loopback()) else { return Vec::new() };
     let options = ConnectOptions {
         address: store.clone(),
         credentials: node.credentials.clone(),
@@ -113,11 +113,6 @@ async fn store_warnings(
         warnings.push(format!("[[link]] listen = \"{listen}\": {}", wording.unprotected));
     }
     warnings
-}
-
-/// Returns whether a server takes connections of the sidecar for those of a client on its own host.
-fn is_on_loopback(store: &StoreAddress) -> bool {
-    store.host() == "localhost" || store.socket_addr().is_some_and(|address| address.ip().is_loopback())
 }
 
 /// Returns an address at which clients of other hosts reach this node's server without a certificate.

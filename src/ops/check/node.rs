@@ -94,9 +94,9 @@ pub async fn check(
 fn note_shared_host(config: &Config, shard: &[PeerName], master: Option<&PeerName>, findings: &mut Findings) {
     let Some(own) = config.node.store.as_ref().filter(|_| master == Some(&config.node.id)) else { return };
     let replicas: Vec<_> = shard.iter().filter_map(|node| config.peer(node)).collect();
-    let is_local = own.socket_addr().is_some_and(|own| own.ip().is_loopback());
-    if !is_local && !replicas.is_empty() && replicas.iter().all(|replica| replica.store.host() == own.host())
-    {
+    let shares_host =
+        !replicas.is_empty() && replicas.iter().all(|replica| replica.store.host() == own.host());
+    if shares_host && !own.is_loopback() {
         let text = format!(
             "the master and all its replicas run on {}, so a failure of that host takes them all",
             own.host()
@@ -125,4 +125,32 @@ async fn shard(config: &Config, driver: &dyn Store) -> (Vec<PeerName>, Option<Pe
         }
     }
     (nodes.into_iter().map(|(node, _)| node).collect(), master)
+}
+
+#[cfg(test)]
+mod tests {
+    use segue_config::KnownProtocol;
+
+    use super::*;
+
+    fn notes_for([master, first, second]: [&str; 3]) -> usize {
+        let text = format!(
+            "[node]\nid = \"n1\"\nprotocol = \"redis\"\nstore = \"{master}:7001\"\n\
+             [[peer]]\nid = \"n2\"\nstore = \"{first}:7002\"\n[[peer]]\nid = \"n3\"\nstore = \"{second}:7003\"\n\
+             [[link]]\nlisten = \"127.0.0.1:7401\"\nto = \"store\"\n"
+        );
+        let protocols = [KnownProtocol { name: "redis", releases: &[], bus_port_offset: None }];
+        let config = Config::parse("segue.toml".as_ref(), &text, &protocols).unwrap();
+        let replicas: Vec<_> = config.peers.iter().map(|peer| peer.id.clone()).collect();
+        let mut findings = Findings::default();
+        note_shared_host(&config, &replicas, Some(&config.node.id), &mut findings);
+        findings.0.len()
+    }
+
+    #[test]
+    fn a_shard_whose_copies_are_all_on_one_host_gets_a_note() {
+        assert_eq!(notes_for(["10.0.0.1"; 3]), 1);
+        assert_eq!(notes_for(["10.0.0.1", "10.0.0.1", "10.0.0.2"]), 0);
+        assert_eq!(notes_for(["localhost"; 3]), 0);
+    }
 }

@@ -12,7 +12,7 @@ use super::{
 };
 use crate::{
     Error,
-    init::{Instance, Ports, Questions, SLOTS_MAX},
+    init::{Instance, Ports, Questions},
 };
 
 /// Returns the nodes in a config on the first host. There are none if it has no config.
@@ -43,7 +43,7 @@ pub fn hosts(first: &Destination, options: &Options, questions: &dyn Questions) 
     Ok(hosts)
 }
 
-/// Reads the config of the server on this port, or else that of the host's first sidecar.
+/// Reads the config of the server on this port. Without a port, all sidecars of the host must belong to one cluster.
 fn read_config(shell: &mut Shell, port: Option<u16>) -> Result<Option<Members>, Error> {
     let directories = shell.run("ls -d /etc/segue /etc/segue-*")?.stdout;
     let mut configs = Vec::new();
@@ -51,16 +51,22 @@ fn read_config(shell: &mut Shell, port: Option<u16>) -> Result<Option<Members>, 
         shell.instance = instance;
         configs.extend(Some(access::installed_members(shell)?).filter(|members| !members.node.id.is_empty()));
     }
-    let wanted =
-        configs.iter().position(|members| members.node.store.as_ref().map(StoreAddress::port) == port);
-    Ok(configs.into_iter().nth(wanted.unwrap_or_default()))
+    if let Some(port) = port {
+        configs.retain(|members| members.node.store.as_ref().is_some_and(|store| store.port() == port));
+    }
+    // The sidecars of a Redis Cluster's nodes know each other, so any of them leads to the same cluster.
+    if let [first, others @ ..] = &*configs
+        && !others.iter().all(|other| first.peer.iter().any(|peer| peer.id == other.node.id))
+    {
+        let host = &shell.destination.host;
+        return Err(Error::invalid(format_args!(
+            "{host} has sidecars of several clusters: select one with --store {host}:PORT"
+        )));
+    }
+    Ok(configs.into_iter().next())
 }
 
 /// Returns the admin port of a peer that shares its host, which follows from its port in the mesh.
 fn admin_port_of(member: &Member) -> Option<u16> {
-    let mesh = member.mesh.as_ref()?.port();
-    (0..SLOTS_MAX)
-        .filter_map(|slot| Ports::of(slot, None, false))
-        .find(|ports| ports.mesh == mesh)
-        .map(|ports| ports.admin)
+    Some(Ports::with_mesh_port(member.mesh.as_ref()?.port())?.admin)
 }

@@ -52,7 +52,7 @@ impl Visited {
         let (Some(server), host) = (self.server(), &self.shell.destination.host) else { return Ok(()) };
         if server.is_beside(server.port) {
             return Err(Error::failed(format_args!(
-                "several servers on {host} use port {}, each on an address of its own: use segue init with --links",
+                "several servers on {host} use port {}, each on an address of its own: use segue init with --links, and write hooks",
                 server.port
             )));
         }

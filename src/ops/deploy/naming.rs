@@ -7,7 +7,7 @@ use segue_config::StoreAddress;
 use super::discover::Visited;
 use crate::{
     Error,
-    init::{Instance, Ports, SLOTS_MAX},
+    init::{Instance, Ports, SLOTS_MAX, USUAL},
 };
 
 /// A member of the mesh, deployed or not.
@@ -86,18 +86,14 @@ fn choose_id(host: &Visited, address: &str, taken: &BTreeMap<String, StoreAddres
 }
 
 fn choose_ports(host: &Visited, earlier: &[Named]) -> Result<Ports, Error> {
-    let of_slot = |slot: u16| Ports::of(slot, None, false);
     if let Some(mesh) = host.members.mesh.listen.as_ref().map(StoreAddress::port) {
-        let usual = (0..SLOTS_MAX).filter_map(of_slot).find(|ports| ports.mesh == mesh).or(of_slot(0));
-        return usual
-            .map(|usual| Ports { mesh, ..usual })
-            .ok_or_else(|| Error::failed("there are no usual ports"));
+        return Ok(Ports::with_mesh_port(mesh).unwrap_or(Ports { mesh, ..USUAL }));
     }
     let beside: Vec<_> =
         earlier.iter().filter(|other| other.host.inspection.ips == host.inspection.ips).collect();
     let free = host.inspection.free_slots.clone().unwrap_or(vec![0]);
     let slot = free.into_iter().find(|slot| beside.iter().all(|other| other.ports.slot != *slot));
-    slot.and_then(of_slot).ok_or_else(|| {
+    slot.and_then(|slot| Ports::of(slot, None, false)).ok_or_else(|| {
         let host = &host.shell.destination.host;
         Error::failed(format_args!("{host} would need more than {SLOTS_MAX} sidecars, or their ports are in use: use segue init with --ports"))
     })

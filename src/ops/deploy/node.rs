@@ -22,7 +22,7 @@ use serde_json::{Value, json};
 
 use super::members::Members;
 use crate::init::{
-    Instance, Ports, SLOTS_MAX,
+    Instance, Ports,
     hooks::PASSWORD_FILE,
     keys,
     set_up::{self, PROGRAM},
@@ -265,11 +265,7 @@ fn free_slots(installed: &[Installed]) -> Vec<u16> {
         let listeners = [ports.mesh, ports.admin, ports.metrics].into_iter().chain(ports.intercepting());
         !taken.contains(&ports.mesh) && !listeners.into_iter().any(is_listened_on)
     };
-    (0..SLOTS_MAX)
-        .filter_map(|slot| Ports::of(slot, None, false))
-        .filter(is_free)
-        .map(|ports| ports.slot)
-        .collect()
+    Ports::of_all_slots().filter(is_free).map(|ports| ports.slot).collect()
 }
 
 /// Returns the members that the server or its sidecar's config refers to.

@@ -2,7 +2,6 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    net::IpAddr,
     sync::Arc,
     time::Duration,
 };
@@ -30,7 +29,7 @@ pub struct Node {
 
 impl Node {
     pub fn is_on_loopback(&self) -> bool {
-        is_loopback(&self.address)
+        self.address.is_loopback()
     }
 }
 
@@ -112,7 +111,7 @@ pub async fn find(
         waiting.extend(description.neighbours.iter().map(|other| (other.clone(), Some(address.clone()))));
         match found.get_mut(&description.run_id) {
             // Other hosts can't use an address of loopback.
-            Some((known, _)) if is_loopback(known) && !is_loopback(&address) => *known = address,
+            Some((known, _)) if known.is_loopback() && !address.is_loopback() => *known = address,
             Some(_) => {}
             None => {
                 found.insert(description.run_id.clone(), (address, description));
@@ -169,10 +168,6 @@ fn named(mut stores: Vec<(StoreAddress, StoreDescription)>) -> Vec<Node> {
     stores.sort_by_key(|(address, _)| (address.socket_addr(), address.clone()));
     let node = |(at, (address, description))| Node { id: format!("n{at}"), address, description };
     (1..).zip(stores).map(node).collect()
-}
-
-pub fn is_loopback(address: &StoreAddress) -> bool {
-    address.host() == "localhost" || address.host().parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
 }
 
 #[cfg(test)]

@@ -68,6 +68,16 @@ impl Ports {
         })
     }
 
+    /// Returns the usual ports of each sidecar that a host can have.
+    pub fn of_all_slots() -> impl Iterator<Item = Self> {
+        (0..SLOTS_MAX).filter_map(|slot| Self::of(slot, None, false))
+    }
+
+    /// Returns the usual ports that include this mesh port.
+    pub fn with_mesh_port(mesh: u16) -> Option<Self> {
+        Self::of_all_slots().find(|ports| ports.mesh == mesh)
+    }
+
     /// Returns the ports at which the sidecar accepts intercepted connections, inbound and outbound.
     pub fn intercepting(self) -> [u16; 2] {
         [INBOUND_LISTEN_PORT_DEFAULT, OUTBOUND_LISTEN_PORT_DEFAULT]

@@ -41,7 +41,7 @@ use crate::{Error, token};
 pub use cluster::Node;
 use config::Content;
 pub use config::{Member, Way};
-pub(crate) use config::{Ports, SLOTS_MAX};
+pub(crate) use config::{Ports, SLOTS_MAX, USUAL};
 pub(crate) use files::create_folder;
 use files::{replace, write_new};
 use hooks::{Hook, PASSWORD_FILE, REQUIRED, Recipes, SYSTEM_FOLDER, Starter};

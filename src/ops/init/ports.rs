@@ -67,7 +67,7 @@ async fn examine(plan: &Plan, member: &Member, probe: &dyn Probe) -> Found {
     let mut needed = vec![mesh];
     needed.extend((has_links && plan.has_shards).then_some(bus_link));
     // These two listen on loopback.
-    needed.extend([admin, metrics].into_iter().filter(|_| cluster::is_loopback(&host)));
+    needed.extend([admin, metrics].into_iter().filter(|_| host.is_loopback()));
     for port in needed {
         if is_in_use(port).await {
             return Found::Taken(port);
@@ -76,7 +76,7 @@ async fn examine(plan: &Plan, member: &Member, probe: &dyn Probe) -> Found {
     if !has_links && member.store.is_some() && is_in_use(INBOUND_LISTEN_PORT_DEFAULT).await {
         return Found::Interception;
     }
-    let may_have_other = mesh != USUAL.mesh && !cluster::is_loopback(&host);
+    let may_have_other = mesh != USUAL.mesh && !host.is_loopback();
     if may_have_other && is_in_use(USUAL.mesh).await { Found::Sidecar } else { Found::Nothing }
 }
 
