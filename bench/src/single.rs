@@ -1,17 +1,10 @@
 //! The downtime of a server without replicas, relative to a plain restart. That restart goes back with files that the old release
 //! has written, and so without the newest data.
 
-use std::time::Duration;
-
-use anyhow::{Context, Result, ensure};
-use segue_lab::{
-    child::wait_for,
-    inited::{Node, Site},
-};
+use anyhow::{Result, ensure};
+use segue_lab::inited::Site;
 
 use super::{REPEATS, Samples, median, restart_by_hand, watch};
-
-const WRITE_TIME_MAX: Duration = Duration::from_secs(300);
 
 pub fn measure(site: &Site, from: &str, to: &str) -> Result<()> {
     let server = &site.nodes[0];
@@ -19,13 +12,13 @@ pub fn measure(site: &Site, from: &str, to: &str) -> Result<()> {
     let mut times = commands.map(|_| Samples::default());
     for round in 1..=REPEATS {
         println!("round {round}");
-        rewrite_files(server)?;
+        server.rewrite_files()?;
         for (times, absence) in times.iter_mut().zip(restart_by_hand(site, 0, from, to)?) {
             println!("  plain restart: {absence:.1?}");
             times.plain.push(absence.total());
         }
         for (times, command) in times.iter_mut().zip(commands) {
-            rewrite_files(server)?;
+            server.rewrite_files()?;
             let count: u64 = server.ask("INCR restarts")?;
             let (absences, _) = watch(site, || site.upgrade(command))?;
             ensure!(server.ask::<u64>("GET restarts")? == count, "the newest write is lost");
@@ -39,17 +32,4 @@ pub fn measure(site: &Site, from: &str, to: &str) -> Result<()> {
         println!("{command}: down for {ratio:.2} times a plain restart of {plain:.1?}");
     }
     Ok(())
-}
-
-/// Has the running release rewrite the append-only file, if there is one.
-fn rewrite_files(server: &Node) -> Result<()> {
-    let await_idle = || {
-        let is_idle = || Ok((server.info()?.get("aof_rewrite_in_progress") == Some("0")).then_some(()));
-        wait_for(WRITE_TIME_MAX, is_idle)?.context("the rewrite doesn't end")
-    };
-    if server.info()?.get("aof_enabled") == Some("1") {
-        await_idle()?;
-        server.ask::<()>("BGREWRITEAOF")?;
-    }
-    await_idle()
 }

@@ -264,6 +264,20 @@ impl Node {
         Info::ask(&mut self.connect()?, "default")
     }
 
+    /// Has the running release rewrite the append-only file, if there is one, and waits for the result.
+    pub fn rewrite_files(&self) -> Result<()> {
+        const WRITE_TIME_MAX: Duration = Duration::from_secs(300);
+        let await_idle = || {
+            let is_idle = || Ok((self.info()?.get("aof_rewrite_in_progress") == Some("0")).then_some(()));
+            wait_for(WRITE_TIME_MAX, is_idle)?.context("the rewrite doesn't end")
+        };
+        if self.info()?.get("aof_enabled") == Some("1") {
+            await_idle()?;
+            self.ask::<()>("BGREWRITEAOF")?;
+        }
+        await_idle()
+    }
+
     pub fn settings(&self) -> Result<BTreeMap<String, String>> {
         self.ask("CONFIG GET *")
     }

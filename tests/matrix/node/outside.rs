@@ -25,11 +25,8 @@ fn a_single_server_keeps_its_data_in_both_directions() -> Result<()> {
         for element in ["old", "new"] {
             site.upgrade("start --to redis-8.0")?;
             server.ask::<()>(&format!("RPUSH list {element}"))?;
-            if element == "old" && persistence.contains("appendonly") {
-                server.ask::<()>("BGREWRITEAOF")?;
-                let is_done =
-                    || Ok((server.info()?.get("aof_rewrite_in_progress") == Some("0")).then_some(()));
-                wait_for(SYNC_TIME_MAX, is_done)?.context("the rewrite doesn't end")?;
+            if element == "old" {
+                server.rewrite_files()?;
             }
             site.upgrade("rollback")?;
         }
@@ -112,20 +109,33 @@ fn a_server_without_a_unit_keeps_the_properties_of_its_process() -> Result<()> {
     Ok(())
 }
 
-#[test]
-fn a_server_under_an_unknown_supervisor_is_refused() -> Result<()> {
-    let mut site = site(&RELEASES, 1, "daemonize no\n")?;
-    let supervisor = site.nodes[0].dir.join("s6-supervise");
-    std::os::unix::fs::symlink("/bin/sh", &supervisor)?;
-    let mut start = Command::new(supervisor);
+/// Starts the only server in the foreground, as the child of a shell with this name.
+fn start_under(site: &mut Site, parent: &str) -> Result<ChildProcess> {
+    let program = site.nodes[0].dir.join(parent);
+    std::os::unix::fs::symlink("/bin/sh", &program)?;
+    let mut start = Command::new(program);
     start.args(["-c", "\"$@\"; exit", "sh"]).arg(Store::want(RELEASES[0])?.server).arg(site.nodes[0].file());
-    let _supervisor = ChildProcess::spawn(&mut start)?;
+    let parent = ChildProcess::spawn(&mut start)?;
     site.await_links()?;
     site.init(&[], "")?;
+    Ok(parent)
+}
+
+#[test]
+fn a_server_under_a_supervisor_without_hooks_is_refused() -> Result<()> {
+    let mut site = site(&RELEASES, 1, "daemonize no\n")?;
+    let _supervisor = start_under(&mut site, "s6-supervise")?;
     for command in ["check --live", "upgrade start --to redis-8.0 --wait"] {
         assert_fails_with(site.segue(0, command), &["s6-supervise"])?;
     }
     assert_all_run(&site, RELEASES[0])
+}
+
+#[test]
+fn a_server_with_an_unknown_parent_gets_a_note() -> Result<()> {
+    let mut site = site(&RELEASES, 1, "daemonize no\n")?;
+    let _parent = start_under(&mut site, "babysitter")?;
+    await_text(&site, "check --live", "babysitter")
 }
 
 #[test]

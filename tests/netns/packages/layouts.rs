@@ -1,7 +1,7 @@
 //! Layouts other than one server of a replicated set on each host, from the laptop: up, back, up and out.
 
 use std::{
-    sync::atomic::{AtomicBool, Ordering::Relaxed},
+    sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed},
     thread,
 };
 
@@ -130,16 +130,25 @@ fn one_of_two_groups_is_upgraded_while_the_other_restarts() -> Result<()> {
 
     site.expect(DEPLOY, 2, &["db1 has servers of several clusters", "--store db1:6379 or --store db1:6380"])?;
     let is_over = AtomicBool::new(false);
+    let restart_count = AtomicUsize::new(0);
     thread::scope(|scope| {
         let restarts = scope.spawn(|| {
-            let mut machines = site.machines.iter().cycle().take_while(|_| !is_over.load(Relaxed));
-            machines.try_for_each(|machine| restart_other(machine).map(|()| thread::sleep(RESTART_PERIOD)))
+            for machine in site.machines.iter().cycle().take_while(|_| !is_over.load(Relaxed)) {
+                restart_other(machine)?;
+                restart_count.fetch_add(1, Relaxed);
+                thread::sleep(RESTART_PERIOD);
+            }
+            anyhow::Ok(())
         });
-        let done = site.expect("segue deploy --store db1:6379 --ssh admin", 0, &["ready:"]).and_then(|_| {
-            journey(&site, release, |release| {
-                site.machines.iter().try_for_each(|machine| machine.assert_serves(STORE_PORT, release))
-            })
-        });
+        // A phase lasts until every server of the other group has been restarted in it.
+        let check_phase = |release: &str| {
+            let wanted = restart_count.load(Relaxed) + site.machines.len();
+            let has_restarted = || Ok((restart_count.load(Relaxed) >= wanted).then_some(()));
+            wait_for(SETTLE_TIME_MAX, has_restarted)?.context("the other group doesn't restart")?;
+            site.machines.iter().try_for_each(|machine| machine.assert_serves(STORE_PORT, release))
+        };
+        let deployed = site.expect("segue deploy --store db1:6379 --ssh admin", 0, &["ready:"]);
+        let done = deployed.and_then(|_| journey(&site, release, check_phase));
         is_over.store(true, Relaxed);
         restarts.join().unwrap().and(done)
     })?;
@@ -200,6 +209,7 @@ fn a_sentinel_on_a_host_of_its_own_is_upgraded_at_the_end() -> Result<()> {
     site.expect("segue upgrade report", 0, &["## Not upgraded", "remains on redis-7.0"])?;
     site.expect("segue upgrade finalize", 0, &["w1: the Sentinel runs valkey-8.1"])?;
     site.machines.iter().try_for_each(|machine| machine.assert_serves(SENTINEL_PORT, "valkey-8.1"))?;
+    site.expect("segue upgrade finalize --json", 0, &[r#""phase": "done""#])?;
     site.expect("segue upgrade report | grep 'Not upgraded'", 1, &[])?;
     site.expect("segue remove", 0, &["Segue is removed"])?;
     alone.assert_clean()
@@ -221,6 +231,50 @@ fn a_release_in_another_module_stream_is_installed_once_that_is_enabled() -> Res
     journey(&site, "redis-8.0", |release| server.assert_serves(STORE_PORT, release))?;
     ensure!(server.run("redis-cli get kept")? == "1\n");
     server.assert_clean()
+}
+
+#[test]
+#[ignore = "too long for every change: boots four Debian hosts"]
+fn a_unit_that_starts_from_a_directory_is_deployed_with_its_program() -> Result<()> {
+    let site = Site::without_servers()?;
+    let server = &site.machines[0];
+    server.start_store("directory", &server.host)?;
+    server.run("systemctl disable --now redis-sentinel && redis-cli set kept 1")?;
+
+    site.expect(&format!("{DEPLOY} --program /opt/redis-VERSION/usr/bin/redis-server"), 0, &["ready:"])?;
+    journey(&site, "redis-8.0", |release| server.assert_serves(STORE_PORT, release))?;
+    ensure!(server.run("redis-cli get kept")? == "1\n");
+    Ok(())
+}
+
+#[test]
+#[ignore = "too long for every change: boots four Debian hosts, and builds cargo-deb"]
+fn the_package_updates_and_purges_every_sidecar_of_a_host() -> Result<()> {
+    let site = Site::without_servers()?;
+    let server = &site.machines[0];
+    let (package, lock) = make_package("--no-dbgsym")?;
+    copy(&package, &server.path("/root/segue.deb"))?;
+    drop(lock);
+    server.run("dpkg -i /root/segue.deb")?;
+    for port in CLUSTER_PORTS {
+        server.start_instance(port, "")?;
+    }
+    for port in CLUSTER_PORTS {
+        site.expect(&format!("segue deploy --store db1:{port} --ssh admin"), 0, &["ready:"])?;
+    }
+
+    let pid = |port: u16| server.run(&format!("systemctl show --value --property MainPID segue-{port}"));
+    let before = [pid(CLUSTER_PORTS[0])?, pid(CLUSTER_PORTS[1])?];
+    server.run("dpkg -i /root/segue.deb")?;
+    for (port, old) in CLUSTER_PORTS.into_iter().zip(before) {
+        let is_replaced = || Ok(Some(pid(port)?).filter(|pid| *pid != old && pid != "0\n"));
+        wait_for(SETTLE_TIME_MAX, is_replaced)?.with_context(|| format!("segue-{port} is not replaced"))?;
+    }
+
+    server.run("dpkg --purge segue")?;
+    let left = server.run("find /etc /var/lib -xdev -name 'segue-700*'; pgrep -x segue || :")?;
+    ensure!(left.is_empty(), "{left}");
+    Ok(())
 }
 
 #[test]
