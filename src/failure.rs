@@ -7,7 +7,9 @@ use std::{
 };
 
 use segue_config::ConfigError;
-use segue_ops::Error;
+use segue_ops::{Error, init::Instance};
+
+use crate::wrapping;
 
 /// Error of a command: its message and exit code.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -40,7 +42,7 @@ impl Failure {
     #[must_use]
     pub fn report(&self) -> ExitCode {
         // If stderr is closed, only the exit code can report the error.
-        let _unwritable = writeln!(io::stderr(), "{}", self.message);
+        let _unwritable = writeln!(io::stderr(), "{}", wrapping::for_stream(&io::stderr(), &self.message));
         match self.exit {
             Exit::Failed => ExitCode::from(1),
             Exit::Usage => ExitCode::from(2),
@@ -53,7 +55,7 @@ impl Failure {
 
 impl From<ConfigError> for Failure {
     fn from(error: ConfigError) -> Self {
-        let lacks_default = error.file.as_os_str() == crate::cli::SYSTEM_CONFIG && !error.file.exists();
+        let lacks_default = error.file.as_os_str() == &*Instance::default().config() && !error.file.exists();
         let remedy = if lacks_default { "; specify the sidecar's config with --config" } else { "" };
         Self { exit: Exit::Usage, message: format!("{error}{remedy}") }
     }

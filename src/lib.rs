@@ -36,6 +36,7 @@ mod program;
 mod reference;
 pub mod registry;
 pub mod sidecar;
+mod wrapping;
 
 pub use bytes;
 pub use library::{

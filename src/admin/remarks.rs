@@ -19,7 +19,10 @@ pub fn on_plan<T>(plan: T, transaction: &Transaction, managers: &[ManagerProcess
         )
     };
     let notes = managers.iter().filter(is_left).map(note).collect();
-    Remarked { main: plan, remarks: Remarks { restarts_master: restarted.is_some(), downtime_ms, notes } }
+    Remarked {
+        main: plan,
+        remarks: Remarks { restarts_master: restarted.is_some(), downtime_ms, notes, earlier: Vec::new() },
+    }
 }
 
 /// Adds the managers that don't run the release which the upgrade leads to.

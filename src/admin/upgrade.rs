@@ -114,10 +114,9 @@ pub(super) async fn report(sidecar: &dyn AdminBackend) -> Result<Answer, ApiErro
     let report = report.ok_or_else(missing)?;
     let is_going_up = report.reason.is_none();
     let to = report.to.parse().ok().filter(|_| is_going_up);
-    Ok(json(
-        StatusCode::OK,
-        &super::remarks::on_report(report, to.as_ref(), &control.manager_processes().await),
-    ))
+    let mut remarked = super::remarks::on_report(report, to.as_ref(), &control.manager_processes().await);
+    remarked.remarks.earlier = segue_upgrade::report::earlier(&control.state());
+    Ok(json(StatusCode::OK, &remarked))
 }
 
 /// Handles `POST /v1/upgrade/…`.

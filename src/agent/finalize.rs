@@ -75,8 +75,12 @@ impl Agent {
         }
         let names: Vec<_> =
             reconnecting.keys().map(|replica| replica.as_deref().unwrap_or("a replica")).collect();
-        let more = if left.is_empty() { String::new() } else { format!(", then {} more", left.len()) };
-        Err(StepError::not_yet(format!("waits for {} to reconnect{more}", names.join(", "))))
+        let more = if left.is_empty() {
+            String::new()
+        } else {
+            format!(", and {} more must reconnect afterwards", left.len())
+        };
+        Err(StepError::not_yet(format!("the link of {} is reconnecting{more}", names.join(", "))))
     }
 
     /// Returns whether a replica's links are up to date and its server is in sync again. It need not come back here: the master

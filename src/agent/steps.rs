@@ -296,7 +296,11 @@ impl Agent {
         let registered = state.nodes.get(&self.node).and_then(|node| node.release.as_deref()?.parse().ok());
         let expected = release_of(&context.transaction, generation);
         match registered {
-            Some(registered) if is_release(&registered, expected) => self.await_managers(context, run),
+            Some(registered) if is_release(&registered, expected) => {
+                self.await_managers(context, run)?;
+                run.output.insert(0, format!("runs {}-{}", own.store, own.version));
+                Ok(())
+            }
             _ => Err(StepError::not_yet(format!(
                 "the other sidecars don't know yet that the server runs {expected}"
             ))),

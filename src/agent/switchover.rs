@@ -51,6 +51,9 @@ impl Agent {
             let of_server = pauses.pop().unwrap_or_default();
             pauses.push(of_server.max(impact.longest_wait));
         }
+        if moved.is_ok() {
+            run.output.push(format!("handed the master role to {target}"));
+        }
         run.vain_pauses += u32::from(transaction.topology.has_shards() && !pauses.is_empty());
         for pause in pauses {
             let tried = if moved.is_ok() { "" } else { ", by a try that did not complete the move" };

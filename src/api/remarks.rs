@@ -23,4 +23,20 @@ pub struct Remarks {
     /// What the upgrade leaves as it is.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub notes: Vec<String>,
+    /// The upgrades before the one in a report, oldest first.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub earlier: Vec<EarlierUpgrade>,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct EarlierUpgrade {
+    pub id: u64,
+    pub from: String,
+    pub to: String,
+    pub phase: String,
+    /// Why it failed or was rolled back.
+    pub reason: Option<String>,
+    /// Absent once the journal has dropped that line, as is the end.
+    pub started_at_ms: Option<u64>,
+    pub ended_at_ms: Option<u64>,
 }

@@ -4,11 +4,12 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use segue_api::{AuditEntry, AuditStatus};
 use segue_ops::client;
+use segue_ops::client::typed;
 use serde_json::Value;
 
 use super::{
     AuditArgs, Failure, print,
-    status::{now_unix_s, typed},
+    status::now_unix_s,
     table::{Align, escape_control, table},
 };
 

@@ -1,6 +1,7 @@
 //! Keeps the output about a large cluster short.
 
-use super::table::{WIDTH_MAX, escape_control, wrap};
+use super::table::{WIDTH_MAX, escape_control};
+use crate::wrapping;
 
 /// Largest number of nodes that are all listed without `--details`.
 pub(super) const LISTED_MAX: usize = segue_upgrade::topology::SMALL_NODES_MAX;
@@ -21,15 +22,10 @@ pub(super) fn names<'a>(names: impl IntoIterator<Item = &'a String>) -> String {
 
 /// Wraps the lines that are wider than a terminal.
 pub(super) fn fit(text: &str) -> String {
-    let wrapped = |line: &str| {
-        let content = line.trim_start_matches(' ');
-        let indent = " ".repeat((line.len() - content.len()).min(WIDTH_MAX / 2));
-        wrap(&cut(content), WIDTH_MAX - indent.len()).into_iter().map(move |part| format!("{indent}{part}\n"))
-    };
     let mut fitted = String::new();
     for line in text.lines() {
         if line.chars().count() > WIDTH_MAX {
-            fitted.extend(wrapped(line));
+            fitted.extend(wrapping::indented(&cut(line), WIDTH_MAX).into_iter().map(|part| part + "\n"));
         } else {
             fitted.extend([line, "\n"]);
         }

@@ -17,7 +17,7 @@ use segue_ops::{
     deploy::{
         self, Change, Cluster, Deployment, Host, Intent, Inventory, Options, Planned, node, parse_name,
     },
-    init::{Instance, Plan, Questions},
+    init::{Instance, Plan},
 };
 use segue_store::family::Family;
 use serde_json::json;
@@ -28,7 +28,7 @@ use super::{
     brief::fit,
     init::{self, questions::Prompts},
     laptop::{self, Operator},
-    print, progress, sample,
+    print, print_prose, progress, sample, saved_report,
     table::{Align, escape_control, table},
     upgrade::shutdown_signal,
 };
@@ -85,7 +85,9 @@ pub struct DeployArgs {
 }
 
 #[derive(Clone, Debug, Args)]
-#[command(after_help = "It refuses during an upgrade and while releases are mixed. Data and snapshots stay.")]
+#[command(after_help = "\
+It refuses during an upgrade and while releases are mixed. It first saves the report of the latest upgrade on this machine. Data and \
+snapshots stay.")]
 pub struct RemoveArgs {
     /// Cluster that was deployed from this machine [default: the only one].
     #[arg(long, value_name = "NAME")]
@@ -134,7 +136,9 @@ pub async fn run(args: DeployArgs, operator: Operator, program: PathBuf) -> Resu
             if !args.json {
                 print(&plan_text(deployment))?;
             }
-            confirm(&questions, args.yes || args.dry_run)?;
+            if !args.yes && !args.dry_run {
+                questions.confirm()?;
+            }
         }
         Ok(intent)
     };
@@ -261,15 +265,6 @@ fn installation_text(plan: &Plan) -> String {
     fit(&format!("Installing adds /usr/bin/segue, {directories}, the user segue{rest}\n"))
 }
 
-pub(super) fn confirm(questions: &Prompts, is_confirmed: bool) -> Result<(), Failure> {
-    let is_yes = || {
-        questions.ask("Continue? [y/N]").is_some_and(|answer| ["y", "yes"].contains(&&*answer.to_lowercase()))
-    };
-    (is_confirmed || !questions.is_interactive() || is_yes())
-        .then_some(())
-        .ok_or_else(|| Failure::failed("cancelled; nothing was changed"))
-}
-
 /// Runs blocking work until a signal arrives. `state` describes what an interruption leaves.
 pub(super) async fn interruptible<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, Failure> + Send + 'static,
@@ -314,7 +309,7 @@ pub(crate) async fn remove_as_given(given: &ArgMatches, operator: Operator) -> R
 }
 
 async fn remove_except(args: RemoveArgs, skipped: Vec<String>, operator: Operator) -> Result<(), Failure> {
-    let inventory = Inventory(operator.clusters);
+    let inventory = Inventory(operator.clusters.clone());
     let cluster = inventory.get(args.cluster.as_deref())?;
     let mut skipped_nodes: Vec<Host> = Vec::new();
     for name in &skipped {
@@ -336,9 +331,13 @@ async fn remove_except(args: RemoveArgs, skipped: Vec<String>, operator: Operato
     if !args.json {
         print(&format!("cluster {name}: removing Segue from {hosts}\n"))?;
     }
+    let remaining = cluster.without(&skipped.iter().map(|host| &*host.id).collect::<Vec<_>>());
+    let saved = saved_report::save(&remaining, &operator).await?;
     let work = move || {
         let questions = Prompts::new(operator.asks);
-        confirm(&questions, args.yes)?;
+        if !args.yes {
+            questions.confirm()?;
+        }
         let skipped: Vec<_> = skipped.iter().collect();
         Ok(deploy::remove(
             (&inventory, &cluster),
@@ -354,20 +353,26 @@ async fn remove_except(args: RemoveArgs, skipped: Vec<String>, operator: Operato
     if args.json {
         return print(&format!(
             "{:#}\n",
-            json!({ "cluster": name, "packaged": packaged, "skipped": Vec::from_iter(left_behind.keys()) })
+            json!({
+                "cluster": name,
+                "packaged": packaged,
+                "skipped": Vec::from_iter(left_behind.keys()),
+                "report": saved.map(|saved| saved.file.display().to_string()),
+            })
         ));
     }
     let mut text = match &*packaged {
-        [] => "Segue is removed; snapshots from before an upgrade stay\n".to_owned(),
+        [] => "Segue is removed\n".to_owned(),
         nodes => format!("Segue is removed, except for its package on {}\n", nodes.join(", ")),
     };
+    text.extend(saved.map(|saved| saved.describe()));
     for (host, instances) in left_behind {
         text += &format!(
             "{host} was skipped; if it returns, run this there as root:\n  {}\n",
             deploy::manual_removal(&instances)
         );
     }
-    print(&text)
+    print_prose(&text).map(drop)
 }
 
 /// Runs `segue remote`, which answers one request on standard input.

@@ -4,7 +4,7 @@ use clap::{ArgMatches, Args};
 use hyper::Method;
 use segue_api::upgrade::UpgradeStatus;
 use segue_ops::{
-    client::{self, Sidecar},
+    client::{self, Sidecar, typed},
     deploy::{self, Inventory},
 };
 use serde_json::json;
@@ -15,8 +15,7 @@ use super::{
     deploy::interruptible,
     init::questions::Prompts,
     laptop::{Operator, Target},
-    print, progress,
-    status::typed,
+    print, print_prose, progress,
     table::escape_control,
     upgrade::{author, lone_masters},
 };
@@ -83,7 +82,7 @@ pub async fn run(args: ForgetArgs, given: &ArgMatches, operator: &Operator) -> R
 }
 
 async fn fetch(sidecar: &Sidecar) -> Result<UpgradeStatus, Failure> {
-    typed(client::get(sidecar, "/v1/upgrade").await?)
+    Ok(typed(client::get(sidecar, "/v1/upgrade").await?)?)
 }
 
 /// Drops the node, and returns the status without it.
@@ -125,5 +124,5 @@ fn report(nodes: &[&str], steps: &[String], as_json: bool) -> Result<(), Failure
         return print(&format!("{:#}\n", json!({ "done": true, "node": node, "next": steps })));
     }
     let steps: String = steps.iter().map(|step| format!("next: {}\n", escape_control(step))).collect();
-    print(&format!("{} {verb} dropped\n{steps}", escape_control(&node)))
+    print_prose(&format!("{} {verb} dropped\n{steps}", escape_control(&node))).map(drop)
 }

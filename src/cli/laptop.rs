@@ -4,7 +4,6 @@
 
 use std::{
     collections::BTreeSet,
-    io::{self, Write},
     path::{Path, PathBuf},
 };
 
@@ -26,11 +25,12 @@ use super::{
     audit,
     brief::fit,
     connection::{Access, Connection},
+    host_names::HostNames,
     init::questions::Prompts,
     losses, print, progress, status,
     table::escape_control,
     tap, translate,
-    upgrade::{self, Until, UpgradeCommand, confirm},
+    upgrade::{self, Caller, StartArgs, Until, UpgradeCommand, confirm},
 };
 
 /// The operator's environment.
@@ -77,10 +77,7 @@ fn with_added_options(command: clap::Command) -> clap::Command {
     match command.get_name() {
         "remove" => command.arg(super::deploy::skip_option()),
         "rehearse" => command.mut_arg("to", optional).mut_arg("scratch", optional),
-        "upgrade" => command.mut_subcommands(|inner| match inner.get_name() {
-            "start" => inner.arg(confirm::yes_option()),
-            _ => inner,
-        }),
+        "upgrade" => command.mut_subcommands(confirm::with_yes_option),
         _ => command,
     }
 }
@@ -147,7 +144,9 @@ impl Target {
         let has_own_token = admin_of(&mut command).is_some_and(|admin| admin.token_file.is_some());
         let access = if has_own_token { Access::Read } else { access_of(&command) };
         let connection = Connection::open(&self.cluster, self.node.as_deref(), access, operator).await?;
-        let _closed = writeln!(io::stderr(), "cluster {}, through {}", self.cluster.name, connection.host.id);
+        let names = HostNames::of(&self.cluster);
+        let legend = names.legend().map(|legend| format!("; {legend}")).unwrap_or_default();
+        progress::notify(&format!("cluster {}, through {}{legend}", self.cluster.name, connection.host.id));
         if let Some(admin) = admin_of(&mut command) {
             admin.admin = Some(connection.address());
             if !has_own_token && connection.token.is_some() {
@@ -169,6 +168,11 @@ impl Target {
                 match &mut args.command {
                     UpgradeCommand::Finalize(args) => args.waiting.wait = true,
                     UpgradeCommand::Rollback(args) => args.waiting.wait = true,
+                    UpgradeCommand::Plan(request) | UpgradeCommand::Start(StartArgs { request, .. }) => {
+                        for node in request.first.iter_mut().flatten() {
+                            *node = self.cluster.id_of(node).to_owned();
+                        }
+                    }
                     _ => {}
                 }
                 if confirm::is_wanted(given, operator.asks) {
@@ -177,8 +181,13 @@ impl Target {
                 let sidecar = connection.sidecar();
                 let _tunnel =
                     connection.tunnel.keep_open(connection.shell, hosts.into_iter().cloned().collect());
-                let run =
-                    upgrade::run_until(&args, operator.user.clone(), operator.terminal, Until::Decision);
+                let caller = Caller {
+                    user: operator.user.clone(),
+                    terminal: operator.terminal,
+                    until: Until::Decision,
+                    hosts: names,
+                };
+                let run = upgrade::run_for(&args, caller);
                 match &args.command {
                     UpgradeCommand::Finalize(args) => {
                         self.finalize(run, args.action.json, &sidecar, operator).await
@@ -203,7 +212,7 @@ impl Target {
             return finalize.await;
         }
         let final_release = async || {
-            let status: UpgradeStatus = status::typed(client::get(sidecar, "/v1/upgrade").await?)?;
+            let status: UpgradeStatus = client::typed(client::get(sidecar, "/v1/upgrade").await?)?;
             let done = status.transaction.filter(|transaction| transaction.phase == Phase::Done.label());
             Ok::<_, Failure>(
                 done.filter(|_| !status.managers.is_empty()).and_then(|done| done.to.parse::<Release>().ok()),
@@ -258,12 +267,14 @@ async fn warn_if_open(connection: &Connection<'_>) {
     let Ok(status) = client::get(&sidecar, "/v1/status").await else { return };
     if status["node"]["version"] == "0.3.0" && client::may_change(&sidecar).await.is_ok_and(|may| may) {
         let (host, exposure) = (&connection.host.ssh.host, admin::exposure(ADMIN_DEFAULT));
-        let _closed = writeln!(io::stderr(), "warning: {host}: {exposure}; {}", admin::OPEN_REMEDY);
+        progress::notify(&format!("warning: {host}: {exposure}; {}", admin::OPEN_REMEDY));
     }
 }
 
 fn rehearse((mut fleet, failures): (Fleet, Vec<Finding>), given: &ArgMatches) -> Result<(), Failure> {
-    let _closed = failures.iter().try_for_each(|failure| writeln!(io::stderr(), "segue: {}", failure.text));
+    for failure in failures {
+        progress::notify(&format!("segue: {}", failure.text));
+    }
     let option = |id: &str| Some(format!("--{id}={}", given.get_raw(id)?.next()?.display()));
     let options = ["to", "scratch", "reference", "keys", "dir"].into_iter().filter_map(option);
     let arguments: Vec<_> = options.chain(given.get_flag("json").then(|| "--json".to_owned())).collect();

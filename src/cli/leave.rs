@@ -8,6 +8,7 @@ use segue_config::{Config, KnownProtocol};
 use segue_family_redis::leave::{ADDRESS_SETTINGS, KEPT_COPIES, check_addresses};
 use segue_ops::{
     Event, Progress,
+    init::SECRET_FILES,
     leave::{self, Report},
 };
 use serde_json::json;
@@ -82,6 +83,11 @@ fn farewell(config: &Config, file: &Path, report: &Report) -> String {
             );
         }
         text += &format!("  rm -r {}\n  rm {}\n", config.state.dir.display(), file.display());
+        for secret in
+            SECRET_FILES.iter().map(|name| file.with_file_name(name)).filter(|secret| secret.exists())
+        {
+            text += &format!("  rm {}\n", secret.display());
+        }
     }
     let data_dir = config.upgrade.as_ref().and_then(|upgrade| upgrade.data_dir.as_ref());
     let copies = KEPT_COPIES.iter().filter_map(|name| Some(data_dir?.join(name)));

@@ -2,11 +2,9 @@
 
 use segue_api::LossesStatus;
 use segue_ops::client;
+use segue_ops::client::typed;
 
-use super::{
-    Failure, LossesArgs, print, render,
-    status::{now_unix_s, typed},
-};
+use super::{Failure, LossesArgs, print, render, status::now_unix_s};
 
 /// Prints the content that was omitted since the sidecar started.
 ///

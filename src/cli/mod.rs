@@ -23,9 +23,11 @@
 //! | [`protocol`] | `segue protocol`: descriptions of protocols |
 //! | [`manual`] | `segue completions` and `segue man` |
 //! | [`verdicts`] | `segue verdicts`: the differences between releases |
+//! | `host_names` | the operator's names for a deployed cluster and its hosts |
 //! | `overview` | the cluster at a glance, for `segue status` |
 //! | `progress` | the progress of an engine |
 //! | `render` | status and losses as text for an operator |
+//! | `saved_report` | the report that `segue remove` keeps |
 //! | `table` | aligned columns |
 //! | `store_access` | the servers, without a running sidecar |
 //! | [`send_later`] | the guard that restores a server's settings |
@@ -40,9 +42,11 @@ pub(crate) mod added;
 mod brief;
 mod connection;
 mod forget;
+mod host_names;
 mod overview;
 mod progress;
 mod render;
+mod saved_report;
 mod store_access;
 mod table;
 mod terminal;
@@ -548,6 +552,11 @@ fn local_sidecar(configs: &[&str], address: &AdminAddress) -> Option<Sidecar> {
 /// Prints to stdout. A reader that closed the pipe, as in `segue status | head`, is not an error.
 fn print(text: &str) -> Result<(), Failure> {
     print_more(text).map(drop)
+}
+
+/// Like [`print_more`], for sentences, which a terminal shows wrapped between words.
+fn print_prose(text: &str) -> Result<ControlFlow<()>, Failure> {
+    print_more(&crate::wrapping::for_stream(&io::stdout(), text))
 }
 
 /// Prints to stdout. Returns `Break` if the reader has closed the pipe.

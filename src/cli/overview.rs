@@ -26,6 +26,7 @@ const REFUSAL_AGE_S_MAX: u64 = 60;
 pub(super) fn of_cluster(cluster: &UpgradeStatus, own: &Status, now_unix_s: u64) -> String {
     let (nodes, members) = (&cluster.nodes, &cluster.mesh.members);
     let releases: BTreeSet<_> = nodes.iter().filter_map(|node| node.release.as_ref()).collect();
+    let is_mixed = releases.len() > 1;
     let answering = members.iter().filter(|member| member.reachable).count();
     let mut text: String = upgrade::alarm(cluster).into_iter().map(|line| line + "\n").collect();
     let releases = if releases.is_empty() { "no release reported yet".to_owned() } else { names(releases) };
@@ -37,7 +38,7 @@ pub(super) fn of_cluster(cluster: &UpgradeStatus, own: &Status, now_unix_s: u64)
     if nodes.len() > ROWS_MAX {
         listed.sort_by_key(|node| (node.reachable && node.in_sync, node.role != NodeRole::Master));
     }
-    let rows: Vec<_> = listed.into_iter().take(ROWS_MAX).map(row).collect();
+    let rows: Vec<_> = listed.into_iter().take(ROWS_MAX).map(|node| row(node, is_mixed)).collect();
     let [node, server, role, release, replication] =
         ["NODE", "SERVER", "ROLE", "RELEASE", "REPLICATION"].map(|it| (it, Align::Left));
     text += &format!("\n{}", table([node, server, role, release, ("LAG", Align::Right), replication], &rows));
@@ -46,13 +47,17 @@ pub(super) fn of_cluster(cluster: &UpgradeStatus, own: &Status, now_unix_s: u64)
     }
     text += "\n";
     if nodes.iter().any(|node| link(node) == Some(LinkState::Bypassing)) {
-        text += "A link that is older than the sidecars bypasses them until it reconnects, as it does in an upgrade.\n";
+        text += "A link that predates the sidecars moves to them when it reconnects. An upgrade takes care of that.\n";
     }
     let notices = nodes.iter().flat_map(|node| &node.problems).filter(|problem| problem.is_notice());
     text.extend(notices.take(NOTICES_MAX).map(|notice| format!("{}\n", escape_control(&notice.detail))));
-    let obstacles = upgrade::obstacles(cluster).len();
-    if obstacles > 0 {
-        text += &format!("open problems or decisions: {obstacles}; see segue upgrade explain\n");
+    match upgrade::problem_count(cluster) {
+        0 => {}
+        1 => text += "1 problem: see segue upgrade explain\n",
+        count => text += &format!("{count} problems: see segue upgrade explain\n"),
+    }
+    if cluster.transaction.as_ref().is_some_and(|transaction| transaction.phase == "upgraded") {
+        text += "next: segue upgrade finalize, or segue upgrade rollback\n";
     }
     let (id, translation) = (escape_control(&own.node.id), &own.translation);
     text += &format!(
@@ -62,11 +67,11 @@ pub(super) fn of_cluster(cluster: &UpgradeStatus, own: &Status, now_unix_s: u64)
     );
     let own = attention(own.clone(), now_unix_s);
     text += &(render::certificates(&own.certificates, now_unix_s) + &render::config_problems(&own));
-    text.extend(
-        own.limits.iter().map(|it| {
-            format!("{id} has reached its limit {} {} times\n", escape_control(&it.limit), it.hits)
-        }),
-    );
+    for limit in &own.limits {
+        let times = if limit.hits == 1 { "once".to_owned() } else { format!("{} times", limit.hits) };
+        let name = escape_control(&limit.limit);
+        text += &format!("the limit {name} was hit {times} on {id}; see segue status --details\n");
+    }
     let recent =
         own.refusals.iter().filter(|it| now_unix_s.saturating_sub(it.at_unix_s) <= REFUSAL_AGE_S_MAX);
     let refusals: String =
@@ -92,7 +97,8 @@ fn link(node: &UpgradeNode) -> Option<LinkState> {
     node.replication.as_ref()?.link
 }
 
-fn row(node: &UpgradeNode) -> [String; 6] {
+/// A link that bypasses the sidecars matters only between different releases.
+fn row(node: &UpgradeNode, is_mixed: bool) -> [String; 6] {
     let known = |text: Option<&str>| text.map_or_else(|| "-".to_owned(), escape_control);
     let replication = node.replication.as_ref();
     let source = replication.and_then(|it| it.source.as_deref()).or(node.follows.as_deref());
@@ -102,7 +108,8 @@ fn row(node: &UpgradeNode) -> [String; 6] {
         None if node.role != NodeRole::Secondary => "-".to_owned(),
         Some(LinkState::Translated) => source + "translated",
         Some(LinkState::PassedThrough) => source + "passed through",
-        Some(LinkState::Bypassing) => source + "bypasses Segue",
+        Some(LinkState::Bypassing) if is_mixed => source + "bypasses Segue",
+        Some(LinkState::Bypassing) => source + "direct",
         Some(LinkState::Down) => source + "down",
         Some(LinkState::Unknown) | None => source + "not reported",
     };

@@ -8,11 +8,18 @@ use std::{
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use segue_ops::{Event, Progress};
 
+use crate::wrapping;
+
+/// Prints a line on stderr. The command continues if that is closed.
+pub(super) fn notify(text: &str) {
+    let _closed = writeln!(io::stderr(), "{}", wrapping::for_stream(&io::stderr(), text));
+}
+
 pub(super) fn on_stderr() -> Progress {
     let bar = OnceLock::new();
     Arc::new(move |event| match (event, bar.get()) {
-        (Event::Step(text), _) => drop(writeln!(io::stderr(), "{text}")),
-        (Event::Warning(text), _) => drop(writeln!(io::stderr(), "segue: {text}")),
+        (Event::Step(text), _) => notify(&text),
+        (Event::Warning(text), _) => notify(&format!("segue: {text}")),
         (Event::ReadStarted(bytes), _) => drop(bar.set(progress_bar(bytes))),
         (Event::Read(bytes), Some(bar)) => bar.inc(bytes),
         (Event::ReadFinished, Some(bar)) => bar.finish_and_clear(),

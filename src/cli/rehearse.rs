@@ -193,6 +193,10 @@ fn text(report: &Report) -> String {
             text += &format!("  and {more} more: --json names up to {KEYS_MAX}\n");
         }
     }
+    if report.ok {
+        let scope = if report.written_keys.is_some() { "all data" } else { "all keys of the sample" };
+        text += &format!("\nPassed: {} would hold {scope}.\n", report.release);
+    }
     text
 }
 

@@ -6,8 +6,7 @@ use std::{
 };
 
 use segue_api::Status;
-use segue_ops::client::{self, Sidecar};
-use serde_json::Value;
+use segue_ops::client::{self, Sidecar, typed};
 
 use super::{Failure, StatusArgs, Terminal, overview, print, print_more, render};
 
@@ -60,15 +59,10 @@ async fn page(admin: &Sidecar, args: &StatusArgs) -> Result<String, Failure> {
         return Ok(render::status(&status, now_unix_s()));
     }
     // A sidecar without a mesh knows only its own links.
-    Ok(match client::get(admin, "/v1/upgrade").await.and_then(client::typed) {
+    Ok(match client::get(admin, "/v1/upgrade").await.and_then(typed) {
         Ok(cluster) => overview::of_cluster(&cluster, &status, now_unix_s()),
         Err(_) => overview::of_node(status, now_unix_s()),
     })
-}
-
-/// Converts a response to its type in this version of Segue.
-pub(super) fn typed<T: serde::de::DeserializeOwned>(response: Value) -> Result<T, Failure> {
-    Ok(segue_ops::client::typed(response)?)
 }
 
 pub(super) fn now_unix_s() -> u64 {

@@ -2,14 +2,14 @@
 
 pub(super) use segue_ops::escape_control;
 
+use crate::wrapping::wrap;
+
 /// Largest width of a table, in characters, if its columns can be narrowed that far.
 pub(super) const WIDTH_MAX: usize = 80;
 /// Width below which no column is narrowed.
 const COLUMN_MIN: usize = 12;
 /// Space between two columns.
 const GAP: &str = "  ";
-/// Start of a line that continues the one above it.
-const CONTINUED: &str = "  ";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Align {
@@ -63,38 +63,6 @@ fn narrow<const COLUMNS: usize>(
         let lines = cells.flat_map(|cell| wrap(cell, *width - 1)).map(|line| line.chars().count());
         *width = lines.fold(header.chars().count(), usize::max);
     }
-}
-
-/// Wraps a cell between words. A word that is longer than a line is split.
-pub(super) fn wrap(cell: &str, width: usize) -> Vec<String> {
-    let length = |text: &str| text.chars().count();
-    let mut lines = Vec::new();
-    for part in cell.split('\n') {
-        if length(part) <= width {
-            lines.push(part.to_owned());
-            continue;
-        }
-        let mut line = String::new();
-        let mut is_empty = true;
-        for mut word in part.split(' ') {
-            if !is_empty && length(&line) + 1 + length(word) > width {
-                lines.push(std::mem::replace(&mut line, CONTINUED.to_owned()));
-            } else if !is_empty {
-                line.push(' ');
-            }
-            while length(&line) + length(word) > width {
-                let room = width.saturating_sub(length(&line)).max(1);
-                let end = word.char_indices().nth(room).map_or(word.len(), |(end, _)| end);
-                let (start, rest) = word.split_at(end);
-                lines.push(std::mem::replace(&mut line, CONTINUED.to_owned()) + start);
-                word = rest;
-            }
-            line.push_str(word);
-            is_empty = false;
-        }
-        lines.push(line);
-    }
-    lines
 }
 
 fn line<const COLUMNS: usize>(

@@ -4,8 +4,9 @@ use hyper::Method;
 use segue_api::{TranslationChange, TranslationStatus};
 use segue_core::LossPolicy;
 use segue_ops::client;
+use segue_ops::client::typed;
 
-use super::{Failure, TranslateArgs, print, render, status::typed};
+use super::{Failure, TranslateArgs, print, render};
 
 /// Changes the translation mode of a sidecar, or of all. `user` is recorded as the author.
 ///

@@ -135,14 +135,21 @@ async fn check_no_upgrade(config: &Config) -> Result<(), Error> {
         Error::failed(format_args!("{error}; {hint}"))
     })?;
     let status: UpgradeStatus = typed(response)?;
-    match status.transaction.filter(|transaction| !transaction.over) {
-        None => Ok(()),
-        Some(transaction) => Err(Error::failed(format_args!(
-            "upgrade {} is not over ({}): complete it with segue upgrade finalize or rollback, then leave",
-            transaction.id,
-            escape_control(&transaction.phase)
-        ))),
-    }
+    let Some(open) = status.transaction.filter(|transaction| !transaction.over) else { return Ok(()) };
+    let remedy = match &*open.phase {
+        _ if open.paused.is_some() => "it is paused, and segue upgrade explain shows how to continue",
+        _ if status.nodes.iter().any(|node| !node.reachable) => {
+            "a node doesn't answer, and segue upgrade explain shows how to continue"
+        }
+        "upgraded" => "complete it with segue upgrade finalize or rollback",
+        "finalizing" | "rolling-back" => "wait for its end with segue upgrade status --watch",
+        _ => "wait until all nodes are upgraded, or run segue upgrade rollback",
+    };
+    Err(Error::failed(format_args!(
+        "upgrade {} is not over ({}): {remedy}",
+        open.id,
+        escape_control(&open.phase)
+    )))
 }
 
 /// Checks that the servers understand each other without a translation.

@@ -159,7 +159,9 @@ impl Cause {
     }
 
     /// Describes what is wrong. Older sidecars derive the code from these words, so a mixed mesh needs them unchanged.
-    fn message(&self) -> String {
+    /// Describes the cause without its remedy.
+    #[doc(hidden)]
+    pub fn message(&self) -> String {
         match self {
             Self::HookUnusable { key, why } => format!("the {key} hook can't run: {why}"),
             Self::ClientsMisled { master, why } => {

@@ -230,6 +230,7 @@ impl Transaction {
         match command {
             Command::Pause => self.pause(None, PauseCause::Operator, "the operator paused it".to_owned()),
             Command::Resume => self.resume()?,
+            Command::Abort if self.phase == Phase::Finalizing => return Err(Rejected::Finalizing),
             Command::Abort if self.has_changed_nodes() => return Err(Rejected::Touched),
             Command::Abort => {
                 self.pending.clear();

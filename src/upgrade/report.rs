@@ -2,12 +2,15 @@
 
 use std::collections::BTreeMap;
 
-use segue_api::report::{Event, EventKind, NodeRecord, OperatorCommand, Report, StepRecord, Tally};
+use segue_api::{
+    remarks::EarlierUpgrade,
+    report::{Event, EventKind, NodeRecord, OperatorCommand, Report, StepRecord, Tally},
+};
 use segue_core::{PeerName, Release};
 
 use super::{
     format,
-    state::State,
+    state::{PastTransaction, State},
     status::{journal_line, transaction_status},
     steps::Timestamp,
     transaction::{Phase, Transaction},
@@ -69,6 +72,28 @@ pub fn report(state: &State, tallies: &BTreeMap<PeerName, Tally>) -> Option<Repo
         rollback_only: status.rollback_only,
         snapshots: status.snapshots,
     })
+}
+
+/// Returns the upgrades before the latest one, oldest first.
+#[doc(hidden)]
+#[must_use]
+pub fn earlier(state: &State) -> Vec<EarlierUpgrade> {
+    let describe = |past: &PastTransaction| {
+        let lines = || state.journal.iter().filter(|line| line.transaction == past.id && line.node.is_none());
+        let start =
+            lines().find(|line| line.command().is_some_and(|(_, command)| command.starts_with("starts ")));
+        let end = lines().rfind(|line| line.text.ends_with(past.phase.label()));
+        EarlierUpgrade {
+            id: past.id,
+            from: past.from.to_string(),
+            to: past.to.to_string(),
+            phase: past.phase.label().to_owned(),
+            reason: past.phase.reason().map(str::to_owned),
+            started_at_ms: start.map(|line| line.at.0),
+            ended_at_ms: end.map(|line| line.at.0),
+        }
+    };
+    state.history.iter().rev().map(describe).collect()
 }
 
 /// Returns what has happened between two observations of the latest upgrade.

@@ -303,7 +303,9 @@ fn advice(pause: &Pause, transaction: &Transaction) -> String {
             "make sure that nothing changes its release again, then run segue upgrade resume, which takes {node} to {}",
             transaction.to
         ),
-        (.., PauseCause::Gate) if transaction.phase == Phase::Finalizing => {
+        (.., PauseCause::Gate)
+            if matches!(transaction.phase, Phase::Finalizing | Phase::RollingBack { .. }) =>
+        {
             "see what it waits for, then run segue upgrade resume".to_owned()
         }
         _ => pause.cause.advice().to_owned(),

@@ -49,6 +49,19 @@ impl Prompts {
     }
 }
 
+impl Prompts {
+    /// Asks whether to continue. Without a terminal, the answer is yes.
+    pub fn confirm(&self) -> Result<(), crate::cli::Failure> {
+        if !self.is_interactive() {
+            return Ok(());
+        }
+        match self.ask("Continue? [y/N]").unwrap_or_default().to_lowercase().as_str() {
+            "y" | "yes" => Ok(()),
+            _ => Err(crate::cli::Failure::failed("cancelled; nothing was changed")),
+        }
+    }
+}
+
 impl Questions for Prompts {
     fn is_interactive(&self) -> bool {
         self.terminal.is_some()

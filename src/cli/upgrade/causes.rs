@@ -5,7 +5,7 @@ use serde::Serialize;
 
 /// Phrases in the reasons of sidecars up to format level 8, which store no codes. The first match applies. This table is
 /// frozen: a new cause gets a variant of [`segue_store::cause::Cause`].
-const RELEASED_PHRASES: [(Code, &str); 44] = [
+const RELEASED_PHRASES: [(Code, &str); 45] = [
     // Also contains what the hook said.
     (Code::ClientsMisled, "clients may not find the new master"),
     (Code::ConfigCheck, " would not start on "),
@@ -41,6 +41,7 @@ const RELEASED_PHRASES: [(Code, &str); 44] = [
     (Code::GateKeys, "keys differ from the master's"),
     (Code::GateRights, "users have fewer rights than before"),
     (Code::GateManager, " is not heard, which sends a message"),
+    (Code::GateManager, " has stopped sending hello messages"),
     (Code::GateMesh, "voters of the mesh answer"),
     (Code::GateMesh, "the mesh has no leader"),
     (Code::GateReplica, "can take over from"),

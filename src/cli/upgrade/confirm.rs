@@ -1,52 +1,66 @@
-//! Asks the operator before an upgrade that has downtime. Without a terminal, there is no question.
+//! Asks the operator before an upgrade that has downtime, and before `finalize`. Without a terminal, there is no question.
 
 use clap::{Arg, ArgAction, ArgMatches};
 use hyper::Method;
 use segue_api::remarks::Remarks;
-use segue_ops::client;
+use segue_ops::client::{self, typed};
 
-use super::{RequestArgs, UpgradeArgs, UpgradeCommand};
+use super::{ActionArgs, RequestArgs, UpgradeArgs, UpgradeCommand, settle, watch};
 use crate::cli::{
-    Failure, brief::fit, deploy::confirm, init::questions::Prompts, print, render::seconds, status::typed,
-    table::escape_control,
+    Failure, brief::fit, init::questions::Prompts, print, render::seconds, table::escape_control,
 };
 
 const YES: &str = "yes";
 
-/// Returns the option `--yes` of `segue upgrade start`, which the released arguments can't hold.
-pub fn yes_option() -> Arg {
-    Arg::new(YES)
-        .long(YES)
-        .action(ArgAction::SetTrue)
-        .help("Don't ask before an upgrade with downtime. Without a terminal, there is no question")
+/// Adds `--yes` to the commands of `segue upgrade` that may ask. The released argument types can't hold it.
+pub fn with_yes_option(command: clap::Command) -> clap::Command {
+    let help = match command.get_name() {
+        "start" => "Don't ask before an upgrade with downtime. Without a terminal, there is no question",
+        "finalize" => "Don't ask for confirmation. Without a terminal, there is no question",
+        _ => return command,
+    };
+    command.arg(Arg::new(YES).long(YES).action(ArgAction::SetTrue).help(help))
 }
 
 /// Returns whether the operator has to be asked, given the whole command line.
 pub fn is_wanted(given: &ArgMatches, has_terminal: bool) -> bool {
-    let start = given.subcommand_matches("upgrade").and_then(|upgrade| upgrade.subcommand_matches("start"));
-    has_terminal && start.is_some_and(|start| !start.get_flag(YES))
+    let own = given.subcommand_matches("upgrade").and_then(ArgMatches::subcommand);
+    let yes = own.and_then(|(_, own)| own.try_get_one::<bool>(YES).ok().flatten());
+    has_terminal && yes == Some(&false)
 }
 
-/// Shows the downtime of an upgrade that has any, and asks.
+/// Explains the consequence of a command that can't be undone, and asks. A command with `--json` counts as a script's.
 ///
 /// # Errors
-/// There is no plan, or the operator declines.
+/// The sidecar doesn't answer or has no plan, or the operator declines.
 pub async fn ask(args: &UpgradeArgs) -> Result<(), Failure> {
-    let UpgradeCommand::Start(start) = &args.command else { return Ok(()) };
-    if start.request.json {
-        return Ok(());
-    }
-    let remarks = remarks_of(&start.request).await?;
-    if !remarks.restarts_master {
-        return Ok(());
-    }
-    print(&remarks_text(&remarks))?;
-    confirm(&Prompts::new(true), false)
+    let consequence = match &args.command {
+        UpgradeCommand::Start(start) if !start.request.json => downtime(&start.request).await?,
+        UpgradeCommand::Finalize(finalize) if !finalize.action.json => no_return(&finalize.action).await?,
+        _ => None,
+    };
+    let Some(consequence) = consequence else { return Ok(()) };
+    print(&consequence)?;
+    Prompts::new(true).confirm()
 }
 
-async fn remarks_of(args: &RequestArgs) -> Result<Remarks, Failure> {
+async fn downtime(args: &RequestArgs) -> Result<Option<String>, Failure> {
+    let admin = args.admin.sidecar()?;
+    settle::await_replicas(&admin).await?;
     let body = serde_json::to_vec(&args.request(None)).map_err(Failure::failed)?;
-    typed(client::request(&args.admin.sidecar()?, Method::POST, "/v1/upgrade/plan", body).await?)
+    let remarks: Remarks = typed(client::request(&admin, Method::POST, "/v1/upgrade/plan", body).await?)?;
+    Ok(remarks.restarts_master.then(|| remarks_text(&remarks)))
+}
+
+/// Returns `None` if `finalize` would be refused anyway, or has already begun.
+async fn no_return(args: &ActionArgs) -> Result<Option<String>, Failure> {
+    let status = watch::fetch(&args.admin.sidecar()?).await?;
+    let upgraded = status.transaction.filter(|transaction| transaction.phase == "upgraded");
+    Ok(upgraded.map(|upgrade| {
+        let warning =
+            format!("This makes {} final: you can no longer roll back to {}.", upgrade.to, upgrade.from);
+        fit(&escape_control(&warning))
+    }))
 }
 
 pub fn remarks_text(remarks: &Remarks) -> String {

@@ -4,8 +4,10 @@
 //! |---|---|
 //! | this file | the commands |
 //! | `arguments` | the command line |
-//! | `confirm` | asks before an upgrade that has downtime |
-//! | `render` | status, plan and explanations as text |
+//! | `confirm` | asks before downtime, and before `finalize` |
+//! | `settle` | waits for the replicas after the previous upgrade |
+//! | `render`, `plan` | the status, its explanation and the plan as text |
+//! | `journal`, `event_lines` | the journal as events, and those as running output |
 //! | `view` | their summaries for a large cluster |
 //! | `causes` | codes of the causes that `explain` names |
 //! | `problems` | explains what the nodes report about themselves |
@@ -17,34 +19,36 @@
 mod arguments;
 mod causes;
 pub(crate) mod confirm;
+mod event_lines;
+mod journal;
+mod plan;
 mod problems;
 mod render;
-mod report;
+pub(super) mod report;
+mod settle;
 mod tui;
 mod view;
 mod wait;
 mod watch;
-
-use std::io::{self, Write};
 
 use hyper::Method;
 use segue_api::{
     remarks::Remarked,
     upgrade::{NodeProblem, PlanStatus, UpgradeStatus},
 };
-use segue_ops::client::{self, Sidecar};
+use segue_ops::client::{self, Sidecar, typed};
 use serde_json::{Value, json};
 
-use super::{Exit, Failure, Terminal, print, status::typed};
+use super::{Exit, Failure, Terminal, host_names::HostNames, print, print_prose, progress};
 pub use arguments::{
     ActionArgs, LongActionArgs, RequestArgs, RollbackArgs, ShowArgs, StartArgs, UpgradeArgs, UpgradeCommand,
     WaitArgs,
 };
 pub(super) use problems::lone_masters;
-pub(super) use render::{alarm, headline, obstacles};
+pub(super) use render::{alarm, headline, problem_count};
 use view::View;
 use wait::{Goal, Waiting};
-pub(super) use watch::{Until, shutdown_signal};
+pub(super) use watch::{Caller, Until, shutdown_signal};
 
 #[doc(hidden)]
 pub use crate::legacy::cli_upgrade::*;
@@ -54,47 +58,38 @@ pub use crate::legacy::cli_upgrade::*;
 /// # Errors
 /// No sidecar answers at the address, or it refuses the command.
 pub async fn run(args: &UpgradeArgs, user: Option<String>, terminal: Terminal) -> Result<(), Failure> {
-    run_until(args, user, terminal, Until::Over).await
+    run_for(args, Caller { user, terminal, until: Until::Over, hosts: HostNames::default() }).await
 }
 
-/// Same as [`run`], with the end of `start --watch`.
-pub(super) async fn run_until(
-    args: &UpgradeArgs,
-    user: Option<String>,
-    terminal: Terminal,
-    until: Until,
-) -> Result<(), Failure> {
-    let user = author(user, args.reason.as_ref());
+pub(super) async fn run_for(args: &UpgradeArgs, caller: Caller) -> Result<(), Failure> {
+    let caller = Caller { user: author(caller.user, args.reason.as_ref()), ..caller };
     match &args.command {
-        UpgradeCommand::Plan(args) => plan(args).await,
-        UpgradeCommand::Start(args) => start(args, user, terminal, until).await,
+        UpgradeCommand::Plan(args) => show_plan(args).await,
+        UpgradeCommand::Start(args) => start(args, &caller).await,
         UpgradeCommand::Status(args) if args.watch => {
-            watch::run(
-                &args.admin.sidecar()?,
-                args.json,
-                View { details: args.details },
-                terminal,
-                Until::Over,
-            )
-            .await
+            let caller = Caller { until: Until::Over, ..caller };
+            watch::run(&args.admin.sidecar()?, args.json, View { details: args.details }, &caller, None).await
         }
         UpgradeCommand::Status(args) => status(args, View::status).await,
         UpgradeCommand::Explain(args) => explain(args).await,
+        UpgradeCommand::Report(args) if args.json => {
+            let response = client::get(&args.admin.sidecar()?, report::PATH).await?;
+            print(&format!("{response:#}\n"))
+        }
         UpgradeCommand::Report(args) => {
-            let response = client::get(&args.admin.sidecar()?, "/v1/upgrade/report").await?;
-            if args.json {
-                return print(&format!("{response:#}\n"));
-            }
-            let Remarked { main, remarks } = typed(response)?;
-            print(&report::markdown(&main, &remarks.notes))
+            print(&report::Record::fetch(&args.admin.sidecar()?).await?.markdown(&caller.hosts))
         }
         UpgradeCommand::Pause(args) => {
-            run_action(args, "pause", user, "paused; continue with segue upgrade resume").await
+            let done =
+                "paused: a node that has begun its restart completes it; continue with segue upgrade resume";
+            run_action(args, "pause", &caller, done).await
         }
-        UpgradeCommand::Resume(args) => resume(args, user).await,
-        UpgradeCommand::Abort(args) => run_action(args, "abort", user, "aborted; no node was changed").await,
-        UpgradeCommand::Finalize(args) => finalize(args, user).await,
-        UpgradeCommand::Rollback(args) => rollback(args, user).await,
+        UpgradeCommand::Resume(args) => resume(args, &caller).await,
+        UpgradeCommand::Abort(args) => {
+            run_action(args, "abort", &caller, "aborted; no node was changed").await
+        }
+        UpgradeCommand::Finalize(args) => finalize(args, &caller).await,
+        UpgradeCommand::Rollback(args) => rollback(args, &caller).await,
     }
 }
 
@@ -106,20 +101,24 @@ pub(super) fn author(user: Option<String>, reason: Option<&String>) -> Option<St
     }
 }
 
-async fn finalize(args: &LongActionArgs, user: Option<String>) -> Result<(), Failure> {
-    // The command itself reports a sidecar that doesn't answer.
-    if let Ok(status) = watch::fetch(&args.action.admin.sidecar()?).await {
-        let notices = problems::reported(&status.nodes).into_iter();
-        for notice in notices.filter(|cause| cause.code == NodeProblem::OUTSIDE_REPLICA) {
-            let _closed = writeln!(io::stderr(), "warning: {}; {}", notice.problem, notice.remedy);
+async fn finalize(args: &LongActionArgs, caller: &Caller) -> Result<(), Failure> {
+    let before = watch::fetch(&args.action.admin.sidecar()?).await?;
+    for notice in problems::reported(&before.nodes) {
+        if notice.code == NodeProblem::OUTSIDE_REPLICA {
+            progress::notify(&format!("warning: {}; {}", notice.problem, notice.remedy));
         }
     }
-    let done = "finalizing: all links switch to the new release; see segue upgrade status --watch";
-    run_long_action(args, "finalize", user, done, Goal::DONE).await
+    let action = LongAction {
+        name: "finalize",
+        goal: Goal::DONE,
+        begun: "finalizing: all links switch to the new release; see segue upgrade status --watch",
+    };
+    action.run(args, &before, caller).await
 }
 
-async fn plan(args: &RequestArgs) -> Result<(), Failure> {
+async fn show_plan(args: &RequestArgs) -> Result<(), Failure> {
     let admin = args.admin.sidecar()?;
+    let status = settle::await_replicas(&admin).await?;
     let body = serde_json::to_vec(&args.request(None)).map_err(Failure::failed)?;
     let response = client::request(&admin, Method::POST, "/v1/upgrade/plan", body).await?;
     if args.json {
@@ -127,16 +126,10 @@ async fn plan(args: &RequestArgs) -> Result<(), Failure> {
     }
     let view = View { details: args.details };
     let Remarked::<PlanStatus> { main: plan, remarks } = typed(response)?;
-    let rehearsal = view.rehearsal(&watch::fetch(&admin).await?);
-    print(&format!("{}{}\n{rehearsal}", confirm::remarks_text(&remarks), view.plan(&plan)))
+    print_prose(&(confirm::remarks_text(&remarks) + &view.plan(&plan) + &view.rehearsal(&status))).map(drop)
 }
 
-async fn start(
-    args: &StartArgs,
-    user: Option<String>,
-    terminal: Terminal,
-    until: Until,
-) -> Result<(), Failure> {
+async fn start(args: &StartArgs, caller: &Caller) -> Result<(), Failure> {
     let StartArgs { request: args, waiting } = args;
     if args.watch && waiting.wait {
         let message =
@@ -144,17 +137,17 @@ async fn start(
         return Err(Failure { exit: Exit::Usage, message: message.to_owned() });
     }
     let admin = args.admin.sidecar()?;
-    let waiting = Waiting::for_new(&admin, *waiting).await?;
+    let before = settle::await_replicas(&admin).await?;
     if !args.json {
-        print(&render::rehearsal(&watch::fetch(&admin).await?))?;
+        print_prose(&render::rehearsal(&before)).map(drop)?;
     }
-    let body = serde_json::to_vec(&args.request(user)).map_err(Failure::failed)?;
+    let body = serde_json::to_vec(&args.request(caller.user.clone())).map_err(Failure::failed)?;
     let response = client::request(&admin, Method::POST, "/v1/upgrade/start", body).await?;
-    if let Some(waiting) = waiting {
+    if let Some(waiting) = Waiting::for_new(*waiting, &before, &caller.hosts) {
         return waiting.run(&admin, Goal::UPGRADED, args.json).await;
     }
     if args.watch {
-        return watch::run(&admin, args.json, View { details: args.details }, terminal, until).await;
+        return watch::run(&admin, args.json, View { details: args.details }, caller, Some(&before)).await;
     }
     print_answer(
         &response,
@@ -168,7 +161,7 @@ async fn status(args: &ShowArgs, render: impl Fn(View, &UpgradeStatus) -> String
     if args.json {
         return print(&format!("{response:#}\n"));
     }
-    print(&render(View { details: args.details }, &typed(response)?))
+    print_prose(&render(View { details: args.details }, &typed(response)?)).map(drop)
 }
 
 /// Prints the causes for which the upgrade does not go on. As JSON, they are added to the response of `GET /v1/upgrade`.
@@ -184,50 +177,54 @@ async fn explain(args: &ShowArgs) -> Result<(), Failure> {
     print(&format!("{response:#}\n"))
 }
 
-async fn run_action(args: &ActionArgs, name: &str, user: Option<String>, done: &str) -> Result<(), Failure> {
-    let response = post_action(&args.admin.sidecar()?, name, json!({ "who": user })).await?;
+async fn run_action(args: &ActionArgs, name: &str, caller: &Caller, done: &str) -> Result<(), Failure> {
+    let response = post_action(&args.admin.sidecar()?, name, json!({ "who": caller.user })).await?;
     print_answer(&response, args.json, done)
 }
 
-/// Runs a command, and waits for its effect if that is wanted.
-async fn run_long_action(
-    args: &LongActionArgs,
-    name: &str,
-    user: Option<String>,
-    done: &str,
+/// A command whose effect takes time.
+struct LongAction {
+    name: &'static str,
     goal: Goal,
-) -> Result<(), Failure> {
-    let LongActionArgs { waiting, action } = args;
-    let Some(waiting) = Waiting::for_running(*waiting) else {
-        return run_action(action, name, user, done).await;
-    };
-    let admin = action.admin.sidecar()?;
-    post_action(&admin, name, json!({ "who": user })).await?;
-    waiting.run(&admin, goal, action.json).await
+    /// The output without `--wait`.
+    begun: &'static str,
+}
+
+impl LongAction {
+    async fn run(
+        &self,
+        args: &LongActionArgs,
+        before: &UpgradeStatus,
+        caller: &Caller,
+    ) -> Result<(), Failure> {
+        let LongActionArgs { waiting, action } = args;
+        let Some(waiting) = Waiting::for_running(*waiting, before, &caller.hosts) else {
+            return run_action(action, self.name, caller, self.begun).await;
+        };
+        let admin = action.admin.sidecar()?;
+        post_action(&admin, self.name, json!({ "who": caller.user })).await?;
+        waiting.run(&admin, self.goal, action.json).await
+    }
 }
 
 /// Continues a paused upgrade, rollback or `finalize`.
-async fn resume(args: &LongActionArgs, user: Option<String>) -> Result<(), Failure> {
-    let goal = if args.waiting.wait {
-        let status = watch::fetch(&args.action.admin.sidecar()?).await?;
-        status.transaction.map_or(Goal::UPGRADED, |transaction| Goal::of(&transaction.phase))
-    } else {
-        Goal::UPGRADED
-    };
-    run_long_action(args, "resume", user, "the upgrade continues", goal).await
+async fn resume(args: &LongActionArgs, caller: &Caller) -> Result<(), Failure> {
+    let before = watch::fetch(&args.action.admin.sidecar()?).await?;
+    let goal = before.transaction.as_ref().map_or(Goal::UPGRADED, |transaction| Goal::of(&transaction.phase));
+    LongAction { name: "resume", goal, begun: "the upgrade continues" }.run(args, &before, caller).await
 }
 
 /// Prints what the rollback costs, then requests it.
-async fn rollback(args: &RollbackArgs, user: Option<String>) -> Result<(), Failure> {
+async fn rollback(args: &RollbackArgs, caller: &Caller) -> Result<(), Failure> {
     let ActionArgs { admin, json } = &args.action;
     let admin = admin.sidecar()?;
-    let status: UpgradeStatus = typed(client::get(&admin, "/v1/upgrade").await?)?;
-    if let Some(cost) = render::cost(&status).filter(|_| !json) {
-        print(&cost)?;
+    let before = watch::fetch(&admin).await?;
+    if !json && let Some(cost) = render::cost(&before) {
+        print_prose(&cost).map(drop)?;
     }
-    let body = json!({ "who": user, "accept_losses": args.accept_losses });
+    let body = json!({ "who": caller.user, "accept_losses": args.accept_losses });
     let response = post_action(&admin, "rollback", body).await?;
-    if let Some(waiting) = Waiting::for_running(args.waiting) {
+    if let Some(waiting) = Waiting::for_running(args.waiting, &before, &caller.hosts) {
         return waiting.run(&admin, Goal::ROLLED_BACK, *json).await;
     }
     print_answer(&response, *json, "rolling back; see segue upgrade status --watch")
@@ -238,7 +235,7 @@ async fn post_action(admin: &Sidecar, name: &str, body: Value) -> Result<Value, 
 }
 
 fn print_answer(response: &Value, json: bool, text: &str) -> Result<(), Failure> {
-    if json { print(&format!("{response:#}\n")) } else { print(&format!("{text}\n")) }
+    if json { print(&format!("{response:#}\n")) } else { print_prose(&format!("{text}\n")).map(drop) }
 }
 
 #[cfg(test)]

@@ -9,27 +9,32 @@ use indicatif::BinaryBytes;
 use segue_api::{
     code::Code,
     upgrade::{
-        JournalLine, NodeProblem, NodeProgressStatus, NodeRole, PendingStatus, PlanStatus, PlannedShard,
-        RehearsalStatus, StepState, TransactionStatus, UpgradeNode, UpgradeStatus,
+        JournalLine, NodeProblem, NodeProgressStatus, NodeRole, PendingStatus, RehearsalStatus, StepState,
+        TransactionStatus, UpgradeNode, UpgradeStatus,
     },
 };
 use segue_core::Release;
-use segue_upgrade::steps::{Generation, Step};
+use segue_upgrade::{
+    steps::{Generation, Step},
+    transaction::{PauseCause, Phase},
+};
 
 use super::{
     super::{
         brief::names,
+        host_names::HostNames,
         render::seconds,
         table::{Align, escape_control, table},
     },
     causes::{self, Cause},
+    journal::{self, NORMAL_WAIT_MS_MAX},
     problems,
 };
 
 /// Number of the newest journal lines that are shown.
 const JOURNAL_SHOWN_MAX: usize = 8;
 /// Latest time that can be formatted: the end of the year 9999. A later one in a status is an error.
-pub(super) const TIME_MAX: Duration = Duration::from_secs(253_402_300_799);
+const TIME_MAX: Duration = Duration::from_secs(253_402_300_799);
 
 pub(super) fn status(status: &UpgradeStatus) -> String {
     summary(status) + &records(status)
@@ -50,19 +55,15 @@ pub(super) fn records(status: &UpgradeStatus) -> String {
         };
         text += &format!("\ntranslation of all nodes: {mode}, loss {loss}{time} ({who}, {ago} ago)\n");
     }
-    if !status.journal.is_empty() {
+    let events = journal::latest_events(status);
+    if !events.is_empty() {
         text += "\njournal, newest first:\n";
-        for line in latest_journal(status).take(JOURNAL_SHOWN_MAX) {
-            text += &format!("{:>8} ago: {}\n", since(line.at_ms, now), journal(line));
+        for event in events.iter().take(JOURNAL_SHOWN_MAX) {
+            let age = since(event.at_ms, now) + " ago:";
+            text += &format!("{age:<12} {}\n", event.describe(&HostNames::default()));
         }
     }
     text
-}
-
-/// Returns the journal without the lines of earlier upgrades.
-pub(super) fn latest_journal(status: &UpgradeStatus) -> impl Iterator<Item = &JournalLine> {
-    let id = status.transaction.as_ref().map_or(0, |transaction| transaction.id);
-    status.journal.iter().take_while(move |line| line.transaction == id)
 }
 
 /// Renders the status without the journal.
@@ -189,7 +190,8 @@ pub(super) const fn role(role: NodeRole) -> &'static str {
 fn generation(progress: &NodeProgressStatus) -> String {
     let generation = escape_control(&progress.generation);
     match progress.heading.as_deref() {
-        Some(target) if target == progress.generation => format!("back to {generation}"),
+        Some("old") if progress.generation == "old" => "back to old".to_owned(),
+        Some(target) if target == progress.generation => generation,
         Some(target) => format!("{generation} → {}", escape_control(target)),
         None if progress.finalized => format!("{generation}, finalized"),
         None => generation,
@@ -211,28 +213,17 @@ fn steps(progress: &NodeProgressStatus) -> String {
 /// Lists the steps under way, the obstacles with remedies, and the next step.
 pub(super) fn notes(status: &UpgradeStatus) -> Vec<String> {
     let Some(transaction) = &status.transaction else { return Vec::new() };
-    let mut lines: Vec<_> = transaction.pending.iter().map(|each| pending(each, status.at_ms)).collect();
-    if let Some(pause) = &transaction.paused {
-        lines.push(format!("paused ({}): {}", escape_control(&pause.cause), escape_control(&pause.why)));
-        lines.push(format!("what to do: {}", escape_control(&pause.advice)));
+    let mut lines = Vec::new();
+    for step in &transaction.pending {
+        lines.push(pending(step, status, is_slow(step, status)));
     }
+    lines.extend(pause(transaction));
     for Cause { problem, remedy, .. } in blocked_nodes(status, transaction) {
         lines.push(problem);
         lines.push(format!("what to do: {remedy}"));
     }
-    // `explain` names the other problems that nodes report. Most of them pass by themselves.
-    let lasting = [NodeProblem::CLIENTS_MISLED, NodeProblem::CHANGED_OUTSIDE, NodeProblem::OUTSIDE_REPLICA];
-    let reported = problems::reported(&status.nodes).into_iter();
-    for Cause { code, problem, remedy } in reported.filter(|cause| lasting.contains(&&*cause.code)) {
-        lines.push(format!("[{code}] {problem}"));
-        lines.push(format!("what to do: {remedy}"));
-    }
-    if transaction.losses > 0 {
-        lines.push(format!("losses since the start: {} (list them with segue losses)", transaction.losses));
-    }
-    if let Some(pause_ms) = transaction.longest_pause_ms {
-        lines.push(format!("longest pause of writes: {pause_ms} ms"));
-    }
+    lines.extend(notices(status));
+    lines.extend(impact(transaction));
     for snapshot in &transaction.snapshots {
         lines.push(format!("saved on {}", escape_control(snapshot)));
     }
@@ -243,6 +234,50 @@ pub(super) fn notes(status: &UpgradeStatus) -> Vec<String> {
         lines.extend(next(transaction));
     }
     lines
+}
+
+pub(super) fn pause(transaction: &TransactionStatus) -> Vec<String> {
+    let Some(pause) = &transaction.paused else { return Vec::new() };
+    vec![
+        format!("paused ({}): {}", escape_control(&pause.cause), escape_control(&pause.why)),
+        format!("what to do: {}", escape_control(&pause.advice)),
+    ]
+}
+
+/// Lists the reported problems that won't clear up by themselves. `explain` has the others too.
+pub(super) fn notices(status: &UpgradeStatus) -> Vec<String> {
+    let lasting = [NodeProblem::CLIENTS_MISLED, NodeProblem::CHANGED_OUTSIDE, NodeProblem::OUTSIDE_REPLICA];
+    let mut lines = Vec::new();
+    for Cause { code, problem, remedy } in problems::reported(&status.nodes) {
+        if lasting.contains(&&*code) {
+            lines.push(format!("[{code}] {problem}"));
+            lines.push(format!("what to do: {remedy}"));
+        }
+    }
+    lines
+}
+
+/// Describes what the upgrade has cost so far.
+fn impact(transaction: &TransactionStatus) -> Vec<String> {
+    let mut lines = Vec::new();
+    if transaction.losses > 0 {
+        lines.push(format!("losses since the start: {} (list them with segue losses)", transaction.losses));
+    }
+    if let Some(pause_ms) = transaction.longest_pause_ms {
+        lines.push(format!("longest pause of writes: {pause_ms} ms"));
+    }
+    lines
+}
+
+/// Describes the phase that an upgrade has just entered, if it stays there for a while or for good.
+pub(super) fn arrival(status: &UpgradeStatus, transaction: &TransactionStatus) -> Vec<String> {
+    if let Some((state, remedy)) = decision(status) {
+        return [impact(transaction), vec![state, format!("what to do: {remedy}")]].concat();
+    }
+    if transaction.until_ms.is_some_and(|until| until > status.at_ms) {
+        return next(transaction).into_iter().collect();
+    }
+    end(status).into_iter().collect()
 }
 
 fn next(transaction: &TransactionStatus) -> Option<String> {
@@ -281,6 +316,8 @@ fn decision(status: &UpgradeStatus) -> Option<(String, String)> {
 
 /// Lists the blocked nodes with remedies. Omits the reason of a pause, which is shown separately.
 fn blocked_nodes(status: &UpgradeStatus, transaction: &TransactionStatus) -> Vec<Cause> {
+    let can_turn_back = ![Phase::Finalizing.label(), "rolling-back"].contains(&&*transaction.phase);
+    let alternative = if can_turn_back { ", or segue upgrade rollback" } else { "" };
     let mut found = Vec::new();
     for node in &status.nodes {
         let Some(progress) = &node.part else { continue };
@@ -299,11 +336,32 @@ fn blocked_nodes(status: &UpgradeStatus, transaction: &TransactionStatus) -> Vec
             found.push(Cause::new(
                 code,
                 format!("{id} is blocked{down}: {reason}"),
-                "repair that, then segue upgrade resume, or segue upgrade rollback".to_owned(),
+                format!("repair that, then segue upgrade resume{alternative}"),
             ));
         }
     }
     found
+}
+
+/// Lists the nodes that gave up while the operator's pause was in force, because a pause keeps only its first reason.
+fn abandoned_nodes(status: &UpgradeStatus, transaction: &TransactionStatus) -> Vec<Cause> {
+    let is_by_operator =
+        transaction.paused.as_ref().is_some_and(|pause| pause.cause == PauseCause::Operator.label());
+    if !is_by_operator || transaction.reason.is_some() {
+        return Vec::new();
+    }
+    let is_idle_and_old = |node: &&UpgradeNode| {
+        node.part
+            .as_ref()
+            .is_some_and(|part| part.generation == Generation::Old.label() && part.heading.is_none())
+    };
+    let cause = |node: &UpgradeNode| {
+        let (step, why) = journal::last_failure(status, &node.id)?;
+        let problem = format!("{} was not upgraded, because {} failed: {why}", node.id, step.label());
+        let remedy = "repair that, then segue upgrade resume, or segue upgrade rollback";
+        Some(Cause::new(Code::StepFailed.label(), escape_control(&problem), remedy))
+    };
+    status.nodes.iter().filter(is_idle_and_old).filter_map(cause).collect()
 }
 
 /// Returns the progress, such as `15 of 31 steps done, about 40s left`.
@@ -318,20 +376,27 @@ pub(super) fn progress(transaction: &TransactionStatus) -> Option<String> {
     Some(format!("{done} of {all} steps done{left}"))
 }
 
-fn pending(pending: &PendingStatus, now: u64) -> String {
+fn is_slow(step: &PendingStatus, status: &UpgradeStatus) -> bool {
+    status.at_ms.saturating_sub(step.asked_at_ms) > NORMAL_WAIT_MS_MAX
+}
+
+/// Describes a step that is under way. The reason of a short wait would look like an error, so it is optional.
+fn pending(pending: &PendingStatus, status: &UpgradeStatus, shows_wait: bool) -> String {
     let PendingStatus { node, step, attempt, claimed, waits_for, asked_at_ms, deadline_ms, .. } = pending;
-    let attempt = if *attempt > 1 { format!(", attempt {attempt}") } else { String::new() };
-    let (elapsed, left) = (since(*asked_at_ms, now), since(now, *deadline_ms));
-    let waits = match waits_for {
-        Some(reason) => format!("; waits for: {}", escape_control(reason)),
-        None if !claimed => "; waits for its sidecar to start it".to_owned(),
-        None => String::new(),
-    };
-    format!(
-        "{}: {}{attempt}, {elapsed} so far, times out in {left}{waits}",
-        escape_control(node),
-        escape_control(step)
-    )
+    let (elapsed, left) = (since(*asked_at_ms, status.at_ms), since(status.at_ms, *deadline_ms));
+    let mut text = format!("{node}: {step}, {elapsed} so far, times out in {left}");
+    if *attempt > 1 {
+        text += &format!("; attempt {attempt}");
+        if let Some((_, why)) = journal::last_failure(status, node) {
+            text += &format!(", after this failure: {why}");
+        }
+    }
+    match waits_for {
+        Some(reason) if shows_wait => text += &format!("; waiting: {reason}"),
+        None if !claimed => text += "; not yet started by its sidecar",
+        _ => {}
+    }
+    escape_control(&text)
 }
 
 /// Describes the result of an upgrade that is over.
@@ -392,13 +457,16 @@ fn other_releases(status: &UpgradeStatus, expected: &str) -> Option<String> {
 /// Describes what a rollback costs, as long as one is possible.
 pub(super) fn cost(status: &UpgradeStatus) -> Option<String> {
     let transaction = status.transaction.as_ref().filter(|transaction| !transaction.over)?;
+    if transaction.phase == Phase::Finalizing.label() {
+        return None;
+    }
     // Losses are counted on links, which a single server doesn't have.
     if status.nodes.len() == 1 {
-        return Some("the data is checked before the server stops\n".to_owned());
+        return Some("Rollback: the data is checked before the server stops\n".to_owned());
     }
     Some(match transaction.losses {
         // A loss of the last seconds may still be on its way here, and then stops the rollback.
-        0 => "no data would be lost, according to the latest reports\n".to_owned(),
+        0 => "Rollback: no data would be lost, according to the latest reports\n".to_owned(),
         losses => format!(
             "losses that a rollback would cause or keep: {losses}; segue losses on each node lists them\n"
         ),
@@ -431,7 +499,7 @@ pub(super) fn explanation(status: &UpgradeStatus, found: &[Cause]) -> String {
 }
 
 /// Lists everything that an upgrade waits for, each with a remedy.
-pub(in crate::cli) fn obstacles(status: &UpgradeStatus) -> Vec<Cause> {
+pub(super) fn obstacles(status: &UpgradeStatus) -> Vec<Cause> {
     let mut found = Vec::from_iter(problems::no_master(status));
     let mut add = |code: &str, problem: String, remedy: &str| found.push(Cause::new(code, problem, remedy));
     if status.mesh.failed.is_some() {
@@ -495,9 +563,15 @@ pub(in crate::cli) fn obstacles(status: &UpgradeStatus) -> Vec<Cause> {
                 on_timeout(&each.step).replace("{deadline}", &since(status.at_ms, each.deadline_ms));
             let waits = |why| causes::of_node(transaction, &each.node, why).unwrap_or(Code::StepWaiting);
             let code = each.waits_for.as_deref().map_or(Code::StepRunning, waits);
-            add(code.label(), pending(each, status.at_ms), &format!("nothing yet; {timeout}"));
+            let remedy = if each.waits_for.is_some() && code != Code::StepWaiting && is_slow(each, status) {
+                format!("{} Otherwise, {timeout}", code.explanation().1.replace('`', ""))
+            } else {
+                format!("nothing yet; {timeout}")
+            };
+            add(code.label(), pending(each, status, true), &remedy);
         }
         found.extend(blocked_nodes(status, transaction));
+        found.extend(abandoned_nodes(status, transaction));
         found.extend(problems::missing_successors(status));
     }
     for node in status.nodes.iter().filter(|node| !node.reachable && node.role != NodeRole::Witness) {
@@ -519,6 +593,15 @@ pub(in crate::cli) fn obstacles(status: &UpgradeStatus) -> Vec<Cause> {
         decision.map(|(state, remedy)| Cause::new(Code::Decision.label(), capitalized(&state), remedy)),
     );
     found
+}
+
+/// Counts the causes that need an operator. A step that is under way doesn't, and neither does the choice after an upgrade.
+pub(in crate::cli) fn problem_count(status: &UpgradeStatus) -> usize {
+    let mut settled = status.clone();
+    if let Some(transaction) = &mut settled.transaction {
+        transaction.pending.retain(|step| step.waits_for.is_some() && is_slow(step, status));
+    }
+    obstacles(&settled).iter().filter(|cause| cause.code != Code::Decision.label()).count()
 }
 
 pub(super) fn silent_sidecars(names: &str) -> String {
@@ -544,66 +627,6 @@ fn on_timeout(step: &str) -> &'static str {
     }
 }
 
-pub(super) fn plan(plan: &PlanStatus) -> String {
-    let (from, to) = (escape_control(&plan.from), escape_control(&plan.to));
-    let batches: Vec<_> = plan.batches.iter().map(|batch| escape_control(&batch.join(" + "))).collect();
-    let master = escape_control(&plan.master);
-    let mut text = format!("upgrade from {from} to {to} in this order: {}; ", batches.join(", "));
-    text += &match &*plan.shards {
-        [] => format!("the master is {master}\n\n"),
-        shards => format!("the masters are {master}\n\n{}\n", shards.iter().map(shard).collect::<String>()),
-    };
-    text += &plan_notes(plan, &escape_control(&plan.apart.join(", ")));
-    let headers = [("", Align::Right), ("NODE", Align::Left), ("STEP", Align::Left), ("ACTION", Align::Left)];
-    let rows: Vec<_> = (1..)
-        .zip(&plan.steps)
-        .map(|(number, step): (u32, _)| {
-            let node = step.node.as_deref().map_or_else(|| "all".to_owned(), escape_control);
-            [number.to_string(), node, escape_control(&step.step), escape_control(&step.does)]
-        })
-        .collect();
-    text + &table(headers, &rows) + &plan_end(plan)
-}
-
-/// Tells of managers and modules. `apart` names the nodes of [`PlanStatus::apart`].
-pub(super) fn plan_notes(plan: &PlanStatus, apart: &str) -> String {
-    let to = escape_control(&plan.to);
-    let mut text = String::new();
-    for manager in &plan.managers {
-        text += &format!(
-            "watched by {}: Segue moves the master's role and informs them\n\n",
-            escape_control(manager)
-        );
-    }
-    if !plan.apart.is_empty() {
-        text += &format!(
-            "Sentinels run on the hosts of {apart}: one of these nodes is upgraded at a time, so that the others keep their majority\n\n"
-        );
-    }
-    if !plan.absences_ms.is_empty() {
-        let time = |ms: &u64| seconds(ms.div_ceil(1000));
-        let each = plan.absences_ms.iter().map(|(node, ms)| format!("{} {}", escape_control(node), time(ms)));
-        text += &format!("expected absence, from the data size: {}\n\n", each.collect::<Vec<_>>().join(", "));
-    }
-    if !plan.modules.is_empty() {
-        text += &format!(
-            "{to} does not include these modules of the servers: {}; load them there too, in these versions or newer ones\n\n",
-            escape_control(&plan.modules.join(", "))
-        );
-    }
-    text
-}
-
-pub(super) fn plan_end(plan: &PlanStatus) -> String {
-    let until = match &plan.no_return_after {
-        Some(master) => format!("until {} serves with the new release", escape_control(master)),
-        None => "until finalize".to_owned(),
-    };
-    format!(
-        "\nNothing was changed. Start the upgrade with segue upgrade start; a rollback is possible {until}.\n"
-    )
-}
-
 /// Tells what the last rehearsal has found, and on which node it was. The one that answers may not know of all.
 pub(super) fn rehearsal(status: &UpgradeStatus) -> String {
     let own = status.rehearsal.iter().map(|found| (&status.node, found));
@@ -611,35 +634,20 @@ pub(super) fn rehearsal(status: &UpgradeStatus) -> String {
     let Some((node, last)) = own.chain(reported).max_by_key(|(_, found)| found.at_ms) else {
         return String::new();
     };
-    let RehearsalStatus { at_ms, release, keys, differences, losses } = last;
-    let (node, ago, release) = (escape_control(node), since(*at_ms, status.at_ms), escape_control(release));
-    let found = match (differences, losses) {
+    let (ago, release) = (since(last.at_ms, status.at_ms), escape_control(&last.release));
+    format!(
+        "last rehearsal on {}, {ago} ago, to {release}: {}\n",
+        escape_control(node),
+        rehearsal_result(last)
+    )
+}
+
+pub(super) fn rehearsal_result(
+    &RehearsalStatus { keys, differences, losses, .. }: &RehearsalStatus,
+) -> String {
+    match (differences, losses) {
         (0, 0) => format!("{keys} keys compared, nothing differs and nothing is lost"),
         _ => format!("{differences} of {keys} keys differ, {losses} losses"),
-    };
-    format!("last rehearsal on {node}, {ago} ago, to {release}: {found}\n")
-}
-
-/// Returns the line of a shard, and says if it has no spare while its nodes are upgraded.
-pub(super) fn shard(shard: &PlannedShard) -> String {
-    let PlannedShard { shard, master, replicas, lacks_spare, lacks_spare_ms } = shard;
-    let replicas = escape_control(&replicas.join(" + "));
-    let spare = match lacks_spare_ms.map(|time| time.div_ceil(1000)) {
-        _ if !lacks_spare => String::new(),
-        Some(time) => format!("; no spare while one of them is upgraded, for about {} each", seconds(time)),
-        None => "; no spare while one of them is upgraded (its duration was never measured)".to_owned(),
-    };
-    format!("shard {shard}: {}, replicated by {replicas}{spare}\n", escape_control(master))
-}
-
-pub(super) fn journal(line: &JournalLine) -> String {
-    let node = line.node.as_deref().map(|node| format!("{}: ", escape_control(node))).unwrap_or_default();
-    // The stored text can't change, because sidecars of all releases write it.
-    node + &match line.text.strip_prefix("the transaction is ") {
-        Some("failed") => "the upgrade has failed".to_owned(),
-        Some("upgraded") => "all nodes are upgraded".to_owned(),
-        Some(phase) => format!("the upgrade is {}", escape_control(phase)),
-        None => escape_control(&line.text),
     }
 }
 

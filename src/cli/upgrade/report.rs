@@ -1,12 +1,21 @@
 //! The record of an upgrade in Markdown.
 
-use std::time::{Duration, UNIX_EPOCH};
-
-use segue_api::report::{NodeRecord, Report, Tally};
+use segue_api::{
+    remarks::{EarlierUpgrade, Remarked, Remarks},
+    report::{NodeRecord, Report, Tally},
+    upgrade::UpgradeStatus,
+};
+use segue_ops::client::{self, Sidecar, typed};
 use segue_upgrade::steps::Step;
 
-use super::{super::table::escape_control, render};
+use super::{
+    super::{Failure, host_names::HostNames, render::seconds, table::escape_control},
+    journal::{self, Event, Topic},
+    render::{self, clock},
+    watch,
+};
 
+pub(super) const PATH: &str = "/v1/upgrade/report";
 const CHECKS: [(Step, &str); 4] = [
     (Step::Preflight, "Preflight: the node is ready for both releases"),
     (Step::GateBefore, "The cluster can do without the node"),
@@ -16,92 +25,202 @@ const CHECKS: [(Step, &str); 4] = [
 /// The steps from the stop of a server until it is in sync again.
 const AWAY: [Step; 5] = [Step::Stop, Step::SetAside, Step::Install, Step::Start, Step::CatchUp];
 
-pub(super) fn markdown(report: &Report, notes: &[String]) -> String {
-    let Report { id, from, to, nodes, .. } = report;
-    let sum = |count: fn(&Tally) -> u64| {
-        nodes.iter().filter_map(|node| node.tally.as_ref()).map(count).sum::<u64>()
-    };
-    let unreported = nodes.iter().filter(|node| node.tally.is_none()).count();
-    let unreported =
-        if unreported > 0 { format!("; {unreported} nodes have not reported") } else { String::new() };
-    let result = report
-        .reason
-        .as_ref()
-        .map_or_else(|| report.phase.clone(), |reason| format!("{}: {reason}", report.phase));
-    let ended =
-        |at: u64| format!("{}, after {}", moment(at), duration(at.saturating_sub(report.started_at_ms)));
-    let summary = [
-        ("Result", result),
-        ("Started", moment(report.started_at_ms)),
-        ("Ended", report.ended_at_ms.map_or_else(|| "not yet".to_owned(), ended)),
-        (
-            "Longest pause of writes",
-            report.longest_pause_ms.map_or_else(|| "none".to_owned(), |ms| format!("{ms} ms")),
-        ),
-        (
-            "Connections through links to the master",
-            format!("{} carried, {} closed{unreported}", sum(|it| it.carried), sum(|it| it.closed)),
-        ),
-        (
-            "Content dropped for older nodes",
-            (report.losses - report.rollback_only.min(report.losses)).to_string(),
-        ),
-        ("Content that only a rollback loses", report.rollback_only.to_string()),
-    ];
-    let commands = report.commands.iter().map(|it| [moment(it.at_ms), it.who.clone(), it.command.clone()]);
-    let node = |node: &NodeRecord| {
-        let known = |text: Option<&String>| text.map_or("unknown", String::as_str).to_owned();
-        let time = |is_wanted: &dyn Fn(&str) -> bool| {
-            duration(node.steps.iter().filter(|it| is_wanted(&it.step)).map(|it| it.took_ms).sum())
-        };
-        let before = node.tally.as_ref().and_then(|tally| tally.version_before.as_ref());
-        let after =
-            node.tally.as_ref().and_then(|tally| tally.version_after.as_ref()).or(node.release.as_ref());
-        let away = time(&|label| AWAY.iter().any(|step| step.label() == label));
-        [
-            node.id.clone(),
-            known(node.store.as_ref()),
-            known(before),
-            known(after),
-            time(&|_| true),
-            away,
-            node.sidecar.clone(),
-        ]
-    };
-    let checks = CHECKS.map(|(step, meaning)| {
-        let passed = nodes.iter().filter(|node| node.steps.iter().any(|it| it.step == step.label())).count();
-        [meaning.to_owned(), format!("{passed} of {} nodes", nodes.len())]
-    });
-    let snapshots: String =
-        report.snapshots.iter().map(|snapshot| format!("* {}\n", text(snapshot))).collect();
-    let notes: String = notes.iter().map(|note| format!("* {}\n", text(note))).collect();
-    let left = if notes.is_empty() { notes } else { format!("## Not upgraded\n\n{notes}\n") };
-    // The tables above cover the steps that went well.
-    let routine = report.journal.iter().filter(|line| {
-        line.action.is_none() || ![" begins", " is done"].iter().any(|end| line.text.ends_with(end))
-    });
-    format!(
-        "# Upgrade {id}: {} to {}\n\n{}\n## Commands\n\n{}\n## Nodes\n\n{}\n{left}## Checks\n\n{}\n## Snapshots\n\n{}\n## Timeline\n\n{}",
-        text(from),
-        text(to),
-        table(["", ""], summary.map(|(name, value)| [name.to_owned(), value])),
-        table(["When", "Who", "Command"], commands),
-        table(
-            ["Node", "Server", "Before", "After", "All steps", "Out of service", "Segue"],
-            nodes.iter().map(node)
-        ),
-        table(["Check", "Passed on"], checks),
-        if snapshots.is_empty() { "None was kept.\n" } else { &snapshots },
-        table(["When", "Event"], routine.map(|line| [moment(line.at_ms), render::journal(line)])),
-    )
+/// Everything that the sidecars know about the latest upgrade.
+pub(in crate::cli) struct Record {
+    pub report: Report,
+    remarks: Remarks,
+    status: UpgradeStatus,
 }
 
+impl Record {
+    pub async fn fetch(admin: &Sidecar) -> Result<Self, Failure> {
+        let Remarked { main: report, remarks } = typed(client::get(admin, PATH).await?)?;
+        Ok(Self { report, remarks, status: watch::fetch(admin).await? })
+    }
+
+    pub fn start_time(&self) -> String {
+        clock(self.report.started_at_ms)
+    }
+
+    pub fn markdown(&self, hosts: &HostNames) -> String {
+        let events = journal::events(&self.report.journal);
+        let sections = [
+            ("Commands", self.commands()),
+            ("Nodes", self.nodes(hosts)),
+            ("Not upgraded", list(&self.remarks.notes)),
+            ("Master role", switchovers(&events, hosts)),
+            ("Checks", self.checks()),
+            ("Rehearsals", self.rehearsals(hosts)),
+            ("Earlier attempts", earlier_attempts(&self.remarks.earlier)),
+            ("Snapshots", self.snapshots()),
+            ("Timeline", timeline(&events, hosts)),
+        ];
+        let mut markdown = format!("# {}\n\n{}", text(&self.title(hosts)), self.summary());
+        for (heading, content) in sections {
+            if !content.is_empty() {
+                markdown += &format!("\n## {heading}\n\n{content}");
+            }
+        }
+        markdown
+    }
+
+    fn title(&self, hosts: &HostNames) -> String {
+        let Report { id, from, to, .. } = &self.report;
+        match &hosts.cluster {
+            Some(cluster) => format!("Upgrade {id} of cluster {cluster}: {from} to {to}"),
+            None => format!("Upgrade {id}: {from} to {to}"),
+        }
+    }
+
+    fn summary(&self) -> String {
+        let report = &self.report;
+        let ended = match report.ended_at_ms {
+            Some(at) => format!("{}, after {}", clock(at), duration(at.saturating_sub(report.started_at_ms))),
+            None => "not yet".to_owned(),
+        };
+        let pause = report.longest_pause_ms.map_or_else(|| "none".to_owned(), |ms| format!("{ms} ms"));
+        let mut rows = vec![
+            ("Result", result(&report.phase, report.reason.as_deref())),
+            ("Started", clock(report.started_at_ms)),
+            ("Ended", ended),
+            ("Longest pause of writes", pause),
+        ];
+        rows.extend(
+            self.carried_connections().map(|counts| ("Connections through links to the master", counts)),
+        );
+        rows.push((
+            "Content dropped for older nodes",
+            report.losses.saturating_sub(report.rollback_only).to_string(),
+        ));
+        rows.push(("Content that only a rollback loses", report.rollback_only.to_string()));
+        table(["", ""], rows.into_iter().map(|(name, value)| [name.to_owned(), value]))
+    }
+
+    /// Returns `None` if no client used such a link. The switchovers list the direct clients.
+    fn carried_connections(&self) -> Option<String> {
+        let tallies: Vec<&Tally> = self.report.nodes.iter().filter_map(|node| node.tally.as_ref()).collect();
+        let carried: u64 = tallies.iter().map(|tally| tally.carried).sum();
+        let closed: u64 = tallies.iter().map(|tally| tally.closed).sum();
+        match self.report.nodes.len() - tallies.len() {
+            0 if carried == 0 && closed == 0 => None,
+            0 => Some(format!("{carried} carried, {closed} closed")),
+            silent => Some(format!("{carried} carried, {closed} closed; {silent} nodes have not reported")),
+        }
+    }
+
+    fn commands(&self) -> String {
+        let commands = self.report.commands.iter();
+        table(
+            ["When", "Who", "Command"],
+            commands.map(|given| [clock(given.at_ms), given.who.clone(), given.command.clone()]),
+        )
+    }
+
+    fn nodes(&self, hosts: &HostNames) -> String {
+        let known = |text: Option<&String>| text.map_or("unknown", String::as_str).to_owned();
+        let row = |node: &NodeRecord| {
+            let tally = node.tally.as_ref();
+            let before = tally.and_then(|tally| tally.version_before.as_ref());
+            let after = tally.and_then(|tally| tally.version_after.as_ref()).or(node.release.as_ref());
+            let current = self.status.nodes.iter().find(|current| current.id == node.id);
+            let role = current.map_or("unknown", |current| render::role(current.role));
+            let away = node.steps.iter().filter(|done| AWAY.iter().any(|step| step.label() == done.step));
+            [
+                hosts.label(&node.id),
+                known(node.store.as_ref()),
+                role.to_owned(),
+                known(before),
+                known(after),
+                duration(away.map(|done| done.took_ms).sum()),
+                node.sidecar.clone(),
+            ]
+        };
+        table(
+            ["Node", "Server", "Role now", "Before", "After", "Out of service", "Segue"],
+            self.report.nodes.iter().map(row),
+        )
+    }
+
+    fn checks(&self) -> String {
+        let nodes = &self.report.nodes;
+        let row = |(step, meaning): (Step, &str)| {
+            let passed = nodes.iter().filter(|node| node.steps.iter().any(|done| done.step == step.label()));
+            [meaning.to_owned(), format!("{} of {} nodes", passed.count(), nodes.len())]
+        };
+        table(["Check", "Passed on"], CHECKS.map(row))
+    }
+
+    /// Lists each node's latest rehearsal.
+    fn rehearsals(&self, hosts: &HostNames) -> String {
+        let mut rows = Vec::new();
+        for node in &self.status.nodes {
+            let own = self.status.rehearsal.as_ref().filter(|_| node.id == self.status.node);
+            if let Some(last) = own.or(node.rehearsal.as_ref()) {
+                rows.push([
+                    clock(last.at_ms),
+                    hosts.label(&node.id),
+                    last.release.clone(),
+                    render::rehearsal_result(last),
+                ]);
+            }
+        }
+        table(["When", "Node", "Release", "Result"], rows)
+    }
+
+    fn snapshots(&self) -> String {
+        match &*self.report.snapshots {
+            [] => "None was kept.\n".to_owned(),
+            snapshots => list(snapshots),
+        }
+    }
+}
+
+fn result(phase: &str, reason: Option<&str>) -> String {
+    let state = match phase {
+        "done" => "upgraded and finalized",
+        "upgraded" => "upgraded, not yet finalized",
+        "rolled-back" => "rolled back",
+        other => other,
+    };
+    reason.map_or_else(|| state.to_owned(), |reason| format!("{state}: {reason}"))
+}
+
+fn switchovers(events: &[Event], hosts: &HostNames) -> String {
+    let moves: Vec<_> = events.iter().filter(|event| event.topic == Topic::Switchover).cloned().collect();
+    if moves.is_empty() { "Segue did not move it.\n".to_owned() } else { timeline(&moves, hosts) }
+}
+
+fn timeline(events: &[Event], hosts: &HostNames) -> String {
+    table(["When", "Event"], events.iter().map(|event| [clock(event.at_ms), event.describe(hosts)]))
+}
+
+fn earlier_attempts(earlier: &[EarlierUpgrade]) -> String {
+    let row = |upgrade: &EarlierUpgrade| {
+        let time = |at_ms: Option<u64>| at_ms.map_or_else(|| "unknown".to_owned(), clock);
+        [
+            format!("{}: {} to {}", upgrade.id, upgrade.from, upgrade.to),
+            time(upgrade.started_at_ms),
+            time(upgrade.ended_at_ms),
+            result(&upgrade.phase, upgrade.reason.as_deref()),
+        ]
+    };
+    table(["Upgrade", "Started", "Ended", "Result"], earlier.iter().map(row))
+}
+
+fn list(items: &[String]) -> String {
+    items.iter().map(|item| format!("* {}\n", text(item))).collect()
+}
+
+/// Renders a table, or nothing if it has no rows.
 fn table<const COLUMNS: usize>(
     headers: [&str; COLUMNS],
     rows: impl IntoIterator<Item = [String; COLUMNS]>,
 ) -> String {
     let rows: String =
         rows.into_iter().map(|row| format!("| {} |\n", row.map(|cell| text(&cell)).join(" | "))).collect();
+    if rows.is_empty() {
+        return rows;
+    }
     format!("| {} |\n|{}\n{rows}", headers.join(" | "), "---|".repeat(COLUMNS))
 }
 
@@ -111,17 +230,8 @@ fn text(plain: &str) -> String {
     escape_control(plain).chars().flat_map(escaped).collect()
 }
 
-fn moment(ms: u64) -> String {
-    humantime::format_rfc3339_seconds(UNIX_EPOCH + Duration::from_millis(ms).min(render::TIME_MAX))
-        .to_string()
-}
-
 fn duration(ms: u64) -> String {
-    if ms < 60_000 {
-        format!("{:.1} s", ms as f64 / 1000.0)
-    } else {
-        super::super::render::seconds(ms / 1000)
-    }
+    if ms < 60_000 { format!("{:.1} s", ms as f64 / 1000.0) } else { seconds(ms / 1000) }
 }
 
 #[cfg(test)]

@@ -14,6 +14,7 @@ use segue_upgrade::{
 
 use super::{
     super::{Cli, Command, Exit, tests::DUMB},
+    plan::{by_node, by_step},
     *,
 };
 use crate::admin::{
@@ -120,6 +121,28 @@ async fn commands_change_the_state() {
 }
 
 #[tokio::test]
+async fn the_report_lists_the_switchover_and_the_earlier_attempt() {
+    let control = started();
+    let server = start_server(Routes::Admin, FakeBackend::with(control.clone())).await;
+    run_command(&server, "abort").await.unwrap();
+    control.start("redis-8.0");
+    control.complete_all();
+    let admin = Sidecar::at(server.address.to_string().parse().unwrap(), None);
+    let hosts = HostNames::of(&segue_ops::deploy::Cluster { name: "cache".to_owned(), ..Default::default() });
+    let text = report::Record::fetch(&admin).await.unwrap().markdown(&hosts);
+    for part in [
+        "# Upgrade 2 of cluster cache: redis-6.0 to redis-8.0\n",
+        "| Result | upgraded, not yet finalized |",
+        "| n1: is no longer the master |",
+        "| 1: redis-6.0 to redis-8.0 | 1970-",
+        "| failed: the operator aborted it |",
+    ] {
+        assert!(text.contains(part), "{part} is not in\n{text}");
+    }
+    assert!(!text.contains(" begins") && !text.contains("## Rehearsals"), "{text}");
+}
+
+#[tokio::test]
 async fn watching_ends_with_the_upgrade() {
     let control = started();
     let server = start_server(Routes::Admin, FakeBackend::with(control.clone())).await;
@@ -180,7 +203,7 @@ fn the_status_lists_nodes_steps_and_the_next_step() {
         "n2    replica  redis-6.0.16  old → new",
         "0/9 gate-before",
         "n2: gate-before, 1s so far, ",
-        "waits for its sidecar to start it",
+        "not yet started by its sidecar",
         "next: n2: stop the server",
         "3 of 31 steps done\n",
         "operator starts the upgrade from redis-6.0 to redis-8.0",
@@ -283,7 +306,7 @@ fn a_node_that_cannot_return_is_named_with_the_reason() {
 
 #[test]
 fn a_plan_lists_every_step() {
-    let text = render::plan(&status::plan(started().state().running().unwrap(), &started().state()));
+    let text = by_step(&status::plan(started().state().running().unwrap(), &started().state()));
     assert!(
         text.starts_with("upgrade from redis-6.0 to redis-8.0 in this order: n2, n3, n1; the master is n1\n"),
         "{text}"
@@ -296,11 +319,40 @@ fn a_plan_lists_every_step() {
 }
 
 #[test]
+fn the_default_plan_has_a_row_for_each_node() {
+    let text = by_node(&status::plan(started().state().running().unwrap(), &started().state()));
+    let rows: Vec<_> = text.lines().skip_while(|line| !line.starts_with("NODE")).skip(1).take(6).collect();
+    assert_eq!(
+        rows,
+        [
+            "n2    install redis-8.0, and restart",
+            "n3    install redis-8.0, and restart",
+            "n1    pause writes, wait for n2 to catch up, and promote it",
+            "n1    install redis-8.0, and restart",
+            "all   wait for the operator: segue upgrade finalize, or rollback",
+            ""
+        ]
+    );
+}
+
+#[test]
+fn a_node_that_gives_up_during_an_operators_pause_is_explained() {
+    let mut status = upgrading();
+    let transaction = status.transaction.as_mut().unwrap();
+    let [cause, why, advice] =
+        ["operator", "the operator paused it", "segue upgrade resume"].map(str::to_owned);
+    transaction.paused = Some(segue_api::upgrade::PauseStatus { node: None, cause, why, advice });
+    status.journal.insert(0, journal::tests::of_step(0, "n3", "install failed: no space"));
+    let text = render::explain(&status);
+    assert!(text.contains("n3 was not upgraded, because install failed: no space."), "{text}");
+}
+
+#[test]
 fn a_plan_names_the_modules_that_the_new_release_has_to_load() {
     let mut plan = status::plan(started().state().running().unwrap(), &started().state());
-    assert!(!render::plan(&plan).contains("modules"));
+    assert!(!by_step(&plan).contains("modules"));
     plan.modules = vec!["bf 20802".to_owned(), "search 21005".to_owned()];
-    let text = render::plan(&plan);
+    let text = by_step(&plan);
     let line = "\nredis-8.0 does not include these modules of the servers: bf 20802, search 21005; load them there too";
     assert!(text.contains(line), "{text}");
 }
@@ -312,7 +364,7 @@ fn a_plan_tells_which_nodes_are_kept_apart_for_their_sentinels() {
         let strategy = UpgradeStrategy { batch, ..UpgradeStrategy::default() };
         let topology = Topology::of_nodes(4).with_managers_on(&["n1", "n2", "n3"]);
         let (transaction, _) = Transaction::begin(1, releases, strategy, topology, Timestamp(0)).unwrap();
-        render::plan(&status::plan(&transaction, &started().state()))
+        by_step(&status::plan(&transaction, &started().state()))
     };
     let text = plan(2);
     assert!(text.contains(" in this order: n2 + n4, n3, n1; "), "{text}");

@@ -8,16 +8,17 @@ use std::{
 
 use ratatui::{
     DefaultTerminal, Frame,
-    crossterm::event::{self, Event, KeyCode, KeyModifiers},
+    crossterm::event::{self, KeyCode, KeyModifiers},
     layout::{Constraint, Layout, Rect},
     style::{Color, Style, Stylize},
     text::Line,
     widgets::{Block, Gauge, Paragraph, Row, Table, Wrap},
 };
-use segue_api::upgrade::{JournalLine, StepState, TransactionStatus, UpgradeNode, UpgradeStatus};
+use segue_api::upgrade::{StepState, TransactionStatus, UpgradeNode, UpgradeStatus};
 
 use super::{
-    super::table::escape_control,
+    super::{host_names::HostNames, table::escape_control},
+    journal::{self, Event},
     render,
     view::{self, View, is_under_way},
 };
@@ -79,7 +80,7 @@ impl Screen {
         let until = Instant::now() + time;
         loop {
             while event::poll(Duration::ZERO)? {
-                let Event::Key(key) = event::read()? else { continue };
+                let event::Event::Key(key) = event::read()? else { continue };
                 let ctrl_c = key.code == KeyCode::Char('c') && key.modifiers.contains(KeyModifiers::CONTROL);
                 if ctrl_c || matches!(key.code, KeyCode::Esc | KeyCode::Char('q')) {
                     return Ok(ControlFlow::Break(()));
@@ -131,19 +132,13 @@ fn draw(frame: &mut Frame<'_>, status: &UpgradeStatus, error: Option<&str>, pain
         frame.render_widget(gauge(transaction, is_paused, paint), progress);
     }
     frame.render_widget(notes, notes_area);
-    let ago = |line: &JournalLine| render::since(line.at_ms, status.at_ms);
-    let lines =
-        render::latest_journal(status).map(|line| format!("{:>7} ago  {}", ago(line), render::journal(line)));
-    let width = usize::from(journal.width.saturating_sub(2));
-    let lines = lines.map(|line| match line.chars().count() > width {
-        true => line.chars().take(width.saturating_sub(1)).chain(['…']).collect(),
-        false => line,
-    });
-    frame.render_widget(
-        Paragraph::new(lines.map(Line::from).collect::<Vec<_>>())
-            .block(Block::bordered().title("journal, newest first")),
-        journal,
-    );
+    let describe = |event: &Event| {
+        let age = render::since(event.at_ms, status.at_ms);
+        Line::from(format!("{age:>7} ago  {}", event.describe(&HostNames::default())))
+    };
+    let events: Vec<_> = journal::latest_events(status).iter().map(describe).collect();
+    let events = Paragraph::new(events).wrap(Wrap { trim: false });
+    frame.render_widget(events.block(Block::bordered().title("journal, newest first")), journal);
     let foot_line = match error {
         Some(error) => Line::from(format!("not up to date: {}", escape_control(error))).style(paint.alarm()),
         None => Line::from("q: close this view; the upgrade continues").dim(),

@@ -14,7 +14,7 @@ use super::{
         table::{Align, escape_control, table},
     },
     causes::Cause,
-    render,
+    plan, render,
 };
 
 /// Largest number of messages of one kind in a summary.
@@ -130,8 +130,11 @@ impl View {
 
     pub fn plan(self, plan: &PlanStatus) -> String {
         let nodes = plan.batches.iter().map(Vec::len).sum();
+        if self.details {
+            return plan::by_step(plan);
+        }
         if !self.is_brief(nodes) {
-            return render::plan(plan);
+            return plan::by_node(plan);
         }
         let (from, to) = (escape_control(&plan.from), escape_control(&plan.to));
         let largest = plan.batches.iter().map(Vec::len).max().unwrap_or_default();
@@ -152,13 +155,14 @@ impl View {
                 lacking.len(),
                 plan.shards.len()
             );
-            text.extend(lacking.into_iter().take(ALIKE_MAX).map(render::shard));
+            text.extend(lacking.into_iter().take(ALIKE_MAX).map(plan::shard));
             text += "\n";
         }
-        text += &render::plan_notes(plan, &names(&plan.apart));
+        text += &plan::notes(plan, &names(&plan.apart));
+        text += &plan::absences(plan);
         text += &kinds_of_steps(&plan.steps);
         text += "\nevery step: add --details\n";
-        fit(&(text + &render::plan_end(plan)))
+        fit(&(text + &plan::end(plan)))
     }
 }
 

@@ -1,15 +1,17 @@
 //! `--wait`: prints the progress of an upgrade until it reaches a goal, for scripts.
 
-use std::time::Duration;
+use std::{io, time::Duration};
 
 use segue_api::upgrade::{TransactionStatus, UpgradeStatus};
 use segue_ops::client::Sidecar;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::{
-    super::{Exit, Failure, print, print_more, table::escape_control},
+    super::{Exit, Failure, host_names::HostNames, print, print_prose, table::escape_control},
     WaitArgs,
-    watch::{EventLines, REFRESH, fetch},
+    event_lines::EventLines,
+    view::View,
+    watch::{REFRESH, fetch},
 };
 
 /// Phases that a command leads to.
@@ -37,21 +39,23 @@ pub(super) struct Waiting {
     /// Id of the transaction before the one to wait for.
     after: Option<u64>,
     time_max: Option<Duration>,
+    events: EventLines,
 }
 
 impl Waiting {
-    /// Prepares to wait for an upgrade that is about to start. Returns `None` without `--wait`.
-    pub async fn for_new(admin: &Sidecar, args: WaitArgs) -> Result<Option<Self>, Failure> {
+    /// Prepares to wait for the running upgrade, given its status before the command. Returns `None` without `--wait`.
+    pub fn for_running(args: WaitArgs, before: &UpgradeStatus, hosts: &HostNames) -> Option<Self> {
         if !args.wait {
-            return Ok(None);
+            return None;
         }
-        let before = fetch(admin).await?.transaction.map(|transaction| transaction.id);
-        Ok(Some(Self { after: before, time_max: args.timeout }))
+        let events = EventLines::new(View::default(), hosts).without_pauses().after(before);
+        Some(Self { after: None, time_max: args.timeout, events })
     }
 
-    /// Prepares to wait for the upgrade that is running. Returns `None` without `--wait`.
-    pub fn for_running(args: WaitArgs) -> Option<Self> {
-        args.wait.then_some(Self { after: None, time_max: args.timeout })
+    /// The same for an upgrade that is about to start.
+    pub fn for_new(args: WaitArgs, before: &UpgradeStatus, hosts: &HostNames) -> Option<Self> {
+        let after = before.transaction.as_ref().map(|transaction| transaction.id);
+        Some(Self { after, ..Self::for_running(args, before, hosts)? })
     }
 
     /// Waits until the goal is reached. Prints each event as a line, or with `json` only the last status. A sidecar that
@@ -59,15 +63,19 @@ impl Waiting {
     ///
     /// # Errors
     /// The upgrade pauses, ends another way, or takes longer than `--timeout`. Each has an exit code of its own.
-    pub async fn run(&self, admin: &Sidecar, goal: Goal, json: bool) -> Result<(), Failure> {
+    pub async fn run(mut self, admin: &Sidecar, goal: Goal, json: bool) -> Result<(), Failure> {
         let mut last = None;
+        let time_max = self.time_max;
         let watching = self.watch(admin, goal, json, &mut last);
-        let outcome = match self.time_max {
+        let mut outcome = match time_max {
             None => watching.await,
             Some(time_max) => {
                 let time_out = |_| {
                     let time_max = humantime::format_duration(time_max);
-                    Err(failure(Exit::TimedOut, format!("not there after {time_max}; the upgrade continues")))
+                    Err(failure(
+                        Exit::TimedOut,
+                        format!("gave up waiting after {time_max}; the upgrade continues"),
+                    ))
                 };
                 timeout_at(Instant::now() + time_max, watching).await.unwrap_or_else(time_out)
             }
@@ -75,29 +83,34 @@ impl Waiting {
         if let Some(last) = last.filter(|_| json) {
             print(&format!("{:#}\n", serde_json::to_value(last).map_err(Failure::failed)?))?;
         }
+        if let Err(failure) = &mut outcome
+            && !json
+            && is_output_merged()
+        {
+            failure.message = self.events.abbreviate(&failure.message);
+        }
         outcome
     }
 
     async fn watch(
-        &self,
+        &mut self,
         admin: &Sidecar,
         goal: Goal,
         json: bool,
         last: &mut Option<UpgradeStatus>,
     ) -> Result<(), Failure> {
-        let mut events = EventLines::default();
         loop {
             let lines = match fetch(admin).await {
                 Ok(status) => {
-                    let lines = events.update(&status);
+                    let lines = self.events.update(&status);
                     *last = Some(status);
                     lines
                 }
-                Err(failure) => events.on_failure(&failure),
+                Err(failure) => self.events.on_failure(&failure),
             };
             if !json {
                 // A script that reads no more still needs the exit code.
-                let _is_read = print_more(&lines)?;
+                let _is_read = print_prose(&lines)?;
             }
             if let Some(outcome) = last.as_ref().and_then(|status| self.outcome(status, goal)) {
                 return outcome;
@@ -116,16 +129,29 @@ impl Waiting {
         }
         if *over {
             let reason = reason.as_ref().map(|reason| format!(": {}", escape_control(reason)));
-            let message = format!("the upgrade is {}{}", escape_control(phase), reason.unwrap_or_default());
+            let result = match phase.as_str() {
+                "failed" => "has failed",
+                "rolled-back" => "was rolled back",
+                _ => "was finalized",
+            };
+            let message = format!("the upgrade {result}{}", reason.unwrap_or_default());
             return Some(Err(failure(Exit::Missed, message)));
         }
         let pause = paused.as_ref()?;
         let message = format!(
-            "the upgrade is paused: {}; what to do: {}",
+            "the upgrade is paused: {}\nwhat to do: {}",
             escape_control(&pause.why),
             escape_control(&pause.advice)
         );
         Some(Err(failure(Exit::Paused, message)))
+    }
+}
+
+/// Returns whether stdout and stderr go to the same terminal, file or pipe. If not, an error must be complete by itself.
+fn is_output_merged() -> bool {
+    match (rustix::fs::fstat(io::stdout()), rustix::fs::fstat(io::stderr())) {
+        (Ok(out), Ok(err)) => out.st_dev == err.st_dev && out.st_ino == err.st_ino,
+        _ => false,
     }
 }
 

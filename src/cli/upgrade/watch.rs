@@ -6,14 +6,14 @@ use std::{
     time::{Duration, Instant},
 };
 
-use segue_api::upgrade::{JournalLine, UpgradeStatus};
-use segue_ops::client::{self, Sidecar};
+use segue_api::upgrade::UpgradeStatus;
+use segue_ops::client::{self, Sidecar, typed};
 use serde_json::{Value, json};
 use tokio::signal::unix::{SignalKind, signal};
 
 use super::{
-    super::{Failure, Terminal, print_more, status::typed},
-    render,
+    super::{Failure, Terminal, host_names::HostNames, print_more, print_prose},
+    event_lines::EventLines,
     tui::Screen,
     view::View,
 };
@@ -30,7 +30,17 @@ pub(in crate::cli) enum Until {
     Decision,
 }
 
-/// Shows a live view if stdout is a terminal that supports it, and otherwise prints a line for each event.
+/// Who has given a command, and how its output reaches them.
+pub(in crate::cli) struct Caller {
+    /// Recorded as the command's author.
+    pub user: Option<String>,
+    pub terminal: Terminal,
+    pub until: Until,
+    pub hosts: HostNames,
+}
+
+/// Shows a live view if stdout is a terminal that supports it, and otherwise prints a line for each event. `before` is the status
+/// from before the command that is being watched.
 ///
 /// # Errors
 /// No sidecar answers at the address, or the upgrade failed. A sidecar that stops answering later is asked again, because
@@ -39,9 +49,10 @@ pub(super) async fn run(
     admin: &Sidecar,
     json: bool,
     view: View,
-    terminal: Terminal,
-    until: Until,
+    caller: &Caller,
+    before: Option<&UpgradeStatus>,
 ) -> Result<(), Failure> {
+    let &Caller { terminal, until, ref hosts, .. } = caller;
     let first = client::get(admin, "/v1/upgrade").await?;
     let watching = async {
         if json {
@@ -52,7 +63,14 @@ pub(super) async fn run(
         let screen = if draws { Screen::open(terminal.colors).ok() } else { None };
         match screen {
             Some(screen) => show_view(screen, admin, view, first, until).await,
-            None => print_events(admin, view, first, until).await,
+            None => {
+                let events = EventLines::new(view, hosts);
+                let events = match before {
+                    Some(before) => events.after(before),
+                    None => events,
+                };
+                print_events(admin, events, first, until).await
+            }
         }
     };
     // Dropping the view restores the terminal.
@@ -104,13 +122,12 @@ async fn print_json(admin: &Sidecar, mut response: Value, until: Until) -> Resul
 
 async fn print_events(
     admin: &Sidecar,
-    view: View,
+    mut events: EventLines,
     mut status: UpgradeStatus,
     until: Until,
 ) -> Result<(), Failure> {
-    let mut events = EventLines { view, ..EventLines::default() };
     loop {
-        if print_more(&events.update(&status))?.is_break() {
+        if print_prose(&events.update(&status))?.is_break() {
             return Ok(());
         }
         if let Some(outcome) = outcome(&status, until) {
@@ -120,7 +137,7 @@ async fn print_events(
             tokio::time::sleep(REFRESH).await;
             match fetch(admin).await {
                 Ok(status) => break status,
-                Err(failure) if print_more(&events.on_failure(&failure))?.is_break() => return Ok(()),
+                Err(failure) if print_prose(&events.on_failure(&failure))?.is_break() => return Ok(()),
                 Err(_) => {}
             }
         };
@@ -159,19 +176,21 @@ async fn show_view(
     if outcome.is_none() {
         text += "\nthe upgrade continues; see segue upgrade status --watch\n";
     }
-    let _is_read: ControlFlow<()> = print_more(&text)?;
+    let _is_read: ControlFlow<()> = print_prose(&text)?;
     outcome.unwrap_or(Ok(()))
 }
 
 pub(super) async fn fetch(admin: &Sidecar) -> Result<UpgradeStatus, Failure> {
-    typed(client::get(admin, "/v1/upgrade").await?)
+    Ok(typed(client::get(admin, "/v1/upgrade").await?)?)
 }
 
 /// Returns the command's result once the upgrade is over.
 fn outcome(status: &UpgradeStatus, until: Until) -> Option<Result<(), Failure>> {
     let transaction = match &status.transaction {
         None => return Some(Ok(())),
-        Some(it) if until == Until::Decision && it.phase == "upgraded" && it.until_ms.is_none() => {
+        Some(latest)
+            if until == Until::Decision && latest.phase == "upgraded" && latest.until_ms.is_none() =>
+        {
             return Some(Ok(()));
         }
         Some(transaction) if !transaction.over => return None,
@@ -182,58 +201,3 @@ fn outcome(status: &UpgradeStatus, until: Until) -> Option<Result<(), Failure>> 
         _ => Ok(()),
     })
 }
-
-/// Prints each event of an upgrade once, as a line.
-#[derive(Default)]
-pub(super) struct EventLines {
-    view: View,
-    /// Newest journal line that was printed.
-    newest: Option<JournalLine>,
-    headline: String,
-    /// Lines about a missing master that were printed last.
-    alarm: Vec<String>,
-    /// True if the sidecar did not answer the last request.
-    is_silent: bool,
-}
-
-impl EventLines {
-    /// Returns lines for everything that has happened since the last call.
-    pub fn update(&mut self, status: &UpgradeStatus) -> String {
-        let mut text = String::new();
-        let (clock, alarm) = (render::clock(status.at_ms), render::alarm(status));
-        if alarm != self.alarm {
-            let cleared = alarm.is_empty().then_some("a master is available again");
-            text.extend(
-                alarm.iter().map(String::as_str).chain(cleared).map(|line| format!("{clock} {line}\n")),
-            );
-            self.alarm = alarm;
-        }
-        let unseen = status.journal.iter().take_while(|line| Some(*line) != self.newest.as_ref());
-        // The first call omits the journal, and returns the present state only.
-        let unseen: Vec<_> = unseen.take_while(|_| self.newest.is_some()).collect();
-        let line = |line: &&JournalLine| format!("{} {}\n", render::clock(line.at_ms), render::journal(line));
-        text.extend(unseen.iter().rev().map(line));
-        self.newest = status.journal.first().cloned().or(self.newest.take());
-        self.is_silent = false;
-        let headline = render::headline(status);
-        if headline != self.headline {
-            let notes = self.view.notes(status).into_iter().chain(render::end(status));
-            text += &format!("{clock} {headline}\n");
-            text.extend(notes.map(|note| format!("{clock} {note}\n")));
-            self.headline = headline;
-        }
-        text
-    }
-
-    /// Returns the message of a failed request, unless the one before failed as well.
-    pub fn on_failure(&mut self, failure: &Failure) -> String {
-        if std::mem::replace(&mut self.is_silent, true) {
-            return String::new();
-        }
-        format!("{}\n", failure.message)
-    }
-}
-
-#[cfg(test)]
-#[path = "watch_tests.rs"]
-mod tests;

@@ -43,8 +43,9 @@ pub fn check(config: &Config, search_path: Option<&OsStr>, findings: &mut Findin
         findings.failed(RULES, node, obstacle.problem, obstacle.remedy);
     }
     check_programs(config, upgrade, search_path, findings);
-    let problem = space_obstacle(existing(&config.state.dir), upgrade).map(|cause| cause.to_string());
-    findings.result("disk", node, problem, "state directory and data directory have room", "make room there");
+    let problem = space_obstacle(existing(&config.state.dir), upgrade).map(|cause| cause.message());
+    let remedy = "free some space, or lower disk_free_bytes_min in [upgrade]";
+    findings.result("disk", node, problem, "state directory and data directory have room", remedy);
 }
 
 fn check_programs(config: &Config, upgrade: &Upgrade, search_path: Option<&OsStr>, findings: &mut Findings) {

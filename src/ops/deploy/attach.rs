@@ -26,8 +26,9 @@ pub fn hosts(first: &Destination, options: &Options, questions: &dyn Questions) 
         address: member.address().map_or(&*first.host, StoreAddress::host).to_owned(),
         ssh,
         admin_port: admin_port_of(member).unwrap_or(admin_port),
-        instance: instance_in(&member.id),
+        instance: instance_in(&member.id, member.store.as_ref().map(StoreAddress::port)),
         port: member.store.as_ref().map(StoreAddress::port),
+        number: None,
     };
     let routes = Routes::new(first.clone(), options.home.as_deref());
     let mut hosts = vec![host(&members.node, first.clone())];

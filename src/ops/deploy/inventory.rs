@@ -42,6 +42,9 @@ pub struct Host {
     /// The port of its server. Absent for a witness, and in the entries of Segue 0.3.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub port: Option<u16>,
+    /// Its position among the servers when the cluster was deployed, if it is named after its host. See [`Cluster::id_of`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub number: Option<usize>,
 }
 
 impl Host {
@@ -53,9 +56,40 @@ impl Host {
 }
 
 impl Cluster {
+    /// Returns the ID of a node. Nodes that are named after their hosts also answer to `n1`, `n2` and so on, in the order of the plan,
+    /// for scripts that were written for numbered nodes.
+    #[must_use]
+    pub fn id_of<'a>(&'a self, name: &'a str) -> &'a str {
+        let by_number =
+            self.hosts.iter().find(|host| host.number.is_some_and(|number| name == format!("n{number}")));
+        let node = self.hosts.iter().find(|host| host.id == name).or(by_number);
+        node.map_or(name, |node| &node.id)
+    }
+
+    /// Gives each server the number that it had in an earlier deployment, or else the lowest free one.
+    pub(super) fn number_nodes(&mut self, earlier: Option<&Self>) {
+        for host in &mut self.hosts {
+            let remembered = earlier.and_then(|earlier| earlier.hosts.iter().find(|old| old.id == host.id));
+            host.number = remembered.and_then(|old| old.number);
+        }
+        let is_taken = |number: usize| {
+            self.hosts.iter().any(|host| host.number == Some(number) || host.id == format!("n{number}"))
+        };
+        let free: Vec<_> = (1..).filter(|number| !is_taken(*number)).take(self.hosts.len()).collect();
+        let is_numbered = |id: &str| id.strip_prefix('n').is_some_and(|rest| rest.parse::<usize>().is_ok());
+        let unnumbered = self
+            .hosts
+            .iter_mut()
+            .filter(|host| host.port.is_some() && host.number.is_none() && !is_numbered(&host.id));
+        for (host, number) in unnumbered.zip(free) {
+            host.number = Some(number);
+        }
+    }
+
     /// Returns the host with this node name, SSH name or address, or to which a name resolves.
     #[must_use]
     pub fn host(&self, name: &str) -> Option<&Host> {
+        let name = self.id_of(name);
         let by_host = || self.hosts.iter().find(|host| host.ssh.host == name || host.address == name);
         let by_address = || {
             let ips: Vec<_> = (name, 0).to_socket_addrs().ok()?.map(|it| it.ip().to_string()).collect();
@@ -68,7 +102,7 @@ impl Cluster {
     #[must_use]
     pub fn nodes_at(&self, name: &str) -> Vec<&Host> {
         match self.host(name) {
-            Some(node) if node.id == name => vec![node],
+            Some(node) if node.id == self.id_of(name) && node.id != node.ssh.host => vec![node],
             found => self
                 .hosts
                 .iter()
@@ -90,7 +124,7 @@ impl Cluster {
     /// The cluster has no such node.
     pub fn select(&self, node: Option<&str>) -> Result<Vec<&Host>, Error> {
         let selected: Vec<_> =
-            self.hosts.iter().filter(|host| node.is_none_or(|node| host.id == node)).collect();
+            self.hosts.iter().filter(|host| node.is_none_or(|node| host.id == self.id_of(node))).collect();
         if selected.is_empty() {
             let known = self.hosts.iter().map(|host| &*host.id).collect::<Vec<_>>().join(", ");
             return Err(Error::invalid(format_args!(
@@ -202,6 +236,25 @@ pub fn parse_name(text: &str) -> Result<String, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_node_keeps_its_number_when_another_is_dropped() {
+        let host = |id: &str, number| Host {
+            id: id.to_owned(),
+            address: id.to_owned(),
+            ssh: Destination::default(),
+            admin_port: 1,
+            instance: Instance::default(),
+            port: Some(6379),
+            number,
+        };
+        let cluster = Cluster {
+            hosts: vec![host("db1", Some(1)), host("db2", Some(2)), host("n3", None)],
+            ..Cluster::default()
+        };
+        let remaining = cluster.without(&["db1"]);
+        assert_eq!(["n1", "n2", "n3", "db2"].map(|name| remaining.id_of(name)), ["n1", "db2", "n3", "db2"]);
+    }
 
     #[test]
     fn a_name_is_needed_only_among_several_clusters() {

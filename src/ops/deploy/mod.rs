@@ -251,6 +251,7 @@ pub fn plan(options: &Options, context: &Context<'_>, progress: &Progress) -> Re
         let is_left_over = left_over.contains(&named.id);
         deployment.add(named, is_left_over, context)?;
     }
+    deployment.cluster.number_nodes(known.as_ref());
     deployment.check_discarding(&left_over)?;
     deployment.during_upgrade(&left_over)
 }
@@ -444,6 +445,7 @@ impl Deployment {
             admin_port,
             instance: host.inspection.instance,
             port: host.server().map(|server| server.port),
+            number: None,
         });
         let (is_new, intercepts) =
             (host.inspection.config.is_none(), host.server().is_some() && !self.plan.is_single());

@@ -1,6 +1,9 @@
 //! Gives each server that discovery has found a node: a name, an address, and ports that are free on its host.
 
-use std::{collections::BTreeMap, net::IpAddr};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::IpAddr,
+};
 
 use segue_config::StoreAddress;
 
@@ -19,15 +22,21 @@ pub struct Named {
     pub host: Visited,
 }
 
-/// Returns the instance of a node that `deploy` has named. `n1-7001` is the sidecar `segue-7001`.
-pub fn instance_in(id: &str) -> Instance {
-    Instance(id.rsplit_once('-').and_then(|(_, port)| port.parse().ok()))
+/// Longest host name that becomes a node's ID, in bytes. A port must fit behind it.
+const HOST_NAME_BYTES_MAX: usize = 48;
+
+/// Returns the instance of a node that `deploy` has named, given its server's port. `db1-7001` is the sidecar `segue-7001`.
+pub fn instance_in(id: &str, port: Option<u16>) -> Instance {
+    let suffix = id.rsplit_once('-').and_then(|(_, suffix)| suffix.parse().ok());
+    Instance(suffix.filter(|suffix| port.is_none_or(|port| port == *suffix)))
 }
 
-/// Returns the servers by their addresses, and then the witnesses. Existing configs determine names and addresses, and new hosts get
-/// the next numbers.
+/// Returns the servers by their addresses, and then the witnesses. Existing configs determine names and addresses, and new servers are
+/// named after their hosts.
 pub fn name_all(mut hosts: Vec<Visited>) -> Result<Vec<Named>, Error> {
     let members = hosts.iter().flat_map(|host| host.members.peer.iter().chain([&host.members.node]));
+    let mut witnesses: BTreeSet<_> =
+        members.clone().filter(|member| member.witness).map(|member| member.id.clone()).collect();
     let mut taken: BTreeMap<_, _> =
         members.filter_map(|member| Some((member.id.clone(), member.address()?.clone()))).collect();
     hosts.sort_by_key(|host| {
@@ -42,7 +51,10 @@ pub fn name_all(mut hosts: Vec<Visited>) -> Result<Vec<Named>, Error> {
             Some(address) => address,
             None => address_of_single(&host, servers)?,
         };
-        let id = choose_id(&host, &address, &taken);
+        let id = choose_id(&host, &address, &taken, &witnesses);
+        if host.server().is_none() {
+            witnesses.insert(id.clone());
+        }
         let port = host.server().map_or(1, |server| server.port);
         taken.extend(
             StoreAddress::from_parts(&address, &port.to_string()).map(|address| (id.clone(), address)),
@@ -65,24 +77,52 @@ fn address_of_single(host: &Visited, servers: usize) -> Result<String, Error> {
     })
 }
 
-fn choose_id(host: &Visited, address: &str, taken: &BTreeMap<String, StoreAddress>) -> String {
+fn choose_id(
+    host: &Visited,
+    address: &str,
+    taken: &BTreeMap<String, StoreAddress>,
+    witnesses: &BTreeSet<String>,
+) -> String {
     if !host.members.node.id.is_empty() {
         return host.members.node.id.clone();
     }
+    let is_witness = |id: &str| witnesses.contains(id);
     let prefix = if host.server().is_some() { 'n' } else { 'w' };
-    let on_host = || taken.iter().filter(|(id, known)| known.host() == address && id.starts_with(prefix));
+    let on_host = || {
+        taken
+            .iter()
+            .filter(|(id, known)| known.host() == address && is_witness(id) == host.server().is_none())
+    };
     // A rebuilt host takes the name that the others have for it.
     let is_same = |known: &StoreAddress| host.server().is_none_or(|server| server.port == known.port());
     if let Some((id, _)) = on_host().find(|(_, known)| is_same(known)) {
         return id.clone();
     }
+    // The ID also names the node's nftables table, so it must differ from those of other clusters on the host.
+    let with_port = |base: String| match host.inspection.instance.0 {
+        Some(port) => format!("{base}-{port}"),
+        None => base,
+    };
+    let host_name = host.server().and_then(|server| short_name(&host.shell.destination.host, server.port));
+    if let Some(id) = host_name.map(with_port).filter(|id| !taken.contains_key(id)) {
+        return id;
+    }
     let base = |id: &str| id.split('-').next().unwrap_or_default().to_owned();
     let is_free = |name: &String| taken.keys().all(|id| base(id) != *name);
-    let of_host = on_host().next().map(|(id, _)| base(id));
-    let base =
-        of_host.or_else(|| (1..).map(|number| format!("{prefix}{number}")).find(is_free)).unwrap_or_default();
-    // The name is that of its nftables table too, so it has to differ from those of other clusters on the host.
-    host.inspection.instance.0.map_or(base.clone(), |port| format!("{base}-{port}"))
+    let numbered_neighbour = on_host().map(|(id, _)| base(id)).find(|base| base.starts_with(prefix));
+    let next_free = || (1..).map(|number| format!("{prefix}{number}")).find(is_free);
+    with_port(numbered_neighbour.or_else(next_free).unwrap_or_default())
+}
+
+/// Returns the first label of a host name, unless the host is an address or the label can't serve as a node's ID.
+fn short_name(host: &str, port: u16) -> Option<String> {
+    let label = host.split('.').next()?;
+    let is_name = label.starts_with(|first: char| first.is_ascii_alphabetic())
+        && label.ends_with(|last: char| last.is_ascii_alphanumeric())
+        && label.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-');
+    // `store` and `master` are the other targets of a link, and a port at the end would denote an instance.
+    let is_ambiguous = ["store", "master"].contains(&label) || label.ends_with(&format!("-{port}"));
+    (is_name && !is_ambiguous && label.len() <= HOST_NAME_BYTES_MAX).then(|| label.to_owned())
 }
 
 fn choose_ports(host: &Visited, earlier: &[Named]) -> Result<Ports, Error> {
@@ -97,4 +137,25 @@ fn choose_ports(host: &Visited, earlier: &[Named]) -> Result<Ports, Error> {
         let host = &host.shell.destination.host;
         Error::failed(format_args!("{host} would need more than {SLOTS_MAX} sidecars, or their ports are in use: use segue init with --ports"))
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_node_is_named_after_its_host_where_that_is_unambiguous() {
+        let name = |host: &str| short_name(host, 6379);
+        assert_eq!(name("db1.example.org").unwrap(), "db1");
+        assert_eq!(name("redis-1").unwrap(), "redis-1");
+        assert!(name(&"a".repeat(HOST_NAME_BYTES_MAX)).is_some());
+        for host in
+            ["10.0.0.1", "fd00::1", "master", "cache-6379", "my_db", &"a".repeat(HOST_NAME_BYTES_MAX + 1)]
+        {
+            assert_eq!(name(host), None, "{host}");
+        }
+        assert_eq!(instance_in("redis-1", Some(6379)), Instance(None));
+        assert_eq!(instance_in("redis-1-7001", Some(7001)), Instance(Some(7001)));
+        assert_eq!(instance_in("w1-6379", None), Instance(Some(6379)));
+    }
 }

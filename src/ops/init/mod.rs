@@ -47,6 +47,18 @@ use files::{replace, write_new};
 use hooks::{Hook, PASSWORD_FILE, REQUIRED, Recipes, SYSTEM_FOLDER, Starter};
 pub use instance::Instance;
 pub use keys::CERTIFICATE_DAYS;
+
+/// The keys, certificates and passwords that `init` may write beside a config.
+pub const SECRET_FILES: [&str; 8] = [
+    keys::KEY_FILE,
+    keys::CERTIFICATE_FILE,
+    keys::CA_FILE,
+    tls::KEY_FILE,
+    tls::CERTIFICATE_FILE,
+    tls::CA_FILE,
+    hooks::PASSWORD_FILE,
+    TOKEN_FILE,
+];
 use keys::MeshCa;
 
 pub const CONFIG_FILE: &str = "segue.toml";

@@ -99,10 +99,10 @@ impl Round {
             let nodes: Vec<_> = lines.filter(is_wanted).filter_map(|line| line["node"].as_str()).collect();
             let is_late =
                 ["upgraded", "rolled-back"].iter().any(|phase| status["transaction"]["phase"] == *phase);
-            let newest = nodes.first().copied().unwrap_or("n1");
+            let newest = nodes.first().copied().unwrap_or("db1");
             Ok((nodes.len() >= self.nodes || is_late).then(|| newest.to_owned()))
         })?;
-        let actor: usize = found.context("the step never begins")?.trim_start_matches('n').parse()?;
+        let actor: usize = found.context("the step never begins")?.trim_start_matches("db").parse()?;
         std::thread::sleep(self.delay);
         let victim = self.victim.unwrap_or(actor - 1);
         println!("{:?} on n{}", self.event, victim + 1);

@@ -180,14 +180,14 @@ fn five_commands_upgrade_a_cluster_and_leave_no_trace() -> Result<()> {
     let before = site.files()?;
     let writers = site.write()?;
 
-    site.expect(DEPLOY, 0, &["n3 admin@db3 replica redis-7.0.15 install", "ready:"])?;
-    site.await_status("n1, bypasses Segue")?;
+    site.expect(DEPLOY, 0, &["db3 admin@db3 replica redis-7.0.15 install", "ready:"])?;
+    site.await_status("db1, direct")?;
     for machine in &site.machines {
         machine.run("printf '[upgrade.hooks]\\nevent = [\"logger\", \"-t\", \"event\"]\\n' >>/etc/segue/segue.toml && systemctl reload segue")?;
     }
     site.expect("segue check --live --to valkey-8.1", 0, &["ready:"])?;
     site.expect("segue upgrade start --to valkey-8.1 --watch --hold-before-master >log 2>&1 & until grep -q 'barrier\\|^segue:' log; do sleep 1; done; tail log", 0, &[])?;
-    site.await_status("n1, passed through")?;
+    site.await_status("db1, passed through")?;
     site.expect("segue remove", 1, &["is not over", "nothing was removed"])?;
     site.expect(
         "segue upgrade resume --wait && sleep 2 && ! pgrep -x segue && tail -n 3 log",
@@ -198,9 +198,18 @@ fn five_commands_upgrade_a_cluster_and_leave_no_trace() -> Result<()> {
     access::assert_hosts_are_protected(&site)?;
     access::assert_page_is_protected(&site)?;
     site.expect("segue rehearse", 0, &["redis-7.0", "different 0"])?;
+    let declined = "echo n | script -qec 'segue upgrade finalize' /dev/null";
+    site.expect(declined, 1, &["no longer roll back to redis-7.0", "nothing was changed"])?;
     site.expect("segue upgrade finalize", 0, &["Success"])?;
-    let parts =
-        ["| operator | finalize |", "| redis-7.0.15 | valkey-8.1.", "3 of 3 nodes", "before-upgrade.rdb"];
+    let parts = [
+        "| operator | finalize |",
+        "| redis-7.0.15 | valkey-8.1.",
+        "3 of 3 nodes",
+        "before-upgrade.rdb",
+        "of cluster db1",
+        "db1: handed the master role to db",
+        "## Rehearsals",
+    ];
     let report = site.expect("segue upgrade report >change.md && cat change.md", 0, &parts)?;
     let events: Vec<_> = site
         .machines
@@ -208,7 +217,12 @@ fn five_commands_upgrade_a_cluster_and_leave_no_trace() -> Result<()> {
         .map(|it| it.run("journalctl -qo cat -t event | cut -d'\"' -f4 | xargs"))
         .collect::<Result<_>>()?;
     assert_eq!(events.concat().trim(), "started paused upgraded done");
-    site.expect("segue remove && test ! -e ~/.local/state/segue/db1", 0, &["Segue is removed"])?;
+    site.expect(
+        "segue remove && test ! -e ~/.local/state/segue/db1",
+        0,
+        &["Segue is removed", "before-upgrade.rdb"],
+    )?;
+    site.expect("cmp change.md ~/.local/state/segue/db1-*.md", 0, &[])?;
 
     site.assert_nothing_lost(writers)?;
     for machine in &site.machines {
@@ -253,7 +267,7 @@ fn each_obstacle_to_a_deployment_is_explained_and_a_rerun_completes_it() -> Resu
     site.expect(
         "segue deploy --store db2:26379 --ssh admin --dry-run",
         0,
-        &["n1 admin@db1 master", "nothing was changed"],
+        &["db1 admin@db1 master", "nothing was changed"],
     )?;
     site.assert_same_files(&before, &["/var/lib/redis", "sentinel.conf", "/var/lib/rpm/", ".sudo_as"])?;
 
@@ -269,7 +283,7 @@ fn each_obstacle_to_a_deployment_is_explained_and_a_rerun_completes_it() -> Resu
     site.expect(
         DEPLOY,
         1,
-        &["FAILED n3 → n2", "ufw allow 9902/tcp", "6379 in the firewall", "intercepts nothing"],
+        &["FAILED db3 → db2", "ufw allow 9902/tcp", "6379 in the firewall", "intercepts nothing"],
     )?;
     ensure!(!n1.run("nft list tables")?.contains("segue"), "a failed deployment has left rules");
     n3.filter("")?;
@@ -313,7 +327,7 @@ fn each_obstacle_to_a_deployment_is_explained_and_a_rerun_completes_it() -> Resu
     site.expect("./newer deploy", 0, &["add new nodes", "n4 admin@10.77.0.4 replica", "on 4 nodes"])?;
     site.expect("./newer status --cluster db1", 0, &["4 of 4 sidecars answer"])?;
     n1.run("systemctl stop segue")?;
-    site.expect("./newer status --cluster db1", 0, &["through n2"])?;
+    site.expect("./newer status --cluster db1", 0, &["through db2"])?;
     site.expect("./newer remove", 0, &["Segue is removed"])?;
     site.assert_same_files(&before, &MAY_DIFFER)
 }

@@ -91,7 +91,7 @@ fn cluster_journey(release: &str) -> Result<()> {
     ))?;
     let writers = site.clients.enter(|| Ok(shard_writes::Writers::start(addresses)))?;
 
-    site.expect(DEPLOY, 0, &["n1-7001", "n3-7002", "ready:"])?;
+    site.expect(DEPLOY, 0, &["db1-7001", "db3-7002", "ready:"])?;
     first.run("segue status 2>&1 | grep -e '--config /etc/segue-7002/segue.toml'")?;
     journey(&site, release, |release| {
         let known = first.run("redis-cli -p 7001 cluster nodes")?;

@@ -33,7 +33,7 @@ fn rescue(release: &str) -> Result<()> {
     wait_for(SETTLE_TIME_MAX, has_failed)?.context("the old replica syncs")?;
     let writers = site.write()?;
 
-    site.expect(DEPLOY, 0, &["n3 admin@db3 replica redis-7.0", "ready:"])?;
+    site.expect(DEPLOY, 0, &["db3 admin@db3 replica redis-7.0", "ready:"])?;
     site.expect(&format!("segue check --live --to {release}"), 0, &["ready:"])?;
     site.expect("segue check --live --to valkey-8.1", 1, &["different releases"])?;
     site.expect("segue upgrade start --to valkey-8.1", 1, &["different releases"])?;
@@ -61,9 +61,9 @@ fn a_host_is_lost_and_replaced_during_an_upgrade_that_a_colleague_takes_over() -
     site.expect(
         &format!("{COLLEAGUE} segue upgrade finalize"),
         1,
-        &["segue upgrade forget n3", "still possible"],
+        &["segue upgrade forget db3", "still possible"],
     )?;
-    site.expect(&format!("{COLLEAGUE} segue upgrade forget db3"), 0, &["n3 is dropped", "SENTINEL RESET"])?;
+    site.expect(&format!("{COLLEAGUE} segue upgrade forget db3"), 0, &["db3 is dropped", "SENTINEL RESET"])?;
     site.await_status("2 of 2 sidecars answer")?;
 
     site.boot(2, site.disk(2).with_extension("new"))?;
@@ -73,14 +73,14 @@ fn a_host_is_lost_and_replaced_during_an_upgrade_that_a_colleague_takes_over() -
     n1.await_secondaries()?;
     site.expect("sleep 2; segue upgrade status", 0, &["[outside-replica]"])?;
     site.expect(&format!("{COLLEAGUE} segue deploy"), 0, &["add new nodes", "install", "ready:"])?;
-    site.expect("segue upgrade explain", 0, &["n3 has joined with redis-7.0", "segue upgrade resume"])?;
+    site.expect("segue upgrade explain", 0, &["db3 has joined with redis-7.0", "segue upgrade resume"])?;
     site.expect("segue upgrade resume --wait --timeout 5m && segue upgrade finalize", 0, &["Success"])?;
-    site.expect("segue upgrade report", 0, &["| operator | forget n3 |", "it has joined"])?;
+    site.expect("segue upgrade report", 0, &["| operator | forget db3 |", "it has joined"])?;
     site.assert_all_run("redis-8.0")?;
     site.assert_nothing_lost(writers)?;
 
     site.machines[1].cut_power()?;
-    site.expect("segue remove", 1, &["add --skip n2", "nothing was removed"])?;
+    site.expect("segue remove", 1, &["add --skip db2", "nothing was removed"])?;
     let said = site.expect("segue remove --skip db2 --full-sync", 0, &["db2 was skipped"])?;
     site.boot(1, site.disk(1))?;
     site.machines[1].run(said.lines().find(|line| line.contains("set-up.sh")).context("no command")?)?;

@@ -102,11 +102,11 @@ impl DataFiles {
         }
     }
 
-    /// Returns all files of the server that exist, relative to `dir`.
+    /// Returns the existing files that move with the server, relative to `dir`. The backup stays at the path in the upgrade's record.
     #[must_use]
     pub fn all(&self, dir: &Path) -> Vec<PathBuf> {
         let mut all = self.append_only(dir);
-        all.extend([self.snapshot.clone(), self.nodes.clone(), self.backup()]);
+        all.extend([self.snapshot.clone(), self.nodes.clone()]);
         all.extend(
             self.append_only(&dir.join(ASIDE))
                 .iter()

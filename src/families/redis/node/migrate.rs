@@ -53,13 +53,6 @@ fn moved(path: &Path, from: &str, to: &str) -> PathBuf {
     }
 }
 
-/// Returns where a server's file will be under a build, if that is another place.
-pub fn destination(server: &Server, build: &Build, file: &Path) -> Option<PathBuf> {
-    unit_to_leave(server, build)
-        .map(|_| moved(file, &server.product, &build.product))
-        .filter(|moved| moved != file)
-}
-
 /// Notes what the operator has to adapt to a move.
 pub fn announce(server: &Server, build: &Build, reporter: &Reporter) {
     let (from, to) = (&server.product, &build.product);
@@ -72,7 +65,7 @@ pub fn announce(server: &Server, build: &Build, reporter: &Reporter) {
     let Some(Unit(unit)) = unit_to_leave(server, build) else { return };
     reporter.note(format!(
         "{unit} is replaced by {}, with the user {to} and {}; paths in /var/lib/{from}, /var/log/{from} and /run/{from} move likewise, \
-         so adapt backups, clients of a Unix socket, and store_user in [intercept]",
+         so adapt your backups and any clients of a Unix socket",
         renamed(unit, to),
         moved(&server.config, from, to).display()
     ));

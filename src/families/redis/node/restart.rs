@@ -119,18 +119,15 @@ impl Node<'_> {
             keep_snapshot(&mut running.connection, &bgsave, &data, &server.dir, account, self.reporter).await;
         saved.map_err(|error| anyhow!("{error:#}{}", server.log_tail("")))?;
         account.run(|| {
-            is_stray.then(|| fs::remove_file(server.dir.join(&data.snapshot))).transpose()?;
+            if is_stray {
+                fs::remove_file(server.dir.join(&data.snapshot))?;
+            }
             verify_snapshot(&kept, &release, self.reporter)
                 .with_context(|| format!("{release} can't read {}", kept.display()))
         })?;
-        let later = self.stored_record()?.and_then(|Record { new, .. }| {
-            let file = super::migrate::destination(server, &new.build, &kept)?;
-            Some(format!(", or {} under {}", file.display(), new.build.product))
-        });
         self.reporter.note(format!(
-            "the snapshot from before the upgrade, which {release} can read: {}{}",
-            kept.display(),
-            later.unwrap_or_default()
+            "the snapshot from before the upgrade, which {release} can read: {}",
+            kept.display()
         ));
         Ok(())
     }

@@ -80,6 +80,12 @@ impl Live {
         Ok(Self { is_master: description.is_master, options, release, version, load })
     }
 
+    /// Returns whether a release reads everything from the live server as it is, but not the other way round.
+    pub fn is_older_than(&self, other: &Release) -> bool {
+        Redis.verdict(&self.release, other) == Verdict::Same
+            && Redis.verdict(other, &self.release) != Verdict::Same
+    }
+
     /// Returns whether this host has the memory for so many copies of the data, as far as it reports it.
     pub fn has_memory_for(&self, copies: u64) -> bool {
         available_memory().is_none_or(|available| available >= self.load.data_bytes.saturating_mul(copies))

@@ -68,8 +68,16 @@ pub async fn run(
     progress: &Progress,
 ) -> Result<Report, Error> {
     let live = Live::find(config, servers, directory, &options.to).await?;
-    let choice =
-        Choice::find(options, &live).await.map_err(|reason| progress(Event::Step(less_exact(reason)))).ok();
+    if live.is_older_than(&options.to) {
+        progress(Event::Warning(format!(
+            "{} is newer than the live server, so this says nothing about a rollback: give --to the release that you would return to",
+            options.to
+        )));
+    }
+    let choice = Choice::find(options, config, &live)
+        .await
+        .map_err(|reason| progress(Event::Step(less_exact(reason))))
+        .ok();
     progress(Event::Step(live.announcement(if choice.is_some() { 2 } else { 1 })?));
     let mut stage = Stage::new(options.dir.as_deref(), progress.clone())?;
     let outcome = tokio::select! {

@@ -5,7 +5,7 @@
 
 use std::{fmt::Display, process::Stdio, time::Duration};
 
-use segue_config::Config;
+use segue_config::{Config, host::HostKind};
 use segue_ops::{Error, Event};
 use tokio::{process::Command, time::timeout};
 
@@ -37,15 +37,18 @@ pub struct Choice {
 
 impl Choice {
     /// Returns the operator's command, or the program of the live server if this host has it. The error says why there is none.
-    pub async fn find(options: &Options, live: &Live) -> Result<Self, String> {
+    pub async fn find(options: &Options, config: &Config, live: &Live) -> Result<Self, String> {
         if let Some(command) = &options.reference {
             return Ok(Self { command: command.clone(), is_demanded: true });
         }
         let program = rehearsal::program(&live.options).await.map_err(|error| error.to_string())?;
-        let path = program.path.ok_or("the live server doesn't report its binary")?;
-        if !prints_version(&path, &live.version).await {
-            return Err(format!("{path} --version doesn't report {} on this host", live.version));
-        }
+        let path = match program.path {
+            Some(path) if prints_version(&path, &live.version).await => path,
+            reported => configured_program(config, live).await.ok_or_else(|| match reported {
+                Some(path) => format!("{path} --version doesn't report {} on this host", live.version),
+                None => "the live server doesn't report its binary".to_owned(),
+            })?,
+        };
         if !live.has_memory_for(2) {
             return Err("this host has too little memory for a second copy of the data".to_owned());
         }
@@ -106,6 +109,19 @@ impl Choice {
         followed.await.map_err(|error| stage.failure(&error.to_string()))?;
         Ok(Reference { store, gate })
     }
+}
+
+/// Returns the live server's binary according to `program` in `[upgrade.host]`. A server that was started through `PATH` reports a
+/// wrong path for itself.
+async fn configured_program(config: &Config, live: &Live) -> Option<String> {
+    let host = config.upgrade.as_ref()?.host.as_ref()?;
+    if !matches!(host.kind, HostKind::Directory(_)) {
+        return None;
+    }
+    let exact = format!("{}-{}", live.release.store(), live.version).parse().ok()?;
+    let command = crate::node::obtain(config, &live.options, &exact).await.ok()?;
+    let path = command.get_program().to_str()?.to_owned();
+    prints_version(&path, &live.version).await.then_some(path)
 }
 
 /// Explains what the rehearsal does without a reference server.

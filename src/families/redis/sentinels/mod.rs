@@ -211,8 +211,8 @@ fn lately() -> Option<Instant> {
 fn not_heard(silent: &ReceivedHello) -> String {
     let Hello { sentinel, group, .. } = &silent.hello;
     format!(
-        "the Sentinel at {sentinel} of \"{group}\" is not heard, which sends a message every 2 s: start it; if it was removed on \
-         purpose, restart this node's sidecar, or wait 10 minutes until it is forgotten"
+        "the Sentinel at {sentinel} of \"{group}\" has stopped sending hello messages: start it. If you removed it on \
+         purpose, restart this node's sidecar, or wait 10 minutes"
     )
 }
 
@@ -267,7 +267,10 @@ mod tests {
         let stopped_at = Instant::now();
         watch.remember(of("a"), true, false);
         let silent = watch.silent(Some(stopped_at)).unwrap();
-        assert!(silent.starts_with("the Sentinel at sentinel-b:26379 of \"cache\" is not heard"), "{silent}");
+        assert!(
+            silent.starts_with("the Sentinel at sentinel-b:26379 of \"cache\" has stopped sending"),
+            "{silent}"
+        );
         let told = of("b").with_master(&"10.0.0.2:6379".parse().unwrap(), 3);
         watch.remember(told.parse().unwrap(), false, false);
         assert_eq!(watch.silent(Some(stopped_at)), Some(silent), "a sidecar spoke in its name");

@@ -178,13 +178,10 @@ fn nodes(status: &Value) -> String {
     nodes.map(node).collect::<Vec<_>>().join(", ")
 }
 
-/// Describes the pending steps and what they wait for.
+/// Lists the pending steps. Their short waits are normal, so the reasons are omitted.
 fn pending_steps(status: &Value) -> String {
     let pending = status.pointer("/transaction/pending").and_then(Value::as_array).into_iter().flatten();
-    let one = |pending: &Value| {
-        let waits = pending.get("waits_for").and_then(Value::as_str).map(|why| format!(" ({why})"));
-        format!("{} of {}{}", text(pending, "/step"), text(pending, "/node"), waits.unwrap_or_default())
-    };
+    let one = |pending: &Value| format!("{} of {}", text(pending, "/step"), text(pending, "/node"));
     let all: Vec<_> = pending.map(one).collect();
     if all.is_empty() { text(status, "/transaction/phase").to_owned() } else { all.join(", ") }
 }

@@ -1,4 +1,7 @@
-use super::{super::tests::upgrading, *};
+use super::{
+    super::{journal::tests::of_step, tests::upgrading},
+    *,
+};
 
 #[test]
 fn each_event_is_printed_once_and_in_order() {
@@ -11,19 +14,16 @@ fn each_event_is_printed_once_and_in_order() {
         "{first}"
     );
     assert_eq!(events.update(&status), "");
-    for text in ["gate-before started", "gate-before ended"] {
-        let line = JournalLine {
-            at_ms: 1,
-            transaction: 1,
-            node: Some("n2".to_owned()),
-            action: None,
-            text: text.to_owned(),
-        };
-        status.journal.insert(0, line);
+    for text in ["install failed: no space", "notify begins", "runs redis-6.0.16", "notify is done"] {
+        status.journal.insert(0, of_step(1, "n2", text));
     }
     assert_eq!(
         events.update(&status),
-        "1970-01-01T00:00:00Z n2: gate-before started\n1970-01-01T00:00:00Z n2: gate-before ended\n"
+        "00:00:00Z n2: install failed: no space\n00:00:00Z n2: runs redis-6.0.16, back in service\n"
+    );
+    assert_eq!(
+        events.abbreviate("install of n2 failed: no space; resume"),
+        "install of n2 failed (see above); resume"
     );
     let failure = Failure::failed("gone");
     let printed = [(); 2].map(|()| events.on_failure(&failure));
@@ -40,4 +40,18 @@ fn the_loss_and_the_return_of_the_master_are_printed_once() {
     assert_eq!(events.update(&status), "");
     status.nodes[0].reachable = true;
     assert!(events.update(&status).ends_with("Z a master is available again\n"));
+}
+
+#[test]
+fn a_wait_is_reported_once_and_only_when_it_is_long() {
+    let mut status = upgrading();
+    let mut events = EventLines::default().after(&status);
+    let pending = &mut status.transaction.as_mut().unwrap().pending[0];
+    pending.waits_for = Some("n3 is not in sync".to_owned());
+    status.at_ms = pending.asked_at_ms + NORMAL_WAIT_MS_MAX;
+    assert_eq!(events.update(&status), "");
+    status.at_ms += 1;
+    let line = events.update(&status);
+    assert!(line.contains("Z n2: gate-before is waiting: n3 is not in sync (times out in "), "{line}");
+    assert_eq!(events.update(&status), "");
 }

@@ -1,0 +1,163 @@
+//! The running output of `--wait`, and of `--watch` without a terminal: a line for each node and phase.
+
+use std::collections::BTreeSet;
+
+use segue_api::upgrade::{JournalLine, PauseStatus, PendingStatus, TransactionStatus, UpgradeStatus};
+
+use super::{
+    super::{Failure, host_names::HostNames, table::escape_control},
+    journal::{NORMAL_WAIT_MS_MAX, Narrator, Topic},
+    render,
+    view::View,
+};
+
+/// Remembers what it has printed, so that each event appears once.
+#[derive(Default)]
+pub(super) struct EventLines {
+    view: View,
+    hosts: HostNames,
+    narrator: Narrator,
+    /// False until the first status has been read.
+    has_begun: bool,
+    /// True if the command's error reports a pause.
+    omits_pauses: bool,
+    newest: Option<JournalLine>,
+    /// The ID and the phase of the upgrade in the last status.
+    phase: Option<(u64, String)>,
+    pause: Option<PauseStatus>,
+    alarm: Vec<String>,
+    notices: Vec<String>,
+    /// IDs of the pending steps that were reported as slow.
+    slow_steps: BTreeSet<String>,
+    /// True if the sidecar did not answer the last request.
+    is_silent: bool,
+}
+
+impl EventLines {
+    /// Creates lines that begin with a description of the first status.
+    pub fn new(view: View, hosts: &HostNames) -> Self {
+        Self { view, hosts: hosts.clone(), ..Self::default() }
+    }
+
+    /// Makes the lines begin with what happens after this status.
+    pub fn after(mut self, status: &UpgradeStatus) -> Self {
+        self.update(status);
+        // These still apply, and the operator hasn't seen them.
+        self.alarm.clear();
+        self.slow_steps.clear();
+        self
+    }
+
+    pub const fn without_pauses(mut self) -> Self {
+        self.omits_pauses = true;
+        self
+    }
+
+    /// Returns lines for everything that has happened since the last call.
+    pub fn update(&mut self, status: &UpgradeStatus) -> String {
+        self.is_silent = false;
+        let alarm = stamped(status.at_ms, self.alarm_change(status));
+        let events = self.journal_events(status);
+        let mut current = self.slow_steps(status);
+        current.extend(self.new_notices(status));
+        if let Some(transaction) = &status.transaction {
+            current.extend(self.state_change(status, transaction));
+        }
+        if std::mem::replace(&mut self.has_begun, true) {
+            return alarm + &events + &stamped(status.at_ms, current);
+        }
+        self.narrator.forget_reported();
+        let overview =
+            [render::headline(status)].into_iter().chain(self.view.notes(status)).chain(render::end(status));
+        alarm + &stamped(status.at_ms, overview)
+    }
+
+    /// Returns the message of a failed request, unless the previous one failed as well.
+    pub fn on_failure(&mut self, failure: &Failure) -> String {
+        if std::mem::replace(&mut self.is_silent, true) {
+            return String::new();
+        }
+        format!("{}\n", failure.message)
+    }
+
+    /// Shortens a message that repeats the reason of a failure which these lines have spelled out.
+    pub fn abbreviate(&self, message: &str) -> String {
+        self.narrator.abbreviate(message)
+    }
+
+    fn alarm_change(&mut self, status: &UpgradeStatus) -> Vec<String> {
+        let alarm = render::alarm(status);
+        if alarm == self.alarm {
+            return Vec::new();
+        }
+        self.alarm.clone_from(&alarm);
+        if alarm.is_empty() { vec!["a master is available again".to_owned()] } else { alarm }
+    }
+
+    fn journal_events(&mut self, status: &UpgradeStatus) -> String {
+        let unseen: Vec<_> =
+            status.journal.iter().take_while(|line| Some(*line) != self.newest.as_ref()).collect();
+        let mut text = String::new();
+        for line in unseen.into_iter().rev() {
+            for event in self.narrator.read(line).into_iter().filter(|event| event.topic != Topic::Detail) {
+                text += &stamped(event.at_ms, [event.describe(&self.hosts)]);
+            }
+            self.newest = Some(line.clone());
+        }
+        text
+    }
+
+    fn slow_steps(&mut self, status: &UpgradeStatus) -> Vec<String> {
+        let mut lines = Vec::new();
+        for pending in status.transaction.iter().flat_map(|transaction| &transaction.pending) {
+            let PendingStatus { id, node, step, waits_for, asked_at_ms, deadline_ms, .. } = pending;
+            let is_slow = status.at_ms.saturating_sub(*asked_at_ms) > NORMAL_WAIT_MS_MAX;
+            if !is_slow || !self.slow_steps.insert(id.clone()) {
+                continue;
+            }
+            let state = match waits_for {
+                Some(why) => format!("{step} is waiting: {why}"),
+                None => format!("{step} is still running"),
+            };
+            let left = render::since(status.at_ms, *deadline_ms);
+            lines.push(format!(
+                "{}: {} (times out in {left})",
+                self.hosts.label(node),
+                escape_control(&state)
+            ));
+        }
+        lines
+    }
+
+    fn new_notices(&mut self, status: &UpgradeStatus) -> Vec<String> {
+        let notices = render::notices(status);
+        let new = notices.iter().filter(|notice| !self.notices.contains(notice)).cloned().collect();
+        self.notices = notices;
+        new
+    }
+
+    fn state_change(&mut self, status: &UpgradeStatus, transaction: &TransactionStatus) -> Vec<String> {
+        let mut lines = Vec::new();
+        let phase = Some((transaction.id, transaction.phase.clone()));
+        if phase != self.phase {
+            lines.extend(render::arrival(status, transaction));
+            self.phase = phase;
+        }
+        if transaction.paused != self.pause && !self.omits_pauses {
+            lines.extend(render::pause(transaction).iter().map(|line| self.abbreviate(line)));
+        }
+        self.pause.clone_from(&transaction.paused);
+        lines
+    }
+}
+
+/// Prefixes each line with the time of day in UTC, such as `09:12:41Z`.
+fn stamped(at_ms: u64, lines: impl IntoIterator<Item = String>) -> String {
+    let moment = render::clock(at_ms);
+    let time = moment.split_once('T').map_or(&*moment, |(_, time)| time);
+    lines.into_iter().map(|line| format!("{time} {line}\n")).collect()
+}
+
+#[cfg(test)]
+#[path = "event_lines_tests.rs"]
+mod tests;

@@ -1,0 +1,329 @@
+//! Condenses the journal into the events that an operator needs.
+//!
+//! The journal has a line for the start, the output and the result of every step. Its wording is frozen, because sidecars of all
+//! releases must write the same lines, so this module can parse them.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use segue_api::upgrade::{JournalLine, UpgradeStatus};
+use segue_upgrade::{
+    plan::Command,
+    steps::{Generation, Step},
+};
+
+use super::super::{host_names::HostNames, render::seconds, table::escape_control};
+
+/// Longest wait that is part of a healthy upgrade, such as for a restarted Sentinel's first hello. Shorter ones are not reported.
+pub(super) const NORMAL_WAIT_MS_MAX: u64 = 10_000;
+
+/// The meaning of a journal line.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Line<'a> {
+    Begins(Step),
+    Waits(Step, &'a str),
+    Done(Step),
+    Failed(Step, &'a str),
+    /// Output of a step, which precedes the step's result.
+    Output,
+    Phase(&'a str),
+    Paused(&'a str),
+    Resumed,
+    /// The line's node is the master in the agreed state.
+    Appointed,
+    /// An operator's command, other than `start` and `forget`.
+    Command,
+    FormatLevel,
+    Other,
+}
+
+impl<'a> Line<'a> {
+    fn parse(line: &'a JournalLine) -> Self {
+        let text = line.text.as_str();
+        if line.action.is_some() {
+            return Self::parse_step(text).unwrap_or(Self::Output);
+        }
+        if let Some(phase) = text.strip_prefix("the transaction is ") {
+            return Self::Phase(phase);
+        }
+        if let Some(why) = text.strip_prefix("paused: ") {
+            return Self::Paused(why);
+        }
+        match text {
+            "no longer paused" => Self::Resumed,
+            "it is the agreed master now" => Self::Appointed,
+            _ if text.starts_with("format level ") => Self::FormatLevel,
+            _ if text.rsplit_once(": ").is_some_and(|(_, last)| Command::LABELS.contains(&last)) => {
+                Self::Command
+            }
+            _ => Self::Other,
+        }
+    }
+
+    fn parse_step(text: &'a str) -> Option<Self> {
+        let (label, result) = text.split_once(' ')?;
+        let mut steps = Step::sequence(Generation::New).iter().chain(&[Step::Preflight, Step::Finalize]);
+        let step = *steps.find(|step| step.label() == label)?;
+        match result.split_once(": ") {
+            None if result == "begins" => Some(Self::Begins(step)),
+            None if result == "is done" => Some(Self::Done(step)),
+            Some(("waits", why)) => Some(Self::Waits(step, why)),
+            Some(("failed", why)) => Some(Self::Failed(step, why)),
+            _ => None,
+        }
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Event {
+    pub at_ms: u64,
+    pub node: Option<String>,
+    pub text: String,
+    pub topic: Topic,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Topic {
+    /// A new phase, a restarted node, a failure, or a change by somebody else.
+    Progress,
+    Switchover,
+    /// Belongs in the record, but not in the running output of a command.
+    Detail,
+}
+
+impl Event {
+    pub fn describe(&self, hosts: &HostNames) -> String {
+        match &self.node {
+            Some(node) => format!("{}: {}", hosts.label(node), escape_control(&self.text)),
+            None => escape_control(&self.text),
+        }
+    }
+}
+
+/// A step that has begun.
+#[derive(Default)]
+struct Running {
+    began_at_ms: Option<u64>,
+    is_switchover: bool,
+    output: Vec<String>,
+    last_wait: Option<String>,
+}
+
+/// Turns journal lines into events. It must get them oldest first.
+#[derive(Default)]
+pub(super) struct Narrator {
+    /// The current step of each node.
+    running: BTreeMap<String, Running>,
+    stopped_at_ms: BTreeMap<String, u64>,
+    /// The preflight's notes so far. Most nodes report the same ones.
+    notes: BTreeSet<String>,
+    /// The node and the reason of each failure since the last command. A retry usually repeats them.
+    failures: BTreeSet<(String, String)>,
+    has_passed_preflight: bool,
+}
+
+impl Narrator {
+    pub fn read(&mut self, line: &JournalLine) -> Vec<Event> {
+        let node = line.node.clone().unwrap_or_default();
+        let mut events = Vec::new();
+        let mut emit = |topic, text: String| {
+            events.push(Event { at_ms: line.at_ms, node: line.node.clone(), text, topic });
+        };
+        match Line::parse(line) {
+            Line::Begins(step) => {
+                let is_switchover = step == Step::MoveMaster;
+                self.running.insert(
+                    node,
+                    Running { began_at_ms: Some(line.at_ms), is_switchover, ..Running::default() },
+                );
+            }
+            Line::Output => self.running.entry(node).or_default().output.push(line.text.clone()),
+            Line::Waits(step, why) => {
+                let running = self.running.entry(node).or_default();
+                running.last_wait = Some(why.to_owned());
+                let output = std::mem::take(&mut running.output);
+                self.emit_output(step, output, &mut emit);
+            }
+            Line::Done(step) => self.finish_step(node, step, line.at_ms, &mut emit),
+            Line::Failed(step, why) => {
+                let output = self.running.remove(&node).unwrap_or_default().output;
+                // The reason quotes the end of the output.
+                let unquoted = output.into_iter().filter(|text| !why.contains(text.trim())).collect();
+                self.emit_output(step, unquoted, &mut emit);
+                if self.failures.insert((node, why.to_owned())) {
+                    emit(Topic::Progress, line.text.clone());
+                } else {
+                    emit(Topic::Detail, format!("{} failed again for the same reason", step.label()));
+                }
+            }
+            Line::Phase(phase) => {
+                if let Some((topic, text)) = self.enter_phase(phase) {
+                    emit(topic, text.to_owned());
+                }
+            }
+            Line::Paused(why) => emit(Topic::Detail, format!("paused: {}", self.abbreviate(why))),
+            Line::Resumed => emit(Topic::Progress, "the upgrade continues".to_owned()),
+            Line::Appointed if self.running.values().any(|running| running.is_switchover) => {}
+            Line::Appointed => emit(Topic::Switchover, "is the master now".to_owned()),
+            Line::Command => {
+                self.failures.clear();
+                emit(Topic::Detail, line.text.clone());
+            }
+            Line::FormatLevel => {}
+            Line::Other => emit(Topic::Progress, line.text.clone()),
+        }
+        events
+    }
+
+    /// Replaces the reason of a failure that was already reported with a reference to it.
+    pub fn abbreviate(&self, text: &str) -> String {
+        let reasons = self.failures.iter().map(|(_, why)| format!(": {why}"));
+        match reasons.filter(|reason| text.contains(reason)).max_by_key(String::len) {
+            Some(reason) => text.replace(&reason, " (see above)"),
+            None => text.to_owned(),
+        }
+    }
+
+    /// Forgets what was reported, because the reader has not seen it.
+    pub fn forget_reported(&mut self) {
+        self.failures.clear();
+        self.notes.clear();
+    }
+
+    fn finish_step(&mut self, node: String, step: Step, at_ms: u64, emit: &mut impl FnMut(Topic, String)) {
+        let Running { began_at_ms, output, last_wait, .. } = self.running.remove(&node).unwrap_or_default();
+        let took_ms = began_at_ms.map_or(0, |began| at_ms.saturating_sub(began));
+        if let Some(why) = last_wait.filter(|_| took_ms > NORMAL_WAIT_MS_MAX) {
+            emit(Topic::Detail, format!("{} waited for {}: {why}", step.label(), seconds(took_ms / 1000)));
+        }
+        match step {
+            Step::MoveMaster if output.is_empty() => {
+                emit(Topic::Switchover, "is no longer the master".to_owned())
+            }
+            Step::Notify => {
+                // Sidecars before 0.4 don't report the release.
+                let state = if output.is_empty() { "has restarted".to_owned() } else { output.join("; ") };
+                let away_ms = self.stopped_at_ms.remove(&node).map(|stopped| at_ms.saturating_sub(stopped));
+                let away = away_ms.map(|ms| format!(" after {}", seconds(ms.div_ceil(1000))));
+                emit(Topic::Progress, format!("{state}, back in service{}", away.unwrap_or_default()));
+            }
+            Step::Stop => {
+                self.stopped_at_ms.entry(node).or_insert(at_ms);
+                self.emit_output(step, output, emit);
+            }
+            _ => self.emit_output(step, output, emit),
+        }
+    }
+
+    fn emit_output(&mut self, step: Step, output: Vec<String>, emit: &mut impl FnMut(Topic, String)) {
+        if step == Step::MoveMaster && !output.is_empty() {
+            return emit(Topic::Switchover, output.join("; "));
+        }
+        for text in output {
+            let is_new_note = step == Step::Preflight && self.notes.insert(text.clone());
+            emit(if is_new_note { Topic::Progress } else { Topic::Detail }, text);
+        }
+    }
+
+    fn enter_phase(&mut self, phase: &str) -> Option<(Topic, &'static str)> {
+        let had_passed = std::mem::replace(&mut self.has_passed_preflight, true);
+        let is_over = ["done", "rolled-back", "failed"].contains(&phase);
+        if is_over {
+            *self = Self { failures: std::mem::take(&mut self.failures), ..Self::default() };
+        }
+        Some(match phase {
+            "rolling" if had_passed => (Topic::Progress, "the next nodes are upgraded"),
+            "rolling" => (Topic::Progress, "all nodes have passed the preflight"),
+            "resting" => (Topic::Detail, "the canaries are upgraded"),
+            "upgraded" => (Topic::Detail, "all nodes are upgraded"),
+            "finalizing" => (Topic::Progress, "finalizing: the links switch to the new release"),
+            "rolling-back" => (Topic::Progress, "rolling back"),
+            "done" => (Topic::Detail, "the upgrade is finalized"),
+            "rolled-back" => (Topic::Detail, "the upgrade was rolled back"),
+            "failed" => (Topic::Detail, "the upgrade has failed"),
+            _ => return None,
+        })
+    }
+}
+
+/// Returns the events in these lines, which must come oldest first.
+pub(super) fn events<'a>(lines: impl IntoIterator<Item = &'a JournalLine>) -> Vec<Event> {
+    let mut narrator = Narrator::default();
+    lines.into_iter().flat_map(|line| narrator.read(line)).collect()
+}
+
+/// Returns the events of the latest upgrade, newest first.
+pub(super) fn latest_events(status: &UpgradeStatus) -> Vec<Event> {
+    let lines: Vec<_> = latest_lines(status).collect();
+    let mut events = events(lines.into_iter().rev());
+    events.reverse();
+    events
+}
+
+fn latest_lines(status: &UpgradeStatus) -> impl Iterator<Item = &JournalLine> {
+    let id = status.transaction.as_ref().map_or(0, |transaction| transaction.id);
+    status.journal.iter().take_while(move |line| line.transaction == id)
+}
+
+/// Returns the step and the reason of a node's latest failure, unless the upgrade was resumed since.
+pub(super) fn last_failure<'a>(status: &'a UpgradeStatus, node: &str) -> Option<(Step, &'a str)> {
+    let recent = latest_lines(status).take_while(|line| Line::parse(line) != Line::Resumed);
+    recent.filter(|line| line.node.as_deref() == Some(node)).find_map(|line| match Line::parse(line) {
+        Line::Failed(step, why) => Some((step, why)),
+        _ => None,
+    })
+}
+
+#[cfg(test)]
+pub(super) mod tests {
+    use super::*;
+
+    pub fn of_step(at_ms: u64, node: &str, text: &str) -> JournalLine {
+        let (node, action) = (Some(node.to_owned()), Some("1.1.1".to_owned()));
+        JournalLine { at_ms, transaction: 1, node, action, text: text.to_owned() }
+    }
+
+    fn narrated(lines: &[(u64, &str)]) -> Vec<(Topic, String)> {
+        let lines: Vec<_> = lines.iter().map(|(at_ms, text)| of_step(*at_ms, "n2", text)).collect();
+        events(&lines).into_iter().map(|event| (event.topic, event.text)).collect()
+    }
+
+    #[test]
+    fn a_restart_is_one_event() {
+        let events = narrated(&[
+            (0, "stop begins"),
+            (500, "stop is done"),
+            (600, "start begins"),
+            (700, "start waits: the store does not answer: os error 111"),
+            (900, "start is done"),
+            (3000, "notify begins"),
+            (3400, "runs redis-8.0.6"),
+            (3400, "notify is done"),
+        ]);
+        assert_eq!(events, [(Topic::Progress, "runs redis-8.0.6, back in service after 3s".to_owned())]);
+    }
+
+    #[test]
+    fn only_a_wait_above_the_limit_is_recorded() {
+        let waited = |ms| {
+            narrated(&[(0, "catch-up begins"), (1, "catch-up waits: loading"), (ms, "catch-up is done")])
+        };
+        assert_eq!(waited(NORMAL_WAIT_MS_MAX), []);
+        assert_eq!(
+            waited(NORMAL_WAIT_MS_MAX + 1),
+            [(Topic::Detail, "catch-up waited for 10s: loading".to_owned())]
+        );
+    }
+
+    #[test]
+    fn a_repeated_failure_is_spelled_out_once() {
+        let attempt = [(0, "install begins"), (1, "E: no space"), (1, "install failed: apt: E: no space")];
+        let events = narrated(&[attempt, attempt].concat());
+        assert_eq!(
+            events,
+            [
+                (Topic::Progress, "install failed: apt: E: no space".to_owned()),
+                (Topic::Detail, "install failed again for the same reason".to_owned())
+            ]
+        );
+    }
+}

@@ -1,0 +1,113 @@
+//! The plan of an upgrade as text.
+
+use segue_api::upgrade::{PlanStatus, PlannedShard, PlannedStep};
+use segue_upgrade::steps::Step;
+
+use super::super::{
+    render::seconds,
+    table::{Align, escape_control, table},
+};
+
+/// Renders the plan with a row for each node, and for each point at which the upgrade waits.
+pub(super) fn by_node(plan: &PlanStatus) -> String {
+    let row = |planned: &PlannedStep| {
+        let action = if planned.step == Step::Install.label() {
+            match planned.node.as_ref().and_then(|node| plan.absences_ms.get(node)) {
+                Some(ms) => {
+                    format!("{}, and restart: away for about {}", planned.does, seconds(ms.div_ceil(1000)))
+                }
+                None => format!("{}, and restart", planned.does),
+            }
+        } else if planned.step == Step::MoveMaster.label() || planned.node.is_none() {
+            planned.does.clone()
+        } else {
+            return None;
+        };
+        Some([node_of(planned), escape_control(&action)])
+    };
+    let rows: Vec<_> = plan.steps.iter().filter_map(row).collect();
+    let steps = table([("NODE", Align::Left), ("ACTION (--details lists every step)", Align::Left)], &rows);
+    order(plan) + &notes(plan, &escape_control(&plan.apart.join(", "))) + &steps + &end(plan)
+}
+
+/// Renders the plan with a row for each step.
+pub(super) fn by_step(plan: &PlanStatus) -> String {
+    let headers = [("", Align::Right), ("NODE", Align::Left), ("STEP", Align::Left), ("ACTION", Align::Left)];
+    let row = |(number, planned): (u32, &PlannedStep)| {
+        [number.to_string(), node_of(planned), escape_control(&planned.step), escape_control(&planned.does)]
+    };
+    let rows: Vec<_> = (1..).zip(&plan.steps).map(row).collect();
+    let notes = notes(plan, &escape_control(&plan.apart.join(", ")));
+    order(plan) + &notes + &absences(plan) + &table(headers, &rows) + &end(plan)
+}
+
+fn node_of(planned: &PlannedStep) -> String {
+    planned.node.as_deref().map_or_else(|| "all".to_owned(), escape_control)
+}
+
+fn order(plan: &PlanStatus) -> String {
+    let batches: Vec<_> = plan.batches.iter().map(|batch| batch.join(" + ")).collect();
+    let order = format!("upgrade from {} to {} in this order: {}", plan.from, plan.to, batches.join(", "));
+    let master = escape_control(&plan.master);
+    let masters = match &*plan.shards {
+        [] => format!("the master is {master}\n"),
+        shards => format!("the masters are {master}\n\n{}", shards.iter().map(shard).collect::<String>()),
+    };
+    format!("{}; {masters}\n", escape_control(&order))
+}
+
+pub(super) fn absences(plan: &PlanStatus) -> String {
+    if plan.absences_ms.is_empty() {
+        return String::new();
+    }
+    let describe =
+        |(node, ms): (&String, &u64)| format!("{} {}", escape_control(node), seconds(ms.div_ceil(1000)));
+    let each: Vec<_> = plan.absences_ms.iter().map(describe).collect();
+    format!("expected absence, from the data size: {}\n\n", each.join(", "))
+}
+
+/// Describes the Sentinels and the modules. `apart` lists the nodes of [`PlanStatus::apart`].
+pub(super) fn notes(plan: &PlanStatus, apart: &str) -> String {
+    let to = escape_control(&plan.to);
+    let mut text = String::new();
+    for manager in &plan.managers {
+        text += &format!(
+            "watched by {}: Segue moves the master's role and informs them\n\n",
+            escape_control(manager)
+        );
+    }
+    if !plan.apart.is_empty() {
+        text += &format!(
+            "Sentinels run on the hosts of {apart}: one of these nodes is upgraded at a time, so that the others keep their majority\n\n"
+        );
+    }
+    if !plan.modules.is_empty() {
+        text += &format!(
+            "{to} does not include these modules of the servers: {}; load them there too, in these versions or newer ones\n\n",
+            escape_control(&plan.modules.join(", "))
+        );
+    }
+    text
+}
+
+pub(super) fn end(plan: &PlanStatus) -> String {
+    let until = match &plan.no_return_after {
+        Some(master) => format!("until {} serves with the new release", escape_control(master)),
+        None => "until finalize".to_owned(),
+    };
+    format!(
+        "\nNothing was changed. Start the upgrade with segue upgrade start; a rollback is possible {until}.\n"
+    )
+}
+
+/// Returns the line of a shard, and says if it has no spare while its nodes are upgraded.
+pub(super) fn shard(shard: &PlannedShard) -> String {
+    let PlannedShard { shard, master, replicas, lacks_spare, lacks_spare_ms } = shard;
+    let replicas = escape_control(&replicas.join(" + "));
+    let spare = match lacks_spare_ms.map(|time| time.div_ceil(1000)) {
+        _ if !lacks_spare => String::new(),
+        Some(time) => format!("; no spare while one of them is upgraded, for about {} each", seconds(time)),
+        None => "; no spare while one of them is upgraded (its duration was never measured)".to_owned(),
+    };
+    format!("shard {shard}: {}, replicated by {replicas}{spare}\n", escape_control(master))
+}
