@@ -1,4 +1,4 @@
-//! Names from earlier releases of the Rust API.
+//! Deprecated aliases, kept for compatibility with earlier releases of the Rust API.
 
 use std::{ffi::OsString, net::TcpListener, path::PathBuf, sync::Arc};
 
@@ -16,14 +16,14 @@ use crate::{
     sidecar::{Notifier, Program, SetLogLevel, SidecarOptions},
 };
 
-/// The protocol, the probe and the driver of a kind of server, as [`SidecarOptions`] takes them.
+/// The protocol, probe and driver for one kind of server, in the form that [`SidecarOptions`] expects.
 pub struct StoreFamily {
     pub protocol: Arc<dyn Protocol>,
     pub probe: Option<Arc<dyn Probe>>,
     pub driver: fn(DriverOptions) -> Arc<dyn Driver>,
 }
 
-/// Returns the family whose protocol has this name.
+/// Looks up a server family by protocol name.
 pub fn family(protocol: &str) -> Option<StoreFamily> {
     let family = registry::find(protocol)?;
     let driver = if registry::is_described(protocol) { |_| Arc::new(NoDriver) as _ } else { redis_driver };
@@ -34,7 +34,7 @@ fn redis_driver(options: DriverOptions) -> Arc<dyn Driver> {
     Arc::new(RedisDriver::new(options))
 }
 
-/// Returns the driver of the node's server, or `None` for a witness. `program` is as in [`DriverOptions`].
+/// Returns the driver for the local server, or `None` on a witness. See [`DriverOptions`] for `program`.
 pub fn driver(
     config: &Config,
     directory: Arc<NodeDirectory>,
@@ -43,7 +43,7 @@ pub fn driver(
     Some(Arc::new(registry::store(config, directory, program)?))
 }
 
-/// The former [`SidecarOptions`], with a protocol in place of a family.
+/// Compatibility form of [`SidecarOptions`], which takes a protocol instead of a server family.
 pub struct Start {
     pub config: Config,
     pub config_file: PathBuf,

@@ -1,12 +1,12 @@
 //! Segue: a sidecar that translates the links of a storage cluster between releases, and upgrades the cluster node by node.
 //!
-//! This crate holds the command line, the HTTP API, the start-up and the list of server families. It may depend on every other
-//! crate, and re-exports the supported parts of them. `docs/architecture.md` describes the layers.
+//! This crate contains the command line, the HTTP API, the startup code and the list of server families. It may depend on every
+//! other crate, and re-exports their supported parts. `docs/architecture.md` describes the layers.
 //!
-//! # Programs from before 0.3.0's last build
+//! # Porting code written before the final 0.3.0 build
 //!
-//! These types grew in commit `4e9183c9`, and keep that shape. In an older program, add `..` to a struct pattern, and to a literal the
-//! value below:
+//! The structs below gained fields in commit `4e9183c9`. In code written before that, add `..` to struct patterns, and add these
+//! fields to struct literals:
 //!
 //! | struct under `segue::` | add to a literal |
 //! |---|---|
@@ -23,8 +23,8 @@
 //! | `cli::CheckArgs` | `to: None` |
 //! | `cli::init::InitArgs` | `systemd: false` |
 //!
-//! Add an arm `_ => …` to a `match` on `cli::Command`, `cli::upgrade::UpgradeCommand`, `upgrade::state::Entry`, `intercept::plan::Match` or
-//! `intercept::watch::Event`.
+//! Also add a `_ => …` arm to any `match` on `cli::Command`, `cli::upgrade::UpgradeCommand`, `upgrade::state::Entry`,
+//! `intercept::plan::Match` or `intercept::watch::Event`.
 
 pub mod admin;
 pub mod cli;

@@ -1,4 +1,4 @@
-//! The protocols that a config may name, each with the probe and the driver of its servers.
+//! The registry of protocols that a config can select, each with the probe and driver for its servers.
 
 use std::{
     collections::BTreeMap,
@@ -24,29 +24,29 @@ use segue_store::{
 
 pub use crate::legacy::{StoreFamily, driver, family};
 
-/// Descriptions of protocols that come with Segue, by their names.
+/// The protocol descriptions bundled with Segue, by name.
 const SHIPPED: [(&str, &str); 3] = [
     ("blockd", include_str!("../translators/described/blockd.ksy")),
     ("moosefs", include_str!("../translators/described/moosefs.ksy")),
     ("zookeeper", include_str!("../translators/described/zookeeper.ksy")),
 ];
-/// End of the name of a description in a file of its own.
+/// File extension that marks a protocol name as the path of a description file.
 const DESCRIPTION_SUFFIX: &str = ".ksy";
-/// Largest file with a description, in bytes.
+/// Maximum size of a protocol description file.
 const DESCRIPTION_BYTES_MAX: u64 = 4 << 20;
 
-/// File in the state directory that notes a running command of `driver = "exec"`.
+/// File in the state directory that records the running command of `driver = "exec"`.
 const EXEC_NOTE: &str = "driver.running";
 
-/// The protocols that [`add`] and [`add_described`] have registered, by their names in the config.
+/// Protocols registered by [`add`] and [`add_described`], keyed by the name used in the config.
 static ADDED: Mutex<BTreeMap<&'static str, Arc<dyn Protocol>>> = Mutex::new(BTreeMap::new());
 
-/// Reason why there is no description.
+/// Why a protocol description could not be loaded.
 #[derive(Debug)]
 pub enum DescriptionError {
     Unreadable(PathBuf, io::Error),
     TooLarge(PathBuf),
-    /// Neither a file nor a description that comes with Segue has this name.
+    /// The name is neither a `.ksy` file nor a bundled description.
     Unknown(String),
     Mistakes(Vec<Diagnostic>),
 }
@@ -80,16 +80,16 @@ impl fmt::Display for DescriptionError {
     }
 }
 
-/// Returns whether a protocol has a description, and is not programmed.
+/// Returns whether a protocol is defined by a declarative description rather than implemented in Rust.
 #[must_use]
 pub fn is_described(protocol: &str) -> bool {
     protocol.ends_with(DESCRIPTION_SUFFIX) || SHIPPED.iter().any(|(name, _)| *name == protocol)
 }
 
-/// Reads a description: one that comes with Segue, or a file, whose path is relative to `folder`.
+/// Loads a protocol description, either a bundled one or a file whose path is relative to `folder`.
 ///
 /// # Errors
-/// [`DescriptionError`].
+/// See [`DescriptionError`].
 pub fn description(name: &str, folder: &Path) -> Result<Described, DescriptionError> {
     if let Some((_, text)) = SHIPPED.iter().find(|(known, _)| *known == name) {
         return Described::read(name, text).map_err(DescriptionError::Mistakes);
@@ -108,11 +108,11 @@ pub fn description(name: &str, folder: &Path) -> Result<Described, DescriptionEr
         .map_err(DescriptionError::Mistakes)
 }
 
-/// Reads the description that a config names as its protocol, so that the functions here know it for the rest of the process.
-/// Does nothing for a protocol without one.
+/// Loads the description that a config specifies as its protocol, and registers it for the lifetime of the process. Does nothing
+/// if the protocol isn't defined by a description.
 ///
 /// # Errors
-/// [`DescriptionError`].
+/// See [`DescriptionError`].
 pub fn add_described(protocol: &str, folder: &Path) -> Result<(), DescriptionError> {
     if is_described(protocol) && !is_added(protocol) {
         add(Arc::new(description(protocol, folder)?));
@@ -120,7 +120,7 @@ pub fn add_described(protocol: &str, folder: &Path) -> Result<(), DescriptionErr
     Ok(())
 }
 
-/// Registers a protocol for the rest of the process. Its servers are controlled by `driver = "exec"`.
+/// Registers a protocol for the lifetime of the process. Its servers are controlled through `driver = "exec"`.
 pub fn add(protocol: Arc<dyn Protocol>) {
     ADDED.lock().insert(protocol.name(), protocol);
 }
@@ -129,8 +129,8 @@ fn is_added(protocol: &str) -> bool {
     ADDED.lock().contains_key(protocol)
 }
 
-/// Links that are copied unchanged may join servers of any kind. `driver = "redis"`, the default, fits those that answer as Redis
-/// does.
+/// The family for links that are copied unchanged, which may connect servers of any kind. The default `driver = "redis"` works
+/// for servers that respond like Redis.
 struct PassthroughFamily;
 
 impl Family for PassthroughFamily {
@@ -151,7 +151,7 @@ impl Family for PassthroughFamily {
     }
 }
 
-/// Servers of an added protocol, which only the operator's commands can control.
+/// The family for a protocol registered at runtime, whose servers can only be controlled by operator-supplied commands.
 struct AddedFamily(Arc<dyn Protocol>);
 
 impl Family for AddedFamily {
@@ -178,13 +178,12 @@ fn families() -> impl Iterator<Item = Box<dyn Family>> {
     built_in.into_iter().chain(added.map(|protocol| Box::new(AddedFamily(protocol)) as _))
 }
 
-/// Returns the family whose protocol has this name.
+/// Looks up a server family by protocol name.
 pub(crate) fn find(protocol: &str) -> Option<Box<dyn Family>> {
     families().find(|family| family.protocol().name() == protocol)
 }
 
-/// Returns the driver that an upgrade uses for the node's server, or `None` for a witness. `program` is as in
-/// [`DriverOptions`].
+/// Returns the driver that an upgrade uses for the local server, or `None` on a witness. See [`DriverOptions`] for `program`.
 pub(crate) fn store(
     config: &Config,
     directory: Arc<NodeDirectory>,
@@ -206,7 +205,8 @@ pub(crate) fn store(
     }
 }
 
-/// Returns who queries servers for their release: what belongs to the family, or for a described protocol the operator's command.
+/// Returns the probe that queries servers for their release. This is the family's own probe, except that a described or added
+/// protocol with `driver = "exec"` uses the operator's command.
 #[must_use]
 pub fn probe(config: &Config, of_family: Option<Arc<dyn Probe>>) -> Option<Arc<dyn Probe>> {
     match config.upgrade.as_ref().map(|upgrade| &upgrade.driver) {
@@ -219,7 +219,7 @@ pub fn probe(config: &Config, of_family: Option<Arc<dyn Probe>>) -> Option<Arc<d
     }
 }
 
-/// Returns every protocol that a config may name.
+/// Returns every protocol that a config can select.
 pub fn protocols() -> Vec<Arc<dyn Protocol>> {
     families().map(|family| family.protocol()).collect()
 }
@@ -229,12 +229,12 @@ pub fn protocol(name: &str) -> Option<Arc<dyn Protocol>> {
     find(name).map(|family| family.protocol())
 }
 
-/// Number of known releases that are suggested for an unknown one.
+/// Number of known releases to suggest in place of an unknown one.
 const SUGGESTIONS_MAX: usize = 3;
 
-/// Returns a reason to refuse a release as the target of an upgrade: the protocol's table does not list it. Patch releases
-/// count as listed, and so does every release of a protocol without a table. A description lists only the releases with which
-/// the protocol changed, so that a later one with the same major number counts as well.
+/// Returns an error message if an upgrade's target release is missing from the protocol's release table. Patch numbers are
+/// ignored, and a protocol without a table accepts any release. A description lists only the releases that changed the protocol,
+/// so it also accepts later releases with the same major version.
 pub fn unknown_release(protocol: &dyn Protocol, release: &Release) -> Option<String> {
     let is_later = || protocol.stand_in(release).is_some_and(|known| known.major() == release.major());
     if protocol.releases().is_empty()
@@ -247,7 +247,7 @@ pub fn unknown_release(protocol: &dyn Protocol, release: &Release) -> Option<Str
     Some(format!("this Segue does not know {release}; the nearest releases that it knows are {nearest}"))
 }
 
-/// Names the known releases that are spelled most like `name`. Of several, those with the nearest numbers come first.
+/// Lists the known releases whose names are closest to `name`. Ties are broken by the nearest version number.
 pub fn nearest_releases(protocol: &dyn Protocol, name: &str) -> String {
     let wanted: Option<Release> = name.parse().ok();
     let distance = |known: &Release| {

@@ -5,7 +5,7 @@ use std::fs;
 const USERS: &str = "/etc/passwd";
 const GROUPS: &str = "/etc/group";
 
-/// Returns the number of a user, given by number or name.
+/// Resolves a user name or numeric ID to a UID.
 ///
 /// # Errors
 /// There is no such user.
@@ -13,7 +13,7 @@ pub fn uid(user: &str) -> Result<u32, String> {
     number(USERS, "user", user)
 }
 
-/// Returns the number of a group, given by number or name.
+/// Resolves a group name or numeric ID to a GID.
 ///
 /// # Errors
 /// There is no such group.
@@ -34,7 +34,7 @@ pub fn user_name(uid: u32) -> String {
     name.unwrap_or_else(|| format!("uid {uid}"))
 }
 
-/// In both files, a line begins with the name, the password and the number.
+/// Resolves a name or numeric ID using `/etc/passwd` or `/etc/group`. In both files, a line starts with `name:password:id`.
 fn number(file: &str, kind: &str, name: &str) -> Result<u32, String> {
     if let Ok(number) = name.parse() {
         return Ok(number);

@@ -1,14 +1,14 @@
-//! Writes small files atomically: after a crash, a file has its old content or its new one, never a part.
+//! Writes small files atomically: after a crash, a file has either its old or its new content, never a partial write.
 
 use std::{fs, io, io::Write, path::Path};
 
 use serde::{Serialize, de::DeserializeOwned};
 
-/// Writes a temporary file in `dir` and renames it to `file`. Once this returns, the content is on disk. The returned
+/// Writes a temporary file in `dir`, syncs it and renames it to `file`. The content is durable once this returns. The returned
 /// file is positioned at its end.
 ///
 /// # Errors
-/// The system refuses a step. A previous file is then unchanged.
+/// An I/O operation fails. Unless the rename has already happened, an existing file is left unchanged.
 pub fn write(dir: &Path, file: &Path, content: &[u8]) -> io::Result<fs::File> {
     let mut temporary = tempfile::NamedTempFile::new_in(dir)?;
     temporary.write_all(content)?;
@@ -18,11 +18,10 @@ pub fn write(dir: &Path, file: &Path, content: &[u8]) -> io::Result<fs::File> {
     Ok(file)
 }
 
-/// Writes a value as JSON, like [`write`], but without waiting for the disk: if the host loses power, the file may be
-/// damaged.
+/// Writes a value as JSON, like [`write`], but without `fsync`, so the file may be corrupted if the host loses power.
 ///
 /// # Errors
-/// The system refuses a step. A previous file is then unchanged.
+/// An I/O operation fails. An existing file is left unchanged.
 pub fn write_json_unsynced(dir: &Path, file: &Path, content: &impl Serialize) -> io::Result<()> {
     let mut temporary = tempfile::NamedTempFile::new_in(dir)?;
     temporary.write_all(&serde_json::to_vec(content)?)?;
@@ -30,10 +29,10 @@ pub fn write_json_unsynced(dir: &Path, file: &Path, content: &impl Serialize) ->
     Ok(())
 }
 
-/// Writes a value as JSON, like [`write`].
+/// Atomically writes a value as JSON, using [`write`].
 ///
 /// # Errors
-/// As [`write`].
+/// Same as [`write`].
 pub fn write_json(dir: &Path, file: &Path, content: &impl Serialize) -> io::Result<()> {
     write(dir, file, &serde_json::to_vec(content)?).map(drop)
 }
@@ -41,7 +40,7 @@ pub fn write_json(dir: &Path, file: &Path, content: &impl Serialize) -> io::Resu
 /// Reads a value from a JSON file. Returns `None` if the file does not exist.
 ///
 /// # Errors
-/// The file can't be read, or is damaged: [`io::ErrorKind::InvalidData`]. The text names the file.
+/// The file can't be read, or is corrupt ([`io::ErrorKind::InvalidData`]). The error message includes the path.
 pub fn read_json<T: DeserializeOwned>(file: &Path) -> io::Result<Option<T>> {
     let text = match fs::read(file) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
@@ -52,8 +51,8 @@ pub fn read_json<T: DeserializeOwned>(file: &Path) -> io::Result<Option<T>> {
     })
 }
 
-/// Reads a value that the sidecar can do without. If the file can't be read, logs that with `advice`, which informs the operator
-/// what is unknown now and what to do about it, and returns `None`.
+/// Reads a JSON file that the sidecar can run without. If the file is unreadable, logs a warning and returns `None`. `advice` is
+/// the text of the warning, and should explain what information was lost and what the operator can do about it.
 pub fn read_json_or_log<T: DeserializeOwned>(file: &Path, advice: &str) -> Option<T> {
     read_json(file).unwrap_or_else(|error| {
         tracing::warn!(%error, "{advice}");
@@ -61,10 +60,10 @@ pub fn read_json_or_log<T: DeserializeOwned>(file: &Path, advice: &str) -> Optio
     })
 }
 
-/// Removes a file, if it exists.
+/// Removes a file if it exists.
 ///
 /// # Errors
-/// The system refuses to remove it.
+/// The file exists but can't be removed.
 pub fn remove(file: &Path) -> io::Result<()> {
     match fs::remove_file(file) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),

@@ -1,4 +1,5 @@
-//! The time since the host has started. It goes on while a process restarts and while the host sleeps, and nobody can set it.
+//! Time since the host booted (`CLOCK_BOOTTIME`). This clock keeps running across process restarts and host suspends, and can't
+//! be set.
 
 use std::{fs, time::Duration};
 
@@ -15,8 +16,7 @@ pub fn now() -> Duration {
     )
 }
 
-/// Returns the ID that the kernel gives to each start of the host. Times of different starts can't be compared. Returns
-/// `None` if the system does not report it.
+/// Returns the kernel's boot ID, or `None` if it is unavailable. Timestamps from different boots can't be compared.
 #[must_use]
 pub fn id() -> Option<String> {
     let id = fs::read_to_string(BOOT_ID_FILE).ok()?;

@@ -1,6 +1,6 @@
 //! Sockets, TLS, atomic files and child processes.
 //!
-//! Internal crate. It may depend on no other crate of Segue.
+//! Internal crate. It must not depend on any other Segue crate.
 
 #[cfg(test)]
 extern crate self as segue_base;

@@ -1,4 +1,4 @@
-//! Limits repeated log lines: at most one a minute of each kind, with the number of suppressed ones.
+//! Rate-limits repeated log lines to one per minute for each kind, and counts the suppressed lines.
 
 use std::{
     collections::BTreeMap,
@@ -9,8 +9,8 @@ use parking_lot::Mutex;
 
 /// Time after a log line during which further lines of its kind are suppressed.
 pub const PERIOD: Duration = Duration::from_secs(60);
-/// Largest number of kinds that are remembered, because kinds may contain text from outside, such as an error or a
-/// name. Further ones share the kind [`OTHERS`].
+/// Maximum number of kinds to track. The limit is needed because a kind may contain external text, such as an error or a name.
+/// Kinds beyond the limit are grouped under [`OTHERS`].
 const KINDS_MAX: usize = 256;
 const OTHERS: &str = "others";
 
@@ -22,7 +22,7 @@ pub struct LogThrottle {
 #[derive(Debug)]
 struct Kind {
     logged: Instant,
-    /// Lines suppressed since then.
+    /// Number of lines suppressed since the last one was logged.
     suppressed: u64,
 }
 

@@ -1,4 +1,4 @@
-//! Runs the operator's programs: each in a process group of its own, hooks also with limits on time and output.
+//! Runs operator-supplied commands, each in its own process group. Hooks also get a timeout and an output limit.
 
 use std::{
     collections::VecDeque,
@@ -24,34 +24,33 @@ use crate::atomic_file;
 #[doc(hidden)]
 pub use crate::legacy::process::*;
 
-/// Number of output lines that are kept, the last ones. With [`OUTPUT_LINE_BYTES_MAX`] it limits a hook's output to
-/// 32 KiB, because the sidecars agree on it as a part of the upgrade's journal.
+/// Number of trailing output lines to keep. Together with [`OUTPUT_LINE_BYTES_MAX`], this caps a hook's output at 32 KiB, because
+/// the output is replicated to all sidecars as part of the upgrade journal.
 pub const OUTPUT_LINES_MAX: usize = 64;
-/// Bytes of an output line that are kept. The end of a longer line is cut off, and marked.
+/// Maximum length of an output line in bytes. Longer lines are truncated and marked as such.
 pub const OUTPUT_LINE_BYTES_MAX: usize = 512;
-/// Number of the last lines of standard error that explain a failure.
+/// Number of trailing stderr lines to include in a failure message.
 const REASON_LINES_MAX: usize = 5;
-/// Time to wait for the end of the output once the hook has ended, because processes that it left behind may keep
-/// its output open.
+/// How long to wait for EOF on a hook's output after it exits. Background processes that it started may hold the pipes open.
 const OUTPUT_GRACE: Duration = Duration::from_millis(200);
-/// Time that a hook has to end after SIGTERM. Then it gets SIGKILL.
+/// Grace period between SIGTERM and SIGKILL.
 const TERM_TIME_MAX: Duration = Duration::from_secs(2);
-/// Time between two looks at a program that is to end.
+/// Polling interval while waiting for a process to exit.
 const ENDED_CHECK_PERIOD: Duration = Duration::from_millis(50);
-/// Size of a read from the output.
+/// Buffer size for reading a child's output.
 const READ_BYTES: usize = 4096;
 
 /// Result of a command, with the last lines of its output.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CommandResult {
-    /// Success, or the reason of the failure for the operator.
+    /// Success, or a failure message for the operator.
     pub ended: Result<(), String>,
     pub output: Vec<String>,
-    /// The last lines of standard error alone, without empty ones.
+    /// The last non-empty lines of stderr.
     pub errors: Vec<String>,
 }
 
-/// The way in which a command failed.
+/// How a command failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fault {
     NotStarted,
@@ -60,11 +59,11 @@ pub enum Fault {
 }
 
 impl CommandResult {
-    /// Returns the reason of a failure with what the program said about it: the end of its standard error, or else the last
-    /// line of its output.
+    /// Returns the result, with the command's own diagnostics appended to the failure message: the tail of stderr or, if that is
+    /// empty, the last line of output.
     ///
     /// # Errors
-    /// The program has failed.
+    /// The command failed.
     pub fn explained(&self) -> Result<(), String> {
         self.ended.clone().map_err(|why| {
             let said = if self.errors.is_empty() {
@@ -77,8 +76,8 @@ impl CommandResult {
     }
 }
 
-/// Runs a program as [`run`] does, and notes it in a file meanwhile. If this process is killed, the program goes on. The next
-/// process ends it before it runs another one with the same note. Also returns the kind of a failure.
+/// Like [`run`], but records the process in the file `note` while it runs, and also returns the kind of failure. If the sidecar
+/// is killed, the command keeps running, and the next sidecar terminates it before running another command with the same `note`.
 pub async fn run_noted_with_fault(
     note: &Path,
     program: &str,
@@ -88,10 +87,10 @@ pub async fn run_noted_with_fault(
     run_noted_within(note, program, arguments, &|| time_max).await
 }
 
-/// A time limit that may grow while it runs.
+/// A timeout that may be extended while it is running.
 pub type Limit<'a> = &'a (dyn Fn() -> Duration + Sync);
 
-/// Waits for a task until the limit has passed.
+/// Awaits `task`, and returns `None` if the timeout expires first.
 pub async fn within<T>(limit: Limit<'_>, task: impl Future<Output = T>) -> Option<T> {
     let (start, mut task) = (tokio::time::Instant::now(), std::pin::pin!(task));
     loop {
@@ -102,7 +101,7 @@ pub async fn within<T>(limit: Limit<'_>, task: impl Future<Output = T>) -> Optio
     }
 }
 
-/// Same as [`run_noted_with_fault`], with a limit that may grow.
+/// Like [`run_noted_with_fault`], but with a timeout that may be extended.
 pub async fn run_noted_within(
     note: &Path,
     program: &str,
@@ -115,7 +114,7 @@ pub async fn run_noted_within(
     result
 }
 
-/// Notes a program that runs.
+/// Records a running process group in the file `note`, so that a later sidecar can terminate it.
 pub fn write_note(note: &Path, program: &str, group: &ProcessGroup) {
     let noted = group.id.and_then(Noted::of).map(|noted| serde_json::to_vec(&noted).unwrap_or_default());
     // A crash of the host would end the program too, so the note need not be on the disk.
@@ -126,14 +125,14 @@ pub fn write_note(note: &Path, program: &str, group: &ProcessGroup) {
     }
 }
 
-/// Deletes the note of a program that has ended.
+/// Deletes the record of a process that has exited.
 pub fn remove_note(note: &Path) {
     if let Err(error) = atomic_file::remove(note) {
         tracing::warn!(%error, file = %note.display(), "cannot delete the record of a process that has exited");
     }
 }
 
-/// Ends the program of a note, if it still runs.
+/// Terminates the process group recorded in `note`, if it is still running.
 pub async fn end_noted(note: &Path) {
     let advice = "a process from an earlier sidecar may still be running: stop it if so";
     let Some(noted) = atomic_file::read_json_or_log::<Noted>(note, advice) else { return };
@@ -154,11 +153,11 @@ pub async fn end_noted(note: &Path) {
     group.release();
 }
 
-/// The first process of a group. The time of its start distinguishes it from a later one with the same number.
+/// Identifies a process group leader. The start time distinguishes it from a later process that reuses the PID.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Noted {
     group: i32,
-    /// Time of the start, in the kernel's units since the host's start.
+    /// Process start time, in clock ticks since boot.
     started: u64,
 }
 
@@ -179,8 +178,7 @@ impl Noted {
     }
 }
 
-/// Runs a program. If it exceeds `time_max`, or if the returned future is dropped, the program and all that it started
-/// are killed.
+/// Runs a command. If it exceeds `time_max` or the returned future is dropped, its whole process group is killed.
 pub async fn run(program: &str, arguments: &[String], time_max: Duration) -> CommandResult {
     run_with(program, arguments, &|| time_max, None).await.0
 }
@@ -242,7 +240,7 @@ struct Output {
     stdout: Option<ChildStdout>,
     stderr: Option<ChildStderr>,
     lines: OutputTail,
-    /// The lines of standard error alone.
+    /// The tail of stderr only.
     errors: OutputTail,
 }
 
@@ -278,8 +276,8 @@ impl Output {
         }
     }
 
-    /// Reads what is already in the pipes, so that nothing that the hook itself wrote is lost, and returns the lines,
-    /// and the last ones of standard error.
+    /// Drains the pipes so that none of the hook's own output is lost. Returns the combined output lines and the last lines of
+    /// stderr.
     fn finish(mut self) -> (Vec<String>, Vec<String>) {
         let (stdout, stderr) = (self.stdout.as_ref().map(AsFd::as_fd), self.stderr.as_ref().map(AsFd::as_fd));
         let mut buffer = [0; READ_BYTES];
@@ -322,23 +320,25 @@ pub struct ProcessGroup {
 }
 
 impl ProcessGroup {
-    /// Starts a command in a group of its own. The service manager's socket is for the sidecar alone.
+    /// Spawns a command in its own process group. `NOTIFY_SOCKET` is removed from its environment, because only the sidecar may
+    /// notify the service manager.
     ///
     /// # Errors
-    /// The program can't be started.
+    /// The command can't be spawned.
     pub fn spawn(command: &mut Command) -> io::Result<(Child, Self)> {
         let child = command.process_group(0).kill_on_drop(true).env_remove("NOTIFY_SOCKET").spawn()?;
         let id = child.id().and_then(|id| Pid::from_raw(id.try_into().ok()?));
         Ok((child, Self { id }))
     }
 
-    /// Leaves the group alone from now on. Once its first process has been waited for, the system may give the ID to
-    /// another group.
+    /// Disarms the guard, so the group is never signalled again. Once the group leader has been reaped, the kernel may reuse its
+    /// ID for another group.
     pub fn release(&mut self) {
         self.id = None;
     }
 
-    /// Ends the group and waits for its first process, which has [`TERM_TIME_MAX`] to end by itself.
+    /// Sends SIGTERM to the group and waits up to [`TERM_TIME_MAX`] for its leader to exit. Then kills the group and reaps the
+    /// leader.
     pub async fn end(self, first: &mut Child) {
         self.signal(Signal::TERM);
         let _exited = timeout(TERM_TIME_MAX, first.wait()).await;
@@ -360,13 +360,13 @@ impl Drop for ProcessGroup {
     }
 }
 
-/// The last lines of an output.
+/// The last lines of an output stream.
 #[derive(Default)]
 struct OutputTail {
     kept: VecDeque<String>,
     /// Number of earlier lines that were dropped.
     dropped: usize,
-    /// The line that has no end yet.
+    /// The current line, not yet terminated by a newline.
     partial: Vec<u8>,
     is_cut: bool,
 }

@@ -1,39 +1,39 @@
-//! Settings whose keys are newer than [`Config`].
+//! Settings that were added after [`Config`] became public API.
 //!
-//! Callers of the library build `Config` and its parts with struct literals, so those types can't gain a field. A new key is read
-//! beside the other keys of its table, and its value goes into [`Additions`].
+//! Library users build `Config` and its parts with struct literals, so adding a field would break them. A new key is parsed along
+//! with the other keys of its table, but its value is stored in [`Additions`].
 
 use std::path::Path;
 
 use super::{Config, ConfigError, KnownProtocol, check, problem::Problems, raw, text_of};
 
-/// Everything that a config file sets.
+/// All settings from a config file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Settings {
     pub config: Config,
     pub additions: Additions,
 }
 
-/// The default is what a file without these keys means.
+/// Settings that can't be added to [`Config`] without breaking its API. The default corresponds to a file that sets none of them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Additions {
-    /// `[admin] hide_keys`: clients need proof of identity to see the names of keys.
+    /// `[admin] hide_keys`: clients must authenticate to see key names.
     pub hide_keys: bool,
 }
 
 impl Settings {
-    /// Reads and checks a file, as [`Config::load`] does.
+    /// Reads and validates a config file, like [`Config::load`].
     ///
     /// # Errors
-    /// Returns every error in the file, with its line.
+    /// Returns every error in the file, with its line number.
     pub fn load(file: &Path, protocols: &[KnownProtocol<'_>]) -> Result<Self, ConfigError> {
         Self::parse(file, &text_of(file)?, protocols)
     }
 
-    /// Checks the text of a file, as [`Config::parse`] does.
+    /// Parses and validates the text of a config file, like [`Config::parse`].
     ///
     /// # Errors
-    /// Returns every error in the text, with its line.
+    /// Returns every error in the text, with its line number.
     pub fn parse(file: &Path, text: &str, protocols: &[KnownProtocol<'_>]) -> Result<Self, ConfigError> {
         let mut problems = Problems::default();
         let Some(raw) = raw::read(text, &mut problems) else { return Err(problems.into_error(file)) };
@@ -46,7 +46,8 @@ impl Settings {
 }
 
 impl Additions {
-    /// Returns the additions in a file, for a caller that has only its [`Config`]. One that was built in code may have no file.
+    /// Reads only the additions from a config file, for callers that have just a [`Config`]. Returns the defaults if the file
+    /// can't be read, since a `Config` built in code may not have one.
     #[must_use]
     pub fn in_file(file: &Path) -> Self {
         let raw = text_of(file).ok().and_then(|text| raw::read(&text, &mut Problems::default()));

@@ -1,4 +1,4 @@
-//! The address of a server: a host, which may be a name, and a port.
+//! A server address: a host name or IP address, and a port.
 
 use std::{
     fmt,
@@ -16,8 +16,7 @@ pub struct StoreAddress {
 }
 
 impl StoreAddress {
-    /// Returns the address with this host, an IP address without brackets or a name, and port. Returns `None` if either is
-    /// invalid.
+    /// Builds an address from a host (a name, or an IP address without brackets) and a port. Returns `None` if either is invalid.
     #[must_use]
     pub fn from_parts(host: &str, port: &str) -> Option<Self> {
         let text = if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") };
@@ -36,7 +35,7 @@ impl StoreAddress {
         self.port
     }
 
-    /// Returns the same host with another port.
+    /// Returns a copy of this address with a different port.
     #[must_use]
     pub fn with_port(&self, port: u16) -> Self {
         Self { host: self.host.clone(), port }
@@ -101,8 +100,8 @@ impl FromStr for StoreAddress {
     }
 }
 
-/// Checks for labels of letters, digits, `-` and `_` joined by dots (RFC 1123, and the `_` of service names).
-/// A last label of digits alone is refused, because it is a mistyped IPv4 address.
+/// Returns whether `text` is a valid host name: dot-separated labels of letters, digits, `-` and `_` (RFC 1123, plus the `_` used
+/// in service names). An all-numeric last label is rejected as a mistyped IPv4 address.
 fn is_host_name(text: &str) -> bool {
     let label_ok = |label: &str| {
         !label.is_empty() && label.bytes().all(|b| b.is_ascii_alphanumeric() || b"-_".contains(&b))

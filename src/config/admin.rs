@@ -1,4 +1,4 @@
-//! The table `[admin]`: where the admin API is reached, and who may change something through it.
+//! The `[admin]` table: where the admin API listens, and who may make changes through it.
 
 use std::{
     net::SocketAddr,
@@ -16,11 +16,11 @@ use super::{
     value::{LISTEN_EXPECTED, listen_address, non_empty, secret},
 };
 
-/// File name of the socket in the state directory that is used if the table names none.
+/// Default file name of the admin socket, in the state directory.
 const SOCKET_DEFAULT: &str = "admin.sock";
-/// File name of the token beside a generated config.
+/// Name of the token file that is written next to a generated config.
 pub const TOKEN_FILE: &str = "admin.token";
-/// The fix for an API that needs no proof of identity.
+/// Suggested fix for an admin API that requires no authentication.
 pub const OPEN_REMEDY: &str =
     "run segue deploy again, or set token_file in [admin] to a private file with a random token";
 pub const EXPOSED_TOKEN: &str = "every user of this host can read the token";
@@ -29,27 +29,27 @@ pub const EXPOSED_TOKEN_REMEDY: &str = "run segue deploy again, or replace it wi
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Admin {
     pub listen: SocketAddr,
-    /// Unix socket of the same API, for the sidecar's user, root and `group`.
+    /// Unix socket that serves the same API to the sidecar's user, root and `group`.
     pub socket: PathBuf,
-    /// Name or number of a group whose members may use the socket.
+    /// Name or GID of a group whose members may use the socket.
     pub group: Option<String>,
-    /// Names by which clients may call the API, besides those in other settings.
+    /// Host names that clients may use to reach the API, in addition to those found in other settings.
     pub hosts: Vec<String>,
-    /// Token with which a TCP client may change something.
+    /// Token that authorizes a TCP client to make changes.
     pub token: Option<Secret>,
-    /// Keys for TLS. A client with a certificate of the CA may change something.
+    /// TLS keys. A client with a certificate signed by the CA may make changes.
     pub keys: Option<Keys>,
 }
 
 impl Admin {
-    /// Returns whether TCP clients need a token or a certificate to change something.
+    /// Returns whether TCP clients need a token or a certificate to make changes.
     #[must_use]
     pub const fn restricts_changes(&self) -> bool {
         self.token.is_some() || self.keys.is_some()
     }
 }
 
-/// Returns what is wrong if the API needs no proof of identity.
+/// Describes the risk of serving the API on `listen` without authentication.
 #[must_use]
 pub fn exposure(listen: SocketAddr) -> String {
     let who =
@@ -136,7 +136,7 @@ fn token(file: &Located<String>, folder: &Path, problems: &mut Problems) -> Opti
     Some(token)
 }
 
-/// Returns whether the modes of a file and of all directories above it admit every user.
+/// Returns whether a file is world-readable, taking the permissions of its parent directories into account.
 fn is_readable_by_all(file: &Path) -> bool {
     let grants =
         |path: &Path, bit: u32| path.metadata().is_ok_and(|found| found.permissions().mode() & bit != 0);
@@ -148,14 +148,14 @@ fn socket(raw: Option<Located<String>>, folder: &Path, state_dir: &Path) -> Path
     raw.map_or_else(|| state_dir.join(SOCKET_DEFAULT), |socket| folder.join(socket.value))
 }
 
-/// The settings that a client on the sidecar's host needs from its config file.
+/// The settings that a local admin client needs from the sidecar's config file.
 #[derive(Clone, Debug)]
 pub struct AdminClient {
     pub listen: SocketAddr,
     pub socket: PathBuf,
-    /// `None` as well if the client's user can't read it.
+    /// The admin token, or `None` if none is configured or the client's user can't read it.
     pub token: Option<Secret>,
-    /// `None` as well if the client's user can't read them.
+    /// The TLS keys, or `None` if none are configured or the client's user can't read them.
     pub keys: Option<Keys>,
 }
 

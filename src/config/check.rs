@@ -1,4 +1,4 @@
-//! Checks across tables: references between them, clashing addresses, and files that must exist.
+//! Validation across tables: cross-references, conflicting addresses, and files that must exist.
 
 use std::{
     collections::BTreeMap,
@@ -19,7 +19,7 @@ use super::{
     value::{RawStore, credentials},
 };
 
-/// Turns the file's content into a config. Returns `None` if that is impossible; the reasons are in `problems`.
+/// Validates the raw file content and builds a config. On failure, returns `None` and records the reasons in `problems`.
 pub(super) fn check(
     raw: RawConfig,
     file: &Path,
@@ -124,7 +124,7 @@ fn known_protocol<'a>(
     found
 }
 
-/// Checks that every id names a single node.
+/// Checks that node IDs are unique.
 fn ids(raw: &RawConfig, problems: &mut Problems) {
     let mut taken: BTreeMap<&str, (&str, usize)> = BTreeMap::new();
     if let Some(id) = raw.node.as_ref().and_then(|node| node.id.as_ref()) {
@@ -170,7 +170,7 @@ fn bus_port(store: &RawStore, protocol: Option<KnownProtocol<'_>>) -> Option<u16
     store.bus_port.or_else(|| store.store.as_ref()?.value.port().checked_add(offset))
 }
 
-/// Checks that no two listeners, and no listener and this node's server, use the same port of an address.
+/// Checks that the sidecar's listeners don't conflict with each other or with the local server's address.
 fn listeners(raw: &RawConfig, problems: &mut Problems) {
     let own_store = raw.node.iter().filter_map(|node| {
         let store = node.store.as_ref()?;
@@ -212,7 +212,7 @@ fn listeners(raw: &RawConfig, problems: &mut Problems) {
     }
 }
 
-/// Refuses an outbound link that listens on its peer's server address, because it would dial itself for ever.
+/// Rejects an outbound link that listens on its peer's server address, because it would dial itself in an endless loop.
 fn dials_itself(link: &RawLink, peers: &[RawStore], problems: &mut Problems) {
     let (Some(listen), Some(to)) = (&link.listen, &link.to) else { return };
     let target = peers
@@ -231,8 +231,8 @@ fn dials_itself(link: &RawLink, peers: &[RawStore], problems: &mut Problems) {
     }
 }
 
-/// Returns whether the kernel would refuse the second of two listeners. Port 0 is a free port each time. An
-/// unspecified address covers every address of its family, and `[::]` those of both.
+/// Returns whether two listen addresses conflict. Port 0 never conflicts, because the kernel picks a free port. `0.0.0.0` covers
+/// all IPv4 addresses, and `[::]` covers both families.
 fn clash(a: SocketAddr, b: SocketAddr) -> bool {
     let covers = |a: IpAddr, b: IpAddr| match a {
         IpAddr::V4(v4) => v4.is_unspecified() && b.is_ipv4(),
@@ -243,7 +243,7 @@ fn clash(a: SocketAddr, b: SocketAddr) -> bool {
         && (a.ip() == b.ip() || covers(a.ip(), b.ip()) || covers(b.ip(), a.ip()))
 }
 
-/// The context in which the table of a server is checked.
+/// Context for validating the server settings in a `[node]` or `[[peer]]` table.
 #[derive(Clone, Copy)]
 struct StoreContext<'a> {
     folder: &'a Path,
@@ -321,7 +321,7 @@ fn store(raw: RawStore, context: StoreContext<'_>, problems: &mut Problems) -> O
     })
 }
 
-/// Returns a link, and whether it carries its connections.
+/// Validates a `[[link]]`. Also returns whether the link carries its client connections over to a new master.
 fn link(raw: RawLink, peers: &[PeerName], has_tls: bool, problems: &mut Problems) -> Option<(Link, bool)> {
     let tls = tls::uses_tls(raw.tls, has_tls, problems);
     let peer = raw.peer.as_ref().and_then(|peer| named(peer, "", peers, problems));
@@ -372,7 +372,7 @@ fn pin(mode: &Located<Mode>, protocol: KnownProtocol<'_>, problems: &mut Problem
     }
 }
 
-/// Checks that a release belongs to a server of the protocol.
+/// Checks that a release belongs to one of the protocol's server products.
 fn of_protocol<T>(
     release: &Release,
     at: &Located<T>,

@@ -1,7 +1,6 @@
-//! TOML tables whose values know their position, so that every error can name its line and key.
+//! TOML tables that track the position of each value, so that every error can report its line and key.
 //!
-//! The tables are read by hand instead of with `Deserialize`, which stops at the first error and does not report the
-//! key.
+//! The tables are read by hand because `Deserialize` stops at the first error and does not report the key.
 
 use std::{collections::BTreeMap, ops::Range};
 
@@ -16,7 +15,7 @@ use super::problem::{Problems, did_you_mean};
 #[derive(Clone, Debug)]
 pub(super) struct Located<T> {
     pub value: T,
-    /// Line number, from 1.
+    /// One-based line number.
     pub line: usize,
     /// Table, key and value as written: `[node] store = "127.0.0.1:6401"`.
     pub place: String,
@@ -32,19 +31,19 @@ impl<T> Located<T> {
     }
 }
 
-/// A table of the file. Its keys are taken one by one, and [`Section::finish`] reports the rest as unknown.
+/// A table in the config file. Keys are consumed one by one, and [`Section::finish`] reports any that remain as unknown.
 pub(super) struct Section<'i> {
     text: &'i str,
-    /// Heading, such as `[node]` or `[[link]]`; the root table has `top level`.
+    /// The table header, such as `[node]` or `[[link]]`, or `top level` for the root table.
     title: String,
     line: usize,
     entries: BTreeMap<String, (Range<usize>, Spanned<DeValue<'i>>)>,
-    /// Keys that were asked for, to suggest them when another one is found.
+    /// Keys that have been looked up so far, used as suggestions for an unknown key.
     known: Vec<&'static str>,
 }
 
 impl<'i> Section<'i> {
-    /// Parses the root table. Reports only the first syntax error, because later ones are mostly its consequences.
+    /// Parses the root table. Reports only the first syntax error, because later ones are usually caused by it.
     pub(super) fn root(text: &'i str, problems: &mut Problems) -> Option<Self> {
         let (table, errors) = DeTable::parse_recoverable(text);
         let start = |error: &toml::de::Error| error.span().map_or(0, |span| span.start);
@@ -70,25 +69,25 @@ impl<'i> Section<'i> {
         self.entries.contains_key(key)
     }
 
-    /// Adds absent keys to the suggestions for a mistyped one.
+    /// Adds keys to the suggestions for a mistyped key, without looking them up.
     pub(super) fn allow(&mut self, keys: &[&'static str]) {
         self.known.extend(keys);
     }
 
-    /// Takes the table `[key]`.
+    /// Consumes the table `[key]`.
     pub(super) fn table(&mut self, key: &'static str, problems: &mut Problems) -> Option<Self> {
         let (span, value) = self.take(key)?;
         self.sub_table(format!("[{key}]"), span, value, problems)
     }
 
-    /// Takes the table `[this.key]`.
+    /// Consumes the nested table `[this.key]`.
     pub(super) fn inner_table(&mut self, key: &'static str, problems: &mut Problems) -> Option<Self> {
         let (span, value) = self.take(key)?;
         let title = format!("[{}.{key}]", self.title.trim_matches(['[', ']']));
         self.sub_table(title, span, value, problems)
     }
 
-    /// Takes the tables `[[key]]`, in their order.
+    /// Consumes the array of tables `[[key]]`, in file order.
     pub(super) fn tables(&mut self, key: &'static str, problems: &mut Problems) -> Vec<Self> {
         let Some((span, value)) = self.take(key) else { return Vec::new() };
         let title = format!("[[{key}]]");
@@ -127,7 +126,7 @@ impl<'i> Section<'i> {
         }
     }
 
-    /// Takes a string and parses it. `expected` describes a valid value.
+    /// Consumes a string and parses it. `expected` describes a valid value in error messages.
     pub(super) fn text<T, E: ToString>(
         &mut self,
         key: &'static str,
@@ -152,7 +151,7 @@ impl<'i> Section<'i> {
         }
     }
 
-    /// Takes a string as [`Section::text`] does, and reports it if it is missing.
+    /// Like [`Section::text`], but reports an error if the key is missing.
     pub(super) fn required_text<T, E: ToString>(
         &mut self,
         key: &'static str,
@@ -170,7 +169,7 @@ impl<'i> Section<'i> {
         self.text(key, expected, parse, problems)
     }
 
-    /// Takes a whole number of `unit` within a range.
+    /// Consumes an integer within `range`. `unit` is the unit shown in error messages.
     pub(super) fn number(
         &mut self,
         key: &'static str,
@@ -181,7 +180,7 @@ impl<'i> Section<'i> {
         self.integer(key, &format!("a whole number of {unit}"), range, problems)
     }
 
-    /// Takes a whole number within a range. `expected` describes it, such as "a port".
+    /// Consumes an integer within `range`. `expected` describes the value in error messages, for example "a port".
     pub(super) fn integer(
         &mut self,
         key: &'static str,
@@ -197,7 +196,7 @@ impl<'i> Section<'i> {
         number
     }
 
-    /// Takes an array of whole numbers within a range. `unit` names them in the plural.
+    /// Consumes an array of integers within `range`. `unit` is a plural noun for error messages, such as "ports".
     pub(super) fn numbers(
         &mut self,
         key: &'static str,
@@ -210,7 +209,7 @@ impl<'i> Section<'i> {
         self.array(key, |value| whole_number(value).filter(|n| range.contains(n)).ok_or(&expected), problems)
     }
 
-    /// Takes an array of strings and parses each. `expected` describes valid values.
+    /// Consumes an array of strings and parses each one. `expected` describes valid values in error messages.
     pub(super) fn texts<T, E: ToString>(
         &mut self,
         key: &'static str,
@@ -248,7 +247,7 @@ impl<'i> Section<'i> {
         items.map_err(|message| found.problem(problems, message.to_string())).ok()
     }
 
-    /// Reports every key that was not taken.
+    /// Reports every unconsumed key as unknown.
     pub(super) fn finish(self, problems: &mut Problems) {
         for (key, (span, value)) in &self.entries {
             let (name, shown) = match value.get_ref() {
@@ -267,7 +266,7 @@ impl<'i> Section<'i> {
         }
     }
 
-    /// Takes a value, with its position.
+    /// Consumes a value and returns it with its position.
     fn value(&mut self, key: &'static str) -> Option<(Located<()>, DeValue<'i>)> {
         let (span, value) = self.take(key)?;
         let written = excerpt(self.text.get(value.span()).unwrap_or_default());

@@ -1,4 +1,4 @@
-//! The table `[mesh]` with the key `etcd`: an existing etcd in place of the sidecars' own raft.
+//! The `etcd` keys of the `[mesh]` table, which select an existing etcd cluster instead of the built-in Raft.
 
 use std::{fmt, path::Path, str::FromStr, time::Duration};
 
@@ -13,21 +13,21 @@ use super::{
     value::{RawStore, credentials, non_empty},
 };
 
-/// Largest number of endpoints.
+/// Maximum number of etcd endpoints.
 pub const ENDPOINTS_MAX: usize = 16;
-/// Longest prefix or cluster name.
+/// Maximum length of the key prefix or the cluster name, in bytes.
 const NAME_BYTES_MAX: usize = 128;
 const PREFIX_DEFAULT: &str = "/segue/";
-/// Range of the lease in seconds. etcd itself grants none below about 2 s.
+/// Allowed lease TTLs in seconds. etcd does not grant leases shorter than about 2 s.
 const LEASE_S: std::ops::RangeInclusive<u64> = 2..=60;
 const LEASE_DEFAULT: Duration = Duration::from_secs(5);
 
-/// An existing etcd through which the sidecars agree.
+/// Settings for an existing etcd cluster that the sidecars use for consensus.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Etcd {
-    /// Endpoints, never empty. The next one is tried when one fails.
+    /// The etcd endpoints, tried in turn when one fails. Never empty.
     pub endpoints: Vec<Endpoint>,
-    /// Common prefix of the keys of all clusters on this etcd, such as `/segue/`.
+    /// Key prefix shared by all Segue clusters on this etcd, such as `/segue/`.
     pub prefix: String,
     /// Name that distinguishes this cluster from others on the same etcd.
     pub cluster: String,
@@ -35,11 +35,11 @@ pub struct Etcd {
     pub members: Vec<PeerName>,
     /// User name and password, if etcd requires them.
     pub login: Option<Credentials>,
-    /// TLS files; present if an endpoint is `https`.
+    /// TLS files. Required if any endpoint uses `https`.
     pub tls: Option<ClientFiles>,
-    /// Time for which a silent sidecar remains a member and leader, in whole seconds.
+    /// Lease TTL, in whole seconds: how long an unresponsive sidecar keeps its membership and leadership.
     pub lease: Duration,
-    /// Time limit for the agreement on a proposal.
+    /// Timeout for committing a proposal.
     pub propose_timeout: Duration,
 }
 
@@ -56,7 +56,7 @@ impl fmt::Display for Endpoint {
     }
 }
 
-/// The table as written.
+/// The etcd settings of `[mesh]`, before validation.
 pub(super) struct RawEtcd {
     line: usize,
     endpoints: Option<Vec<Endpoint>>,
@@ -158,7 +158,7 @@ pub(super) fn check(
     })
 }
 
-/// Reads the files once, so that errors in them are reported with the config.
+/// Resolves the TLS file paths and loads the files once, so that problems with them are reported as config errors.
 fn client_files(
     ca: Option<Located<String>>,
     certificate: Option<(Located<String>, Located<String>)>,

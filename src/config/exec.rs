@@ -1,4 +1,4 @@
-//! The table `[upgrade.exec]`: the operator's commands that drive a server for which Segue has no driver.
+//! The `[upgrade.exec]` table: operator-supplied commands that control a server for which Segue has no built-in driver.
 
 use std::time::Duration;
 
@@ -42,15 +42,14 @@ pub(super) fn read(mut section: Section<'_>, problems: &mut Problems) -> Option<
 
 const TIME_MAX_DEFAULT: Duration = Duration::from_secs(30);
 
-/// Commands that drive a server. Each is a program and its arguments, run without a shell after its placeholders are
-/// filled in.
+/// Commands that control a server. Each is an executable and its arguments, run without a shell after placeholder substitution.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ExecCommands {
     pub see: Vec<String>,
     pub follow: Vec<String>,
     pub switch: Vec<String>,
     pub compare: Vec<String>,
-    /// Time limit of each command. For `switch`, the time for which writes may be paused is added.
+    /// Timeout for each command. For `switch`, it is extended by the maximum write pause.
     pub time_max: Duration,
 }
 
@@ -62,14 +61,14 @@ pub enum CommandsError {
     Unknown(&'static str, String, String),
 }
 
-/// Placeholders of each command. An address has three forms: `{to}`, `{to_host}` and `{to_port}`.
+/// The placeholders that each command accepts. An address comes in three forms, such as `{to}`, `{to_host}` and `{to_port}`.
 const SEE: &[&str] = &["store"];
 const FOLLOW: &[&str] = &["store", "master"];
 const SWITCH: &[&str] = &["store", "to", "dial", "pause_ms"];
 const COMPARE: &[&str] = &["store", "master", "keys"];
 
 impl CommandsError {
-    /// Returns the config key of the command in question.
+    /// Returns the config key of the invalid command.
     #[must_use]
     pub const fn key(&self) -> &'static str {
         match self {
@@ -79,7 +78,7 @@ impl CommandsError {
 }
 
 impl ExecCommands {
-    /// Checks and combines the commands.
+    /// Validates the commands and builds the set.
     ///
     /// # Errors
     /// A command is empty, or contains an unknown placeholder.
@@ -112,7 +111,7 @@ fn check(key: &'static str, command: &[String], known: &[&str]) -> Result<(), Co
     Ok(())
 }
 
-/// Finds placeholders, such as `{like_this}`. Other braces belong to the command.
+/// Finds the placeholders (`{like_this}`) in an argument. Any other braces are treated as literal text.
 fn placeholders(argument: &str) -> impl Iterator<Item = &str> {
     let is_name = |text: &&str| !text.is_empty() && text.bytes().all(|b| b.is_ascii_lowercase() || b == b'_');
     argument.split('{').skip(1).filter_map(|rest| Some(rest.split_once('}')?.0)).filter(is_name)

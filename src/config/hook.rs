@@ -1,4 +1,4 @@
-//! A command of `[upgrade.hooks]`: a program and arguments with placeholders.
+//! A command in `[upgrade.hooks]`: an executable and its arguments, with placeholders.
 
 use std::fmt;
 
@@ -13,7 +13,7 @@ pub enum Placeholder {
     Release,
     From,
     To,
-    /// [`Self::KEEP`] or [`Self::MOVE`].
+    /// What to do with the data on the node's disk: [`Self::KEEP`] or [`Self::MOVE`].
     Data,
     Store,
     StoreHost,
@@ -21,20 +21,20 @@ pub enum Placeholder {
     Master,
     MasterHost,
     MasterPort,
-    /// Address of the server that was master before; for the hook `master_moved`. The next two are its parts.
+    /// Address of the previous master, for the `master_moved` hook. The next two variants are its host and port.
     OldMaster,
     OldMasterHost,
     OldMasterPort,
-    /// Address of the server that is master now, as others reach it; for the hook `master_moved`.
+    /// Address at which other nodes reach the new master, for the `master_moved` hook.
     NewMaster,
     NewMasterHost,
     NewMasterPort,
 }
 
 impl Placeholder {
-    /// Value of `{data}` if the release that is to run can read the data on the node's disk.
+    /// Value of `{data}` if the release about to start can read the data on the node's disk.
     pub const KEEP: &str = "keep";
-    /// Value of `{data}` if it can't read them.
+    /// Value of `{data}` if the release about to start can't read the data on the node's disk.
     pub const MOVE: &str = "move";
 
     pub const ALL: [Self; 17] = [
@@ -80,7 +80,7 @@ impl Placeholder {
         }
     }
 
-    /// Returns whether only the hook `master_moved` knows the value.
+    /// Returns whether the placeholder is available only in the `master_moved` hook.
     #[must_use]
     pub const fn is_of_move(self) -> bool {
         matches!(
@@ -100,22 +100,22 @@ impl Placeholder {
         matches!(self, Self::Master | Self::MasterHost | Self::MasterPort)
     }
 
-    /// Returns whether the value depends on the release. A path that contains such a placeholder may be absent until the
-    /// release is installed.
+    /// Returns whether the value depends on the release. A path with such a placeholder may not exist until that release is
+    /// installed.
     #[must_use]
     pub const fn is_release(self) -> bool {
         matches!(self, Self::Release | Self::From | Self::To)
     }
 }
 
-/// A program and its arguments.
+/// A hook's executable and arguments.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Hook {
     program: HookArg,
     arguments: Vec<HookArg>,
 }
 
-/// The program or an argument of a hook.
+/// A hook's executable or one of its arguments, possibly containing placeholders.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HookArg(Vec<Part>);
 
@@ -126,7 +126,7 @@ enum Part {
 }
 
 impl Hook {
-    /// Creates a hook, or returns `None` if there is no program.
+    /// Creates a hook, or returns `None` if the executable is missing or empty.
     pub(super) fn new(arguments: Vec<HookArg>) -> Option<Self> {
         let mut arguments = arguments.into_iter();
         Some(Self {
@@ -135,12 +135,12 @@ impl Hook {
         })
     }
 
-    /// Returns the stand-in for a step that `[upgrade.host]` carries out.
+    /// Returns a dummy hook for a step that Segue performs itself, as configured in `[upgrade.host]`.
     pub(super) const fn built_in() -> Self {
         Self { program: HookArg(Vec::new()), arguments: Vec::new() }
     }
 
-    /// Returns whether `[upgrade.host]` carries out the step, so that there is no program to run.
+    /// Returns whether Segue performs the step itself (`[upgrade.host]`), in which case there is no command to run.
     #[must_use]
     pub const fn is_built_in(&self) -> bool {
         self.program.0.is_empty()
@@ -151,7 +151,7 @@ impl Hook {
         &self.program
     }
 
-    /// Returns the program and its arguments with the values of all placeholders.
+    /// Returns the executable and its arguments with all placeholders substituted.
     pub fn render(&self, value: impl Fn(Placeholder) -> String) -> (String, Vec<String>) {
         let arguments = self.arguments.iter().map(|argument| argument.render(&value));
         (self.program.render(&value), arguments.collect())

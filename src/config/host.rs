@@ -1,21 +1,21 @@
-//! The table `[upgrade.host]`: where the releases of this node's server come from.
+//! The `[upgrade.host]` table: how releases of the local server are installed.
 
 use std::path::{Path, PathBuf};
 
 use super::{document::Section, problem::Problems, value::non_empty};
 
-/// Stands for the version number in the path of a binary.
+/// Placeholder for the version number in a binary's path.
 pub const VERSION: &str = "VERSION";
-/// Socket of `segue-host.socket`.
+/// Path of the socket provided by the systemd unit `segue-host.socket`.
 pub const SOCKET: &str = "/run/segue-host.sock";
 
 /// A host on which Segue stops, replaces and starts the server itself.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Host {
     pub kind: HostKind,
-    /// Socket of the root unit that runs the steps. Without one, they run as the sidecar's user.
+    /// Socket of the systemd unit that runs the steps as root. If `None`, the steps run as the sidecar's user.
     pub socket: Option<PathBuf>,
-    /// The config file with this table, which the process that runs the steps reads again.
+    /// Path of the config file that contains this table. The process that runs the steps rereads it.
     pub config_file: PathBuf,
 }
 
@@ -23,7 +23,7 @@ pub struct Host {
 pub enum HostKind {
     /// Packages from apt or dnf, under systemd.
     Packages,
-    /// A directory per release. The path of the binary has [`VERSION`] in place of its number.
+    /// One directory per release. The value is the path of the binary, with [`VERSION`] in place of the version number.
     Directory(String),
 }
 

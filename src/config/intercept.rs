@@ -1,4 +1,4 @@
-//! The table `[intercept]`: connections that the kernel redirects to the sidecar, without a change to the servers.
+//! The `[intercept]` table: has the kernel redirect connections to the sidecar, so that the servers need no reconfiguration.
 
 use std::{
     collections::BTreeSet,
@@ -12,14 +12,14 @@ use super::{document::Section, problem::Problems, value::RawStore};
 #[doc(hidden)]
 pub use crate::legacy::intercept::*;
 
-/// Mark of every connection that the sidecar opens. The next number marks packets that are to be delivered to it.
+/// Default firewall mark for connections that the sidecar opens. This value plus one marks packets for delivery to the sidecar.
 pub const MARK_DEFAULT: u32 = 0x6d;
-/// Group ID by which the rules of a pod recognize the sidecar.
+/// Group ID that a pod's interception rules use to recognize the sidecar's traffic.
 pub const POD_GROUP: u32 = 15002;
 pub const INBOUND_LISTEN_PORT_DEFAULT: u16 = 15001;
 pub const OUTBOUND_LISTEN_PORT_DEFAULT: u16 = 15002;
 
-/// Settings of transparent interception.
+/// Settings for transparent interception.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Intercept {
     pub mode: InterceptMode,
@@ -27,37 +27,40 @@ pub struct Intercept {
     pub inbound_listen_port: u16,
     /// Local port that receives the server's connections to [`Self::outbound_ports`].
     pub outbound_listen_port: u16,
-    /// Ports of this node's server, ascending; at least one.
+    /// The local server's ports, in ascending order. Never empty.
     pub inbound_ports: Vec<u16>,
-    /// Ports of the peers' servers, ascending; empty if there is no peer to dial.
+    /// The peer servers' ports, in ascending order. Empty if there is no peer to dial.
     pub outbound_ports: Vec<u16>,
-    /// Ports that use no TLS despite a `[tls]`, among those that belong to no configured server.
+    /// Ports that stay unencrypted even though `[tls]` is set. Applies only to ports that don't belong to a configured server.
     pub plain_ports: Vec<u16>,
-    /// Bus ports of this node's server, if the bus is intercepted. Their connections arrive at the same local ports.
+    /// The local server's cluster bus ports, if the bus is intercepted. Bus connections are redirected to the same listen ports
+    /// as other connections.
     pub inbound_bus_ports: Vec<u16>,
     /// Bus ports of the peers' servers, if the bus is intercepted.
     pub outbound_bus_ports: Vec<u16>,
-    /// Process whose connections count as outbound. Present whenever there are outbound ports.
+    /// Identifies the server process whose outbound connections are intercepted. Required if there are outbound ports, unless
+    /// `mark` is 0.
     pub store: Option<StoreProcess>,
     /// Peers whose connections are not intercepted in either direction.
     pub exclude: Vec<Cidr>,
-    /// Hosts whose incoming connections are intercepted. If this is empty, all are.
+    /// Hosts whose incoming connections are intercepted. An empty list means all hosts.
     pub include: Vec<Cidr>,
     pub ipv4: bool,
     pub ipv6: bool,
-    /// Packet mark. The next number is used, too. With 0, somebody else installs rules that exempt the sidecar, as in a pod.
+    /// Firewall mark for the sidecar's packets. `mark + 1` is also used. 0 means that the rules are managed externally and
+    /// already exempt the sidecar, as in a pod.
     pub mark: u32,
     pub on_failure: FailMode,
 }
 
 impl Intercept {
-    /// Returns the mark of the sidecar's own connections, if it manages the rules.
+    /// Returns the firewall mark for the sidecar's own connections, or `None` if the rules are managed externally.
     #[must_use]
     pub const fn own_mark(&self) -> Option<u32> {
         if self.mark == 0 { None } else { Some(self.mark) }
     }
 
-    /// Returns the mark of packets that the kernel must deliver to the sidecar, whatever their destination is.
+    /// Returns the firewall mark for packets that the kernel must deliver to the sidecar regardless of their destination.
     #[must_use]
     pub const fn delivery_mark(&self) -> u32 {
         self.mark.saturating_add(1)
@@ -75,22 +78,22 @@ pub enum Direction {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum InterceptMode {
-    /// Connections reach the server from an address of its own host.
+    /// The server sees connections as coming from a local address.
     Redirect,
-    /// Connections reach the server from the peer's address.
+    /// The server sees connections as coming from the peer's address.
     Tproxy,
 }
 
-/// Identifies the server's process, to distinguish its connections from others of the host.
+/// Identifies the server's process, to distinguish its connections from those of other processes on the host.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum StoreProcess {
-    /// User that the server runs as, by name or number.
+    /// The name or UID of the user that the server runs as.
     User(String),
-    /// Path of its cgroup v2, relative to the root: `system.slice/UNIT.service`.
+    /// The server's cgroup v2 path relative to the root, such as `system.slice/UNIT.service`.
     Cgroup(String),
 }
 
-/// State of the links after the sidecar has died.
+/// What happens to intercepted traffic if the sidecar dies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FailMode {
     /// The rules are removed, so that servers reach each other directly.
@@ -99,7 +102,7 @@ pub enum FailMode {
     Closed,
 }
 
-/// An address range such as `10.0.0.0/8` or `fd00::/8`. A single address is a range of one.
+/// An address range such as `10.0.0.0/8` or `fd00::/8`. A bare address is a range that contains only that address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Cidr {
     address: IpAddr,
@@ -168,7 +171,8 @@ fn masked(ip: IpAddr, prefix_bits: u8) -> IpAddr {
     }
 }
 
-/// The table as written. Missing ports default to those of the configured servers, which are only known later.
+/// The `[intercept]` table before validation. Omitted ports default to those of the configured servers, which are not yet known
+/// at parse time.
 pub(super) struct RawIntercept {
     line: usize,
     place: String,
@@ -247,7 +251,7 @@ impl RawIntercept {
         self.bus
     }
 
-    /// Returns the listening addresses, each with owner, line and place for error messages.
+    /// Returns the listen addresses, each with its owner, line number and config location for error messages.
     pub(super) fn listeners(&self) -> impl Iterator<Item = (&'static str, usize, &String, SocketAddr)> {
         self.listen_ports
             .iter()
@@ -370,7 +374,7 @@ fn on_failure(text: &str) -> Result<FailMode, String> {
     }
 }
 
-/// Accepts names that useradd(8) allows, none of which can end a quoted string of nft.
+/// Accepts the user names that useradd(8) allows. None of them can break out of a quoted string in an nft script.
 fn user(text: &str) -> Result<String, &'static str> {
     let valid = |b: u8| b.is_ascii_alphanumeric() || b"-_.".contains(&b);
     if text.is_empty() || text.len() > 32 || text.starts_with('-') || !text.bytes().all(valid) {

@@ -1,21 +1,21 @@
-//! The config file. It is read and checked completely before anything starts, so that the rest of Segue can rely on it.
+//! The config file. It is fully parsed and validated at startup, so the rest of Segue can rely on it.
 //!
 //! | module | content |
 //! |---|---|
 //! | this one | [`Config`] and its parts |
-//! | `additions` | keys that are newer than `Config` |
-//! | `document` | TOML tables whose values know their line and key |
-//! | `raw` | the file as written: known keys, each value parsed to its type |
-//! | `value` | values that several tables share |
-//! | `check` | checks across tables |
-//! | [`admin`], [`intercept`], [`mesh`], [`etcd`], `tls`, [`upgrade`] | a table each |
+//! | `additions` | keys added after `Config` became public API |
+//! | `document` | TOML tables that track each value's line and key |
+//! | `raw` | the parsed but unvalidated file: known keys with typed values |
+//! | `value` | values shared by several tables |
+//! | `check` | validation across tables |
+//! | [`admin`], [`intercept`], [`mesh`], [`etcd`], `tls`, [`upgrade`] | one table each |
 //! | [`strategy`], [`hook`], [`exec`] | parts of `[upgrade]`: order and limits, the operator's hooks, and commands that drive other servers |
-//! | [`problem`] | errors and warnings, with their lines |
-//! | [`address`], [`secret`], [`time`] | types of single values |
+//! | [`problem`] | errors and warnings, with line numbers |
+//! | [`address`], [`secret`], [`time`] | types for individual values |
 //!
-//! Nothing here reads the environment. Relative paths in a file start at the directory of that file.
+//! This crate does not read the environment. Relative paths are resolved against the config file's directory.
 //!
-//! Internal crate. It may depend on `api` and `base`, and knows protocols only through `segue-core`.
+//! Internal crate. It may depend on `api` and `base`, and accesses protocols only through `segue-core`.
 
 mod additions;
 mod check;
@@ -65,45 +65,46 @@ pub use upgrade::Upgrade;
 #[doc(hidden)]
 pub use crate::legacy::root::*;
 
-/// Size limit of a config file, checked before it is parsed.
+/// Maximum size of a config file, checked before parsing.
 pub const FILE_BYTES_MAX: u64 = 1 << 20;
 
 /// Default address of the admin API.
 pub const ADMIN_DEFAULT: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 9901);
-/// Default address of the metrics.
+/// Default address of the metrics endpoint.
 pub const METRICS_DEFAULT: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 9464);
-/// Default directory for the state, beside the config file.
+/// Default state directory, next to the config file.
 pub const STATE_FOLDER_DEFAULT: &str = "segue-state";
 
-/// Protocol of a witness. It has no links, so that the choice has no effect.
+/// Protocol assigned to a witness. The choice has no effect, because a witness has no links.
 const WITNESS_PROTOCOL: &str = "passthrough";
 
-/// The checked settings of a sidecar.
+/// A sidecar's validated configuration.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Config {
     pub node: Node,
     pub peers: Vec<Peer>,
-    /// Explicit links; empty only with an [`Intercept`] or on a witness.
+    /// Explicitly configured links. May be empty only with an [`Intercept`], on a witness, or for a single server that is
+    /// upgraded in place.
     pub links: Vec<Link>,
-    /// Addresses of the links to the master that carry their connections across a switchover.
+    /// Listen addresses of the `to = "master"` links that keep client connections open across a switchover.
     pub carrying_links: Vec<SocketAddr>,
     pub intercept: Option<Intercept>,
-    /// Mesh through which the sidecars agree, if any.
+    /// The built-in Raft mesh, if one is configured.
     pub mesh: Option<Mesh>,
-    /// Existing etcd that is used instead of a mesh.
+    /// An existing etcd cluster, used for consensus instead of the built-in mesh.
     pub etcd: Option<Etcd>,
     /// Keys for TLS on the links.
     pub tls: Option<Keys>,
     pub translation: Translation,
-    /// Settings for this node in an upgrade of the cluster.
+    /// This node's settings for cluster upgrades.
     pub upgrade: Option<Upgrade>,
     pub admin: Admin,
-    /// Address of the metrics.
+    /// Listen address of the metrics endpoint.
     pub metrics: SocketAddr,
     pub state: StateDir,
     pub limits: Limits,
     pub log: Log,
-    /// Settings that are usable, but need attention soon.
+    /// Warnings about settings that work but need attention soon.
     pub warnings: Vec<Problem>,
 }
 
@@ -115,15 +116,15 @@ pub struct Node {
     pub protocol: String,
     /// Address of the server; `None` on a witness.
     pub store: Option<StoreAddress>,
-    /// Port of the server's bus. Present whenever a link of the bus is configured.
+    /// The server's cluster bus port. Always set if a bus link is configured.
     pub bus_port: Option<u16>,
     pub release: ReleaseSetting,
     pub credentials: Option<Credentials>,
     /// True if the server's port uses TLS.
     pub tls: bool,
-    /// Position among the replicas. Without it, the position of the id counts.
+    /// This node's position in the order of replicas. If unset, the position is derived from the node ID.
     pub number: Option<u32>,
-    /// Login for the managers that monitor the server.
+    /// Credentials for the Sentinels that monitor the server.
     pub sentinel_login: Option<Credentials>,
 }
 
@@ -131,24 +132,24 @@ pub struct Node {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Peer {
     pub id: PeerName,
-    /// Address by which the cluster knows the peer's server.
+    /// The address of the peer's server as known to the cluster.
     pub store: StoreAddress,
-    /// Port of the server's bus. Present whenever a link of the bus is configured.
+    /// The server's cluster bus port. Always set if a bus link is configured.
     pub bus_port: Option<u16>,
     pub release: ReleaseSetting,
     pub credentials: Option<Credentials>,
     /// True if the server's port uses TLS.
     pub tls: bool,
-    /// Configured result of [`Config::dial`].
+    /// Explicit address from which the local server replicates while this peer is master. See [`Config::dial`].
     pub dial: Option<StoreAddress>,
 }
 
-/// Source of a server's release.
+/// How a server's release is determined.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ReleaseSetting {
-    /// Detected on the link, or by asking the server.
+    /// Detected from the link's traffic or by querying the server.
     Auto,
-    /// Named by the operator, for servers that can't be asked.
+    /// Specified by the operator, for servers that can't be queried.
     Fixed(Release),
 }
 
@@ -156,7 +157,7 @@ pub enum ReleaseSetting {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Credentials {
     pub username: Option<String>,
-    /// Source of the password, for messages.
+    /// The file that the password was read from, for use in messages.
     pub password_file: PathBuf,
     pub password: Secret,
 }
@@ -166,11 +167,12 @@ pub struct Credentials {
 pub struct Link {
     pub listen: SocketAddr,
     pub to: LinkTarget,
-    /// Peer that dials here, if its address can't tell. Only on a link to this node's server.
+    /// The peer that connects to this link, for when its source address doesn't identify it. Valid only on a link to the local
+    /// server.
     pub peer: Option<PeerName>,
     /// True if the dialer uses TLS.
     pub tls: bool,
-    /// True if the link joins the servers' buses instead of the servers.
+    /// True if the link carries cluster bus traffic instead of connections to the server's main port.
     pub bus: bool,
 }
 
@@ -180,7 +182,7 @@ pub enum LinkTarget {
     Store,
     /// Outbound: this node's server connects to a peer, which is in [`Config::peers`].
     Peer(PeerName),
-    /// The node that is master, whichever it is. For clients.
+    /// For clients: connections go to whichever node is currently master.
     Master,
 }
 
@@ -191,55 +193,56 @@ pub struct Translation {
     pub second_connection: SecondConnection,
 }
 
-/// The sidecar's own files.
+/// The directory in which the sidecar keeps its persistent state.
 ///
-/// Every release reads the files of earlier ones. Most are replaced atomically, so a leftover `.tmp…` file can be deleted.
+/// Every release can read the files of earlier releases. Most files are replaced atomically, so a leftover `.tmp…` file can be
+/// deleted.
 ///
 /// | file | content | if it is lost |
 /// |---|---|---|
-/// | `*.stream` | offset maps, in checksummed frames; the latest 1,024 | full sync |
+/// | `*.stream` | the latest 1,024 offset maps, in checksummed frames | full sync |
 /// | `spoken.json` | the upgrade's pin | restored from the mesh |
 /// | `mesh/mesh.redb` | Raft log, vote and snapshot | restored by the other members |
 /// | `upgrade-before.json` | the server's version, settings and users | they aren't compared |
-/// | `host-PORT.json` | both builds and the config edits; for root in `/var/lib/segue-host` | the step fails |
-/// | `intercept-replicas.json` | up to 256 hosts with a replica outside the deployment | they are found again |
-/// | `fixed-address.json` | the server's addresses that lead to the master while the role is away | their clients reach a replica |
+/// | `host-PORT.json` | both builds and the config edits; in `/var/lib/segue-host` when run as root | the step fails |
+/// | `intercept-replicas.json` | up to 256 hosts with a replica outside the deployment | they are rediscovered |
+/// | `fixed-address.json` | the server's addresses that are forwarded to the master while another node has that role | their clients reach a replica |
 /// | `client-scripts.json` | the scripts of carried clients | `NOSCRIPT` after a switchover |
-/// | `store-settings.json`, `upkeep.json` | settings to restore after a switchover or upgrade | they stay changed |
-/// | `upgrade-given.json` | the successor of a switchover without a commit point | |
+/// | `store-settings.json`, `upkeep.json` | settings to restore after a switchover or upgrade | they aren't restored |
+/// | `upgrade-given.json` | the successor in a switchover that has no commit point | |
 /// | `upgrade-*losses*.json` | loss counts | taken from the mesh |
-/// | `translation-*.json*` | the audit log and temporary settings | those settings end |
+/// | `translation-*.json*` | the audit log and temporary settings | the temporary settings expire |
 /// | `master-moved.json`, `rehearsal.json`, `etcd-lease.json` | the latest hook run, rehearsal and lease | |
 /// | `*.running`, `*.repeating`, `*.lock`, `*.sock`, `intercept.installed` | running hooks, repeated steps, locks, sockets and the guard's rules | |
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StateDir {
-    /// Directory of `state.dir`, created at start if it is missing.
+    /// The path set by `state.dir`. It is created at startup if it doesn't exist.
     pub dir: PathBuf,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Limits {
-    /// Largest number of open links, those still being connected included.
+    /// Maximum number of open links, including those that are still connecting.
     pub links_max: usize,
-    /// Largest number of links whose session has not yet chosen between copying and translating.
+    /// Maximum number of links whose session has not yet chosen between copying and translating.
     pub undecided_links_max: usize,
-    /// Time from the first to the last byte of a handshake command.
+    /// Time allowed between the first and the last byte of a handshake command.
     pub handshake_timeout: Duration,
-    /// Largest number of bytes that all links together may buffer.
+    /// Maximum number of bytes buffered across all links.
     pub held_bytes_total_max: usize,
-    /// Largest number of kernel pipes for bulk copying.
+    /// Maximum number of kernel pipes for bulk copying.
     pub pipes_max: usize,
-    /// Time limit for connecting to a server.
+    /// Timeout for connecting to a server.
     pub dial_timeout: Duration,
-    /// Time limit for asking a server for its release.
+    /// Timeout for querying a server's release.
     pub probe_timeout: Duration,
-    /// Time limit of a TLS handshake, on either side.
+    /// Timeout for a TLS handshake, as client or server.
     pub tls_handshake_timeout: Duration,
-    /// Time limit for the stream of a dual-channel sync to wait for the description of its snapshot.
+    /// How long the stream connection of a dual-channel sync waits for the metadata of its snapshot.
     pub pairing_timeout: Duration,
-    /// Time limit for a running snapshot when links are to end.
+    /// How long an in-progress snapshot transfer may continue when links are being drained.
     pub drain_time: Duration,
-    /// Limits of each link's session.
+    /// Limits that apply to each link's session.
     pub session: segue_core::Limits,
 }
 
@@ -273,12 +276,12 @@ pub enum LogFormat {
     Json,
 }
 
-/// Names and releases of a protocol that a config may refer to. The registry supplies them.
+/// A protocol that a config may refer to, with its known releases. Supplied by the protocol registry.
 #[derive(Clone, Copy, Debug)]
 pub struct KnownProtocol<'a> {
     pub name: &'a str,
     pub releases: &'a [Release],
-    /// Distance from a server's port to its bus port, as in [`Protocol::bus_port_offset`].
+    /// Offset from a server's port to its bus port. See [`Protocol::bus_port_offset`].
     pub bus_port_offset: Option<u16>,
 }
 
@@ -293,23 +296,24 @@ impl<'a> From<&'a dyn Protocol> for KnownProtocol<'a> {
 }
 
 impl Config {
-    /// Reads and checks a file, and the passwords, certificates and keys in the files that it names.
+    /// Reads and validates a config file, including the password, certificate and key files that it refers to.
     ///
     /// # Errors
-    /// Returns every error in the file, with its line.
+    /// Returns every error in the file, with its line number.
     pub fn load(file: &Path, protocols: &[KnownProtocol<'_>]) -> Result<Self, ConfigError> {
         let text = text_of(file)?;
         Self::parse(file, &text, protocols)
     }
 
-    /// Returns the protocol that a file names, whatever else is wrong in it.
+    /// Returns the protocol specified in a config file, ignoring any other errors in the file.
     #[must_use]
     pub fn protocol_of(file: &Path) -> Option<String> {
         let mut problems = problem::Problems::default();
         Some(raw::read(&text_of(file).ok()?, &mut problems)?.protocol?.value)
     }
 
-    /// Checks the text of a file. `file` appears in messages, and relative paths start at its directory.
+    /// Parses and validates the text of a config file. `file` appears in messages, and relative paths are resolved against its
+    /// directory.
     ///
     /// # Errors
     /// Returns the same errors as [`Config::load`].
@@ -317,14 +321,14 @@ impl Config {
         Settings::parse(file, text, protocols).map(|settings| settings.config)
     }
 
-    /// Returns whether everyone who connects by this link has to show a certificate.
+    /// Returns whether this link requires a client certificate from every dialer.
     #[must_use]
     pub fn authenticates_dialers(&self, link: &Link) -> bool {
         let asks = |keys: &Keys| keys.options().auth_clients == AuthClients::Yes;
         link.tls && self.tls.as_ref().is_some_and(asks)
     }
 
-    /// Reads only what a client of the admin API needs. Other tables may contain errors.
+    /// Reads only the settings that an admin API client needs. Errors in other tables are ignored.
     ///
     /// # Errors
     /// The file is unreadable or not TOML, or its `[admin]` or `[state]` is invalid.
@@ -345,7 +349,7 @@ impl Config {
         self.peers.iter().find(|peer| &*peer.id == id)
     }
 
-    /// Returns the peer to which an address leads: that of its server, or of a link to it.
+    /// Returns the peer that `address` leads to, either directly as its server's address or through a link.
     #[must_use]
     pub fn peer_at(&self, address: &StoreAddress) -> Option<&Peer> {
         let leads_to = |peer: &&Peer| peer.store == *address || self.dial(&peer.id).as_ref() == Some(address);
@@ -357,7 +361,7 @@ impl Config {
         self.peers.iter().find(leads_to).or_else(outbound)
     }
 
-    /// Replaces the passwords and tokens of this config in a text that others have written.
+    /// Redacts this config's passwords and tokens from externally produced text, such as hook output.
     #[must_use]
     pub fn hide_secrets(&self, text: &str) -> String {
         let peers = self.peers.iter().filter_map(|peer| peer.credentials.as_ref());
@@ -366,7 +370,7 @@ impl Config {
         secret::hide(logins.map(|login| &login.password).chain(&self.admin.token), text)
     }
 
-    /// Returns whether a setting names a host like this.
+    /// Returns whether `name` is the host of a configured server or mesh member, or is listed in `[admin] hosts`.
     #[must_use]
     pub fn names_host(&self, name: &str) -> bool {
         let stores = self.node.store.iter().chain(self.peers.iter().map(|peer| &peer.store));
@@ -375,7 +379,7 @@ impl Config {
         hosts.chain(self.admin.hosts.iter().map(String::as_str)).any(|host| host.eq_ignore_ascii_case(name))
     }
 
-    /// Returns the value of a placeholder that names this node or its server. `None` for any other one.
+    /// Returns the value of a placeholder that refers to this node or its server, or `None` for any other placeholder.
     #[must_use]
     pub fn own_value(&self, placeholder: Placeholder) -> Option<String> {
         let store =
@@ -389,8 +393,8 @@ impl Config {
         })
     }
 
-    /// Returns the peers that lack a `dial` although their links are explicit: while one of them is master, this node's
-    /// server would replicate from its server, past all sidecars.
+    /// Returns the peers that have neither a `dial` address nor an outbound link, although this node uses explicit links. If such
+    /// a peer became master, the local server would replicate from it directly, bypassing the sidecars.
     pub fn peers_without_dial(&self) -> impl Iterator<Item = &Peer> {
         // With links of the bus, the servers announce the addresses of their sidecars themselves.
         let is_explicit = self.intercept.is_none() && !self.links.iter().any(|link| link.bus);
@@ -404,15 +408,15 @@ impl Config {
         peers.filter(move |peer| dial_of(peer, outbound.get(&peer.id).copied()) == peer.store)
     }
 
-    /// Returns the address from which this node's server is to replicate when the peer is master: the configured one,
-    /// else the outbound link to the peer, else the peer's server.
+    /// Returns the address that the local server should replicate from while peer `id` is master. In order of precedence, this is
+    /// the peer's `dial` setting, the outbound link to the peer, or the peer's server address.
     #[must_use]
     pub fn dial(&self, id: &str) -> Option<StoreAddress> {
         let outbound = self.outbound_links().find(|(peer, _)| ***peer == *id).map(|(_, listen)| listen);
         self.peer(id).map(|peer| dial_of(peer, outbound))
     }
 
-    /// Returns the links for replication that lead to a peer: its name, and the address that they listen at.
+    /// Returns the peer name and listen address of each outbound replication link.
     fn outbound_links(&self) -> impl DoubleEndedIterator<Item = (&PeerName, SocketAddr)> {
         self.links.iter().filter_map(|link| match &link.to {
             LinkTarget::Peer(peer) if !link.bus => Some((peer, link.listen)),
@@ -429,7 +433,7 @@ fn dial_of(peer: &Peer, outbound: Option<SocketAddr>) -> StoreAddress {
     }
 }
 
-/// Returns the address at which this host reaches one of its own listeners.
+/// Returns an address for connecting to a local listener, replacing a wildcard IP with loopback.
 fn reachable(listen: SocketAddr) -> SocketAddr {
     let ip = match listen.ip() {
         IpAddr::V4(ip) if ip.is_unspecified() => Ipv4Addr::LOCALHOST.into(),

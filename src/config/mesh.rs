@@ -1,4 +1,4 @@
-//! The table `[mesh]`, and the keys of `[node]` and `[[peer]]` that concern the mesh.
+//! The `[mesh]` table, and the mesh-related keys of `[node]` and `[[peer]]`.
 
 use std::{net::SocketAddr, path::Path, time::Duration};
 
@@ -13,8 +13,8 @@ use super::{
     value::{LISTEN_EXPECTED, RawStore, listen_address},
 };
 
-/// Largest number of sidecars in a mesh. Every member greets every other one each second, so that their requests grow with
-/// the square of this number. Larger clusters can use an etcd.
+/// Maximum number of sidecars in a mesh. All members exchange heartbeats once a second, so traffic grows quadratically. Larger
+/// clusters can use etcd instead.
 pub const MEMBERS_MAX: usize = 64;
 const ELECTION_TIMEOUT_DEFAULT: Duration = Duration::from_secs(1);
 const PROPOSE_TIMEOUT_DEFAULT: Duration = Duration::from_secs(5);
@@ -23,28 +23,28 @@ const PROPOSE_TIMEOUT_DEFAULT: Duration = Duration::from_secs(5);
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Mesh {
     pub listen: SocketAddr,
-    /// Keys for mutual TLS. Absent only if all members are on loopback.
+    /// Keys for mutual TLS. May be `None` only if all members are on loopback.
     pub keys: Option<Keys>,
     /// Requires a member's certificate to contain the member's id.
     pub verify_name: bool,
     /// All sidecars, this one included.
     pub members: Vec<MeshMember>,
-    /// Time that members wait for a sign of life from their leader before they elect another.
+    /// How long members wait for a heartbeat from the Raft leader before starting an election.
     pub election_timeout: Duration,
-    /// Time limit for the agreement on a proposal.
+    /// Timeout for committing a proposal.
     pub propose_timeout: Duration,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MeshMember {
     pub id: PeerName,
-    /// Address at which its sidecar takes part in the mesh.
+    /// The address at which this member's sidecar accepts mesh connections.
     pub address: StoreAddress,
-    /// A member without a server, which only votes.
+    /// True if the member has no server and only votes.
     pub witness: bool,
 }
 
-/// The table as written.
+/// The `[mesh]` table before validation.
 pub(super) struct RawMesh {
     pub listen: Option<Located<SocketAddr>>,
     line: usize,
@@ -132,7 +132,7 @@ pub(super) fn check(
     })
 }
 
-/// Reports members and witnesses in a file without `[mesh]`.
+/// Reports an error for each mesh address or witness in a config that has no `[mesh]` table.
 pub(super) fn missing(node: Option<&RawStore>, peers: &[RawStore], problems: &mut Problems) {
     for (store, title) in
         node.map(|node| (node, "[node]")).into_iter().chain(peers.iter().map(|peer| (peer, "[[peer]]")))

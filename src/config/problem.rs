@@ -11,7 +11,7 @@ pub use crate::legacy::problem::*;
 /// An error or warning, with its position in the file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Problem {
-    /// Line number, from 1.
+    /// One-based line number.
     pub line: usize,
     /// Table, key and value as written: `[[link]] listen = "127.0.0.1:7401"`.
     pub place: String,
@@ -26,7 +26,7 @@ impl fmt::Display for Problem {
     }
 }
 
-/// All errors of one file. Formats as a line for each: `<file>:<line>: <place>: <message>`.
+/// All errors in a config file. Displayed one per line, as `<file>:<line>: <place>: <message>`.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub struct ConfigError {
     pub file: PathBuf,
@@ -93,13 +93,13 @@ impl Problems {
     }
 }
 
-/// Returns `did you mean "n2"?` if a name is similar to `found`, else the text of `otherwise`.
+/// Returns a hint such as `did you mean "n2"?` if one of `names` is similar to `found`, and the result of `otherwise` if none is.
 pub(super) fn did_you_mean<'a>(
     found: &str,
     names: impl Iterator<Item = &'a str>,
     otherwise: impl FnOnce() -> String,
 ) -> String {
-    /// Similarity below which a suggestion confuses more often than it helps.
+    /// Minimum similarity for a suggestion. Weaker matches tend to confuse more than they help.
     const SIMILARITY_MIN: f64 = 0.75;
     names
         .map(|name| (strsim::jaro_winkler(found, name), name))

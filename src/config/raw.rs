@@ -1,6 +1,6 @@
-//! The file as written: its tables and keys, with each value parsed to its type.
+//! The parsed but unvalidated config file: its tables and keys, with typed values.
 //!
-//! A required value that is missing or invalid is `None`, and its error is already recorded.
+//! A required value that is missing or invalid is `None`, and its error has already been recorded.
 
 use std::{net::SocketAddr, time::Duration};
 
@@ -26,7 +26,7 @@ pub(super) struct RawConfig {
     pub links: Vec<RawLink>,
     pub intercept: Option<RawIntercept>,
     pub mesh: Option<RawMesh>,
-    /// Content of `[mesh]` if it names an existing etcd.
+    /// The `[mesh]` table, if it specifies an existing etcd cluster.
     pub etcd: Option<RawEtcd>,
     pub tls: Option<RawTls>,
     pub translation: RawTranslation,
@@ -39,7 +39,7 @@ pub(super) struct RawConfig {
     pub log_level: Option<Located<tracing::Level>>,
 }
 
-/// The table `[[link]]`.
+/// A `[[link]]` table before validation.
 pub(super) struct RawLink {
     pub listen: Option<Located<SocketAddr>>,
     pub to: Option<Located<String>>,
@@ -49,7 +49,7 @@ pub(super) struct RawLink {
     pub carry: Option<Located<bool>>,
 }
 
-/// The table `[translation]`.
+/// The `[translation]` table before validation.
 #[derive(Default)]
 pub(super) struct RawTranslation {
     pub mode: Option<Located<Mode>>,
@@ -139,14 +139,14 @@ fn peer(mut section: Section<'_>, problems: &mut Problems) -> RawStore {
     store(section, named, problems)
 }
 
-/// Reads the keys that a witness has, too.
+/// Reads `id` and `witness`, the keys that every node has, including witnesses.
 fn named(section: &mut Section<'_>, problems: &mut Problems) -> RawStore {
     let id = section.required_text("id", "a name, such as \"n1\"", node_id, problems);
     let witness = section.flag("witness", problems).is_some_and(|witness| witness.value);
     RawStore { id, witness, ..RawStore::default() }
 }
 
-/// Reads the keys of a server. A witness may have none of them.
+/// Reads the keys that describe a node's server. A witness must not set any of them.
 fn store(mut section: Section<'_>, named: RawStore, problems: &mut Problems) -> RawStore {
     if named.witness {
         section.finish(problems);
@@ -208,12 +208,12 @@ fn state_dir(mut section: Section<'_>, problems: &mut Problems) -> Option<Locate
 }
 
 fn limits(mut section: Section<'_>, problems: &mut Problems) -> Limits {
-    /// Longest time-out accepted: an hour. A longer one is a typing error.
+    /// Maximum accepted timeout: one hour. Anything longer is assumed to be a typo.
     const TIMEOUT_MS_MAX: u64 = 3_600_000;
-    /// Smallest buffer limit. Smaller commands and packed values are ordinary traffic.
+    /// Lowest allowed buffer limit. Commands and packed values up to this size occur in ordinary traffic.
     const HELD_BYTES_MIN: u64 = 64 << 10;
     const HELD_BYTES_MAX: u64 = 16 << 30;
-    /// Smallest limit of a handshake. A single `REPLCONF` of a real server has some hundred bytes.
+    /// Lowest allowed handshake size limit. A single `REPLCONF` from a real server can take a few hundred bytes.
     const HANDSHAKE_BYTES_MIN: u64 = 1 << 10;
     const HANDSHAKE_BYTES_MAX: u64 = 16 << 20;
     const OFFSET_MARKS_MIN: u64 = 16;
@@ -288,7 +288,7 @@ const LEVEL_EXPECTED: &str = "\"error\", \"warn\", \"info\", \"debug\" or \"trac
 
 const NUMBERS: std::ops::RangeInclusive<u64> = 0..=65_535;
 
-/// Longest id of a node, because it becomes a metric label and part of file names.
+/// Maximum length of a node ID, which is used in metric labels and file names.
 const ID_BYTES_MAX: usize = 64;
 
 fn node_id(text: &str) -> Result<PeerName, String> {

@@ -7,18 +7,18 @@ use std::{
     path::Path,
 };
 
-/// Size limit of a password file. No server accepts a longer password in practice, so a larger file is a mistake.
+/// Maximum size of a password file. In practice no server accepts a longer password, so a larger file must be a mistake.
 pub const PASSWORD_BYTES_MAX: u64 = 4096;
 
-/// Entropy of a generated secret.
+/// Number of random bytes in a generated secret.
 const RANDOM_BYTES: usize = 32;
 
-/// Length from which a secret is looked for in other texts. A shorter one may be a word like any other.
+/// Minimum length for a secret to be redacted from other text. A shorter one could match an ordinary word.
 const SOUGHT_BYTES_MIN: usize = 6;
-/// Text that stands in place of a secret.
+/// Replacement text for a redacted secret.
 const HIDDEN: &str = "(hidden)";
 
-/// A text that neither `Debug` nor `Display` reveals.
+/// A secret string that is never exposed through `Debug` or `Display`.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Secret(String);
 
@@ -34,10 +34,10 @@ impl Secret {
         &self.0
     }
 
-    /// Reads a file, without a byte order mark and its last line end.
+    /// Reads a secret from a file, stripping any byte order mark and trailing newline.
     ///
     /// # Errors
-    /// Describes what is wrong with the file, without its content.
+    /// Describes what is wrong with the file, without revealing its content.
     pub fn from_file(file: &Path) -> Result<Self, String> {
         let opened = File::open(file).map_err(|e| e.to_string())?;
         let mut bytes = Vec::new();
@@ -51,7 +51,7 @@ impl Secret {
     }
 }
 
-/// Returns the secret in the text of a file, as [`Secret::from_file`] does, or `None` if it is empty.
+/// Extracts a secret from a file's content, like [`Secret::from_file`]. Returns `None` if the secret is empty.
 #[must_use]
 pub fn from_text(text: &str) -> Option<Secret> {
     let text = text.strip_prefix('\u{feff}').unwrap_or(text);
@@ -60,10 +60,10 @@ pub fn from_text(text: &str) -> Option<Secret> {
     (!text.is_empty()).then(|| Secret(text.to_owned()))
 }
 
-/// Generates a secret of hexadecimal digits.
+/// Generates a random, hex-encoded secret.
 ///
 /// # Errors
-/// The kernel supplies no random bytes.
+/// The kernel's random number generator is unavailable.
 pub fn random() -> io::Result<Secret> {
     let mut bytes = [0; RANDOM_BYTES];
     getrandom::fill(&mut bytes)
@@ -71,7 +71,7 @@ pub fn random() -> io::Result<Secret> {
     Ok(Secret(bytes.iter().map(|byte| format!("{byte:02x}")).collect()))
 }
 
-/// Replaces secrets in a text that others have written, such as the output of a hook or the answer of a server.
+/// Redacts secrets from externally produced text, such as a hook's output or a server's reply.
 pub fn hide<'a>(secrets: impl IntoIterator<Item = &'a Secret>, text: &str) -> String {
     let mut secrets: Vec<&str> = secrets.into_iter().map(Secret::reveal).collect();
     secrets.retain(|secret| secret.len() >= SOUGHT_BYTES_MIN);

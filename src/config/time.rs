@@ -1,15 +1,15 @@
-//! Durations as an operator writes them, in the config file and on the command line.
+//! Parses human-readable durations from the config file and the command line.
 
 use std::time::Duration;
 
-/// Longest duration accepted, because a longer one is a typing error.
+/// Maximum accepted duration. Anything longer is assumed to be a typo.
 pub const TIME_MAX: Duration = Duration::from_secs(366 * 24 * 3600);
 pub const TIME_EXPECTED: &str = "a time, such as \"30s\", \"10m\" or \"24h\"";
 
-/// Parses whole numbers with units, such as `90s` or `1h 30m`.
+/// Parses a duration made of integers with units, such as `90s` or `1h 30m`.
 ///
 /// # Errors
-/// Returns a message that says what is expected.
+/// Returns a message describing the expected format.
 pub fn time(text: &str) -> Result<Duration, String> {
     // humantime's `M` is a month, but operators who write it mean minutes.
     let time = humantime::parse_duration(text).ok().filter(|_| !text.contains('M'));

@@ -1,4 +1,4 @@
-//! The table `[tls]`. Its files are loaded while the config is checked.
+//! The `[tls]` table. Its files are loaded during config validation.
 
 use std::{path::Path, time::SystemTime};
 
@@ -29,7 +29,7 @@ pub(super) fn read(mut section: Section<'_>, problems: &mut Problems) -> RawTls 
     raw
 }
 
-/// Reads certificate, key and CA of a table that may have none of them. If it has one, it needs all three.
+/// Reads a table's optional certificate, key and CA settings. If any of the three is set, all are required.
 pub(super) fn read_optional_files(
     section: &mut Section<'_>,
     auth_clients: AuthClients,
@@ -82,7 +82,7 @@ pub(super) fn check(raw: RawTls, folder: &Path, problems: &mut Problems) -> Opti
     Some(keys)
 }
 
-/// Returns whether an end uses TLS. Without the key `tls`, it does if there is a table `[tls]`.
+/// Returns whether an endpoint uses TLS. Its `tls` key defaults to true if the config has a `[tls]` table.
 pub(super) fn uses_tls(raw: Option<Located<bool>>, has_tls: bool, problems: &mut Problems) -> bool {
     if let Some(at) = raw.as_ref().filter(|at| at.value && !has_tls) {
         at.problem(problems, "there is no table [tls]; add it, with certificate_file, key_file and ca_file");

@@ -1,4 +1,4 @@
-//! The table `[upgrade]`: how this node is upgraded, and with which commands.
+//! The `[upgrade]` table: how this node is upgraded, and with which commands.
 
 use std::{
     path::{Path, PathBuf},
@@ -26,32 +26,33 @@ const PAUSE_TIME_MAX_DEFAULT: Duration = Duration::from_secs(5);
 /// Settings for this node's part in an upgrade of the cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Upgrade {
-    /// Strategy of upgrades that are started at this sidecar.
+    /// The strategy for upgrades started from this sidecar.
     pub strategy: UpgradeStrategy,
     pub driver: DriverKind,
     pub hooks: Hooks,
-    /// Carries out the steps that have no hook.
+    /// Settings for the built-in steps, which are used wherever no hook is configured.
     pub host: Option<Host>,
-    /// Settings and users of the server that may differ after a restart, and between nodes.
+    /// Server settings and users that are allowed to differ after a restart or between nodes.
     pub ignore_settings: Vec<String>,
-    /// True if the master role returns to the node that had it.
+    /// True if the master role is handed back to the original master.
     pub return_master: bool,
     pub fixed_limits: FixedLimits,
-    /// Largest number of losses at which a gate still passes.
+    /// Maximum number of losses that a gate tolerates.
     pub losses_max: u64,
-    /// Largest replication lag at which a server still counts as in sync.
+    /// Maximum replication lag at which a server still counts as in sync.
     pub lag_bytes_max: u64,
-    /// Number of keys that a gate compares with the master's.
+    /// Number of keys that a gate samples and compares against the master.
     pub sample_keys: usize,
     /// Free space required in the state directory and in [`Self::data_dir`].
     pub disk_free_bytes_min: u64,
     /// Directory in which this node's server keeps its data.
     pub data_dir: Option<PathBuf>,
-    /// Time limit of a write pause during a switchover.
+    /// Maximum duration of the write pause during a switchover.
     pub pause_time_max: Duration,
 }
 
-/// The time limits that the config sets explicitly. The others count from the last progress of a save, load or sync.
+/// Which timeouts the config sets explicitly. A timeout left at its default is measured from the most recent progress of a save,
+/// load or sync.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct FixedLimits {
     pub step: bool,
@@ -59,12 +60,12 @@ pub struct FixedLimits {
     pub hook: bool,
 }
 
-/// Drivers that ask and control the servers.
+/// The kind of driver that queries and controls the servers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum DriverKind {
-    /// The driver that belongs to `node.protocol`.
+    /// The built-in driver for `node.protocol`.
     BuiltIn,
-    /// The operator's commands.
+    /// Operator-supplied commands from `[upgrade.exec]`.
     Exec(ExecCommands),
 }
 
@@ -75,20 +76,20 @@ pub struct Hooks {
     pub install: Hook,
     pub start: Hook,
     pub set_aside: Hook,
-    /// Checks that a release would start, while the server still runs.
+    /// Checks that a release would start, while the current server is still running.
     pub check_start: Option<Hook>,
-    /// Keeps a snapshot from before the upgrade. Runs on one replica.
+    /// Saves a pre-upgrade snapshot. Runs on one replica.
     pub save_snapshot: Option<Hook>,
-    /// Leads clients to a new master. Runs on that master's node.
+    /// Redirects clients to a new master. Runs on the new master's node.
     pub master_moved: Option<Hook>,
-    /// Receives each event of an upgrade as JSON in an additional last argument. Runs on one node.
+    /// Receives each upgrade event as JSON, appended as the last argument. Runs on one node.
     pub event: Option<Hook>,
-    /// Time limit of each hook.
+    /// Timeout for each hook.
     pub time_max: Duration,
 }
 
 impl Hooks {
-    /// Returns all hooks that run a program, each with its config key.
+    /// Returns each hook that runs an external command, with its config key.
     pub fn all(&self) -> impl Iterator<Item = (&'static str, &Hook)> {
         let required = [
             ("stop", &self.stop),
@@ -125,7 +126,7 @@ pub(super) struct RawUpgrade {
 }
 
 pub(super) fn read(mut section: Section<'_>, problems: &mut Problems) -> RawUpgrade {
-    /// Upper limit of counts and sizes that have no natural one.
+    /// Upper bound for counts and sizes that have no natural limit.
     const COUNT_MAX: u64 = 1 << 40;
     let default = UpgradeStrategy::default();
     let line = section.line();
@@ -224,7 +225,8 @@ pub(super) fn read(mut section: Section<'_>, problems: &mut Problems) -> RawUpgr
     }
 }
 
-/// Lets a server without peers restart in place. Only the built-in steps can make sure that it keeps its data, so hooks need the key.
+/// Enables in-place restarts by default for a server without peers. This applies only to the built-in steps, which can guarantee
+/// that the data is kept. With hooks, `restart_master_within` must be set explicitly.
 pub(super) fn with_restart(mut upgrade: Upgrade) -> Upgrade {
     const SINGLE_RESTART_TIME_MAX: Duration = Duration::from_secs(3600);
     if upgrade.host.is_some() && upgrade.hooks.set_aside.is_built_in() {
@@ -343,19 +345,19 @@ fn read_hooks(
     })
 }
 
-/// Key of the hook that checks whether a release would start.
+/// Config key of the hook that checks whether a release would start.
 const CHECK_START: &str = "check_start";
 
-/// Key of the hook that keeps a snapshot from before the upgrade.
+/// Config key of the hook that saves a pre-upgrade snapshot.
 const SAVE_SNAPSHOT: &str = "save_snapshot";
 
-/// Key of the hook that runs whenever the master's role has moved, also without an upgrade.
+/// Config key of the hook that runs whenever the master role moves, even outside an upgrade.
 const MASTER_MOVED: &str = "master_moved";
 
-/// Key of the hook that receives the events of an upgrade.
+/// Config key of the hook that receives upgrade events.
 const EVENT: &str = "event";
 
-/// Returns whether every hook knows the value.
+/// Returns whether the placeholder is available in every hook.
 const fn is_general(placeholder: Placeholder) -> bool {
     matches!(
         placeholder,

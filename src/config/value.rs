@@ -8,7 +8,7 @@ use super::{Credentials, ReleaseSetting, Secret, StoreAddress, document::Located
 
 pub(super) const LISTEN_EXPECTED: &str = "an IP address and a port, such as \"127.0.0.1:7401\"";
 
-/// The table `[node]` or `[[peer]]`.
+/// A `[node]` or `[[peer]]` table before validation.
 #[derive(Default)]
 pub(super) struct RawStore {
     pub id: Option<Located<PeerName>>,
@@ -18,14 +18,14 @@ pub(super) struct RawStore {
     pub username: Option<Located<String>>,
     pub password_file: Option<Located<String>>,
     pub tls: Option<Located<bool>>,
-    /// Only in `[node]`.
+    /// The node's position among the replicas. Valid only in `[node]`.
     pub number: Option<u32>,
-    /// Only in `[node]`, as the next one.
+    /// User name for the Sentinels. Valid only in `[node]`, as is the password file.
     pub sentinel_username: Option<Located<String>>,
     pub sentinel_password_file: Option<Located<String>>,
-    /// Only in `[[peer]]`.
+    /// The address to replicate from while this peer is master. Valid only in `[[peer]]`.
     pub dial: Option<StoreAddress>,
-    /// Only in `[[peer]]`.
+    /// The mesh address of the peer's sidecar. Valid only in `[[peer]]`.
     pub mesh: Option<Located<StoreAddress>>,
     pub witness: bool,
 }

@@ -1,9 +1,9 @@
-//! Agreement of all sidecars of a cluster on one state.
+//! Consensus on a shared state among all sidecars of a cluster.
 //!
-//! The state is a [`StateMachine`]. A [`Consensus`] replicates it, by a raft group of the sidecars or by an existing
-//! etcd. The data plane reads the local copy and never waits for agreement.
+//! The state is a [`StateMachine`]. A [`Consensus`] replicates it, either through a Raft group of the sidecars or through an
+//! existing etcd cluster. The data plane reads the local copy and never waits for consensus.
 //!
-//! Internal crate. It may depend on `api`, `base` and `config`, and does not know what the state means.
+//! Internal crate. It may depend on `api`, `base` and `config`, and treats the state as opaque.
 
 pub mod etcd;
 pub mod metrics;
@@ -17,11 +17,11 @@ pub use segue_api::agreement::{ConsensusStatus, MemberStatus, StateMachine};
 use segue_core::PeerName;
 use tokio::sync::watch;
 
-/// A sidecar's membership in the group that agrees on the state.
+/// A sidecar's handle to the consensus group that replicates the state.
 #[async_trait]
 pub trait Consensus<M: StateMachine>: Send + Sync + 'static {
-    /// Applies an entry to the state, from any node, and returns the state machine's response once a majority has
-    /// stored the entry. After an error the entry may still be applied, so entries must tolerate being proposed again.
+    /// Proposes an entry, and returns the state machine's response once a majority has stored it. Can be called on any node. An
+    /// entry may still be applied after an error, so entries must be safe to propose again.
     async fn propose(&self, entry: M::Entry) -> Result<M::Response, ProposeError>;
 
     /// Returns the local copy of the state, which may lag behind the leader's.
@@ -29,18 +29,18 @@ pub trait Consensus<M: StateMachine>: Send + Sync + 'static {
 
     fn status(&self) -> watch::Receiver<Arc<ConsensusStatus>>;
 
-    /// Moves leadership from this node to another. Succeeds at once if another node leads.
+    /// Transfers leadership from this node to another. Succeeds immediately if another node is already the leader.
     async fn transfer_leadership(&self) -> Result<(), ProposeError>;
 
-    /// Sends this node's status report to the leader, outside of the agreed state. Replaces the report before it.
+    /// Sends this node's status report to the leader, replacing the previous one. Reports are not part of the replicated state.
     fn publish_report(&self, report: Bytes);
 
-    /// Returns the newest known report of each node, including this one. Only the leader is sure to have those of all
+    /// Returns the latest known report of each node, including this one. Only the leader is guaranteed to have reports from all
     /// reachable nodes.
     fn reports(&self) -> Vec<RawReport>;
 
-    /// Brings the report of one node or of all, and whether they are reachable, up to date on a node that does not receive
-    /// them by itself. Returns false if that has failed.
+    /// Refreshes the report and reachability of one node, or of all nodes if `None`. This is needed only on nodes that don't
+    /// receive reports automatically. Returns false if the fetch fails.
     async fn fetch_reports(&self, _node: Option<&PeerName>) -> bool {
         true
     }
@@ -73,7 +73,7 @@ pub trait Consensus<M: StateMachine>: Send + Sync + 'static {
     }
 }
 
-/// The newest status report of a node, not yet parsed.
+/// A node's latest status report, not yet parsed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RawReport {
     pub node: PeerName,
@@ -81,22 +81,22 @@ pub struct RawReport {
     pub age: Duration,
 }
 
-/// The reason why a proposal has no response. Its entry may have been applied nevertheless.
+/// Why a proposal failed. The entry may have been applied nevertheless.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ProposeError {
     #[error("no majority of the mesh answers: {0}")]
     NoMajority(String),
     #[error("the mesh did not agree within {0:?}")]
     TimedOut(Duration),
-    /// An error that waiting does not cure, such as a failed disk or an unreadable response.
+    /// A permanent error that retrying won't fix, such as a disk failure or an unreadable response.
     #[error("{0}")]
     Failed(String),
     #[error("the sidecar is stopping")]
     Stopped,
 }
 
-/// Returns the message for an agreed value that this sidecar can't read. The usual cause is that the other sidecars
-/// were upgraded and now use a format that this one does not know.
+/// Builds the error message for a replicated value that this sidecar can't parse. This usually means that the other sidecars were
+/// upgraded and now write a newer format.
 fn unreadable(value: impl fmt::Display, error: &serde_json::Error) -> String {
     format!(
         "cannot read {value}: {error}; a newer Segue probably wrote it: install the release that the other sidecars run"

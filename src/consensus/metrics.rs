@@ -33,7 +33,7 @@ impl Metrics {
     /// Creates and registers all metrics.
     ///
     /// # Errors
-    /// Two metrics have the same name, which is a defect of this file.
+    /// Two metrics have the same name, which would be a bug in this file.
     pub fn new() -> Result<Self, prometheus::Error> {
         let counters = |name: &str, help: &str, label| IntCounterVec::new(Opts::new(name, help), &[label]);
         let metrics = Self {
@@ -109,7 +109,7 @@ impl Metrics {
         Ok(metrics)
     }
 
-    /// Returns all metrics of the mesh, also those without a sample.
+    /// Returns the collectors of all mesh metrics, including those that have no samples yet.
     pub fn collectors(&self) -> Vec<Box<dyn Collector>> {
         vec![
             Box::new(self.member.clone()),
@@ -129,8 +129,7 @@ impl Metrics {
         ]
     }
 
-    /// Returns the ends of the certificates in use: the key in the config that names the file, and the time in seconds since the
-    /// epoch.
+    /// Returns the config key of each certificate file in use, with its expiry time in seconds since the Unix epoch.
     pub fn certificate_ends(&self) -> Vec<(String, i64)> {
         let families = self.certificate_expiry.collect();
         let samples = families.iter().flat_map(MetricFamily::get_metric);

@@ -1,4 +1,4 @@
-//! Installs and removes a plan with nft(8) and ip(8), and lists what is installed. All can be repeated at any time.
+//! Installs and removes a plan's rules using nft(8) and ip(8), and lists the installed rules. All operations are idempotent.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -19,7 +19,7 @@ pub enum InterceptError {
     Missing { program: &'static str, package: &'static str },
     #[error("cannot run {program}: {error}")]
     NotRun { program: &'static str, error: io::Error },
-    /// The program failed with this message.
+    /// The command failed with this error message.
     #[error("{command}: {message}")]
     Failed { command: String, message: String },
     #[error(
@@ -30,12 +30,12 @@ pub enum InterceptError {
     Io(String, io::Error),
 }
 
-/// Installs the plan, and replaces the rules of an earlier one of this node. Routes come first, so that no packet is
-/// marked before its route exists. While the server's cgroup does not exist, its rules are omitted.
+/// Installs the plan, replacing this node's previous rules. Routes are added first, so that no packet is marked before its route
+/// exists. Rules that match the server's cgroup are skipped if that cgroup does not exist.
 ///
 /// # Errors
-/// `nft` or `ip` is missing, this process is neither root nor has CAP_NET_ADMIN, or the kernel does not support a rule.
-/// The previous rules stay in place then.
+/// `nft` or `ip` is missing, this process is neither root nor has CAP_NET_ADMIN, or the kernel does not support a rule. In that
+/// case, the previous rules stay in place.
 pub fn install(plan: &Plan) -> Result<(), InterceptError> {
     for arguments in plan.routes() {
         match ip(&arguments) {
@@ -46,16 +46,17 @@ pub fn install(plan: &Plan) -> Result<(), InterceptError> {
     nft(&["-f", "-"], &cgroup::applicable(plan).ruleset()).map(drop)
 }
 
-/// Lets new connections go directly. Those of before still pass the sidecar, until it or they end; [`remove`] has to follow
-/// then.
+/// Stops intercepting new connections. Existing connections keep going through the sidecar until they close or the sidecar exits,
+/// after which [`remove`] must be called.
 ///
 /// # Errors
-/// The same as those of [`install`].
+/// Same as [`install`].
 pub fn release(plan: &Plan) -> Result<(), InterceptError> {
     nft(&["-f", "-"], &plan.release()).map(drop)
 }
 
-/// Resets the intercepted connections, and those of the sidecar to this node's server. All have the sidecar's mark.
+/// Resets the intercepted connections and the sidecar's connections to the local server. Both kinds carry the sidecar's firewall
+/// mark.
 pub(super) fn reset_connections(plan: &Plan) -> Result<(), InterceptError> {
     let mut ends = BTreeSet::new();
     for rule in plan.inbound.iter().chain(&plan.outbound) {
@@ -81,10 +82,10 @@ pub(super) fn reset_connections(plan: &Plan) -> Result<(), InterceptError> {
     .map(drop)
 }
 
-/// Removes everything that [`install`] has added. Rules and routes that are already gone are not an error.
+/// Removes everything that [`install`] added, ignoring rules and routes that are already gone.
 ///
 /// # Errors
-/// The same as those of [`install`]. After an error, the other rules and routes are removed nevertheless.
+/// Same as [`install`]. The routes are still removed if removing the rules fails.
 pub fn remove(plan: &Plan) -> Result<(), InterceptError> {
     let removed = nft(&["-f", "-"], &plan.removal()).map(drop);
     let routes_removed = plan.route_removals().iter().try_for_each(|arguments| match ip(arguments) {
@@ -94,8 +95,7 @@ pub fn remove(plan: &Plan) -> Result<(), InterceptError> {
     removed.and(routes_removed)
 }
 
-/// Returns the number of packets that each installed rule has matched, by the names of the rules. Rules for a cgroup that no
-/// longer exists are missing.
+/// Returns the packet count of each installed rule, keyed by rule name. Rules for a cgroup that no longer exists are omitted.
 ///
 /// # Errors
 /// `nft` is missing, or this process is not allowed to use it.
@@ -107,10 +107,10 @@ pub(super) fn counters(plan: &Plan) -> Result<BTreeMap<String, u64>, InterceptEr
     }
 }
 
-/// Returns whether there is a table with this name.
+/// Returns whether an nftables table with this name exists.
 ///
 /// # Errors
-/// The same as those of [`counters`].
+/// Same as [`counters`].
 pub(super) fn is_installed(table: &str) -> Result<bool, InterceptError> {
     match nft(&["list", "table", "inet", table], "") {
         Err(InterceptError::Failed { message, .. }) if is_absent(&message) => Ok(false),
@@ -118,7 +118,7 @@ pub(super) fn is_installed(table: &str) -> Result<bool, InterceptError> {
     }
 }
 
-/// Rules have their names as comments.
+/// Extracts the packet counters from nft's JSON listing. Each rule's name is stored in its comment.
 fn listed_counters(plan: &Plan, listed: &Value) -> BTreeMap<String, u64> {
     let objects = listed["nftables"].as_array().map(Vec::as_slice).unwrap_or_default();
     let counted = objects.iter().filter_map(|object| {
@@ -130,14 +130,14 @@ fn listed_counters(plan: &Plan, listed: &Value) -> BTreeMap<String, u64> {
     counted.collect()
 }
 
-/// Returns whether a message means that the rule (ENOENT), the route (ESRCH) or the routing table does not exist.
+/// Returns whether an error message means that the rule (ENOENT), the route (ESRCH) or the routing table does not exist.
 fn is_absent(message: &str) -> bool {
     ["No such file or directory", "No such process", "FIB table does not exist"]
         .iter()
         .any(|absent| message.contains(absent))
 }
 
-/// Runs `nft` with this input, and returns its standard output.
+/// Runs `nft` with `input` on stdin, and returns its stdout.
 pub(super) fn nft(arguments: &[&str], input: &str) -> Result<String, InterceptError> {
     let mut command = Command::new("nft");
     run(command.args(arguments), "nft", "nftables", input)

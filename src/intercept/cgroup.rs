@@ -1,5 +1,6 @@
-//! The cgroup by which rules know the server. nft replaces its path by a number, which the kernel gives a cgroup anew whenever a
-//! service manager starts the service. Rules with an old number match nothing, and without the cgroup nft refuses them.
+//! Tracks the cgroup that the rules use to identify the server. nft resolves the cgroup's path to a numeric ID, which changes
+//! each time the service manager starts the service. Rules with a stale ID match nothing, and nft rejects rules for a cgroup that
+//! doesn't exist.
 
 use std::{
     borrow::Cow,
@@ -15,17 +16,17 @@ use super::Plan;
 /// Directory in which nft looks for cgroups.
 const FOLDER: &str = "/sys/fs/cgroup";
 
-/// Returns the directory of the server's cgroup, if the plan names one.
+/// Returns the directory of the server's cgroup, if the plan identifies the server by cgroup.
 pub fn folder(plan: &Plan) -> Option<PathBuf> {
     plan.store_cgroup().map(|cgroup| Path::new(FOLDER).join(cgroup))
 }
 
-/// Returns the number of a cgroup, if it exists.
+/// Returns a cgroup's numeric ID (its inode number), or `None` if the cgroup does not exist.
 pub fn number(folder: &Path) -> Option<u64> {
     fs::metadata(folder).ok().map(|folder| folder.ino())
 }
 
-/// Returns the plan without the rules that nft would refuse now.
+/// Returns the part of the plan that can be installed now, omitting the server's rules if its cgroup does not exist.
 pub fn applicable(plan: &Plan) -> Cow<'_, Plan> {
     match folder(plan) {
         Some(folder) if number(&folder).is_none() => Cow::Owned(plan.without_store_rules()),
@@ -33,7 +34,8 @@ pub fn applicable(plan: &Plan) -> Cow<'_, Plan> {
     }
 }
 
-/// Returns whether an installed rule names a cgroup that exists no more. nft then lists the number.
+/// Returns whether an installed rule refers to a cgroup that no longer exists. In that case nft lists a numeric ID instead of the
+/// path.
 pub fn is_outdated(plan: &Plan, expressions: &[Value]) -> bool {
     let cgroup = |expression: &Value| {
         let is_cgroup = expression["match"]["left"]["socket"]["key"] == "cgroupv2";

@@ -1,6 +1,6 @@
-//! Intercepts the clients too, while they know only this host's address and the master role is elsewhere.
+//! Intercepts client connections as well, for clients that only know this host's address while another node is master.
 //!
-//! A file in the state directory records that, so the rules are the same after a firewall reload or a reboot.
+//! This state is recorded in a file in the state directory, so the rules survive a firewall reload or a reboot.
 
 use std::{io, net::SocketAddr};
 
@@ -11,14 +11,14 @@ use super::{InterceptError, install, replicas, watch};
 
 const FILE: &str = "fixed-address.json";
 
-/// Returns the addresses at which clients are led to the master. There are none outside [`begin`] and [`end`].
+/// Returns the addresses whose clients are forwarded to the master. The list is empty except between [`begin`] and [`end`].
 #[must_use]
 pub fn addresses(config: &Config) -> Vec<SocketAddr> {
     atomic_file::read_json(&config.state.dir.join(FILE)).ok().flatten().unwrap_or_default()
 }
 
-/// Returns the addresses on which this node's server listens now. No other may lead to the master, because the rules capture
-/// its port on every address of the host.
+/// Returns the non-loopback addresses that the local server is listening on. Only these may be forwarded to the master, because
+/// the rules capture the server's port on every address of the host.
 ///
 /// # Errors
 /// The host's sockets can't be listed.
@@ -29,7 +29,7 @@ pub fn of_server(config: &Config) -> io::Result<Vec<SocketAddr>> {
     Ok(addresses)
 }
 
-/// Intercepts new connections from all hosts. Returns false if the rules are not installed at present.
+/// Starts intercepting new connections from all hosts, clients included. Returns false if the rules are not currently installed.
 ///
 /// # Errors
 /// The rules can't be replaced, or the state directory can't be written.
@@ -37,15 +37,15 @@ pub fn begin(config: &Config, addresses: &[SocketAddr]) -> Result<bool, Intercep
     change(config, addresses)
 }
 
-/// Lets new clients reach the server directly again. Those that are connected stay with the sidecar.
+/// Lets new clients connect directly to the server again. Existing connections keep going through the sidecar.
 ///
 /// # Errors
-/// As for [`begin`].
+/// Same as [`begin`].
 pub fn end(config: &Config) -> Result<(), InterceptError> {
     change(config, &[]).map(drop)
 }
 
-/// Changes the record and the rules, or neither.
+/// Records the `wanted` addresses and reinstalls the rules. If the reinstall fails, the previous record is restored.
 fn change(config: &Config, wanted: &[SocketAddr]) -> Result<bool, InterceptError> {
     let before = addresses(config);
     record(config, wanted)?;

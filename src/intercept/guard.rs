@@ -1,8 +1,9 @@
-//! Watches over the interception rules: puts them back if somebody else removes them, and removes them when no sidecar of the
-//! node is running any more, whatever ended it. A sidecar that sends no heartbeats is bypassed until it does again.
+//! The guard process, which supervises the interception rules. It reinstalls them if something else removes them, and removes
+//! them once none of the node's sidecars is running, however they exited. A sidecar that stops sending heartbeats is bypassed
+//! until they resume.
 //!
-//! Each running sidecar has a shared lock on a file, which the kernel releases when the process ends, even by SIGKILL. The
-//! guard can get an exclusive lock once no sidecar is left, but not during a takeover.
+//! Each running sidecar holds a shared lock on a file, which the kernel releases when the process exits, even on SIGKILL. The
+//! guard can therefore take an exclusive lock once no sidecar is left, but not during a takeover.
 
 use std::{
     fs::{File, TryLockError},
@@ -33,19 +34,19 @@ use super::{
 pub use crate::legacy::guard::*;
 
 const LOCK_FILE: &str = "intercept.lock";
-/// Time in which the kernel has closed all files of a process that has ended.
+/// How long to wait for the kernel to release an exited process's file locks.
 const END_TIME_MAX: Duration = Duration::from_secs(10);
 const END_CHECK_PERIOD: Duration = Duration::from_millis(10);
-/// Time between two heartbeats of a sidecar.
+/// Interval between a sidecar's heartbeats to its guard.
 pub const HEARTBEAT_PERIOD: Duration = Duration::from_millis(250);
 /// Number of periods without a heartbeat after which a sidecar counts as hung.
 const SILENT_PERIODS_MAX: u32 = 6;
 
-/// Lock that shows that a sidecar is running.
+/// A shared file lock that is held for as long as a sidecar is running.
 #[derive(Debug)]
 pub struct RunLock {
     _locked: File,
-    /// The guard's standard input. Its end informs the guard that this sidecar has ended.
+    /// The guard's stdin. EOF on this pipe signals to the guard that this sidecar has exited.
     guard: Option<Arc<ChildStdin>>,
 }
 
@@ -60,7 +61,7 @@ impl RunLock {
         Ok(Self { _locked: file, guard: None })
     }
 
-    /// Tells the guard that the sidecar responds. After the first call, it expects one every [`HEARTBEAT_PERIOD`].
+    /// Sends a heartbeat to the guard. After the first one, the guard expects another every [`HEARTBEAT_PERIOD`].
     pub fn beat(&self) {
         if let Some(mut guard) = self.guard.as_deref() {
             // The end of the guard is logged elsewhere.
@@ -69,8 +70,8 @@ impl RunLock {
     }
 }
 
-/// Acquires the lock for a sidecar that starts, and starts its guard, whose repairs are counted. Returns `None` without an
-/// `[intercept]`.
+/// Acquires the run lock for a starting sidecar and spawns its guard. `repairs` counts how often the guard restores the rules.
+/// Returns `None` if the sidecar manages no interception rules.
 ///
 /// # Errors
 /// The lock can't be acquired, or the guard can't be started.
@@ -114,8 +115,8 @@ pub fn start_guarded(
     Ok(Some(run_lock))
 }
 
-/// Watches the rules until the sidecar that started this process has ended. Then removes them with `on_failure = "open"`, unless
-/// a successor runs, which has a guard of its own. `read_plan` returns the plan for the present config, if it is valid.
+/// Supervises the rules until the parent sidecar exits. With `on_failure = "open"`, then removes them, unless a successor sidecar
+/// is running with its own guard. `read_plan` returns the plan for the current config, or `None` if the config is invalid.
 ///
 /// # Errors
 /// The lock file can't be used, or [`remove`] fails.
@@ -155,7 +156,8 @@ pub fn guard(
     }
 }
 
-/// Reads the sidecar's heartbeats until it ends. Periods are counted instead of time, so that a suspended host doesn't count.
+/// Reads the sidecar's heartbeats until it exits. Counts missed periods instead of elapsed time, so that a host suspend isn't
+/// mistaken for a hang.
 fn listen(events: &Sender<Event>, on_failure: FailMode) {
     let (sender, beats) = channel();
     thread::spawn(
@@ -187,13 +189,13 @@ pub fn is_running(state_dir: &Path) -> Result<bool, InterceptError> {
     Ok(!is_locked(&path, file.try_lock())? && is_locked(&path, file.try_lock_shared())?)
 }
 
-/// Returns a lock that no sidecar can start without, or `None` while one runs.
+/// Takes the exclusive lock, which keeps any sidecar from starting. Returns `None` if a sidecar is running.
 fn lock_alone(state_dir: &Path) -> Result<Option<File>, InterceptError> {
     let (path, file) = open(state_dir)?;
     Ok(is_locked(&path, file.try_lock())?.then_some(file))
 }
 
-/// Returns whether an attempt got the lock, or else somebody else has it.
+/// Interprets the result of a `try_lock`: true if the lock was acquired, false if another process holds it.
 fn is_locked(path: &Path, attempt: Result<(), TryLockError>) -> Result<bool, InterceptError> {
     match attempt {
         Ok(()) => Ok(true),
@@ -202,7 +204,7 @@ fn is_locked(path: &Path, attempt: Result<(), TryLockError>) -> Result<bool, Int
     }
 }
 
-/// Starts `<program> intercept guard --config <config>` in its own process group, so that ctrl-c ends only the sidecar.
+/// Spawns `<program> intercept guard --config <config>` in its own process group, so that Ctrl-C stops only the sidecar.
 fn start_guard(program: &Path, config: &Path) -> io::Result<Child> {
     Command::new(program)
         .args(["intercept", "guard", "--config"])

@@ -1,19 +1,19 @@
-//! Transparent interception: rules of nftables that redirect connections to the sidecar.
+//! Transparent interception: nftables rules that redirect connections to the sidecar.
 //!
-//! | module | holds |
+//! | module | content |
 //! |---|---|
-//! | [`plan`] | [`Plan`]: the rules for a config, as a value |
+//! | [`plan`] | [`Plan`]: the rules for a config, as plain data |
 //! | `nft` | converts a plan to the ruleset for `nft` and the arguments for `ip` |
-//! | `cgroup` | finds out whether the server's cgroup exists |
-//! | [`apply`] | installs a plan with `nft` and `ip`, and removes it |
+//! | `cgroup` | checks whether the server's cgroup exists |
+//! | [`apply`] | installs and removes a plan with `nft` and `ip` |
 //! | [`replicas`] | hosts that are intercepted because a replica was seen there |
-//! | [`fixed_address`] | clients that are intercepted while the master role is away |
-//! | [`pod`] | the fixed rules of a pod |
+//! | [`fixed_address`] | intercepts clients while another node is master |
+//! | [`pod`] | the static rules for a pod |
 //! | [`guard`] | removes the rules when the sidecar is gone |
-//! | [`watch`] | puts rules back that somebody else has removed |
-//! | `standby` | a second table, which intercepts connections until then |
+//! | [`watch`] | restores rules that something else has removed |
+//! | `standby` | a second table that intercepts connections until the rules are restored |
 //! | [`verify`] | tests each rule with a real connection |
-//! | `probe_host` | a virtual host for connections that must come from outside |
+//! | `probe_host` | a virtual host for test connections that must come from outside |
 //!
 //! Internal crate. It may depend on `base` and `config`.
 

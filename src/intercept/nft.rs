@@ -6,19 +6,19 @@ use segue_config::{Direction, InterceptMode, StoreProcess};
 
 use super::plan::{Action, Family, Match, Plan, Rule};
 
-/// Priority of the routing rule: after `local`, which has 0, and before `main`, which has 32766.
+/// Priority of the policy routing rule, between `local` (0) and `main` (32766).
 const ROUTE_PRIORITY: u32 = 110;
 
-/// One of the two tables with the rules of a plan.
+/// Which of a plan's two nftables tables to generate: the main one or the guard's standby copy.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Table<'a> {
     Installed,
-    /// The guard's table with this name. Its chains come right after those of the installed table.
+    /// The guard's standby table, with its name. Its chains run right after those of the installed table.
     Standby(&'a str),
 }
 
 impl Plan {
-    /// Returns the ruleset for `nft -f -`. It replaces that of an earlier plan in one transaction.
+    /// Returns the ruleset for `nft -f -`, which atomically replaces the rules of any earlier plan.
     #[must_use]
     pub fn ruleset(&self) -> String {
         let mut text = self.removal();
@@ -27,8 +27,8 @@ impl Plan {
         text
     }
 
-    /// Returns the ruleset for a table of this name that belongs to the process that adds it. Its rules decide like those of
-    /// [`Plan::ruleset`], so they have no effect while those are installed. They have neither counters nor names.
+    /// Returns the ruleset for a standby table called `name`, owned by the process that adds it. Its rules make the same
+    /// decisions as [`Plan::ruleset`], so they have no effect while that ruleset is installed. They have no counters or names.
     #[must_use]
     pub fn standby_ruleset(&self, name: &str) -> String {
         let mut text = String::new();
@@ -36,14 +36,15 @@ impl Plan {
         text
     }
 
-    /// Returns commands for `nft -f -` that remove the table. Its absence is not an error.
+    /// Returns commands for `nft -f -` that remove the table, and succeed even if it does not exist.
     #[must_use]
     pub fn removal(&self) -> String {
         let table = &self.table;
         format!("table inet {table}\ndelete table inet {table}\n")
     }
 
-    /// Returns commands for `nft -f -` after which new connections go directly, and those of before still pass the sidecar.
+    /// Returns commands for `nft -f -` that stop intercepting new connections, while existing ones keep going through the
+    /// sidecar.
     #[must_use]
     pub fn release(&self) -> String {
         let mut text = format!("{}table inet {} {{\n", self.removal(), self.table);
@@ -58,15 +59,15 @@ impl Plan {
         text + "}\n"
     }
 
-    /// Returns the arguments of the `ip` commands that a plan needs. They deliver packets with the delivery mark to this
-    /// host, whatever their destination is. Each command adds one rule or route.
+    /// Returns the arguments of the `ip` commands that set up the plan's policy routing, which delivers packets with the delivery
+    /// mark locally regardless of their destination. Each command adds one rule or route.
     #[must_use]
     pub fn routes(&self) -> Vec<Vec<String>> {
         self.route_commands("add", &self.selector())
     }
 
-    /// Returns the `ip` commands that undo [`Plan::routes`], in reverse order. They also remove the rules of releases that
-    /// compared the whole mark.
+    /// Returns the `ip` commands that undo [`Plan::routes`], in reverse order. They also remove rules left by older releases,
+    /// which matched the mark without a mask.
     #[must_use]
     pub fn route_removals(&self) -> Vec<Vec<String>> {
         let whole_mark = self.route_commands("del", &format!("{:#x}", self.delivery_mark));
@@ -89,7 +90,7 @@ impl Plan {
         tables.collect()
     }
 
-    /// Returns the delivery mark and the bits that count, as ip(8) writes them.
+    /// Returns the delivery mark and its mask in ip(8)'s `mark/mask` syntax.
     fn selector(&self) -> String {
         format!("{:#x}/{:#x}", self.delivery_mark, self.mark_mask())
     }
@@ -147,8 +148,8 @@ impl Plan {
         Ok(())
     }
 
-    /// Writes the chain for a server's replies. The sidecar connects to the server from the peer's address, so the replies
-    /// must be led back to the sidecar instead of the peer. The mark of the connection identifies them.
+    /// Writes the chain for the server's replies. The sidecar connects to the server using the peer's address, so the replies
+    /// must be routed back to the sidecar instead of the peer. They are identified by their conntrack mark.
     fn write_reply_chain(&self, text: &mut String, table: Table<'_>) -> fmt::Result {
         let (own, delivery) = (self.matches(&Match::Own, Direction::Outbound), self.delivery_mark);
         let (mask, others) = (self.mark_mask(), !self.mark_mask());
@@ -220,7 +221,7 @@ impl Plan {
 }
 
 impl Table<'_> {
-    /// Returns what follows the name of a chain's priority.
+    /// Returns the offset to append to a chain's named priority, so that standby chains run after the installed ones.
     fn after(self) -> &'static str {
         match self {
             Self::Installed => "",
@@ -229,7 +230,7 @@ impl Table<'_> {
     }
 }
 
-/// Returns the name of the IP version in nft's expressions.
+/// Returns the nft keyword for an IP version.
 fn protocol(family: Family) -> &'static str {
     match family {
         Family::Ipv4 => "ip",
@@ -237,7 +238,7 @@ fn protocol(family: Family) -> &'static str {
     }
 }
 
-/// Puts the name of a user in quotes, because it may be a keyword of nft. A number stays as it is.
+/// Quotes a user name, since it could collide with an nft keyword. A numeric UID is left unquoted.
 fn quoted_user(user: &str) -> String {
     if user.bytes().all(|b| b.is_ascii_digit()) { user.to_owned() } else { format!("\"{user}\"") }
 }

@@ -1,4 +1,4 @@
-//! The interception rules for a config, as a value. This module runs no command.
+//! Describes the interception rules for a config as plain data. This module runs no commands.
 
 use std::fmt;
 
@@ -7,20 +7,20 @@ use segue_config::{Cidr, Config, FailMode, InterceptMode, StoreProcess};
 #[doc(hidden)]
 pub use crate::legacy::plan::*;
 
-/// Rules of one sidecar, in the order in which the kernel tries them.
+/// A sidecar's interception rules, in the order in which the kernel evaluates them.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Plan {
-    /// Name of the nftables table. Segue changes no other table.
+    /// Name of the nftables table. Segue doesn't touch any other table.
     pub table: String,
     pub mode: InterceptMode,
     pub families: Vec<Family>,
-    /// Mark of the connections that the sidecar opens.
+    /// Firewall mark on the connections that the sidecar opens.
     pub mark: u32,
-    /// Mark of packets that must be delivered to this host, whatever their destination is. Also the number of the routing
-    /// table for them.
+    /// Firewall mark on packets that must be delivered locally regardless of their destination. Also used as the ID of their
+    /// routing table.
     pub delivery_mark: u32,
     pub inbound: Vec<Rule>,
-    /// Empty if the server connects to no peer.
+    /// Rules for the server's outgoing connections. Empty if the server connects to no peer.
     pub outbound: Vec<Rule>,
 }
 
@@ -37,10 +37,10 @@ pub struct Rule {
     pub when: Match,
 }
 
-/// Effect of a rule on a connection.
+/// What a rule does with a matching connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Action {
-    /// Lets the connection pass, and ends the evaluation.
+    /// Lets the connection through without evaluating further rules.
     Accept,
     /// Redirects the connection to the sidecar's listener on this port.
     Capture(u16),
@@ -51,7 +51,7 @@ pub enum Action {
 /// Connections that a rule applies to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Match {
-    /// Connections over loopback, from a process of this host.
+    /// Loopback connections from a local process.
     Loopback,
     /// Connections that the sidecar has opened.
     Own,
@@ -61,7 +61,7 @@ pub enum Match {
     Outside(Family, Vec<Cidr>),
     /// Connections to one of these ports of this host.
     ToStore(Family, Vec<u16>),
-    /// Connections from this node's server to one of these ports.
+    /// Connections from the local server to one of these ports.
     FromStore(Family, StoreProcess, Vec<u16>),
 }
 
@@ -142,15 +142,15 @@ impl Plan {
         })
     }
 
-    /// Returns the bits of marks that the plan reads and sets: the bytes that its own marks use. The others belong to other
-    /// programs of the host.
+    /// Returns the mask of firewall mark bits that the plan reads and sets, which covers the bytes used by its own marks. The
+    /// remaining bits are left to other software on the host.
     #[must_use]
     pub fn mark_mask(&self) -> u32 {
         let used = (self.mark | self.delivery_mark).to_ne_bytes();
         u32::from_ne_bytes(used.map(|byte| if byte == 0 { 0 } else { u8::MAX }))
     }
 
-    /// Returns the cgroup by which rules know the server, if they do.
+    /// Returns the server's cgroup, if the rules identify the server by cgroup.
     #[must_use]
     pub fn store_cgroup(&self) -> Option<&str> {
         self.outbound.iter().find_map(|rule| match &rule.when {
@@ -159,7 +159,7 @@ impl Plan {
         })
     }
 
-    /// Returns the plan without the rules for connections of the server.
+    /// Returns a copy of the plan without the rules that match the server's outgoing connections.
     #[must_use]
     pub fn without_store_rules(&self) -> Self {
         let mut plan = self.clone();
@@ -168,7 +168,7 @@ impl Plan {
     }
 }
 
-/// Returns whether a peer's server has the address of this node's, and other hosts can have it too.
+/// Returns whether a peer's server shares the local server's non-loopback host address.
 fn has_peer_on_own_host(config: &Config) -> bool {
     let Some(own) = &config.node.store else { return false };
     !own.is_loopback() && config.peers.iter().any(|peer| peer.store.host() == own.host())
@@ -196,7 +196,7 @@ impl Family {
     }
 }
 
-/// Writes the name that nft and the rules' names use.
+/// Formats the family as it appears in nft syntax and in rule names.
 impl fmt::Display for Family {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {

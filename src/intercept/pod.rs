@@ -4,11 +4,12 @@ use segue_config::intercept::{OUTBOUND_LISTEN_PORT_DEFAULT, POD_GROUP};
 
 use super::{InterceptError, apply::nft};
 
-/// The users of Istio's and Linkerd's proxies. They forward the sidecar's own connections, which would otherwise loop.
+/// The UIDs of the Istio and Linkerd proxies. Their traffic is exempt because they forward the sidecar's own connections, which
+/// would otherwise loop.
 const MESH_PROXY_USERS: &str = "1337, 2102";
 
-/// Redirects the connections of this network namespace to these ports on other hosts, except those of the sidecar's group. The rule
-/// precedes that of a service mesh, so a link passes through the sidecar first and then through the mesh.
+/// Redirects this network namespace's outgoing connections to `ports` on other hosts, except those made by the sidecar's group.
+/// The rule runs before a service mesh's rules, so a link passes through the sidecar first and then through the service mesh.
 ///
 /// # Errors
 /// `nft` is missing, or this process lacks CAP_NET_ADMIN.

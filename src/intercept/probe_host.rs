@@ -1,5 +1,5 @@
-//! A virtual host that is connected to this one: a thread in its own network namespace, with a veth pair in between. If
-//! the process ends early, the kernel removes both.
+//! A virtual host for test connections: a thread in its own network namespace, connected to the real host by a veth pair. The
+//! kernel cleans up both if the process dies.
 
 use std::{
     net::{IpAddr, Ipv4Addr, Ipv6Addr},
@@ -14,24 +14,24 @@ use rustix::thread::{UnshareFlags, gettid};
 
 use super::{apply::ip, plan::Family};
 
-/// Addresses of this host's end, from the networks for benchmarks (RFC 2544) and for documentation (RFC 3849).
+/// Addresses of the veth pair, taken from the ranges reserved for benchmarking (RFC 2544) and documentation (RFC 3849).
 pub(super) const HOST_4: Ipv4Addr = Ipv4Addr::new(198, 19, 255, 253);
 const GUEST_4: Ipv4Addr = Ipv4Addr::new(198, 19, 255, 254);
 pub(super) const HOST_6: Ipv6Addr = Ipv6Addr::new(0x2001, 0xdb8, 0x5e60, 0, 0, 0, 0, 1);
 const GUEST_6: Ipv6Addr = Ipv6Addr::new(0x2001, 0xdb8, 0x5e60, 0, 0, 0, 0, 2);
-/// Locally administered MAC address of this host's end.
+/// Locally administered MAC address of the host side of the veth pair.
 const HOST_MAC: &str = "02:00:5e:60:00:01";
 const GUEST_LINK: &str = "segue";
 
 type Job = Box<dyn FnOnce() -> Result<String, String> + Send>;
 
-/// The virtual host. It is removed when dropped.
+/// A virtual host in its own network namespace, removed on drop.
 pub(super) struct ProbeHost {
-    /// Tasks for the thread. `None` while the host is being removed.
+    /// Sends jobs to the virtual host's thread. `None` only during drop.
     jobs: Option<Sender<Job>>,
     results: Receiver<Result<String, String>>,
     thread: Option<JoinHandle<()>>,
-    /// Name of this host's end of the pair, once it exists.
+    /// Interface name of the host side of the veth pair, once it has been created.
     host_link: Option<String>,
 }
 
@@ -86,7 +86,7 @@ impl ProbeHost {
         Ok(probe_host)
     }
 
-    /// Gives the virtual host another address.
+    /// Adds an IP address to the virtual host.
     pub fn add_address(&self, ip: IpAddr) -> Result<(), String> {
         let prefix_bits = if ip.is_ipv4() { 32 } else { 128 };
         self.run(move || configure(&add_address(&format!("{ip}/{prefix_bits}"), GUEST_LINK))).map(drop)

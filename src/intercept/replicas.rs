@@ -1,4 +1,4 @@
-//! Hosts that are intercepted beside those of `[intercept] include`, because a replica was seen there.
+//! Hosts that are intercepted in addition to those in `[intercept] include`, because a replica was seen there.
 
 use std::{collections::BTreeSet, net::IpAddr};
 
@@ -8,7 +8,7 @@ use segue_config::{Cidr, Config};
 use super::{InterceptError, Plan, fixed_address, install, watch};
 
 const FILE: &str = "intercept-replicas.json";
-/// Number of hosts that are remembered. The oldest are dropped first.
+/// Maximum number of replica hosts to remember. The oldest are dropped first.
 pub const HOSTS_MAX: usize = 256;
 
 #[doc(hidden)]
@@ -17,7 +17,7 @@ pub fn remembered(config: &Config) -> Vec<IpAddr> {
     atomic_file::read_json(&config.state.dir.join(FILE)).ok().flatten().unwrap_or_default()
 }
 
-/// Returns the plan for a config and the hosts that were added to it, or `None` if the sidecar manages no rules.
+/// Returns the plan for a config, extended with the remembered replica hosts, or `None` if the sidecar manages no rules.
 #[must_use]
 pub fn plan(config: &Config) -> Option<Plan> {
     plan_with(config, &remembered(config))
@@ -38,7 +38,8 @@ fn plan_with(config: &Config, hosts: &[IpAddr]) -> Option<Plan> {
     Plan::of(&config)
 }
 
-/// Intercepts new connections from these hosts too, unless the rules are not installed or exclude them. Returns the new ones.
+/// Extends interception to new connections from `hosts`, skipping excluded ones, and returns the hosts that were added. Does
+/// nothing if the rules are not installed.
 ///
 /// # Errors
 /// The rules can't be replaced, or the state directory can't be written.
@@ -54,7 +55,7 @@ pub fn include(config: &Config, hosts: &BTreeSet<IpAddr>) -> Result<Vec<IpAddr>,
     Ok(if watch::replace(dir, &plan, replace)? { added } else { Vec::new() })
 }
 
-/// Returns the hosts to remember, and those among them that are new.
+/// Merges `hosts` into the remembered list. Returns the updated list and the newly added hosts.
 fn extended(config: &Config, mut all: Vec<IpAddr>, hosts: &BTreeSet<IpAddr>) -> (Vec<IpAddr>, Vec<IpAddr>) {
     let Some(intercept) = config.intercept.as_ref().filter(|it| !it.include.is_empty()) else {
         return (all, Vec::new());

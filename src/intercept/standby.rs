@@ -1,9 +1,9 @@
-//! A second table with the same rules, which `nft flush ruleset` doesn't remove. It intercepts connections until the guard has
-//! installed the first one again.
+//! A standby table that duplicates the rules and survives `nft flush ruleset`. It keeps intercepting connections until the guard
+//! has reinstalled the main table.
 //!
-//! The kernel lets only one process change or remove a table with an owner, and removes it when that process ends: here an
-//! interactive `nft`, which ends with the guard. Each such table has a name of its own, because two guards run during a
-//! takeover.
+//! A table with the `owner` flag can be changed or removed only by its owning process, and the kernel removes it when that
+//! process exits. Here the owner is an interactive `nft` that exits with the guard. Each standby table has a unique name, because
+//! two guards run at once during a takeover.
 
 use std::{
     io::{Read, Write},
@@ -18,33 +18,33 @@ use super::{
     cgroup,
 };
 
-/// Time in which `nft` adds the table.
+/// How long to wait for `nft` to add the table.
 const ADD_TIME_MAX: Duration = Duration::from_secs(2);
-/// Time in which a running guard has noticed that the rules are no longer wanted, even if no event told it.
+/// How long to wait for a running guard to notice that the rules were removed on purpose, even if it missed the event.
 const END_TIME_MAX: Duration = Duration::from_secs(15);
 const POLL_PERIOD: Duration = Duration::from_millis(5);
-/// Time after which the table gets another name. The kernel refuses to load a saved ruleset that names a table which belongs
-/// to somebody else.
+/// How often the table is given a new name. The kernel refuses to load a saved ruleset that contains a table owned by another
+/// process.
 const RENAMING_PERIOD: Duration = Duration::from_secs(600);
 
-/// The guard's table, if there is one. The kernel removes it when this value is dropped.
+/// The guard's standby table, if one is installed. Dropping this value removes the table.
 #[derive(Default)]
 pub struct Standby(Option<Owner>);
 
-/// The process that owns a table.
+/// The `nft` process that owns a standby table.
 struct Owner {
     nft: Child,
-    /// The plan's rules, and the number that stands for the server's cgroup in them.
+    /// The table's ruleset, and the ID that the server's cgroup had when it was installed.
     rules: (String, Option<u64>),
     since: Instant,
 }
 
 impl Standby {
-    /// Adds the table, or replaces it if it has other rules than this plan.
+    /// Adds the standby table, or replaces it if its rules differ from `plan`.
     ///
     /// # Errors
-    /// The kernel or `nft` doesn't support tables with an owner, or this process is not allowed to add one. There is no table
-    /// then.
+    /// The kernel or `nft` doesn't support owned tables, or this process is not allowed to add one. In that case, no standby
+    /// table remains.
     pub fn follow(&mut self, plan: &Plan) -> Result<(), InterceptError> {
         let plan = cgroup::applicable(plan);
         let rules = (plan.ruleset(), cgroup::folder(&plan).and_then(|folder| cgroup::number(&folder)));
@@ -101,7 +101,7 @@ impl Owner {
         matches!(self.nft.try_wait(), Ok(None))
     }
 
-    /// Ends the program, and returns the reason why it has added no table.
+    /// Kills the `nft` process and returns the error that explains why it didn't add the table.
     fn failure(mut self) -> InterceptError {
         let _ended = self.nft.kill();
         let mut message = String::new();
@@ -122,7 +122,8 @@ impl Drop for Owner {
     }
 }
 
-/// Returns the name of the table that a process owns. The id of a node can't contain a slash.
+/// Returns the name of the standby table owned by process `pid`. It can't collide with a main table, because node IDs can't
+/// contain a slash.
 fn name(plan: &Plan, pid: u32) -> String {
     format!("{}{pid}", prefix(plan))
 }
@@ -131,7 +132,7 @@ fn prefix(plan: &Plan) -> String {
     format!("{}/guard-", plan.table)
 }
 
-/// Waits until no guard of this node has a table any more, or until `is_wanted` returns true.
+/// Waits until all of this node's standby tables are gone, or until `is_wanted` returns true.
 ///
 /// # Errors
 /// A guard keeps its table for longer than [`END_TIME_MAX`], or the tables can't be listed.
@@ -149,12 +150,12 @@ pub fn await_removal(plan: &Plan, is_wanted: impl Fn() -> bool) -> Result<(), In
     Ok(())
 }
 
-/// Returns whether a guard of this node has a table, as far as that can be found out.
+/// Returns whether one of this node's guards has a standby table. Returns false if the tables can't be listed.
 pub fn is_present(plan: &Plan) -> bool {
     nft(&["list", "tables"], "").is_ok_and(|tables| owner_pid(plan, &tables).is_some())
 }
 
-/// Returns the process that owns a guard's table, from a list of all tables.
+/// Finds a standby table in the output of `nft list tables` and returns its owner's PID.
 fn owner_pid(plan: &Plan, tables: &str) -> Option<u32> {
     let prefix = format!("table inet {}", prefix(plan));
     tables.lines().find_map(|line| line.strip_prefix(&prefix)?.parse().ok())

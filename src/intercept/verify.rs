@@ -1,10 +1,10 @@
-//! Tests each installed rule with a real connection, which must increase the rule's counter.
+//! Tests each installed rule by opening a real connection and checking that the rule's counter increases.
 //!
-//! Outbound connections are opened by a thread that changes to the server's user. Inbound ones come from a [`ProbeHost`],
-//! which can use any address, such as one of each excluded range, and changes no route of this host. Nothing is left
-//! behind, not even by a crash.
+//! Outbound connections are opened by a thread that switches to the server's user. Inbound connections come from a [`ProbeHost`],
+//! which can use any source address, such as one in each excluded range, without changing this host's routes. The tests leave
+//! nothing behind, even after a crash.
 //!
-//! Other connections of the same kind increase the counter as well, which is also a valid proof.
+//! Unrelated traffic that matches a rule also increases its counter, which is equally valid proof.
 
 use std::{
     fmt, fs,
@@ -30,13 +30,13 @@ use super::{
     probe_host::{HOST_4, HOST_6, ProbeHost},
 };
 
-/// Time limit for a connection to reach its rule. It does not have to succeed.
+/// Timeout for a test connection to hit its rule. The connection itself does not have to succeed.
 const CONNECT_TIME_MAX: Duration = Duration::from_millis(500);
-/// Number of connections before a test fails, because one may be lost or late on a busy host.
+/// Number of connection attempts before a test fails, since a packet may be lost or delayed on a busy host.
 const TRIES_MAX: u32 = 2;
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-/// Result of a rule's test.
+/// The result of testing one rule.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Proof {
     pub rule: String,
@@ -48,7 +48,7 @@ pub enum Outcome {
     Proved,
     /// The rule is installed, but has no effect while the sidecar is running.
     StandsBy,
-    /// No connection that the rule is for can exist, for this reason.
+    /// No connection can ever match the rule, for the given reason.
     Unneeded(&'static str),
     /// The test failed for this reason.
     NotProved(String),
@@ -65,7 +65,7 @@ impl fmt::Display for Proof {
     }
 }
 
-/// Tests every rule of the plan, in its order.
+/// Tests every rule in the plan, in order.
 ///
 /// # Errors
 /// `nft` is missing, or this process is not allowed to use it.
@@ -88,9 +88,9 @@ pub fn verify(plan: &Plan, config: &Config) -> Result<Vec<Proof>, InterceptError
     plan.inbound.iter().chain(&plan.outbound).map(prove).collect()
 }
 
-/// The facts that decide which connections can exist.
+/// Facts about the network that determine which kinds of connection are possible.
 struct Network {
-    /// True if the kernel of this host uses IPv6.
+    /// True if IPv6 is enabled on this host.
     has_ipv6: bool,
     /// Addresses of the peers' servers.
     peers: Vec<IpAddr>,
@@ -111,7 +111,7 @@ impl Network {
     }
 }
 
-/// Returns the IP version that a rule is for, if it is for one.
+/// Returns the IP version that a rule is restricted to, if any.
 fn family_of(when: &Match) -> Option<Family> {
     match when {
         Match::Remote(range) => Some(Family::of(range)),
@@ -147,7 +147,7 @@ fn prove(
     Ok(Outcome::NotProved(reason))
 }
 
-/// A connection that a rule must match.
+/// A test connection that a rule is expected to match.
 #[derive(Clone, Copy)]
 struct Connection {
     origin: Origin,
@@ -157,7 +157,7 @@ struct Connection {
 
 #[derive(Clone, Copy)]
 enum Origin {
-    /// A process of this host with this mark and user.
+    /// A local socket, with an optional firewall mark and UID.
     Local {
         mark: Option<u32>,
         uid: Option<u32>,
@@ -165,7 +165,7 @@ enum Origin {
     ProbeHost,
 }
 
-/// Returns a connection that the rule must match, or else the result of the rule's test.
+/// Builds a test connection that the rule should match. If there is no such connection, returns the test's outcome as the error.
 fn connection(plan: &Plan, config: &Config, network: &Network, rule: &Rule) -> Result<Connection, Outcome> {
     if family_of(&rule.when).is_some_and(|family| !network.has(family)) {
         return Err(Outcome::Unneeded("IPv6 is off on this host"));
@@ -251,7 +251,7 @@ fn connection(plan: &Plan, config: &Config, network: &Network, rule: &Rule) -> R
     }
 }
 
-/// Returns an address in the range that a host can have, and not the address of the network.
+/// Returns a usable host address in the range, avoiding the network address.
 fn host_in(range: &Cidr) -> IpAddr {
     match range.address() {
         IpAddr::V4(ip) if range.prefix_bits() < 31 => IpAddr::V4((ip.to_bits() | 1).into()),
@@ -261,7 +261,7 @@ fn host_in(range: &Cidr) -> IpAddr {
 }
 
 impl Connection {
-    /// Opens the connection and returns its description, or the reason why it can't be opened.
+    /// Opens the test connection and returns a description of it, or an error message if it can't be opened.
     fn open(&self, probe_host: Result<&ProbeHost, &String>) -> Result<String, String> {
         let this = *self;
         match self.origin {

@@ -1,4 +1,4 @@
-//! Puts the rules back that somebody else has removed: a firewall that reloads its rules often deletes those of others too.
+//! Restores the interception rules when something else removes them. A firewall reload often flushes other programs' rules too.
 
 use std::{
     fs::{self, File},
@@ -18,24 +18,24 @@ use super::{
     standby::{self, Standby},
 };
 
-/// File in the state directory that exists as long as the rules are to be installed.
+/// Marker file in the state directory. It exists while the rules should be installed, and contains the desired ruleset.
 const WANTED_FILE: &str = "intercept.installed";
-/// End of a line about rules that are in place again.
+/// Suffix of the log line that reports restored rules.
 pub const REPAIRED: &str = " were gone, and are installed again";
-/// Name of the rules that wait for the server's service to start.
+/// How log lines refer to the rules that can only be installed once the server's cgroup exists.
 const STORE_RULES: &str = "the rules for the new cgroup of the server";
-/// Begin of a line about a standby that can't be had.
+/// Prefix of the log line that reports that the standby table can't be created.
 const STANDBY_MISSED: &str = "when a firewall flushes all tables, new connections pass Segue until the rules are installed again, \
                               because there is no second table, which needs Linux 5.12 and nft 0.9.9";
-/// Time between two looks for the server's cgroup. A server that was started connects to its master after a moment.
+/// Polling interval for the server's cgroup. It is short because a server connects to its master right after starting.
 const CGROUP_PERIOD: Duration = Duration::from_millis(20);
-/// Time between two checks without a sign of a change. Nothing tells of lost routes.
+/// Interval between periodic checks of the rules. Polling is needed because lost routes generate no event.
 const CHECK_PERIOD: Duration = Duration::from_secs(10);
-/// Time in which a firewall completes its changes.
+/// How long to let a firewall finish its changes before repairing the rules.
 const SETTLE_TIME: Duration = Duration::from_millis(50);
 
-/// Makes a change of the rules, and records the plan that is to be installed from now on, if any. No repair begins meanwhile,
-/// which could undo a removal.
+/// Runs `change` on the rules and records `wanted` as the plan that should be installed from now on. Holds a lock throughout, so
+/// that a concurrent repair can't undo a removal.
 ///
 /// # Errors
 /// The change fails, or the state directory can't be written.
@@ -53,7 +53,7 @@ pub fn change(
     change()
 }
 
-/// Does the same as [`change`] if rules are to be installed at present, and returns whether they are.
+/// Like [`change`], but does nothing and returns false unless the rules are currently supposed to be installed.
 pub(super) fn replace(
     state_dir: &Path,
     plan: &Plan,
@@ -70,10 +70,10 @@ pub(super) fn replace(
     written.map(|_| true).map_err(|error| InterceptError::Io(file.display().to_string(), error))
 }
 
-/// Makes a change after which new connections are no longer intercepted, and waits until no guard intercepts them either.
+/// Runs `withdrawal` to stop intercepting new connections, then waits until the guards have removed their standby tables too.
 ///
 /// # Errors
-/// The same as those of [`change`], or a guard doesn't notice the change.
+/// Same as [`change`], or a guard doesn't notice the change.
 pub fn withdraw(
     plan: &Plan,
     state_dir: &Path,
@@ -83,8 +83,9 @@ pub fn withdraw(
     standby::await_removal(plan, || wanted(state_dir).is_some())
 }
 
-/// Waits until nobody else changes the rules. The lock is on the directory itself, because a file of root's could not be opened
-/// by a sidecar with a user of its own. Some network filesystems can't lock a directory; changes then don't wait.
+/// Takes the exclusive lock for changing the rules, blocking until it is free. The directory itself is locked, because a sidecar
+/// running as its own user couldn't open a lock file owned by root. Some network filesystems can't lock a directory, in which
+/// case changes proceed without the lock.
 fn lock(state_dir: &Path) -> io::Result<File> {
     let folder = File::open(state_dir)?;
     folder.lock()?;
@@ -100,7 +101,8 @@ fn record_wanted(state_dir: &Path, wanted: Option<&Plan>) -> Result<(), Intercep
     result.map_err(|error| InterceptError::Io(file.display().to_string(), error))
 }
 
-/// Returns the rules that are to be installed, if any. They are empty if the file can't be read.
+/// Returns the ruleset that should be installed, or `None` if there shouldn't be one. Returns an empty string if the marker file
+/// is unreadable.
 #[must_use]
 pub fn wanted(state_dir: &Path) -> Option<String> {
     match fs::read_to_string(state_dir.join(WANTED_FILE)) {
@@ -109,18 +111,18 @@ pub fn wanted(state_dir: &Path) -> Option<String> {
     }
 }
 
-/// Event that the guard waits for.
+/// An event that the guard reacts to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Event {
-    /// Somebody has removed or replaced the table.
+    /// The nftables table was removed or replaced.
     Changed,
-    /// The sidecar has stopped sending heartbeats, or with `false` sends them again.
+    /// The sidecar's heartbeats have stopped (`true`) or resumed (`false`).
     Hung(bool),
-    /// The sidecar has ended.
+    /// The sidecar has exited.
     SidecarEnded,
 }
 
-/// The program that reports changes of the rules. It ends when this value is dropped.
+/// The `nft monitor` process that reports rule changes. It is killed on drop.
 struct Monitor(Option<Child>);
 
 impl Monitor {
@@ -156,20 +158,20 @@ impl Drop for Monitor {
     }
 }
 
-/// Watch over the installed rules of a node.
+/// Monitors a node's installed rules and repairs them.
 pub struct Watch<'a> {
-    /// The plan that was installed last, as far as it is known.
+    /// The most recent plan known to have been installed.
     pub plan: Plan,
     state_dir: &'a Path,
-    /// Returns the plan for the present config, if it is valid.
+    /// Returns the plan for the current config, or `None` if the config is invalid.
     read_plan: &'a dyn Fn() -> Option<Plan>,
-    /// Gets a line for each repair, and one when repairs begin to fail.
+    /// Log callback, called for each repair and whenever repairs start failing.
     tell: &'a dyn Fn(&str),
     last_failure: String,
     standby: Standby,
-    /// True if the log says already that there is no standby.
+    /// True if the lack of a standby table has already been logged.
     is_standby_missed: bool,
-    /// The rules that the standby is for.
+    /// The ruleset that the standby table mirrors.
     guarded: Option<String>,
     /// True while connections bypass a hung sidecar.
     is_bypassed: bool,
@@ -196,7 +198,7 @@ impl<'a> Watch<'a> {
         }
     }
 
-    /// Repairs the rules until the sidecar has ended. `sender` belongs to `events`.
+    /// Keeps the rules repaired until the sidecar exits. `sender` must be the sending half of `events`.
     pub fn run(&mut self, sender: &Sender<Event>, events: &Receiver<Event>) {
         let mut monitor = Monitor::start(&self.plan.table, sender.clone());
         let mut cgroup_number = None;
@@ -230,7 +232,8 @@ impl<'a> Watch<'a> {
         }
     }
 
-    /// Lets new connections bypass a hung sidecar, and resets those that it has. The next check undoes that once it responds.
+    /// If the sidecar is hung, resets its connections and lets new ones bypass it. Once it responds again, the next check
+    /// reinstalls the rules.
     fn bypass(&mut self, is_hung: bool) {
         let _alone = lock(self.state_dir);
         self.is_bypassed = is_hung;
@@ -245,7 +248,7 @@ impl<'a> Watch<'a> {
         });
     }
 
-    /// Removes the standby if other rules are to be installed now, or none.
+    /// Removes the standby table if the desired ruleset has changed or been withdrawn.
     pub fn release_unwanted(&mut self) {
         let _alone = lock(self.state_dir);
         if self.guarded.is_some() && wanted(self.state_dir) != self.guarded {
@@ -253,13 +256,13 @@ impl<'a> Watch<'a> {
         }
     }
 
-    /// Removes the standby.
+    /// Removes the standby table.
     pub fn release(&mut self) {
         self.standby.remove();
         self.guarded = None;
     }
 
-    /// Installs what is missing, if this is a repair, and brings the standby up to date.
+    /// Checks the installed rules, reinstalls any missing ones if `is_repair` is set, and updates the standby table.
     fn check(&mut self, is_repair: bool) {
         let _alone = lock(self.state_dir);
         let Some(wanted) = wanted(self.state_dir).filter(|_| !self.is_bypassed) else {
@@ -298,8 +301,7 @@ impl<'a> Watch<'a> {
     }
 }
 
-/// Returns the next event. Returns `None` once the cgroup has another number than at the last call, or after
-/// [`CHECK_PERIOD`].
+/// Waits for the next event. Returns `None` after [`CHECK_PERIOD`], or as soon as the cgroup has been recreated with a new ID.
 fn await_event(
     events: &Receiver<Event>,
     cgroup: Option<&Path>,
@@ -319,7 +321,7 @@ fn await_event(
     None
 }
 
-/// Returns what is missing of the plan.
+/// Describes the part of the plan that is not installed, or returns `None` if nothing is missing.
 fn missing(plan: &Plan) -> Result<Option<&'static str>, InterceptError> {
     let installed = counters(plan)?;
     let has = |rules: &[Rule]| rules.iter().all(|rule| installed.contains_key(&rule.name));

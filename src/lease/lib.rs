@@ -1,18 +1,18 @@
-//! Asks the kernel whether any process has a file open for writing, also one in another container.
+//! Uses file leases to detect whether any process, including one in another container, has a file open for writing.
 //!
 //! Internal crate, and the only one with unsafe code.
 
 use std::{fs::File, io, os::fd::AsRawFd, path::Path};
 
-/// The `libc` crate lacks this command.
+/// The `F_SETSIG` command of fcntl(2), which the `libc` crate doesn't define.
 const F_SETSIG: libc::c_int = 10;
-/// The types of NFS, CIFS and SMB2. They refuse a lease unless their server has delegated the file.
+/// Filesystem magic numbers of NFS, CIFS and SMB2. These refuse a lease unless their server has delegated the file.
 const NETWORK_FILE_SYSTEMS: [u32; 3] = [0x6969, 0xff53_4d42, 0xfe53_4d42];
 
-/// Returns whether a regular file is open for writing, which is when the kernel refuses a read lease.
+/// Returns whether any process has a regular file open for writing. The kernel refuses a read lease in exactly that case.
 ///
 /// # Errors
-/// The file system has no leases, or the caller neither owns the file nor has `CAP_LEASE`.
+/// The filesystem doesn't support leases, or the caller neither owns the file nor has `CAP_LEASE`.
 pub fn is_open_for_writing(path: &Path) -> io::Result<bool> {
     let file = File::open(path)?;
     if NETWORK_FILE_SYSTEMS.contains(&(rustix::fs::fstatfs(&file)?.f_type as u32)) {

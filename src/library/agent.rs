@@ -1,4 +1,4 @@
-//! Runs a node's steps of an upgrade, and decides on its role.
+//! Runs a node's upgrade steps and determines its replication role.
 
 #[doc(hidden)]
 pub use segue_agent::AgentParts;

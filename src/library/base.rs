@@ -1,4 +1,4 @@
-//! Accounts, files, sockets, processes and TLS. These modules are at the root of the library.
+//! Accounts, files, sockets, processes and TLS. These modules are re-exported at the crate root.
 
 pub mod accounts {
     pub use segue_base::accounts::{gid, uid, user_name};

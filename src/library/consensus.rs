@@ -1,4 +1,4 @@
-//! Agreement between the sidecars, by Raft or etcd.
+//! Consensus among the sidecars, using Raft or etcd.
 
 pub use segue_consensus::{Consensus, ConsensusStatus, MemberStatus, ProposeError, RawReport, StateMachine};
 

@@ -1,4 +1,4 @@
-//! A connection from its acceptance to the end of its link.
+//! Accepts connections and runs each one as a link until it closes.
 
 use std::{
     io,
@@ -32,14 +32,14 @@ use super::{
     workers::{Arrivals, WorkerGuard},
 };
 
-/// Pause of a listener after a failed accept, which mostly means that no file descriptors are left.
+/// Delay after a failed `accept`, which usually means that the process has run out of file descriptors.
 const ACCEPT_RETRY_PERIOD: Duration = Duration::from_millis(100);
-/// Number of threads that accept at one address. Each connection wakes all of them.
+/// Maximum number of threads that accept on one address. Each new connection wakes all of them.
 const ACCEPTING_THREADS_MAX: usize = 2;
 /// ENFILE and EMFILE: the system or the process can't open another file.
 const OUT_OF_FILES: [i32; 2] = [23, 24];
 
-/// Accepts links on this socket, in place of the one that accepted at its address before.
+/// Starts accepting links on this socket, replacing any previous listener on the same address.
 pub fn listen(context: &Arc<RelayContext>, listener: std_net::TcpListener, kind: ListenerKind) {
     // Without a spare file, one thread accepts.
     let copies = (1..ACCEPTING_THREADS_MAX.min(context.listeners.workers.count()))
@@ -51,7 +51,7 @@ pub fn listen(context: &Arc<RelayContext>, listener: std_net::TcpListener, kind:
         .start(kind.listen(), sockets, |socket, stop| run(context.clone(), socket, kind.clone(), stop));
 }
 
-/// Accepts on one listener until `stop`, then waits for its links to end.
+/// Accepts connections on one listener until `stop` is cancelled, then waits for its links to close.
 async fn run(
     context: Arc<RelayContext>,
     listener: std_net::TcpListener,
@@ -102,7 +102,7 @@ fn on_accept_error(context: &RelayContext, kind: &ListenerKind, error: &io::Erro
     }
 }
 
-/// Runs one link, from its connection to its end.
+/// Handles one accepted connection for the whole lifetime of its link.
 async fn handle_connection(
     context: Arc<RelayContext>,
     kind: Arc<ListenerKind>,
@@ -146,7 +146,7 @@ fn open_host(context: &Arc<RelayContext>, link: &Link, route: Box<Route>) -> Box
     Box::new(SessionHost::new(context.clone(), link.id, route.configured.clone(), route.hides_dialer()))
 }
 
-/// Connects both ends and registers the link. Returns `None` after a failure, which is logged.
+/// Connects both ends and registers the link. On failure, logs the error and returns `None`.
 async fn establish(
     context: &Arc<RelayContext>,
     kind: &ListenerKind,
@@ -209,7 +209,7 @@ fn on_dial_error(context: &RelayContext, kind: &ListenerKind, route: &Route, err
     }
 }
 
-/// Adds a new link to the table of links.
+/// Creates a link and adds it to the link table.
 pub fn register(
     context: &RelayContext,
     route: &Route,
@@ -237,7 +237,7 @@ pub fn register(
     link
 }
 
-/// Removes a link from the table of links.
+/// Removes a closed link from the link table.
 pub fn unregister(context: &RelayContext, link: &Link) {
     context.links.remove(link.id);
     context.sessions.pairing.withdraw(link.id);
@@ -264,7 +264,7 @@ fn open_session(context: &RelayContext, link: u64, configured: &config::Link) ->
     on_bus.unwrap_or_else(|| protocol.open(hints, limits))
 }
 
-/// Counts and logs why a link ended.
+/// Unregisters a closed link, and records the reason in the log and the metrics.
 fn on_link_end(context: &Arc<RelayContext>, link: &Link, configured: &config::Link, reason: EndReason) {
     unregister(context, link);
     let peer = link.peer(context.directory.own_name());

@@ -1,4 +1,4 @@
-//! The limits that all links share: their number, their buffers, their pipes and their files.
+//! Resource limits shared by all links: link count, buffer memory, pipes and file descriptors.
 
 use std::{
     sync::{
@@ -14,18 +14,19 @@ use segue_base::net::{
 };
 use segue_config as config;
 
-/// Time limit for the use of an [`OverdraftPermit`]. A link that exceeds it ends.
+/// How long a link may hold an [`OverdraftPermit`] before it is closed.
 pub const OVERDRAFT_TIME_MAX: Duration = Duration::from_secs(10);
-/// Most bytes read at once while the [`BufferBudget`] is used up: enough for small messages.
+/// Maximum read size while the [`BufferBudget`] is exhausted. Small messages can still get through.
 pub const PRESSURE_READ_BYTES: usize = 1 << 10;
-/// Files that a link needs: its two sockets.
+/// File descriptors per link, one for each of its two sockets.
 const LINK_FILES: usize = 2;
-/// Files for everything else: listeners, the admin API's connections, probes, saved states, the runtimes.
+/// File descriptors reserved for everything except links and pipes: listeners, admin API connections, probes, state files and the
+/// runtimes.
 const OTHER_FILES: usize = 256;
-/// The part of the files for links and pipes that pipes may use where there are too few for both: a quarter.
+/// When there aren't enough file descriptors for both links and pipes, pipes may use one in this many.
 const PIPES_PART: usize = 4;
 
-/// A limit of the relay. The limits of a session are named by its faults.
+/// One of the relay's limits. Per-session limits are instead identified by the faults that the session reports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Limit {
     Links,
@@ -52,7 +53,7 @@ impl Limit {
         Self::PairingTime,
     ];
 
-    /// Returns the limit's key in `[limits]`: a stable label, as in `segue_limit_hits_total{limit}`.
+    /// Returns the limit's key in `[limits]`, which is also its stable label in `segue_limit_hits_total{limit}`.
     pub const fn key(self) -> &'static str {
         match self {
             Self::Links => "links_max",
@@ -68,7 +69,7 @@ impl Limit {
         }
     }
 
-    /// Returns the reason for links refused at this limit: a stable label, as in `segue_refusals_total{reason}`.
+    /// Returns the stable `segue_refusals_total{reason}` label for links refused at this limit.
     pub const fn reason(self) -> &'static str {
         match self {
             Self::Links => "links-max",
@@ -84,7 +85,7 @@ impl Limit {
     }
 }
 
-/// Limits on what all links together use.
+/// Admission control for the resources that all links share.
 #[derive(Debug)]
 pub struct Admission {
     pub open: LinkCounter,
@@ -92,7 +93,7 @@ pub struct Admission {
     standbys: LinkCounter,
     pub buffers: Arc<BufferBudget>,
     pub pipes: PipePool,
-    /// Number of files that the system lets the process open.
+    /// The process's open file limit.
     files_max: AtomicUsize,
 }
 
@@ -108,7 +109,7 @@ impl Admission {
         }
     }
 
-    /// Applies new limits, and raises the process's limit of open files to what they need.
+    /// Applies new limits, and raises the process's open file limit to accommodate them.
     pub fn set_limits(&self, limits: &config::Limits) {
         self.buffers.set_bytes_max(limits.held_bytes_total_max);
         let wanted = limits
@@ -137,22 +138,22 @@ impl Admission {
         self.files_max.load(Relaxed)
     }
 
-    /// Returns how many links may be open: as many as the config allows, unless they would take the files that hooks, the
-    /// admin API and pipes need.
+    /// Returns the effective maximum number of links: the configured limit, reduced if necessary to leave file descriptors for
+    /// hooks, the admin API and pipes.
     pub fn links_max(&self, limits: &config::Limits) -> usize {
         let pipe_files = self.pipes_max(limits).saturating_mul(PIPE_FILES);
         limits.links_max.min(self.relay_files().saturating_sub(pipe_files) / LINK_FILES)
     }
 
-    /// Returns how many pipes may be open: as many as the config allows, unless they would take more than the files that links
-    /// leave and more than a part of all. Without a pipe, a link is only slower.
+    /// Returns the effective maximum number of pipes. The configured limit is capped by the file descriptors that links leave
+    /// unused, or by a quarter of the total if that is more. A link without a pipe still works, just more slowly.
     fn pipes_max(&self, limits: &config::Limits) -> usize {
         let files = self.relay_files();
         let left = files.saturating_sub(limits.links_max.saturating_mul(LINK_FILES));
         limits.pipes_max.min(left.max(files / PIPES_PART) / PIPE_FILES)
     }
 
-    /// Returns the number of files for links and pipes.
+    /// Returns the number of file descriptors available for links and pipes.
     fn relay_files(&self) -> usize {
         match self.files_max() {
             0 => usize::MAX,
@@ -160,16 +161,16 @@ impl Admission {
         }
     }
 
-    /// Admits a carried client's second connection to a server, if the open links leave a file for it.
+    /// Admits a carried client's standby connection to a second server, if the open links leave a file descriptor for it.
     pub fn admit_standby(&self) -> Option<LinkPermit<'_>> {
         self.standbys
             .acquire(self.relay_files().saturating_sub(self.open.acquired().saturating_mul(LINK_FILES)))
     }
 
-    /// Admits a connection as an open and as an undecided link.
+    /// Admits a new connection, and returns its permits as an open link and as an undecided link.
     ///
     /// # Errors
-    /// The limit that is reached, and a description of it.
+    /// Returns the limit that was reached, with a description.
     pub fn admit(
         &self,
         limits: &config::Limits,
@@ -207,14 +208,14 @@ pub struct LinkCounter {
     acquired: AtomicUsize,
 }
 
-/// Permission for one link of a [`LinkCounter`], returned on drop.
+/// A permit for one link from a [`LinkCounter`], released on drop.
 #[derive(Debug)]
 pub struct LinkPermit<'a> {
     counter: &'a LinkCounter,
 }
 
 impl LinkCounter {
-    /// Returns `None` if `max` permits are in use.
+    /// Acquires a permit, or returns `None` if `max` permits are already in use.
     pub fn acquire(&self, max: usize) -> Option<LinkPermit<'_>> {
         let add_one = |acquired: usize| (acquired < max).then(|| acquired.saturating_add(1));
         self.acquired.fetch_update(Relaxed, Relaxed, add_one).ok()?;
@@ -233,10 +234,10 @@ impl Drop for LinkPermit<'_> {
     }
 }
 
-/// Counts the bytes that all links buffer together.
+/// Tracks the total number of bytes buffered by all links.
 ///
-/// The limit is a soft one: a link that reaches it while it buffers half a message could never finish that. So one
-/// link at a time may exceed it, with an [`OverdraftPermit`].
+/// The limit is soft, because a link that hit a hard limit halfway through a message could never complete it. One link at a time
+/// may therefore exceed it by holding an [`OverdraftPermit`].
 #[derive(Debug)]
 pub struct BufferBudget {
     bytes: AtomicUsize,
@@ -244,7 +245,7 @@ pub struct BufferBudget {
     is_overdrawn: AtomicBool,
 }
 
-/// Permission to buffer more although the [`BufferBudget`] is used up, returned on drop.
+/// Allows one link to keep buffering while the [`BufferBudget`] is exhausted. Released on drop.
 #[derive(Debug)]
 pub struct OverdraftPermit {
     budget: Arc<BufferBudget>,
@@ -273,7 +274,7 @@ impl BufferBudget {
         self.bytes() >= self.bytes_max()
     }
 
-    /// Records that a link buffers `after` bytes instead of `before`.
+    /// Records that a link's buffer usage changed from `before` to `after` bytes.
     pub fn change(&self, before: usize, after: usize) {
         if after > before {
             self.bytes.fetch_add(after - before, Relaxed);
@@ -282,7 +283,7 @@ impl BufferBudget {
         }
     }
 
-    /// Returns `None` while another link has the permit.
+    /// Acquires the overdraft permit, or returns `None` if another link holds it.
     pub fn try_overdraft(self: &Arc<Self>) -> Option<OverdraftPermit> {
         let is_free = !self.is_overdrawn.swap(true, Relaxed);
         is_free.then(|| OverdraftPermit { budget: self.clone(), since: Instant::now() })

@@ -1,4 +1,4 @@
-//! The file that records who changed the translation, when and why.
+//! The audit log, which records who changed the translation settings, when and why.
 
 use std::{
     fs,
@@ -9,9 +9,9 @@ use std::{
 use segue_api::TranslationAuditEntry;
 
 const FILE: &str = "translation-changes.jsonl";
-/// Beyond this size the file is renamed to `….1`, in place of the one before.
+/// Size above which the file is rotated to `….1`, replacing the previously rotated file.
 const FILE_BYTES_MAX: u64 = 1 << 20;
-/// Largest part of each file that is read for one answer, from its end.
+/// Maximum number of bytes read from the end of each file for one query.
 const READ_BYTES_MAX: u64 = 256 << 10;
 
 #[derive(Debug)]
@@ -32,10 +32,10 @@ impl AuditFile {
         self.path.with_extension("jsonl.1")
     }
 
-    /// Adds an entry.
+    /// Appends an entry, rotating the file first if it is too large.
     ///
     /// # Errors
-    /// The system's own.
+    /// An I/O operation fails.
     pub fn append(&self, entry: &TranslationAuditEntry) -> io::Result<()> {
         if fs::metadata(&self.path).is_ok_and(|file| file.len() > FILE_BYTES_MAX) {
             fs::rename(&self.path, self.older())?;
@@ -55,11 +55,10 @@ impl AuditFile {
         file.write_all(line.as_bytes())
     }
 
-    /// Returns the newest entries, newest first, and whether there are older ones. Lines that a crash has damaged are left
-    /// out.
+    /// Returns the most recent entries, newest first, and whether older ones exist. Lines corrupted by a crash are skipped.
     ///
     /// # Errors
-    /// A file exists and can't be read.
+    /// A file exists but can't be read.
     pub fn newest(&self, entries_max: usize) -> io::Result<(Vec<TranslationAuditEntry>, bool)> {
         let (mut entries, mut is_cut) = (Vec::new(), false);
         for path in [&self.path, &self.older()] {
@@ -76,7 +75,7 @@ impl AuditFile {
     }
 }
 
-/// Returns the last complete lines of a file, and whether others stand before them. A missing file has none.
+/// Returns the last complete lines of a file, and whether earlier content was skipped. A missing file is treated as empty.
 fn end_of(path: &Path) -> io::Result<(String, bool)> {
     let mut file = match fs::File::open(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok((String::new(), false)),

@@ -1,4 +1,4 @@
-//! Connects both ends of a link, with TLS where the route says so.
+//! Connects both ends of a link, using TLS where the route requires it.
 
 use std::{io, time::Duration};
 
@@ -14,10 +14,10 @@ use tokio::{
 
 use super::{context::RelayContext, route::Route};
 
-/// Pause before a listener that was not there is dialed again.
+/// Delay before redialing a listener that refused the connection.
 const REFUSED_PAUSE: Duration = Duration::from_millis(100);
 
-/// Errors that keep a link's ends from being connected.
+/// Why a link's two ends could not be connected.
 #[derive(Debug, thiserror::Error)]
 pub enum ConnectError {
     #[error(transparent)]
@@ -29,8 +29,8 @@ pub enum ConnectError {
 }
 
 impl Route {
-    /// Returns the streams to the dialer and to the server. Authenticates the dialer before it connects to the server, so
-    /// that a stranger costs no server a connection.
+    /// Returns the streams to the dialer and to the server. The dialer is authenticated first, so that an unauthorized client
+    /// can't use up a server connection.
     ///
     /// # Errors
     /// The server can't be reached, a TLS handshake fails, or the relay is stopping.
@@ -64,7 +64,7 @@ impl Route {
         Ok([dialer, self.connect_listener(context).await?])
     }
 
-    /// Returns the stream to the server.
+    /// Connects to the server, with TLS if required, and returns the stream.
     ///
     /// # Errors
     /// The server can't be reached, or the TLS handshake fails.
@@ -92,7 +92,7 @@ impl Route {
         })
     }
 
-    /// Dials the listener, again and again while its host refuses.
+    /// Dials the listener, retrying for up to `time_max` while the connection is refused.
     async fn dial_until_there(&self, time_max: Duration) -> io::Result<TcpStream> {
         let last_begin = Instant::now() + time_max;
         loop {

@@ -1,4 +1,4 @@
-//! State that all links share.
+//! State shared by all links.
 
 use std::{
     io,
@@ -47,7 +47,7 @@ pub enum StartError {
     Metrics(#[from] prometheus::Error),
 }
 
-/// State that all links share. The rest of the sidecar uses the relay through it.
+/// State shared by all links. It is also the relay's interface to the rest of the sidecar.
 pub struct RelayContext {
     config: ArcSwap<Config>,
     config_status: Mutex<ConfigStatus>,
@@ -69,18 +69,18 @@ pub struct RelayContext {
     /// True if clients stay connected when the relay stops.
     pub(super) keeps_clients: AtomicBool,
     pub(super) step_aside: StepAside,
-    /// Ends every link, and each that is about to open.
+    /// When cancelled, closes every link, including those that are still being established.
     pub(super) stop: CancellationToken,
 }
 
-/// Services that answer the sessions' questions and record their notes.
+/// Shared services that handle the queries and notes from link sessions.
 pub struct SessionServices {
     pub stream_states: StreamStates,
     pub pairing: Pairing,
     pub role_orders: RoleOrders,
     pub refusals: Refusals,
     pub losses: LossReport,
-    /// Losses that a translation for another release would cause. The replicas get everything.
+    /// Losses that translating for another release would cause. These are only counted: the replicas still receive everything.
     pub shadow_losses: LossReport,
     pub translation: Translation,
 }
@@ -132,7 +132,7 @@ impl RelayContext {
         })
     }
 
-    /// Returns the config in force. A reload replaces it.
+    /// Returns the current config. A reload replaces it.
     pub fn config(&self) -> Arc<Config> {
         self.config.load_full()
     }
@@ -141,12 +141,12 @@ impl RelayContext {
         &*self.protocol
     }
 
-    /// Returns this node and its peers, to reach their servers.
+    /// Returns the directory of this node and its peers, which is used to reach their servers.
     pub fn directory(&self) -> Arc<NodeDirectory> {
         self.directory.clone()
     }
 
-    /// Returns the peers that the config or an open link names.
+    /// Returns the names of all peers that are configured or have an open link.
     pub(super) fn peer_names(&self) -> Vec<PeerName> {
         let own = self.directory.own_name();
         let linked = self.links.all().into_iter().filter_map(|link| link.peer(own));
@@ -157,7 +157,7 @@ impl RelayContext {
         peers
     }
 
-    /// Returns when the config was loaded, and why the last reload failed.
+    /// Locks the config status, which records when the config was loaded and why the last reload failed.
     pub(super) fn config_status(&self) -> MutexGuard<'_, ConfigStatus> {
         self.config_status.lock()
     }
@@ -169,7 +169,7 @@ impl RelayContext {
         self.on_config();
     }
 
-    /// Logs the warnings of the config in force, and applies its limits.
+    /// Logs the current config's warnings and applies its limits.
     pub(super) fn on_config(&self) {
         let config = self.config();
         for config::Problem { line, place, message } in &config.warnings {
@@ -178,7 +178,8 @@ impl RelayContext {
         self.admission.set_limits(&config.limits);
     }
 
-    /// Returns `None` if a line of this kind was logged lately, else the number of lines suppressed since then.
+    /// Rate-limits a log line. Returns `None` if a line of this kind was logged recently, or else the number of lines suppressed
+    /// since the last one.
     pub(super) fn log_allowed(&self, kind: &str) -> Option<u64> {
         self.log_throttle.allow(kind, Instant::now())
     }
@@ -187,7 +188,7 @@ impl RelayContext {
         self.metrics.limit_hits.with_label_values(&[limit.key()]).inc();
     }
 
-    /// Counts, logs and records that a link was refused.
+    /// Records a refused link in the metrics, the log and the list of recent refusals.
     pub(super) fn refuse(
         &self,
         link: u64,
@@ -212,7 +213,7 @@ impl RelayContext {
         self.sessions.refusals.record(peer, refusal, Instant::now());
     }
 
-    /// Refuses a link because of a limit.
+    /// Records that a link was refused because a limit was reached.
     pub(super) fn refuse_at_limit(
         &self,
         link: u64,
@@ -225,7 +226,8 @@ impl RelayContext {
         self.refuse(link, configured, peer, limit.reason(), detail);
     }
 
-    /// Refuses a link because TLS fails with one end. An end that closed before TLS began is only logged.
+    /// Records that a link was refused because TLS failed on one side. If that side simply disconnected before the handshake,
+    /// this is only logged.
     pub(super) fn refuse_tls(
         &self,
         link: u64,
@@ -251,7 +253,8 @@ impl RelayContext {
         }
     }
 
-    /// Ends a link that was decided under other settings of an operator, if the change concerns it.
+    /// Closes a link if a change to the operator's translation settings affects it. `before` holds the settings under which the
+    /// link was set up.
     pub(super) fn end_if_changed(&self, link: &Link, before: &Settings) {
         // Buses and clients follow the settings of the node.
         let peer = link.peer(self.directory.own_name()).filter(|_| link.is_replication());
@@ -269,7 +272,7 @@ impl RelayContext {
         }
     }
 
-    /// Adds the bytes of a link to the metrics.
+    /// Adds a link's not yet reported byte counts to the metrics.
     pub(super) fn report_bytes(&self, link: &Link) {
         let peer = link.peer(self.directory.own_name());
         let peer = peer.as_deref().unwrap_or("");
@@ -278,7 +281,7 @@ impl RelayContext {
         }
     }
 
-    /// Counts and logs how often no pipe was free. Links can't do that themselves on their fast path.
+    /// Counts and logs how often the pipe pool was exhausted. This is done periodically to keep it off the links' fast path.
     pub(super) fn report_pipes(&self) {
         let refused = self.admission.pipes.take_refused();
         if refused == 0 {

@@ -1,11 +1,10 @@
-//! Copies bytes that pass unchanged, at the kernel's speed and with next to no memory.
+//! The fast path for bytes that need no translation: copies them at kernel speed with almost no memory.
 //!
-//! A connection has no buffer of its own: bytes are read into one that all connections of a thread share, and written at
-//! once. Only the rest that the receiver does not take is kept, and nothing more is read until it is written, so that
-//! backpressure reaches from end to end. Bulk data moves inside the kernel, through a pipe that the connection borrows
-//! and returns at the next pause.
+//! Connections have no buffers of their own. Bytes are read into a per-thread buffer and written out immediately. Only what the
+//! receiver doesn't accept is kept, and reading stops until that has been written, so backpressure propagates end to end. Bulk
+//! data is spliced inside the kernel, through a pipe that the connection borrows until the sender next pauses.
 //!
-//! A half-close becomes a half-close on the other side, and a reset becomes a reset.
+//! Half-closes and resets are propagated to the other side.
 
 use std::{
     cell::RefCell,
@@ -40,28 +39,29 @@ use super::{
     link::{EndReason, FLUSH_TIME_MAX, Link},
 };
 
-/// Size of the buffer that the connections of a thread share.
+/// Size of the per-thread read buffer that connections share.
 const SHARED_BYTES: usize = 64 << 10;
-/// Number of reads in a row, each of at least half the shared buffer, after which data counts as bulk.
+/// Number of consecutive reads, each filling at least half of the shared buffer, after which the traffic counts as a bulk
+/// transfer.
 const LARGE_READS: u8 = 2;
-/// Data counts as bulk until a wake-up brings less than this.
+/// A bulk transfer is considered over once a wake-up yields fewer bytes than this.
 const BULK_BYTES_MIN: usize = 16 << 10;
-/// Number of reads of one direction after which other connections have their turn.
+/// Maximum number of consecutive reads in one direction before yielding to other connections.
 const READS_MAX: u32 = 32;
 
 thread_local! {
     static SHARED: RefCell<Box<[u8]>> = RefCell::new(vec![0; SHARED_BYTES].into());
 }
 
-/// Bytes that one side has sent and the other side has not received when the copy begins.
+/// Data from one side that has been read but not yet forwarded when copying starts.
 #[derive(Debug, Default)]
 pub struct Unsent {
     pub bytes: Bytes,
     pub read_closed: bool,
 }
 
-/// Copies in both directions until both sides have closed, one is broken, or the link is to end. `streams` and `unsent`
-/// are the dialer's and the listener's.
+/// Copies in both directions until both sides have closed, either side fails, or the link is told to stop. `streams` and `unsent`
+/// are ordered dialer first, listener second.
 pub async fn run(
     link: &Link,
     pipes: &PipePool,
@@ -76,7 +76,7 @@ pub async fn run(
     reason
 }
 
-/// Makes the stream end with a reset instead of an orderly close.
+/// Makes the socket send a TCP reset when it is closed, instead of an orderly shutdown.
 pub fn reset(stream: &TcpStream) {
     // An error means that the stream is reset already.
     let _ = SockRef::from(stream).set_linger(Some(Duration::ZERO));
@@ -133,7 +133,7 @@ async fn copy_both(
     EndReason::Ended
 }
 
-/// Waits until the stream breaks, and returns the error.
+/// Waits for an error on the socket and returns it.
 pub async fn broken(stream: &TcpStream) -> io::Error {
     let reset = || io::ErrorKind::ConnectionReset.into();
     match stream.ready(Interest::ERROR).await {
@@ -147,14 +147,14 @@ pub type CopyError = (Side, io::Error);
 struct HalfDuplex<'s, 'p> {
     from: Side,
     read: ReadHalf<'s>,
-    /// The receiver's.
+    /// The write half of the receiver's socket.
     write: &'s WriteHalf<'s>,
-    /// Bytes that are read and not yet written.
+    /// Bytes that have been read but not yet written.
     leftover: Bytes,
-    /// Borrowed for bulk data. Its content follows `leftover`.
+    /// The pipe borrowed for a bulk transfer. Its content is sent after `leftover`.
     pipe: Option<PooledPipe<'p>>,
     large_reads: u8,
-    /// Bytes read since the last pause.
+    /// Bytes read since the sender last paused.
     burst_bytes: usize,
     stage: Stage,
 }
@@ -162,9 +162,9 @@ struct HalfDuplex<'s, 'p> {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Stage {
     Open,
-    /// The sender has closed, and some of its bytes may not be written yet.
+    /// The sender has closed its side, but some of its bytes may not have been written yet.
     ReadClosed,
-    /// The receiver knows that the sender has closed.
+    /// The sender's close has been forwarded to the receiver.
     Closed,
 }
 
@@ -175,7 +175,7 @@ impl<'s, 'p> HalfDuplex<'s, 'p> {
         Self { from, read, write, leftover, pipe: None, large_reads: 0, burst_bytes: 0, stage }
     }
 
-    /// Moves bytes as far as possible. Ready once the sender has closed, and all its bytes are written.
+    /// Copies as much as possible. Returns `Ready` once the sender has closed and all its bytes have been written.
     fn poll(
         &mut self,
         cx: &mut Context<'_>,
@@ -200,7 +200,7 @@ impl<'s, 'p> HalfDuplex<'s, 'p> {
         pin!(yield_now()).poll(cx).map(Ok)
     }
 
-    /// Writes what is left over. Ready once that is done.
+    /// Writes the buffered bytes. Returns `Ready` once none are left.
     fn poll_send(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), CopyError>> {
         while self.buffered_bytes() > 0 {
             let to = self.write.as_ref();
@@ -224,7 +224,7 @@ impl<'s, 'p> HalfDuplex<'s, 'p> {
         Poll::Ready(Ok(()))
     }
 
-    /// Reads once, and writes as much of it as the receiver takes. Called only when nothing is left over.
+    /// Performs one read, and writes as much of the data as the receiver accepts. Must only be called when nothing is buffered.
     fn poll_receive(
         &mut self,
         cx: &mut Context<'_>,
@@ -282,14 +282,15 @@ impl<'s, 'p> HalfDuplex<'s, 'p> {
         Poll::Ready(Ok(bytes.len()))
     }
 
-    /// Returns whether the runtime has seen the sender's FIN, which may be behind unread bytes.
+    /// Returns whether the runtime has seen the sender's FIN, even if there are still unread bytes before it.
     fn has_sender_closed(&self) -> bool {
         let readiness =
             pin!(self.read.ready(Interest::READABLE)).poll(&mut Context::from_waker(Waker::noop()));
         matches!(readiness, Poll::Ready(Ok(ready)) if ready.is_read_closed())
     }
 
-    /// Returns the pipe when the sender pauses. After a short burst the next bytes count as bulk only if they prove to be.
+    /// Returns the pipe to the pool when the sender pauses. If the burst was short, later traffic has to qualify as a bulk
+    /// transfer again.
     fn pause(&mut self) {
         self.pipe = None;
         if std::mem::take(&mut self.burst_bytes) < BULK_BYTES_MIN {
@@ -301,7 +302,8 @@ impl<'s, 'p> HalfDuplex<'s, 'p> {
         self.stage == Stage::Open && self.buffered_bytes() == 0
     }
 
-    /// Tells the receiver once that the sender has closed, after the last byte. If both have closed, the link's end does that.
+    /// Forwards the sender's half-close to the receiver, once, after the last byte has been written. If both sides have closed,
+    /// dropping the link does this instead.
     fn pass_close_on(&mut self) -> Result<(), CopyError> {
         if self.stage != Stage::ReadClosed || self.buffered_bytes() > 0 {
             return Ok(());
@@ -337,8 +339,8 @@ mod tests {
     use super::*;
     use crate::admission::BufferBudget;
 
-    /// Keeps an idle connection below 4 KiB, together with the overhead of the heap, the registrations of two sockets and
-    /// the rest of the link's task.
+    /// Size limit for the copy future. It keeps an idle connection below 4 KiB, including heap overhead, two socket registrations
+    /// and the rest of the link's task.
     const FUTURE_BYTES_MAX: usize = 1280;
     const BULK_BYTES: usize = 8 << 20;
 
@@ -368,7 +370,7 @@ mod tests {
         assert!(size_of_val(&future) <= FUTURE_BYTES_MAX, "{} bytes", size_of_val(&future));
     }
 
-    /// Sends bulk data over `count` links at once. Returns the received bytes, and the most pipes in use at one time.
+    /// Sends bulk data over `count` links concurrently. Returns the received bytes and the peak number of pipes in use.
     async fn bulk(pipes: &'static PipePool, count: usize) -> (Vec<Vec<u8>>, usize) {
         let mut received = tokio::task::JoinSet::new();
         for index in 0..count {

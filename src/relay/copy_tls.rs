@@ -1,8 +1,7 @@
-//! Copies bytes that pass unchanged where an end uses TLS: decrypts and encrypts them record by record.
+//! Copies bytes that need no translation when either side uses TLS, decrypting and encrypting them one record at a time.
 //!
-//! As in [`copy`], an idle connection has no buffer, nothing more is read until the receiver has taken the last read, and
-//! each end's close and reset passes to the other. A receiver that is slow costs one record here and 64 KiB of encrypted
-//! records in its TLS connection.
+//! As in [`copy`], an idle connection has no buffer, reading stops until the receiver has accepted the previous read, and closes
+//! and resets are propagated. A slow receiver ties up one record here, plus 64 KiB of encrypted records in its TLS connection.
 
 use std::{
     future::poll_fn,
@@ -27,10 +26,10 @@ use super::{
     link::{EndReason, FLUSH_TIME_MAX, Link},
 };
 
-/// Number of reads of one direction after which other connections have their turn.
+/// Maximum number of consecutive reads in one direction before yielding to other connections.
 const READS_MAX: u32 = 32;
 
-/// Copies in both directions, as [`copy::run`] does.
+/// Copies in both directions, like [`copy::run`], for links with TLS on either side.
 pub async fn run(link: &Link, streams: [Stream; 2], unsent: [Unsent; 2]) -> EndReason {
     let [dialer, listener] = streams.map(Stream::into_parts);
     let sockets = [dialer.1, listener.1];
@@ -74,11 +73,11 @@ async fn copy_both(
 
 struct TlsHalfDuplex {
     from: Side,
-    /// Bytes that are read and not yet written.
+    /// Bytes that have been read but not yet written.
     leftover: Bytes,
-    /// The sender has closed, and some of its bytes may not be written yet.
+    /// True once the sender has closed its side. Some of its bytes may not have been written yet.
     read_closed: bool,
-    /// The receiver knows that the sender has closed.
+    /// True once the sender's close has been forwarded to the receiver.
     closed: bool,
 }
 
@@ -87,7 +86,7 @@ impl TlsHalfDuplex {
         Self { from, leftover: unsent.bytes, read_closed: unsent.read_closed, closed: false }
     }
 
-    /// Moves bytes as far as possible. Ready once this direction is closed.
+    /// Copies as much as possible. Returns `Ready` once this direction is closed.
     fn poll(
         &mut self,
         cx: &mut Context<'_>,
@@ -113,7 +112,7 @@ impl TlsHalfDuplex {
         pin!(yield_now()).poll(cx).map(Ok)
     }
 
-    /// Writes what is left over. Ready once that is done.
+    /// Writes the buffered bytes. Returns `Ready` once none are left.
     fn poll_send(&mut self, cx: &mut Context<'_>, to: &mut dyn Duplex) -> Poll<Result<(), CopyError>> {
         while !self.leftover.is_empty() {
             let sent = ready!(Pin::new(&mut *to).poll_write(cx, &self.leftover));
@@ -123,7 +122,7 @@ impl TlsHalfDuplex {
         Poll::Ready(Ok(()))
     }
 
-    /// Reads once, and writes as much of it as the receiver takes. Called only when nothing is left over.
+    /// Performs one read, and writes as much of the data as the receiver accepts. Must only be called when nothing is buffered.
     fn poll_receive(
         &mut self,
         cx: &mut Context<'_>,
@@ -150,7 +149,7 @@ impl TlsHalfDuplex {
         Poll::Ready(Ok(bytes.len()))
     }
 
-    /// Writes what is left over and closes. Ready once the receiver knows that nothing follows.
+    /// Writes the buffered bytes and shuts down the write side. Returns `Ready` once the close has been sent to the receiver.
     fn poll_close(&mut self, cx: &mut Context<'_>, to: &mut dyn Duplex) -> Poll<Result<(), CopyError>> {
         if !self.closed {
             ready!(self.poll_send(cx, to))?;
@@ -202,7 +201,8 @@ mod tests {
         Arc::new(Link::new(1, address, address, String::new(), buffers, &CancellationToken::new()))
     }
 
-    /// Runs a link whose dialer, listener or both use TLS. Returns its far ends, and the task that runs it.
+    /// Runs a link with TLS on the dialer side, the listener side, or both. Returns the client's and the server's streams, and
+    /// the link's task.
     async fn run_link(
         link: &Arc<Link>,
         [dialer_tls, listener_tls]: [bool; 2],
@@ -216,8 +216,8 @@ mod tests {
         ([client, store], running)
     }
 
-    /// Sends to a server that reads nothing until all buffers are full and the sender has to wait. Returns how many bytes
-    /// the link buffers then.
+    /// Writes to a server that never reads, until all buffers are full and the sender blocks. Returns the number of bytes
+    /// buffered by the link at that point.
     async fn fill(link: &Link, client: &mut (impl AsyncWriteExt + Unpin)) -> usize {
         let piece = vec![7; 64 << 10];
         let filled = async {

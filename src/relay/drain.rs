@@ -1,4 +1,4 @@
-//! Ends links: at once where that costs nothing, else when the snapshot under way has arrived.
+//! Drains links: closes them immediately where that is harmless, and otherwise lets the snapshot transfer finish first.
 
 use std::{
     sync::atomic::Ordering::Relaxed,
@@ -10,8 +10,8 @@ use super::{context::RelayContext, link::Link};
 const CHECK_PERIOD: Duration = Duration::from_millis(20);
 const LATE_SERVERS_PERIOD: Duration = Duration::from_millis(200);
 
-/// Asks links to end: those with a snapshot under way when it is loaded or `limits.drain_ms` have passed, the others
-/// at once. Returns when all are asked.
+/// Tells every link that matches `is_concerned` to close. A link with a snapshot in progress is given until the snapshot is
+/// loaded or `limits.drain_ms` has passed. Returns once all links have been signalled.
 pub async fn drain(context: &RelayContext, is_concerned: impl Fn(&Link) -> bool) {
     let time_max = context.config().limits.drain_time;
     let start = Instant::now();
@@ -35,7 +35,7 @@ pub async fn drain(context: &RelayContext, is_concerned: impl Fn(&Link) -> bool)
     }
 }
 
-/// Ends the links between servers, and waits until their state is saved.
+/// Closes the server-to-server links and waits until their state is saved.
 pub async fn drain_servers(context: &RelayContext) {
     let is_of_servers = |link: &Link| {
         let info = link.info();
@@ -47,7 +47,8 @@ pub async fn drain_servers(context: &RelayContext) {
     }
 }
 
-/// Waits until all links have ended. Those that turn out to be a server's belong to the next process.
+/// Keeps serving the remaining clients until all links have closed. Any link that turns out to come from a server is closed, so
+/// that the next process handles it.
 pub async fn serve_clients(context: &RelayContext) {
     while tokio::time::timeout(LATE_SERVERS_PERIOD, context.listeners.ended()).await.is_err() {
         drain_servers(context).await;

@@ -1,7 +1,7 @@
-//! Refuses a full sync that would wipe a replica, while an upgrade is open.
+//! During an upgrade, refuses a full sync that would wipe a replica.
 //!
-//! An upgrade moves data files and changes units, so a server that starts at the wrong moment may come up as an empty master. Its
-//! replicas then have the only copies.
+//! An upgrade moves data files and changes systemd units, so a server that starts at the wrong moment may come up as an empty
+//! master. Its replicas then hold the only copies of the data.
 
 use std::collections::HashMap;
 
@@ -10,14 +10,15 @@ use segue_core::PeerName;
 
 use super::{context::RelayContext, link::Link};
 
-/// The `reason` of the refusal.
+/// The `reason` label for links refused because the master is empty.
 pub const REASON: &str = "empty-master";
 
-/// The run of each master that was found empty. It stays refused, however much clients write to it.
+/// The run ID of each master that was found empty. Syncs from that run keep being refused even after clients have written to it.
 #[derive(Debug, Default)]
 pub struct EmptyMasters(Mutex<HashMap<PeerName, String>>);
 
-/// Returns why a replica that is about to request the stream must not get it.
+/// Checks a replica that is about to request the replication stream. If a full sync would wipe its data, returns the reason for
+/// refusing it.
 pub async fn refusal(context: &RelayContext, link: &Link) -> Option<String> {
     let (directory, known) = (&context.directory, &context.empty_masters.0);
     let peer = link.peer(directory.own_name());

@@ -1,4 +1,4 @@
-//! Leads the clients of this node's address to the master, while the role is away.
+//! Forwards clients of the local server's address to the master while another node has that role.
 
 use std::net::{IpAddr, SocketAddr, TcpStream};
 
@@ -8,15 +8,15 @@ use segue_config::{self as config, Direction, LinkTarget};
 
 use super::{context::RelayContext, route::ListenerKind};
 
-/// Where clients are led to the master, and who is not a client.
+/// The addresses whose clients are forwarded to the master, and the replica hosts that are exempt.
 #[derive(Default)]
 pub struct FixedAddress(RwLock<Served>);
 
 #[derive(Default)]
 struct Served {
-    /// The addresses of this node's server.
+    /// The local server's listen addresses.
     addresses: Vec<SocketAddr>,
-    /// Hosts at which a replica was seen. A node with several addresses may connect from one that no config has.
+    /// Hosts on which a replica was seen. A multihomed node may connect from an address that appears in no config.
     replica_hosts: Vec<IpAddr>,
 }
 
@@ -34,7 +34,7 @@ impl FixedAddress {
     }
 }
 
-/// Returns the link to the master that an intercepted connection takes, if it is a client's.
+/// If an intercepted connection comes from a client, returns the link that forwards it to the master.
 pub fn divert(
     context: &RelayContext,
     kind: &ListenerKind,
@@ -54,7 +54,8 @@ pub fn divert(
     Some(config::Link { listen, to: LinkTarget::Master, peer: None, tls, bus: false }.into())
 }
 
-/// Returns whether a server, a sidecar or an administrator may be at this address.
+/// Returns whether `ip` may belong to a server, a sidecar or an administrator, which must reach the local server rather than the
+/// master.
 fn needs_real_server(context: &RelayContext, ip: IpAddr) -> bool {
     let config = context.config();
     let is_included =
@@ -63,7 +64,7 @@ fn needs_real_server(context: &RelayContext, ip: IpAddr) -> bool {
     ip.is_loopback() || is_included || has_replica || context.directory.any_at(ip)
 }
 
-/// Returns whether a new connection from this address would be led to the master.
+/// Returns whether a new connection from this address would be forwarded to the master.
 pub fn would_divert(context: &RelayContext, from: IpAddr) -> bool {
     let from = from.to_canonical();
     let is_local = net::is_own_ip(from);

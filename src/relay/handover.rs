@@ -1,4 +1,4 @@
-//! Finds out how a replica is linked to its master, for a move of the master's role.
+//! Determines how a replica is connected to its master, in preparation for a switchover.
 
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -6,20 +6,21 @@ use segue_core::{PeerName, Side, StreamPosition, Verdict};
 
 use super::link::{Link, LinkTable};
 
-/// The link by which a replica is linked to its master.
+/// The kind of link over which a replica replicates from its master.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Followed {
-    /// A link that passes unchanged.
+    /// The link copies the stream unchanged.
     Unchanged,
-    /// A link that is rewritten. The position is unknown until the stream begins.
+    /// The link rewrites the stream. The position is `None` until streaming starts.
     Rewritten(Option<StreamPosition>),
-    /// No link of this sidecar.
+    /// The replication link does not pass through this sidecar.
     Unknown,
 }
 
 impl LinkTable {
-    /// Returns true if the dialer's server, which is to take over from the listener's, can learn when it has everything:
-    /// it counts like its master, or the master's messages to it pass through this sidecar as well.
+    /// Returns whether the dialer's server, which is to take over from the listener's, can detect that it has caught up. It can
+    /// if it uses the same replication offsets as its master, or if the master's bus messages to it also pass through this
+    /// sidecar.
     pub fn can_hand_over(&self, link: &Link) -> bool {
         let [dialer, listener] = link.names();
         let streams = self.other_rewritten(link, dialer.as_ref(), listener.as_ref());
@@ -29,12 +30,12 @@ impl LinkTable {
         self.has_bus(&[listener, dialer])
     }
 
-    /// Returns whether the first of these servers has dialled the second for the bus, through this sidecar.
+    /// Returns whether this sidecar carries a cluster bus link from the first of these servers to the second.
     pub fn has_bus(&self, ends: &[Option<PeerName>; 2]) -> bool {
         self.lock().values().any(|other| other.info().bus && other.names() == *ends)
     }
 
-    /// Records whether a replica that replicates from its master past this sidecar counts like it.
+    /// Records whether a replica that bypasses this sidecar uses the same replication offsets as its master.
     pub fn record_shared_offsets(&self, replica_and_master: [PeerName; 2], share: bool) {
         let mut shared = self.shared_offsets.lock();
         if share {
@@ -44,18 +45,20 @@ impl LinkTable {
         }
     }
 
-    /// Returns whether the server at the other side was found to count like the one at the side `master`.
+    /// Returns whether the link's replica was recorded as using the same replication offsets as its master. `master` is the side
+    /// of the link that the master is on.
     pub fn share_offsets(&self, link: &Link, master: Side) -> bool {
         let [Some(replica), Some(master)] = replica_and_master(link, master) else { return false };
         self.shared_offsets.lock().contains(&[replica, master])
     }
 
-    /// Returns how the server at the other side replicates from the one at the side `master`, on another link.
+    /// Looks up the replication link between the two servers that `link` connects. `master` is the side of `link` that the master
+    /// is on.
     pub fn followed(&self, link: &Link, master: Side) -> Followed {
         self.followed_between(replica_and_master(link, master))
     }
 
-    /// Returns how the first of these servers replicates from the second.
+    /// Looks up the replication link between a replica and its master, given in that order.
     pub fn followed_between(&self, ends: [Option<PeerName>; 2]) -> Followed {
         let links = self.lock();
         let mut followed = Followed::Unknown;

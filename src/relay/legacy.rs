@@ -1,4 +1,4 @@
-//! Names from earlier releases of the Rust API.
+//! Deprecated aliases, kept for compatibility with earlier releases of the Rust API.
 
 #![allow(non_snake_case, reason = "the names are those of a release")]
 

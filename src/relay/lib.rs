@@ -1,40 +1,40 @@
-//! The data path: accepts links, runs each through a session of its protocol, and copies what needs no translation.
-//! Knows protocols only by [`segue_core::Protocol`].
+//! The data path: accepts links, runs each one through a protocol session, and copies whatever needs no translation. Protocols
+//! are accessed only through [`segue_core::Protocol`].
 //!
-//! | module | holds |
+//! | module | content |
 //! |---|---|
 //! | here | [`Relay`], and the methods of [`RelayContext`] for the rest of the sidecar |
-//! | `accept` | a connection from its acceptance to the end of its link |
-//! | `route` | where a connection goes |
-//! | `connect` | both ends of a link, connected, with TLS |
-//! | `link` | one live link, and the table of all |
-//! | `session_host` | answers a session's questions, records its notes |
-//! | `notices` | log lines about the servers of a link |
-//! | `tap` | shows operators what is translated |
+//! | `accept` | accepts connections and runs each one as a link |
+//! | `route` | determines a connection's destination |
+//! | `connect` | connects both ends of a link, with TLS |
+//! | `link` | a live link, and the link table |
+//! | `session_host` | handles a session's queries and records its notes |
+//! | `notices` | log lines about a link's servers |
+//! | `tap` | lets operators watch live translation |
 //! | `pump` | moves bytes through a session |
 //! | `copy`, `copy_tls` | copy bytes that need no session |
-//! | `context` | what links share |
-//! | `admission` | limits on links, buffers, pipes and files |
+//! | `context` | state shared by all links |
+//! | `admission` | limits on links, buffers, pipes and file descriptors |
 //! | `listeners`, `workers` | listening sockets; the threads that links run on |
-//! | `handover` | how a replica is linked to its master, for the messages by which a cluster moves the role |
-//! | `role_order` | keeps the messages that tell a server's role in order across its links |
+//! | `handover` | how a replica is connected to its master, for a cluster's switchover messages |
+//! | `role_order` | keeps a server's role announcements in order across its links |
 //! | `master_link` | carries the clients of links with `to = "master"` to a new master |
-//! | `fixed_address` | makes the server's own address such a link while the role is away |
-//! | `pairing` | joins the two links of a dual-channel sync |
+//! | `fixed_address` | does the same for the server's own address while another node is master |
+//! | `pairing` | pairs the two links of a dual-channel sync |
 //! | `empty_master` | refuses a full sync that would wipe a replica during an upgrade |
-//! | `refusals` | recent refusals, and their back-off |
+//! | `refusals` | recent refusals, and their backoff |
 //! | `translation` | mode, loss policy and pin, and who changed them |
-//! | `settings`, `setting` | what an operator has set, until the next change or for a while |
-//! | `audit_file` | who changed it, when and why |
-//! | `pin_file`, `temporary_file` | keep the pin, and what holds for a while, over a restart |
-//! | `upgrade_pin` | pins links to the release that an upgrade comes from |
-//! | `reload`, `toggle` | apply a new config, and an operator's settings, while links are up |
-//! | `step_aside` | passes links that a guessed config would refuse for good |
-//! | `drain` | ends links, those with a snapshot under way last |
-//! | `status`, `metrics`, `loss_report` | reported to operators |
-//! | `stream_state` | saved for a replica's next link |
+//! | `settings`, `setting` | the operator's settings, permanent or temporary |
+//! | `audit_file` | the audit log of changes to those settings |
+//! | `pin_file`, `temporary_file` | persist the pin and the temporary settings across restarts |
+//! | `upgrade_pin` | pins links to the release that an upgrade starts from |
+//! | `reload`, `toggle` | apply a new config or operator settings while links are up |
+//! | `step_aside` | passes links through that a guessed config would otherwise refuse forever |
+//! | `drain` | closes links, letting snapshots in progress finish |
+//! | `status`, `metrics`, `loss_report` | reporting for operators |
+//! | `stream_state` | state saved for a replica's next link |
 //!
-//! Internal crate. It may depend on `store` and the crates below it, but on no translator or server family.
+//! Internal crate. It may depend on `store` and the crates below it, but not on any translator or server family.
 
 mod accept;
 mod admission;
@@ -112,23 +112,23 @@ pub use toggle::ChangeError;
 #[doc(hidden)]
 pub use crate::legacy::*;
 
-/// Time in which a sidecar closes a connection whose far end refuses it.
+/// How long to wait to see whether a sidecar closes a new connection because it can't reach the server behind it.
 const CLOSED_WITHIN: Duration = Duration::from_millis(200);
-/// Time between two requests to this node's server for its release, which the status shows. Each new link asks as well.
+/// How often the local server is polled for its release, for the status output. Each new link also queries it.
 const OWN_RELEASE_PERIOD: Duration = Duration::from_secs(10);
 
-/// The relay before it accepts links.
+/// A relay that has bound its sockets but is not yet accepting links.
 pub struct Relay {
     context: Arc<RelayContext>,
     listeners: Vec<(TcpListener, ListenerKind)>,
 }
 
 impl Relay {
-    /// Opens the listening sockets and starts the threads that links run on. Must be called on the runtime that the
-    /// relay is to run on.
+    /// Opens the listening sockets and starts the threads that links run on. Must be called on the runtime that will run the
+    /// relay.
     ///
     /// # Errors
-    /// An address can't be listened on, the state directory can't be made or read, or the system gives no threads.
+    /// An address can't be bound, the state directory can't be created or read, or the threads can't be spawned.
     pub fn bind(
         config: Config,
         protocol: Arc<dyn Protocol>,
@@ -155,8 +155,8 @@ impl Relay {
         self.context.clone()
     }
 
-    /// Accepts links until `stop`, then ends every link and saves its state. Snapshots under way may finish within
-    /// `limits.drain_ms`.
+    /// Accepts links until `stop` is cancelled, then closes every link and saves its state. Snapshots in progress get up to
+    /// `limits.drain_ms` to finish.
     pub async fn run(self, stop: CancellationToken) {
         let context = self.context;
         context.on_config();
@@ -197,8 +197,8 @@ async fn watch_own_release(context: Arc<RelayContext>, stop: CancellationToken) 
     }
 }
 
-/// The relay as the rest of the sidecar uses it. Files of this module call the functions themselves, so that their
-/// imports show what they depend on.
+/// The relay's interface to the rest of the sidecar. Code inside this crate calls the underlying functions directly, so that its
+/// imports show what it depends on.
 impl RelayContext {
     pub fn status(&self) -> Status {
         status::status(self)
@@ -213,10 +213,10 @@ impl RelayContext {
         LossesStatus { shadow: shadow.map(Box::new), ..self.sessions.losses.snapshot() }
     }
 
-    /// Lets an operator watch what is translated on live links from now on.
+    /// Opens a tap, through which an operator can watch the translation on live links.
     ///
     /// # Errors
-    /// The filter names something that does not exist, or too many watch already.
+    /// The filter refers to an unknown peer, rule or link, or too many taps are already open.
     pub fn tap(&self, filter: TapFilter, shows_values: bool) -> Result<Tap, String> {
         let (peers, rules) = (self.peer_names(), self.protocol().rules());
         if let Some(peer) = filter.peer.as_ref().filter(|peer| !peers.iter().any(|known| **known == ***peer))
@@ -238,18 +238,18 @@ impl RelayContext {
         status::gather_metrics(self)
     }
 
-    /// Returns the replication links for the gates of an upgrade.
+    /// Returns the status of the replication links, for use by an upgrade's gates.
     pub fn replication_status(&self) -> ReplicationStatus {
         status::replication_status(self)
     }
 
-    /// Returns how many connections were carried across a switchover since the start, and how many were closed instead.
+    /// Returns how many client connections have been carried across a switchover since startup, and how many were closed instead.
     pub fn carried_and_closed(&self) -> [u64; 2] {
         ["carried", "closed"]
             .map(|outcome| self.metrics.master_link_moves.with_label_values(&[outcome]).get())
     }
 
-    /// Leads new clients of these addresses of this node's server to the master. Without any, they reach that server again.
+    /// Forwards new clients of these local server addresses to the master. An empty list lets them reach the local server again.
     #[doc(hidden)]
     pub fn serve_fixed_address(&self, addresses: Vec<SocketAddr>, replica_hosts: Vec<IpAddr>) {
         self.fixed_address.set(addresses, replica_hosts);
@@ -266,22 +266,22 @@ impl RelayContext {
         fixed_address::would_divert(self, from)
     }
 
-    /// Lets new links leave content out, while a rollback runs whose losses the operator has accepted.
+    /// Allows or forbids lossy translation on new links. It is allowed during a rollback whose losses the operator has accepted.
     pub fn accept_losses(&self, accepts_losses: bool) {
         self.sessions.translation.accept_losses(accepts_losses);
     }
 
-    /// Returns how often content that a user would miss was omitted since the start, or would be by a rollback.
+    /// Returns the number of user-visible data losses since startup, including those that a rollback would cause.
     pub fn data_losses(&self) -> u64 {
         self.sessions.losses.data_totals().all
     }
 
-    /// Returns the same, with the number of losses among them that only a rollback causes.
+    /// Like [`Self::data_losses`], but also returns how many of the losses only a rollback would cause.
     pub fn data_totals(&self) -> DataLosses {
         self.sessions.losses.data_totals()
     }
 
-    /// Returns the linked peers on whose links content was omitted for an older server.
+    /// Returns the connected peers whose links have dropped content that an older server can't hold.
     pub fn lacking(&self) -> Vec<PeerName> {
         toggle::lacking(self)
     }
@@ -291,7 +291,7 @@ impl RelayContext {
         upgrade_pin::yield_pin(self, content, None);
     }
 
-    /// Returns how far the stream from this node's server to a replica has come, if it is rewritten here.
+    /// Returns the position of the replication stream from the local server to a replica, if this sidecar rewrites that stream.
     pub fn position_of(&self, replica: &PeerName) -> Option<StreamPosition> {
         let own = self.directory.own_name().clone();
         match self.links.followed_between([Some(replica.clone()), Some(own)]) {
@@ -300,13 +300,13 @@ impl RelayContext {
         }
     }
 
-    /// Returns whether the messages of this node's server to a replica on the bus pass this sidecar.
+    /// Returns whether the local server's cluster bus messages to a replica pass through this sidecar.
     pub fn carries_bus_to(&self, replica: &PeerName) -> bool {
         self.links.has_bus(&[Some(self.directory.own_name().clone()), Some(replica.clone())])
     }
 
-    /// Returns whether a replica is among those that replicate from this node's server by this sidecar, or `None` if that is not known: there
-    /// are none, or one of them has no name in the config.
+    /// Returns whether `replica` replicates from the local server through this sidecar. Returns `None` if that can't be
+    /// determined, because no replica is connected or one of the connected replicas isn't a configured peer.
     pub fn carries(&self, replica: &PeerName) -> Option<bool> {
         let (own, links) = (self.directory.own_name(), self.links.all());
         let names = links.iter().filter(|link| link.is_replication()).map(|link| link.names());
@@ -321,7 +321,7 @@ impl RelayContext {
         (!dialers.is_empty() && dialers.iter().all(is_configured)).then_some(false)
     }
 
-    /// Returns the newest refusal of each peer, if it is no older than `age_max` and the peer was not linked since.
+    /// Returns each peer's latest refusal, unless it is older than `age_max` or the peer has successfully reconnected since.
     pub fn refused_peers(&self, age_max: Duration) -> Vec<RefusalStatus> {
         let (own, links) = (self.directory.own_name(), self.links.all());
         self.sessions.refusals.of_peers(age_max, Instant::now(), |peer, listen, refused_at| {
@@ -335,13 +335,13 @@ impl RelayContext {
         })
     }
 
-    /// Asks this node's server for its release, so that the last known one is up to date.
+    /// Queries the local server for its release, refreshing the cached value.
     pub async fn ask_own_release(&self) {
         self.directory.own_release().await;
     }
 
-    /// Returns the modules of the nodes' servers that a release does not bring by itself, as far as they are known here, each with its
-    /// version as `MODULE LIST` has it.
+    /// Returns the modules known to be loaded on the cluster's servers that `release` doesn't bundle. Each is listed with its
+    /// version as reported by `MODULE LIST`.
     pub fn modules_to_load(&self, release: &Release) -> Vec<String> {
         let directory = &self.directory;
         let nodes = directory.names().into_iter().chain([directory.own_name().clone()]);
@@ -353,11 +353,11 @@ impl RelayContext {
         names.into_iter().collect()
     }
 
-    /// Checks that an address leads to something that this node's server could replicate from. A sidecar that can't reach the server
-    /// behind it accepts the connection and closes it at once.
+    /// Checks that the local server could replicate from `address`. This includes a short wait, because a sidecar that can't
+    /// reach its server accepts the connection and then closes it immediately.
     ///
     /// # Errors
-    /// Nobody accepts the connection, or it is closed.
+    /// The connection fails or is closed immediately.
     pub async fn try_dial(&self, address: &StoreAddress) -> io::Result<()> {
         let ConnectOptions { mark, limit, .. } = self.directory.connect_options(address).await;
         let mut stream = net::dial_with(&address.to_string(), mark, limit).await?;
@@ -371,15 +371,16 @@ impl RelayContext {
     /// See [`toggle::set_translation`].
     ///
     /// # Errors
-    /// A value is not valid, or a peer of an older release would lose its link and the change is not forced.
+    /// A value is invalid, or the change is not forced and would disconnect a peer that runs an older release.
     pub fn set_translation(&self, change: TranslationChange) -> Result<TranslationStatus, ChangeError> {
         toggle::set_translation(self, change)
     }
 
-    /// Does the same for an operator, who is asked before an older server loses its link.
+    /// Like [`Self::set_translation`], but for a change made directly by an operator. Unless forced, it also rejects switching to
+    /// `loss = "refuse"` for a peer that already has losses.
     ///
     /// # Errors
-    /// As [`Self::set_translation`].
+    /// Same as [`Self::set_translation`].
     pub fn set_translation_by_operator(
         &self,
         change: TranslationChange,
@@ -387,10 +388,10 @@ impl RelayContext {
         toggle::set_by_operator(self, change)
     }
 
-    /// Returns the newest recorded changes of the translation, newest first, and whether there are older ones.
+    /// Returns the most recent entries of the translation audit log, newest first, and whether older ones exist.
     ///
     /// # Errors
-    /// The file of the records can't be read.
+    /// The audit log can't be read.
     pub fn recorded_translation_changes(
         &self,
         entries_max: usize,
@@ -398,15 +399,15 @@ impl RelayContext {
         self.sessions.translation.recorded_changes(entries_max)
     }
 
-    /// Changes what holds once the temporary settings of the translation have ended.
+    /// Changes the permanent translation settings, which apply once any temporary settings have expired.
     ///
     /// # Errors
-    /// As [`Self::set_translation`].
+    /// Same as [`Self::set_translation`].
     pub fn set_lasting_translation(&self, change: &TranslationChange) -> Result<(), ChangeError> {
         toggle::set_lasting(self, change)
     }
 
-    /// Ends the temporary settings of the translation that this author has made.
+    /// Cancels the temporary translation settings that were made by `who`.
     pub fn end_translation_of(&self, who: &str) {
         toggle::end_temporary(self, |term| term.who == who);
     }
@@ -414,15 +415,15 @@ impl RelayContext {
     /// See [`reload::reload`].
     ///
     /// # Errors
-    /// The config can't be applied while links are up. Nothing has changed then.
+    /// The config can't be applied while links are up. In that case nothing is changed.
     pub fn reload(self: &Arc<Self>, config: Config) -> Result<(), ReloadError> {
         reload::reload(self, config)
     }
 
-    /// Records the outcome of a reload for status and metric, and returns it.
+    /// Records the outcome of a reload in the status and the metrics, and returns the updated config status.
     ///
     /// # Errors
-    /// The error of the reload.
+    /// Passes on the reload's error.
     pub fn record_reload(&self, outcome: Result<(), String>) -> Result<ConfigStatus, String> {
         reload::record_reload(self, outcome)
     }
@@ -442,30 +443,30 @@ impl RelayContext {
         upgrade_pin::reconnect_replica(self, replica);
     }
 
-    /// Lets replication pass unchanged, as it would without Segue, where a server can't be queried or TLS fails. The node's own server
-    /// is expected to start later.
+    /// Treats the config as a guess: if a server can't be queried or TLS fails, replication passes through unchanged, as it would
+    /// without Segue. The local server is expected to start after the sidecar.
     #[doc(hidden)]
     pub fn distrust_config(&self) {
         self.step_aside.allow();
         self.directory.expect_own_start();
     }
 
-    /// Makes [`Relay::run`] leave the connections of clients open when it stops. [`Self::serve_clients`] has to follow.
+    /// Makes [`Relay::run`] leave client connections open when it stops. The caller must then call [`Self::serve_clients`].
     pub fn keep_clients(&self) {
         self.keeps_clients.store(true, Relaxed);
     }
 
-    /// Waits until the last client of a stopped relay has left.
+    /// After the relay has stopped, waits until its last client has disconnected.
     pub async fn serve_clients(&self) {
         drain::serve_clients(self).await;
     }
 
-    /// Returns once every thread of the links has responded.
+    /// Liveness check that completes once every link worker thread has responded.
     pub async fn responds(&self) {
         self.listeners.workers.respond().await;
     }
 
-    /// Ends every link at once, and each that is about to open.
+    /// Immediately closes every link, including those that are still being established.
     pub fn end_links(&self) {
         self.stop.cancel();
     }

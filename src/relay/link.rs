@@ -1,4 +1,4 @@
-//! A live link as the rest of the sidecar sees it, and the table of all links.
+//! A live link as seen by the rest of the sidecar, and the table of all links.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -20,43 +20,43 @@ use tokio_util::sync::CancellationToken;
 
 use super::admission::BufferBudget;
 
-/// Time limit for sending the last bytes of an ending link.
+/// Timeout for flushing a closing link's remaining bytes.
 pub const FLUSH_TIME_MAX: Duration = Duration::from_secs(1);
 
-/// Reasons for the end of a link.
+/// Why a link closed.
 #[derive(Debug)]
 pub enum EndReason {
-    /// The link was closed by both ends, or by one that the other can't do without.
+    /// The link was closed by both sides, or by one side that the link can't continue without.
     Closed,
-    /// The sidecar ended it: for a changed setting, for a newer link of the same replica, because its session asked
-    /// for that, or because the process stops.
+    /// The sidecar closed the link, because a setting changed, the same replica opened a newer link, the session requested it, or
+    /// the process is shutting down.
     Ended,
     Io(Side, io::Error),
-    /// TLS is used by this side although the config says plain, or the reverse.
+    /// This side uses TLS although the config expects a plain connection, or vice versa.
     Tls(Side, TlsError),
     Fault(Fault),
-    /// A command of the handshake, begun by this side, was not completed in time.
+    /// This side started a handshake command but didn't complete it in time.
     HandshakeTimeout(Side),
-    /// The buffer budget of all links was used up, and this link exceeded it for too long.
+    /// The shared buffer budget was exhausted, and this link exceeded it for too long.
     BufferLimit,
 }
 
-/// The links that are open, by ID.
+/// The table of open links, keyed by ID.
 #[derive(Default)]
 pub struct LinkTable {
     links: Mutex<BTreeMap<u64, Arc<Link>>>,
     last_id: AtomicU64,
-    /// Replicas that replicate from their master past this sidecar and count like it, each with that master.
+    /// Replica and master pairs whose replication bypasses this sidecar and that use the same replication offsets.
     pub shared_offsets: Mutex<BTreeSet<[PeerName; 2]>>,
 }
 
 impl LinkTable {
-    /// Returns an ID for a new link. IDs grow with time.
+    /// Allocates an ID for a new link. IDs increase monotonically.
     pub fn new_id(&self) -> u64 {
         self.last_id.fetch_add(1, Relaxed).saturating_add(1)
     }
 
-    /// Returns the newest ID.
+    /// Returns the most recently allocated link ID.
     pub fn last_id(&self) -> u64 {
         self.last_id.load(Relaxed)
     }
@@ -78,7 +78,7 @@ impl LinkTable {
         self.lock().values().cloned().collect()
     }
 
-    /// Returns what the newest other link of this dialer knows of its server.
+    /// Returns the release of the server called `name`, as detected on the most recent link that it dialed.
     pub fn known_dialer(&self, name: &PeerName) -> Option<ResolvedRelease> {
         let links = self.lock();
         links.values().rev().find_map(|link| {
@@ -87,8 +87,8 @@ impl LinkTable {
         })
     }
 
-    /// Ends older rewritten links between the same two servers, and waits until their state is saved. A replica that
-    /// connects again has given up on them.
+    /// Closes older rewritten links between the same two servers, and waits until their state is saved. A replica that reconnects
+    /// has abandoned those links.
     pub async fn supersede(&self, link: &Link, dialer: &PeerName, listener: &PeerName, time_max: Duration) {
         for other in self.other_rewritten(link, Some(dialer), Some(listener)) {
             other.end.cancel();
@@ -98,7 +98,7 @@ impl LinkTable {
         }
     }
 
-    /// Returns the other rewritten replication links between two servers.
+    /// Returns the rewritten replication links between two servers, excluding `link` itself.
     pub fn other_rewritten(
         &self,
         link: &Link,
@@ -129,67 +129,68 @@ pub struct Link {
     dialer_address: SocketAddr,
     listener_address: String,
     bytes_from: [AtomicU64; 2],
-    /// The part of `bytes_from` that the metrics include.
+    /// How much of `bytes_from` has already been added to the metrics.
     bytes_reported: [AtomicU64; 2],
     pub rewritten: AtomicU64,
     pub losses: AtomicU64,
     buffered_bytes: AtomicUsize,
-    /// The budget that this link shares with all others.
+    /// The buffer budget shared by all links.
     pub buffers: Arc<BufferBudget>,
     pub shift_bytes: AtomicI64,
-    /// True if the replica replicates under a replication ID of its own.
+    /// True if the replica uses its own replication ID, and therefore its own offsets.
     pub own_offsets: AtomicBool,
-    /// True if a shadow translation counts what a rollback would lose of this link's content.
+    /// True if a shadow translation on this link counts the content that a rollback would lose.
     pub counts_way_back: AtomicBool,
-    /// Place up to which the replica's stream is rewritten.
+    /// The position up to which the replica's stream has been rewritten.
     position: Mutex<Option<StreamPosition>>,
-    /// True while the replica waits for a snapshot, receives it or loads it. Cut now, it would need another one.
+    /// True while the replica is waiting for, receiving or loading a snapshot. Closing the link now would force another full
+    /// sync.
     pub snapshot_under_way: AtomicBool,
     info: Mutex<LinkInfo>,
-    /// Asks the link to save its state and end.
+    /// Cancel this to make the link save its state and close.
     pub end: CancellationToken,
-    /// Cancelled once the link has ended.
+    /// Cancelled once the link has closed.
     pub ended: CancellationToken,
 }
 
-/// Facts that become known while the link opens.
+/// Information about a link that is discovered during its handshake.
 #[derive(Clone, Debug, Default)]
 pub struct LinkInfo {
     pub dialer: EndInfo,
     pub listener: EndInfo,
     pub verdict: Option<Verdict>,
     pub target: Option<Release>,
-    /// True if the dialer is a client of the server, so that this is not a replication link. The client may be another
-    /// server, which migrates keys.
+    /// True if the dialer is a client of the server rather than a replica. The client may itself be a server that is migrating
+    /// keys.
     pub client: bool,
-    /// True if the link leads to whichever node is master.
+    /// True if the link goes to whichever node is currently master.
     pub follows_master: bool,
     /// True for a link of the cluster bus.
     pub bus: bool,
 }
 
 impl LinkInfo {
-    /// Returns the release of the server that receives the content: the dialer if it replicates, the listener if keys
-    /// are migrated to it.
+    /// Returns the release of the server that receives the data: the dialer on a replication link, or the listener when keys are
+    /// being migrated to it.
     pub fn receiver(&self) -> Option<&Release> {
         let end = if self.client { &self.listener } else { &self.dialer };
         end.known.as_ref().map(|known| &known.release)
     }
 }
 
-/// Facts about the server at one end.
+/// Information about the server at one end of a link.
 #[derive(Clone, Debug, Default)]
 pub struct EndInfo {
     pub name: Option<PeerName>,
     pub known: Option<ResolvedRelease>,
     /// The TLS version, if this end uses TLS.
     pub tls: Option<Version>,
-    /// The reason why the server did not report the names of its commands.
+    /// Why the server's command names could not be retrieved, if that failed.
     pub names_unknown: Option<String>,
 }
 
 impl EndInfo {
-    /// Returns what the server did not report about its configuration although it was asked.
+    /// Returns the names of the capabilities that the server was queried for but did not report.
     fn capabilities_unknown(&self, all: &[&Capability]) -> Vec<String> {
         let Some(ResolvedRelease { capabilities, .. }) = &self.known else { return Vec::new() };
         capabilities.unknown(all).into_iter().map(str::to_owned).collect()
@@ -247,12 +248,12 @@ impl Link {
         self.bytes_from[usize::from(from == Side::Listener)].fetch_add(bytes, Relaxed);
     }
 
-    /// Returns the bytes that both ends have sent.
+    /// Returns the total number of bytes sent by both ends.
     pub fn bytes(&self) -> u64 {
         self.bytes_from.iter().map(|bytes| bytes.load(Relaxed)).sum()
     }
 
-    /// Sets how much memory is used for bytes on their way to the other end.
+    /// Records how many in-flight bytes this link is buffering, and updates the shared budget.
     pub fn set_buffered(&self, bytes: usize) {
         if self.buffered_bytes.load(Relaxed) != bytes {
             let before = self.buffered_bytes.swap(bytes, Relaxed);
@@ -260,7 +261,7 @@ impl Link {
         }
     }
 
-    /// Returns the bytes of each side that no earlier call has returned.
+    /// Returns the number of bytes that each side has sent since the previous call.
     pub fn take_unreported_bytes(&self) -> [(Side, u64); 2] {
         Side::BOTH.map(|side| {
             let index = usize::from(side == Side::Listener);
@@ -277,25 +278,25 @@ impl Link {
         self.position.lock()
     }
 
-    /// Returns the names of the servers at both ends, as far as they are known.
+    /// Returns the names of the dialer's and the listener's servers, if known.
     pub fn names(&self) -> [Option<PeerName>; 2] {
         let info = self.info();
         [info.dialer.name.clone(), info.listener.name.clone()]
     }
 
-    /// Returns the peer at the far end: the end whose name is not this node's.
+    /// Returns the remote peer, which is the end of the link that is not this node.
     pub fn peer(&self, own: &PeerName) -> Option<PeerName> {
         let info = self.info();
         [&info.dialer, &info.listener].into_iter().filter_map(|end| end.name.clone()).find(|name| name != own)
     }
 
-    /// Returns true if one server replicates from the other by this link.
+    /// Returns whether this is a replication link, as opposed to a client or bus link.
     pub fn is_replication(&self) -> bool {
         let info = self.info();
         info.verdict.is_some() && !(info.bus || info.client)
     }
 
-    /// Returns a stable label, as in `segue_links{verdict}`.
+    /// Returns the link's stable label in `segue_links{verdict}`.
     pub fn verdict_label(&self) -> &'static str {
         let info = self.info();
         match &info.verdict {
@@ -305,7 +306,7 @@ impl Link {
         }
     }
 
-    /// Returns the status. `capabilities` are those of the protocol.
+    /// Builds the link's entry for the status output. `capabilities` lists all capabilities that the protocol defines.
     pub fn status(&self, capabilities: &[&Capability]) -> LinkStatus {
         let verdict = self.verdict_label().to_owned();
         let info = self.info();
@@ -355,8 +356,8 @@ impl Drop for Link {
     }
 }
 
-/// Returns the part of `bytes` that is not reported yet, and marks it as reported. Two threads may report at once,
-/// and the later one may have read the older count: then nothing is left for it.
+/// Returns the unreported part of the running total `bytes`, and marks it as reported. If two threads report concurrently, the
+/// one with the stale total gets 0.
 fn take_unreported(reported: &AtomicU64, bytes: u64) -> u64 {
     bytes.saturating_sub(reported.fetch_max(bytes, Relaxed))
 }

@@ -1,4 +1,4 @@
-//! The addresses that links are accepted at. A reload adds and removes them while the sidecar runs.
+//! The addresses on which links are accepted. A config reload can add and remove them at runtime.
 
 use std::{
     collections::BTreeMap,
@@ -18,7 +18,7 @@ use super::workers::Workers;
 pub struct ListenerSet {
     pub sockets: Arc<Listeners>,
     pub workers: Workers,
-    /// The relay's own runtime, for tasks that a call from another runtime starts.
+    /// The relay's own runtime, used to spawn tasks on behalf of callers on other runtimes.
     pub runtime: Handle,
     accepting: Mutex<BTreeMap<SocketAddr, CancellationToken>>,
     tasks: TaskTracker,
@@ -26,8 +26,10 @@ pub struct ListenerSet {
 }
 
 impl ListenerSet {
+    /// Creates an empty listener set and starts the worker threads.
+    ///
     /// # Errors
-    /// The system gives no threads.
+    /// The threads can't be spawned.
     pub fn new(sockets: Arc<Listeners>) -> io::Result<Self> {
         Ok(Self {
             sockets,
@@ -39,7 +41,7 @@ impl ListenerSet {
         })
     }
 
-    /// Runs the task that `accept` makes for each socket, and stops those that accepted at this address before.
+    /// Spawns an `accept` task for each socket, and stops the tasks that previously accepted on this address.
     pub fn start<T>(
         &self,
         address: SocketAddr,
@@ -59,7 +61,7 @@ impl ListenerSet {
         }
     }
 
-    /// Stops accepting at this address. Its links stay open.
+    /// Stops accepting on this address. Existing links stay open.
     pub fn close(&self, address: SocketAddr) {
         if let Some(stop) = self.accepting().remove(&address) {
             stop.cancel();
@@ -67,13 +69,13 @@ impl ListenerSet {
         self.sockets.close(address);
     }
 
-    /// Stops accepting at every address. The links stay open.
+    /// Stops accepting on all addresses. Existing links stay open.
     pub fn close_all(&self) {
         self.stop.cancel();
         self.sockets.close_all();
     }
 
-    /// Waits until every listener is closed and all its links have ended.
+    /// Waits until all listeners and all of their links have closed.
     pub async fn ended(&self) {
         self.tasks.close();
         self.tasks.wait().await;

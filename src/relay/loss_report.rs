@@ -1,7 +1,7 @@
-//! The loss report: content that was omitted since the start.
+//! The loss report, which tracks content dropped since startup.
 //!
-//! Every loss is counted, and the newest ones are kept in full. Memory is limited: beyond [`COUNTS_MAX`] combinations
-//! of kind, grade and peer, all others share one count.
+//! Every loss is counted, and the most recent ones are kept in full. To bound memory, any combinations of kind, grade and peer
+//! beyond the first [`COUNTS_MAX`] share one counter.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -9,17 +9,17 @@ use parking_lot::Mutex;
 use segue_api::{LOSSES_KEPT_MAX, LossCount, LossStatus, LossesStatus};
 use segue_core::{Grade, Loss, PeerName, Release};
 
-/// Largest number of separate counts; further combinations are counted as [`OTHER`]. Kinds are few and peers come from
-/// the config, so only a defect leads there.
+/// Maximum number of separate loss counters. Further combinations are counted under [`OTHER`]. There are few kinds and peers come
+/// from the config, so only a bug can reach this limit.
 pub const COUNTS_MAX: usize = 1024;
 
-/// Kind of all losses that are counted beyond [`COUNTS_MAX`], without a peer.
+/// The catch-all kind, with no peer, for losses beyond the [`COUNTS_MAX`] separate counters.
 pub const OTHER: &str = "other";
 
-/// Size to which longer descriptions are cut, without the "…" at the end.
+/// Length at which a loss description is truncated, not counting the trailing "…".
 pub const WHAT_BYTES_MAX: usize = 512;
 
-/// Counts losses, from any thread.
+/// A thread-safe record of the losses since startup.
 #[derive(Debug, Default)]
 pub struct LossReport {
     inner: Mutex<Inner>,
@@ -30,15 +30,15 @@ struct Inner {
     total: u64,
     data: DataLosses,
     counts: BTreeMap<Counted, u64>,
-    /// Newest first.
+    /// The most recent losses, newest first.
     recent: VecDeque<LossStatus>,
 }
 
-/// Numbers of losses of content that a user would miss.
+/// Counts of user-visible data losses.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct DataLosses {
     pub all: u64,
-    /// Losses that only a rollback causes, because upgraded nodes have the content.
+    /// Losses that would occur only on a rollback, because the upgraded nodes did receive the content.
     pub rollback_only: u64,
 }
 
@@ -55,7 +55,7 @@ impl LossReport {
         Self::default()
     }
 
-    /// Counts a loss on the link of this peer. `at_unix_s` is the current time in seconds since the Unix epoch.
+    /// Records a loss on the link to `peer`. `at_unix_s` is the current time in seconds since the Unix epoch.
     pub fn record(&self, loss: &Loss, peer: Option<&PeerName>, at_unix_s: u64) {
         self.count(loss, peer, at_unix_s, false);
     }
@@ -80,7 +80,7 @@ impl LossReport {
         inner.record(counted, status);
     }
 
-    /// Counts content that was sent, but that a rollback to this release would lose.
+    /// Records content that was delivered, but would be lost by a rollback to `release`.
     pub fn record_for_rollback(
         &self,
         loss: &Loss,
@@ -92,7 +92,7 @@ impl LossReport {
         self.count(&Loss { what, ..loss.clone() }, peer, at_unix_s, true);
     }
 
-    /// Returns the peers on whose links content was omitted that a user would miss.
+    /// Returns the peers whose links have had user-visible data losses.
     #[must_use]
     pub fn peers(&self) -> BTreeSet<PeerName> {
         let inner = self.inner.lock();

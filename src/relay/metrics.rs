@@ -1,4 +1,4 @@
-//! The relay's metrics, in names and labels that do not change.
+//! The relay's metrics. Their names and labels are stable.
 
 use prometheus::{
     IntCounterVec, IntGauge, IntGaugeVec, Opts, Registry, core::Collector, proto::MetricFamily,
@@ -40,8 +40,10 @@ pub struct Metrics {
 }
 
 impl Metrics {
+    /// Creates and registers all metrics.
+    ///
     /// # Errors
-    /// A name is taken twice: a defect of this file.
+    /// Two metrics have the same name, which would be a bug in this file.
     pub fn new() -> Result<Self, prometheus::Error> {
         let registry = Registry::new();
         let build = gauges("segue_build_info", "1, with the version of this sidecar", &["version"])?;
@@ -180,7 +182,7 @@ impl Metrics {
         Ok(metrics)
     }
 
-    /// Returns all metrics of the relay, also those without a sample.
+    /// Returns the collectors of all relay metrics, including those that have no samples yet.
     pub fn collectors(&self) -> Vec<Box<dyn Collector>> {
         vec![
             Box::new(self.build.clone()),
@@ -211,7 +213,7 @@ impl Metrics {
         ]
     }
 
-    /// Sets the gauge from the verdicts of the links that are open now.
+    /// Sets the `segue_links` gauge from the verdicts of the currently open links.
     pub fn count_links<'a>(&self, verdicts: impl Iterator<Item = &'a str>) {
         for verdict in VERDICTS {
             self.links.with_label_values(&[verdict]).set(0);

@@ -1,4 +1,4 @@
-//! Tells the operator what is unusual about the servers at the ends of a link, and what a shadow translation finds.
+//! Reports anything unusual about a link's servers, and the findings of shadow translations.
 
 use segue_core::{Grade, Loss, Shadowed};
 use segue_store::directory::ResolvedRelease;
@@ -8,7 +8,8 @@ use super::{
     link::{EndInfo, Link},
 };
 
-/// Names a reader to which the sidecar passes everything unchanged, as its release is unknown.
+/// Logs that a client other than a server is reading the replication stream. Its release is unknown, so the stream is passed
+/// through unchanged.
 pub fn log_reader(context: &RelayContext, link: &Link) {
     let reader = link.info().dialer.name.clone().unwrap_or_default();
     if let Some(unsaid) = context.log_allowed(&format!("reader {reader}")) {
@@ -17,7 +18,8 @@ pub fn log_reader(context: &RelayContext, link: &Link) {
     }
 }
 
-/// Logs content that was omitted for the receiver, a line a minute for each kind and peer. `segue losses` has them all.
+/// Logs content that was dropped because the receiver can't hold it, at most once a minute per kind and peer. `segue losses`
+/// counts every loss.
 pub fn log_loss(context: &RelayContext, link: &Link, loss: &Loss, peer: Option<&str>) {
     let peer = peer.unwrap_or("-");
     if loss.grade == Grade::Data
@@ -27,7 +29,7 @@ pub fn log_loss(context: &RelayContext, link: &Link, loss: &Loss, peer: Option<&
     }
 }
 
-/// Warns if a server of this link counts as another release than it reports.
+/// Warns if either of the link's servers is treated as a different release than the one it reports.
 pub fn warn_of_releases(context: &RelayContext, link: &Link) {
     let ends = {
         let info = link.info();
@@ -54,8 +56,8 @@ pub fn warn_of_releases(context: &RelayContext, link: &Link) {
     }
 }
 
-/// Returns whether a loss is that of the kind and the key that the text of another one names. In a snapshot, it is described in other
-/// words than in a command.
+/// Returns whether `loss` has the same kind and key as the loss described by `other`. The full texts can't be compared, because
+/// the same loss is worded differently for a snapshot and for a command.
 fn is_of_same_content(loss: &Loss, other: &str) -> bool {
     let text = loss.to_string();
     let key_at = loss.key.as_ref().and_then(|_| text.rfind(" (key "));
@@ -66,7 +68,7 @@ fn is_of_same_content(loss: &Loss, other: &str) -> bool {
     }
 }
 
-/// Counts content that upgraded nodes exchange, and that a rollback would lose.
+/// Records content that upgraded nodes exchange and that a rollback would lose.
 pub fn count_for_rollback(context: &RelayContext, link: &Link, shadowed: &Shadowed) {
     let peer = link.peer(context.directory.own_name());
     // The link continues with the content by which the pin has lost its effect, which is counted already.
@@ -79,7 +81,7 @@ pub fn count_for_rollback(context: &RelayContext, link: &Link, shadowed: &Shadow
     }
 }
 
-/// Counts what a translation for an operator would have done.
+/// Records what an operator's shadow translation would have done.
 pub fn count_shadowed(context: &RelayContext, link: &Link, shadowed: Shadowed) {
     let (metrics, peer) = (&context.metrics, link.peer(context.directory.own_name()));
     match shadowed {

@@ -1,6 +1,6 @@
-//! Pairs the two links of a dual-channel sync: the main one carries the command stream, the other one the snapshot.
+//! Pairs the two links of a dual-channel sync: the main link carries the command stream, and the other carries the snapshot.
 //!
-//! The main link makes an offer. The snapshot's link finds it by its key, and sends one message back.
+//! The main link registers an offer. The snapshot link looks it up by key and sends one message back.
 
 use std::{collections::BTreeMap, net::IpAddr, time::Duration};
 
@@ -11,7 +11,7 @@ use tokio::sync::Notify;
 
 use super::link::Link;
 
-/// Offers of live links by the link's ID, at most one a link.
+/// The pairing offers of live links, keyed by link ID. Each link has at most one.
 #[derive(Debug, Default)]
 pub struct Pairing {
     offers: Mutex<BTreeMap<u64, Offer>>,
@@ -25,20 +25,20 @@ struct Offer {
     dialer: IpAddr,
     listener: String,
     is_taken: bool,
-    /// Sent by the link that took the offer.
+    /// The message sent back by the link that accepted the offer.
     message: Option<Bytes>,
 }
 
 impl Pairing {
-    /// Makes an offer for a link, in place of any earlier one.
+    /// Registers a link's offer, replacing any earlier one.
     pub fn offer(&self, link: &Link, key: String, content: Bytes) {
         let (dialer, listener) = ends(link);
         let offer = Offer { key, content, dialer, listener, is_taken: false, message: None };
         self.offers().insert(link.id, offer);
     }
 
-    /// Takes the newest offer with this key that a link between the same two ends has made. Returns that link's ID and
-    /// the content of the offer.
+    /// Accepts the newest open offer with this key from another link between the same two endpoints. Returns that link's ID and
+    /// the offer's content.
     pub fn join(&self, link: &Link, key: &str) -> Option<(u64, Bytes)> {
         let (dialer, listener) = ends(link);
         let mut offers = self.offers();
@@ -57,7 +57,7 @@ impl Pairing {
         self.message_sent.notify_waiters();
     }
 
-    /// Waits for the message to the link that made the offer. Returns `None` after `time_max`.
+    /// Waits for the snapshot link's message to `main_link`. Returns `None` if it doesn't arrive within `time_max`.
     pub async fn receive(&self, main_link: u64, time_max: Duration) -> Option<Bytes> {
         let message = || self.offers().get(&main_link).and_then(|offer| offer.message.clone());
         let received = async {
@@ -74,12 +74,12 @@ impl Pairing {
         tokio::time::timeout(time_max, received).await.ok()
     }
 
-    /// Returns true if another link carries this link's snapshot, or is to do so.
+    /// Returns whether this link has an offer, meaning that another link carries or will carry its snapshot.
     pub fn has_offer(&self, main_link: u64) -> bool {
         self.offers().contains_key(&main_link)
     }
 
-    /// Removes a link's offer, because its sync is complete or the link has ended.
+    /// Removes a link's offer once its sync is complete or the link has closed.
     pub fn withdraw(&self, main_link: u64) {
         self.offers().remove(&main_link);
     }

@@ -1,4 +1,4 @@
-//! The release that an upgrade pins the links to, and the file that keeps it over a restart.
+//! The release that an upgrade pins the links to, and the file that persists it across restarts.
 
 use std::{
     fmt::Display,
@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 
 const PIN_FILE: &str = "spoken.json";
 
-/// A release that links are pinned to, and who asked for that.
+/// A release that links are pinned to, and who requested the pin.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReleasePin {
     pub release: Release,
@@ -33,21 +33,21 @@ impl ReleasePin {
     }
 }
 
-/// The file that keeps the pin over a restart.
+/// The file that persists the pin across restarts.
 #[derive(Debug)]
 pub struct PinFile {
     dir: PathBuf,
     saved: Mutex<Option<KeptPin>>,
 }
 
-/// A pin, with the content that it gave way to.
+/// A pin, along with the content that exceeded it and caused it to be suspended, if any.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct KeptPin {
     pub pin: ReleasePin,
     pub exceeded_by: Option<String>,
 }
 
-/// Content of the file.
+/// The JSON format of the pin file.
 #[derive(Serialize, Deserialize)]
 struct SavedPin {
     release: String,
@@ -60,7 +60,7 @@ impl PinFile {
     /// Opens the file and returns the saved pin.
     ///
     /// # Errors
-    /// The file can't be read. To ignore it could send old servers content that they can't read.
+    /// The file can't be read. This is fatal, because without the pin, old servers could be sent content that they can't parse.
     pub fn open(dir: &Path) -> io::Result<(Self, Option<KeptPin>)> {
         let file = dir.join(PIN_FILE);
         let saved = atomic_file::read_json::<SavedPin>(&file);
@@ -70,8 +70,10 @@ impl PinFile {
         Ok((Self { dir: dir.to_owned(), saved: Mutex::new(pin.clone()) }, pin))
     }
 
+    /// Saves the pin if it has changed, or removes the file if `pin` is `None`.
+    ///
     /// # Errors
-    /// The system's own; the next call tries again.
+    /// An I/O operation fails. The next call retries.
     pub fn save(&self, pin: Option<KeptPin>) -> io::Result<()> {
         let mut saved = self.saved.lock();
         if *saved == pin {

@@ -1,8 +1,8 @@
-//! Moves the bytes of one link through its session: reads, feeds the session, applies its effects in order, writes.
-//! Once the session needs no more, [`copy`] moves them.
+//! Drives one link's bytes through its session: reads input, feeds the session, applies its effects in order, and writes the
+//! output. Once the session is no longer needed, [`copy`] takes over.
 //!
-//! A side is not read while the other side's queue is over [`QUEUE_BYTES_MAX`] or the session answers [`Flow::Hold`],
-//! so that backpressure reaches from end to end. A link that waits for bytes has no buffer.
+//! A side is not read while the other side's queue exceeds [`QUEUE_BYTES_MAX`] or the session returns [`Flow::Hold`], so
+//! backpressure propagates end to end. An idle link holds no buffer.
 
 use std::{
     collections::VecDeque,
@@ -35,27 +35,28 @@ use super::{
     session_host::SessionHost,
 };
 
-/// Most bytes read at once.
+/// Maximum number of bytes per read.
 const READ_BYTES_MAX: usize = 64 << 10;
-/// Bytes after which a link yields to the others of its thread.
+/// Number of bytes a link may read before yielding to other links on its thread.
 const YIELD_BYTES: usize = 256 << 10;
-/// Time between two checks of a link that waits for buffer space.
+/// Polling interval for a link that is waiting for buffer space.
 const CHECK_PERIOD: Duration = Duration::from_millis(20);
-/// Time for which the bytes of a snapshot gather in the socket. A master writes a few KiB at a time, and passing each piece on
-/// costs more than translating it.
+/// How long to let snapshot bytes accumulate in the socket before reading. A master writes only a few KiB at a time, and
+/// forwarding each piece separately costs more than translating it.
 const GATHER_TIME: Duration = Duration::from_millis(1);
-/// Size of a queue beyond which the side that feeds it is not read. The socket's own buffer keeps the receiver busy.
+/// Output queue size above which the opposite side is no longer read. The socket's send buffer keeps the receiver busy in the
+/// meantime.
 pub const QUEUE_BYTES_MAX: usize = 128 << 10;
 
-/// Runs one link from its first byte to its end.
+/// Drives one link from its first byte until it closes.
 pub struct Pump<'a> {
     link: &'a Link,
     host: &'a SessionHost,
     session: Box<dyn Session>,
     undecided: LinkPermit<'a>,
-    /// The dialer's and the listener's.
+    /// The streams to the dialer and to the listener, in that order.
     streams: Box<[Stream; 2]>,
-    /// Bytes of the dialer that were read already.
+    /// Bytes that were already read from the dialer before the pump started.
     unread: BytesMut,
 }
 
@@ -71,8 +72,8 @@ impl<'a> Pump<'a> {
         Self { link, host, session, undecided, streams, unread }
     }
 
-    /// Runs the link's session, then copies the rest. The session's future is on the heap and freed before the copy
-    /// begins, because most connections are copied for most of their life.
+    /// Runs the link's session, then copies the remaining bytes. The session's future is boxed and freed before copying starts,
+    /// because most connections spend most of their life being copied.
     pub fn run(self) -> impl Future<Output = EndReason> + Send + 'a {
         let session = Box::pin(self.run_session());
         async move {
@@ -102,38 +103,38 @@ impl<'a> Pump<'a> {
 
 type CopyFuture<'a> = Pin<Box<dyn Future<Output = EndReason> + Send + 'a>>;
 
-/// Result of a link's session.
+/// How a link's session finished.
 enum Outcome {
-    /// The rest of the bytes pass unchanged.
+    /// The session is done, and the remaining bytes are copied unchanged.
     Spliced([Unsent; 2]),
-    /// The link ended with it.
+    /// The link closed along with the session.
     Ended(EndReason),
 }
 
 struct SessionPump<'a, 's> {
     link: &'a Link,
     host: &'a SessionHost,
-    /// `None` once the bytes pass unchanged.
+    /// The protocol session, or `None` once the link has switched to plain copying.
     session: Option<Box<dyn Session>>,
     effects: Effects,
-    /// `None` once the link is known to be a replication link and its verdict is.
+    /// The link's permit as an undecided link. Released once it is known to be a replication link and has a verdict.
     undecided: Option<LinkPermit<'a>>,
-    /// The side that has begun a command of the handshake, and since when.
+    /// When an incomplete handshake command started arriving, and from which side.
     partial_command: Option<(Instant, Side)>,
     overdraft: Option<OverdraftPermit>,
     /// Bytes read since the link last yielded.
     bytes_since_yield: usize,
-    /// True once the session has asked for the link's end.
+    /// True once the session has requested that the link be closed.
     closes: bool,
     ends: [End<'s>; 2],
 }
 
-/// Amount that a link may read, given the bytes that all links buffer.
+/// How much a link may read, given the total number of bytes buffered by all links.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum ReadBudget {
-    /// The link may read as much as fits into the budget.
+    /// The link may read as much as the shared buffer budget allows.
     Shared,
-    /// The link may read the rest of its message, because it has an [`OverdraftPermit`].
+    /// The link holds the [`OverdraftPermit`] and may finish reading its current message.
     Overdraft,
     Nothing,
 }
@@ -144,14 +145,15 @@ struct End<'s> {
     input: BytesMut,
     queue: VecDeque<Bytes>,
     queued_bytes: usize,
-    /// Bytes of the queue's first buffer that are written. Their memory is free only with the rest of the buffer.
+    /// Number of bytes already written from the first buffer in the queue. Their memory isn't freed until the whole buffer has
+    /// been written.
     written_bytes: usize,
     flow: Flow,
     read_closed: bool,
     write_closed: bool,
-    /// True once `input` has grown for a large message. It is replaced then as soon as it is empty.
+    /// True if `input` has grown to hold a large message. Its allocation is then released as soon as it is empty.
     has_grown: bool,
-    /// True until the first bytes have shown that this end does not use TLS.
+    /// True while this side's first bytes still have to be checked for unexpected TLS.
     expects_plain: bool,
 }
 
@@ -228,14 +230,14 @@ impl<'a, 's> SessionPump<'a, 's> {
         Outcome::Ended(reason)
     }
 
-    /// Returns true if the link has no more use. A client that has sent its last request still waits for answers; a
-    /// replication link needs both ends.
+    /// Returns whether the link is finished. A client that has half-closed may still be waiting for replies, whereas a
+    /// replication link needs both sides open.
     fn is_over(&self) -> bool {
         let [dialer, listener] = &self.ends;
         listener.read_closed || (dialer.read_closed && self.undecided.is_none())
     }
 
-    /// Feeds the session until it neither takes input nor has effects.
+    /// Feeds input to the session until it stops consuming input and producing effects.
     async fn feed_session(&mut self) -> Result<(), Fault> {
         loop {
             let mut has_moved = false;
@@ -269,8 +271,8 @@ impl<'a, 's> SessionPump<'a, 's> {
         self.session.as_ref().map_or(0, |session| session.held_bytes())
     }
 
-    /// Starts or stops the time limit of the handshake. It runs while a side has sent part of a command. A side that
-    /// has sent nothing, or only whole commands, may stay idle, and so may one that waits for the other side.
+    /// Starts or stops the handshake timer, which runs while one side has sent an incomplete command. A side may stay idle if it
+    /// has sent nothing or only complete commands, or if it is waiting for the other side.
     fn watch_handshake(&mut self) {
         let has_partial = |(_, end): &(Side, &End<'_>)| !end.input.is_empty() && end.flow == Flow::More;
         let partial =
@@ -279,8 +281,8 @@ impl<'a, 's> SessionPump<'a, 's> {
         self.partial_command = partial.map(|(side, _)| (since, side));
     }
 
-    /// Returns how much the link may read. While the buffer budget is used up, one link at a time may complete and send
-    /// its message; the others wait, or read small messages if they have begun none.
+    /// Returns how much the link may read. While the buffer budget is exhausted, one link at a time may finish reading and
+    /// sending its message. The others wait, or read small messages if they aren't in the middle of one.
     fn read_budget(&mut self) -> Result<ReadBudget, EndReason> {
         let buffers = &self.link.buffers;
         let has_partial = self.ends.iter().any(|end| !end.input.is_empty()) || self.session_bytes() > 0;
@@ -300,7 +302,7 @@ impl<'a, 's> SessionPump<'a, 's> {
         }
     }
 
-    /// Passes a side's input on unchanged.
+    /// Forwards one side's input to the other side unchanged.
     fn pass_input(&mut self, from: usize) {
         self.ends[from].flow = Flow::More;
         if !self.ends[from].input.is_empty() {
@@ -309,7 +311,7 @@ impl<'a, 's> SessionPump<'a, 's> {
         }
     }
 
-    /// Applies the session's effects and notes. Returns true if there were effects.
+    /// Applies the session's pending effects and notes. Returns whether there were any effects.
     async fn apply_effects(&mut self) -> Result<bool, Fault> {
         let mut had_effects = false;
         for note in self.effects.drain_notes() {
@@ -353,7 +355,7 @@ impl<'a, 's> SessionPump<'a, 's> {
         Ok(had_effects)
     }
 
-    /// Writes a message while no other link writes one of the same sender to the same server.
+    /// Writes a role announcement, serialized with those that other links write from the same sender to the same server.
     async fn send_role(&mut self, to: Side, message: RoleMessage) {
         let turn = self.host.role_turn(self.link, to, message).await;
         let end = &mut self.ends[usize::from(to == Side::Listener)];
@@ -362,7 +364,7 @@ impl<'a, 's> SessionPump<'a, 's> {
         let _ = timeout(RECEIVE_TIME_MAX, end.write_queue()).await;
     }
 
-    /// Waits until one side can be read or written, or the link is to end.
+    /// Performs the next read or write on either side, or returns an error if the link has to close.
     async fn move_bytes(&mut self) -> Result<(), EndReason> {
         let link = self.link;
         let budget = self.read_budget()?;
@@ -440,7 +442,7 @@ impl<'s> End<'s> {
         }
     }
 
-    /// Returns true if this end should be read, given the state of the end that its bytes go to.
+    /// Returns whether this side should be read, given the queue of the side that receives its bytes.
     fn reads(&self, other: &Self, queue_bytes_max: usize) -> bool {
         !self.read_closed && self.flow == Flow::More && other.queued_bytes < queue_bytes_max
     }
@@ -450,8 +452,8 @@ impl<'s> End<'s> {
         !self.queue.is_empty() || self.write.is_unflushed()
     }
 
-    /// Notes how many bytes were read. Fails if the first bytes of a plain connection are TLS. A session would take them for
-    /// a client's and let them pass.
+    /// Updates the state after reading `count` bytes. Fails if a supposedly plain connection starts with TLS, which the session
+    /// would otherwise mistake for client traffic and pass through.
     fn on_read(&mut self, count: usize) -> Result<(), TlsError> {
         self.read_closed = count == 0;
         self.has_grown |= self.input.len() > READ_BYTES_MAX;
@@ -459,7 +461,7 @@ impl<'s> End<'s> {
         if is_tls { Err(TlsError::NotPlain) } else { Ok(()) }
     }
 
-    /// Makes room for more of a large message, or gives its memory back.
+    /// Grows the input buffer while a large message is arriving, and releases the memory once it has been consumed.
     fn resize(&mut self) {
         if self.has_grown && self.input.is_empty() {
             (self.input, self.has_grown) = (BytesMut::new(), false);
@@ -468,13 +470,13 @@ impl<'s> End<'s> {
         }
     }
 
-    /// Returns the memory that this end uses, in bytes.
+    /// Returns the number of bytes of buffer memory that this side uses.
     fn buffered(&self) -> usize {
         let input = if self.has_grown { self.input.capacity() } else { self.input.len() };
         input + self.queued_bytes + self.written_bytes
     }
 
-    /// Returns true if it is time to close this end: the other one has closed, and all that it sent is written.
+    /// Returns whether this side should be shut down, because the other side has closed and everything it sent has been written.
     fn closes(&self, other: &Self) -> bool {
         other.read_closed && !self.writes() && !self.write_closed
     }
@@ -510,15 +512,15 @@ impl<'s> End<'s> {
     }
 }
 
-/// Returns the side once its time is over.
+/// Sleeps for the remaining handshake time, then returns the side that timed out.
 async fn timed_out(handshake: Option<(Duration, Side)>) -> Side {
     let (time, side) = handshake.unwrap_or((Duration::MAX, Side::Dialer));
     sleep(time).await;
     side
 }
 
-/// Reads up to `bytes_max()` bytes, a limit asked for once there is something to read. Until then `into` needs no
-/// memory. If it `gathers`, it waits [`GATHER_TIME`] when nothing has arrived yet.
+/// Reads up to `bytes_max()` bytes. The limit is evaluated, and `into` allocated, only once data is available. If `gathers` is
+/// set and nothing has arrived yet, first sleeps for [`GATHER_TIME`] to let data accumulate.
 async fn read(
     from: &mut ReadHalf<'_>,
     into: &mut BytesMut,
@@ -536,11 +538,11 @@ async fn read(
 }
 
 enum Written {
-    /// A part of the first buffer, in bytes.
+    /// This many bytes of the first buffer were written, and some remain.
     Part(usize),
-    /// All that was left of the first buffer.
+    /// The remaining bytes of the first buffer were written.
     Rest(usize),
-    /// The queue was empty, and writing to the end is closed.
+    /// The queue was empty, so the write side was shut down.
     End,
 }
 

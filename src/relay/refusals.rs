@@ -1,9 +1,9 @@
-//! Recent refusals, and the backoff of peers that are refused because of what their master holds.
+//! Tracks recent refusals, and applies a backoff to peers that are refused because of data on their master.
 //!
-//! A server reconnects every second, and each attempt could cost its master a fork and a snapshot. Until the backoff of a
-//! refused peer has passed, the peer gets the same refusal at once. After that, its session asks the master whether the
-//! refused content is still there, and makes an attempt only if it is gone or the master doesn't report it. A key that was there for a
-//! while and is gone ends the backoff early.
+//! A server reconnects every second, and each attempt could cost its master a fork and a snapshot. During its backoff, a refused
+//! peer immediately gets the same refusal again. Afterwards, its session checks whether the master still has the offending
+//! content, and retries only if it is gone or the master doesn't report on it. The backoff is cut short if a long-lived offending
+//! key disappears.
 
 use std::{
     collections::{HashMap, VecDeque},
@@ -16,14 +16,14 @@ use segue_core::{Capabilities, Held, PeerName, Refusal, Release};
 
 use super::step_aside::Streak;
 
-/// First backoff of a refused peer. Each further attempt that is refused doubles it.
+/// Initial backoff for a refused peer. It doubles with each further refused attempt.
 const BACKOFF_MIN: Duration = Duration::from_secs(2);
-/// Longest backoff: while the refused content stays, a peer costs its master at most one full sync in this time. A peer
-/// that was linked, or made no attempt, for as long begins with [`BACKOFF_MIN`] again.
+/// Maximum backoff. While the offending content remains, a peer costs its master at most one full sync per this period. The
+/// backoff resets to [`BACKOFF_MIN`] once a peer has been connected, or has made no attempt, for this long.
 const BACKOFF_MAX: Duration = Duration::from_secs(60);
-/// Longest backoff once the refused key is gone. The next attempt may meet another one.
+/// Maximum backoff once the offending key is gone. It is not zero because the next attempt may run into another such key.
 const GONE_BACKOFF_MAX: Duration = Duration::from_secs(8);
-/// Largest number of peers remembered. When it is reached, all are forgotten and the list starts again.
+/// Maximum number of peers to track. When the limit is reached, the table is cleared.
 const PEERS_MAX: usize = 1024;
 
 #[derive(Debug, Default)]
@@ -33,10 +33,10 @@ pub struct Refusals {
 
 #[derive(Debug, Default)]
 struct Inner {
-    /// Newest first. Equal ones are counted in one.
+    /// Recent refusals, newest first. Identical refusals are merged into one entry with a count.
     recent: VecDeque<RefusalStatus>,
     backoffs: HashMap<PeerName, Backoff>,
-    /// The newest refusal of each peer. Refusals of unknown dialers don't displace it.
+    /// The latest refusal of each peer, kept separately so that refusals of unknown dialers can't evict it.
     by_peer: HashMap<PeerName, Newest>,
 }
 
@@ -49,31 +49,31 @@ impl Inner {
 #[derive(Debug)]
 struct Newest {
     status: RefusalStatus,
-    /// The peer's refusals in a row that had this reason.
+    /// The peer's run of consecutive refusals for this reason.
     streak: Streak,
 }
 
 #[derive(Debug)]
 struct Backoff {
-    /// `None` once the peer is linked.
+    /// The refusal that caused the backoff, or `None` once the peer has connected.
     refusal: Option<Refusal>,
     refused_at: Instant,
-    /// When the peer may make another attempt, or when it was linked.
+    /// When the peer may try again or, if it has connected, when it did so.
     until: Instant,
     time: Duration,
-    /// True once the refused content has been found again. Content that comes and goes would otherwise cost the master a snapshot
-    /// every few seconds.
+    /// True once the offending content has been seen a second time. Only then may the backoff be cut short, or short-lived
+    /// content would cost the master a snapshot every few seconds.
     is_lasting: bool,
-    /// What the peer's server said about itself at its first attempt since then.
+    /// The release and capabilities that the peer's server reported on its first attempt after the refusal.
     store: Option<(Release, Capabilities)>,
 }
 
-/// The last refusal of a peer that is not linked yet.
+/// The latest refusal of a peer that has not connected since.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum LastRefusal {
-    /// Too recent for another attempt.
+    /// The peer is still in its backoff, so the refusal is repeated.
     Repeated(Refusal),
-    /// Another attempt may be made.
+    /// The backoff has expired, and the peer may try again.
     Due(Refusal),
 }
 
@@ -98,8 +98,8 @@ impl Refusals {
         inner.recent.push_front(RefusalStatus { count, ..status });
     }
 
-    /// Starts or doubles the backoff of a peer whose attempt, begun at `began`, was refused because of what its master
-    /// holds.
+    /// Starts or doubles the backoff of a peer that was refused because of data on its master. `began` is when the refused
+    /// attempt started.
     pub fn back_off(&self, peer: &PeerName, refusal: &Refusal, began: Instant, now: Instant) {
         let mut inner = self.inner.lock();
         if inner.backoffs.len() >= PEERS_MAX {
@@ -122,7 +122,7 @@ impl Refusals {
         inner.backoffs.insert(peer.clone(), backoff);
     }
 
-    /// Records whether the master of a peer that is backing off still has the refused key.
+    /// Records whether the master still has the offending key, and shortens the peer's backoff if a long-lived key is gone.
     pub fn on_held(&self, peer: &PeerName, held: &Held) {
         let mut inner = self.inner.lock();
         let Some(backoff) = inner.backoffs.get_mut(peer) else { return };
@@ -135,8 +135,8 @@ impl Refusals {
         }
     }
 
-    /// Returns the last refusal of a peer that dials again. A server that has changed since then, such as by an upgrade, is
-    /// treated as if it had never been refused.
+    /// Returns the latest refusal of a reconnecting peer. If its server has changed since, for example through an upgrade, the
+    /// refusal is discarded.
     pub fn last(
         &self,
         peer: &PeerName,
@@ -159,22 +159,22 @@ impl Refusals {
         Some(if now < backoff.until { LastRefusal::Repeated(refusal) } else { LastRefusal::Due(refusal) })
     }
 
-    /// Returns a peer's latest refusals, if they had this reason.
+    /// Returns the peer's current run of consecutive refusals, if they were for this reason.
     pub(crate) fn streak(&self, peer: &PeerName, reason: &str) -> Option<Streak> {
         self.inner.lock().streak(peer, reason)
     }
 
-    /// Returns true if a peer's backoff has not passed yet.
+    /// Returns whether the peer is still in its backoff period.
     pub fn is_backing_off(&self, peer: &PeerName, now: Instant) -> bool {
         matches!(self.last(peer, None, now), Some(LastRefusal::Repeated(_)))
     }
 
-    /// Ends every backoff, because a change may let the peers link now.
+    /// Clears all backoffs, after a change that may allow the refused peers to connect.
     pub fn clear(&self) {
         self.inner.lock().backoffs.clear();
     }
 
-    /// Ends the backoff of a peer that is linked.
+    /// Clears a peer's backoff once it has connected successfully.
     pub fn on_linked(&self, peer: &PeerName, now: Instant) {
         if let Some(backoff) = self.inner.lock().backoffs.get_mut(peer) {
             (backoff.refusal, backoff.until) = (None, now);
@@ -185,8 +185,8 @@ impl Refusals {
         self.inner.lock().recent.iter().cloned().collect()
     }
 
-    /// Returns the newest refusal of each peer, if it is no older than `age_max`, ordered by peer. `is_linked_since` tells
-    /// whether a peer has been linked at this listener since a moment.
+    /// Returns each peer's latest refusal if it is no older than `age_max`, sorted by peer. Refusals are discarded if
+    /// `is_linked_since` reports that the peer has connected to the same listener since then.
     pub fn of_peers(
         &self,
         age_max: Duration,
@@ -214,7 +214,7 @@ mod tests {
 
     const REFUSAL: Refusal = Refusal::ShiftedOffsets;
 
-    /// Refuses an attempt that began then, and returns the length of the backoff.
+    /// Refuses an attempt that started at `began`, and returns the resulting backoff in seconds.
     fn refused(refusals: &Refusals, began: Instant, now: Instant) -> u64 {
         let peer = "n2".into();
         refusals.back_off(&peer, &REFUSAL, began, now);

@@ -1,4 +1,4 @@
-//! Applies a new config while links are up, whole or not at all.
+//! Applies a new config while links are up, either completely or not at all.
 
 use std::{
     io,
@@ -19,10 +19,10 @@ use super::{
     toggle::set_translation,
 };
 
-/// Reasons to refuse a config. Nothing has changed then.
+/// Why a config reload was rejected. The running config is left unchanged.
 #[derive(Debug, thiserror::Error)]
 pub enum ReloadError {
-    /// Holds the keys that differ.
+    /// The listed keys changed, but can only be applied by a restart.
     #[error("{} can't change while the sidecar runs; restart it, or undo the change", .0.join(", "))]
     NeedsRestart(Vec<&'static str>),
     #[error(transparent)]
@@ -31,11 +31,11 @@ pub enum ReloadError {
     Translation(String),
 }
 
-/// Applies the differences between a new config and the one in force. Links whose settings have changed end, and the
-/// servers connect again; those of a removed listener end for good.
+/// Applies the differences between a new config and the current one. Links whose settings changed are closed so that the servers
+/// reconnect. Links on a removed listener are closed permanently.
 ///
 /// # Errors
-/// A difference needs a restart, an address can't be listened on, or a peer of an older release would lose its link.
+/// A change requires a restart, an address can't be bound, or a peer running an older release would lose its link.
 pub fn reload(context: &Arc<RelayContext>, after: Config) -> Result<(), ReloadError> {
     let before = context.config();
     let fixed = fixed_differences(&before, &after);
@@ -68,7 +68,7 @@ pub fn reload(context: &Arc<RelayContext>, after: Config) -> Result<(), ReloadEr
     Ok(())
 }
 
-/// Records the outcome of a reload for status and metric, and returns it.
+/// Records the outcome of a reload in the status and the metrics. Returns the updated config status, or the reload's error.
 pub fn record_reload(context: &RelayContext, outcome: Result<(), String>) -> Result<ConfigStatus, String> {
     let label = if outcome.is_ok() { "loaded" } else { "refused" };
     // Locked before the metric changes, so that a reader who has seen the metric sees the new status.
@@ -86,7 +86,7 @@ pub fn record_reload(context: &RelayContext, outcome: Result<(), String>) -> Res
     }
 }
 
-/// Opens sockets for all of these links, or for none.
+/// Opens the listening sockets for all of these links. If any fails, none are left open.
 fn open_all(context: &RelayContext, links: &[config::Link]) -> io::Result<Vec<(TcpListener, config::Link)>> {
     let sockets = &context.listeners.sockets;
     let opened =
@@ -97,7 +97,7 @@ fn open_all(context: &RelayContext, links: &[config::Link]) -> io::Result<Vec<(T
     opened
 }
 
-/// Closes the sockets of these links, except those that the config in force uses.
+/// Closes the listening sockets of these links, except those that the current config uses.
 fn close_new(context: &RelayContext, links: &[config::Link]) {
     let running = context.config();
     for link in links.iter().filter(|link| !running.links.iter().any(|other| other.listen == link.listen)) {
@@ -105,8 +105,8 @@ fn close_new(context: &RelayContext, links: &[config::Link]) {
     }
 }
 
-/// Applies the differences between two `[translation]` tables. Settings that the file does not change stay as an
-/// operator has set them since.
+/// Applies the differences between two `[translation]` tables. Settings that didn't change in the file keep any value that an
+/// operator has set at runtime.
 fn reload_translation(
     context: &RelayContext,
     before: &config::Translation,
@@ -125,7 +125,7 @@ fn reload_translation(
     set_translation(context, change).map(drop).map_err(|error| error.to_string())
 }
 
-/// Returns the keys that differ and can't change without a restart.
+/// Returns the changed keys that can't be applied without a restart.
 fn fixed_differences(before: &Config, after: &Config) -> Vec<&'static str> {
     let mut keys: Vec<_> = [
         ("node.id", before.node.id != after.node.id),
@@ -171,7 +171,7 @@ fn fixed_differences(before: &Config, after: &Config) -> Vec<&'static str> {
     keys
 }
 
-/// Returns the commands of the driver `exec`, or `None` for a built-in driver.
+/// Returns the commands of the `exec` driver, or `None` for a built-in driver.
 fn commands(config: &Config) -> Option<&config::exec::ExecCommands> {
     match &config.upgrade.as_ref()?.driver {
         config::upgrade::DriverKind::BuiltIn => None,
@@ -179,7 +179,7 @@ fn commands(config: &Config) -> Option<&config::exec::ExecCommands> {
     }
 }
 
-/// Compares two `[mesh]` tables, except for the content of the key files: the mesh reloads that itself.
+/// Compares two `[mesh]` tables, ignoring the content of the TLS files, which the mesh reloads by itself.
 fn is_same_mesh(before: Option<&config::Mesh>, after: Option<&config::Mesh>) -> bool {
     let (Some(before), Some(after)) = (before, after) else { return before.is_none() && after.is_none() };
     let options = |mesh: &config::Mesh| mesh.keys.as_ref().map(|keys| keys.options().clone());
@@ -187,16 +187,16 @@ fn is_same_mesh(before: Option<&config::Mesh>, after: Option<&config::Mesh>) -> 
         && config::Mesh { keys: before.keys.clone(), ..after.clone() } == *before
 }
 
-/// Effects of a new config on listeners and links.
+/// How a new config affects the listeners and links.
 #[derive(Debug, Default, PartialEq, Eq)]
 struct Changes {
-    /// Links to listen for: new ones, and those with another meaning at the same address.
+    /// Links to start listening for: new ones, and those whose definition changed at the same address.
     opened: Vec<config::Link>,
-    /// Addresses that no link has any more.
+    /// Listen addresses that are no longer used by any link.
     closed: Vec<SocketAddr>,
-    /// Addresses at which links were accepted that would lead elsewhere now.
+    /// Listen addresses whose existing connections no longer match the new config.
     redirected: Vec<SocketAddr>,
-    /// Nodes that are gone, or whose links would be decided differently now.
+    /// Nodes that were removed, or whose changed settings could give their links a different verdict.
     nodes: Vec<PeerName>,
 }
 
@@ -225,7 +225,7 @@ impl Changes {
         }
     }
 
-    /// Returns true if this open link has to end.
+    /// Returns whether these changes require an open link to be closed.
     fn concern(&self, link: &Link) -> bool {
         let info = link.info();
         let is_changed =
@@ -236,7 +236,7 @@ impl Changes {
     }
 }
 
-/// Returns the server that the link leads to, and the port of its bus.
+/// Returns the address and bus port of the server that a link connects to.
 fn target<'a>(config: &'a Config, link: &config::Link) -> Option<(&'a config::StoreAddress, Option<u16>)> {
     match &link.to {
         LinkTarget::Store => config.node.store.as_ref().map(|store| (store, config.node.bus_port)),

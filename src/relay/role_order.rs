@@ -1,8 +1,8 @@
-//! Keeps the messages in which one server reports its role to another in order, although they travel on two links.
+//! Keeps one server's role announcements to another in order, even though they travel on two links.
 //!
-//! A message can be overtaken on its way to the sidecar, and again in the receiver, which reads its links in any order. So
-//! a promotion passes only when the receiver has read all that came before it, and a message that arrives after it with the
-//! former role gets the new one.
+//! Messages can be reordered on the way to the sidecar, and again in the receiver, which reads its links in arbitrary order. A
+//! promotion is therefore forwarded only after the receiver has read everything before it, and a late message that still carries
+//! the old role is rewritten to the new one.
 
 use std::{
     collections::HashMap,
@@ -18,33 +18,33 @@ use tokio::{
     time::{Instant, timeout},
 };
 
-/// Time limit for a receiver to take a message, and for it to read those before a promotion. A server that takes longer gets
-/// them in any order, as it does without a sidecar.
+/// Timeout for a receiver to accept a message, and for it to read the messages that precede a promotion. A slower server gets
+/// them in arbitrary order, as it would without a sidecar.
 pub const RECEIVE_TIME_MAX: Duration = Duration::from_secs(1);
-/// Time after a promotion in which a message with a lower epoch counts as overtaken. Later, it means that the server has
-/// joined a master with such an epoch.
+/// How long after a promotion a message with a lower epoch is treated as stale. After that, it means that the server has become
+/// the replica of a master with that epoch.
 const LATE_TIME_MAX: Duration = Duration::from_secs(10);
 
-/// A receiver's name, and a sender's own name for itself.
+/// Identifies a pair of servers by the receiver's name and the sender's self-reported ID.
 type Pair = (PeerName, Bytes);
 
-/// The order of each pair of servers that has a link.
+/// The role ordering state of each pair of servers that has a link.
 #[derive(Default)]
 pub struct RoleOrders(Mutex<HashMap<Pair, Weak<AsyncMutex<Told>>>>);
 
-/// The order of one pair. It is forgotten when no link holds it.
+/// The role ordering state of one pair of servers. It is freed once no link holds it.
 #[derive(Clone)]
 pub struct RoleOrder(Arc<AsyncMutex<Told>>);
 
-/// A message that is to be written before any other of its pair: the next one waits until this is dropped.
+/// A guard that grants the right to write one role message. Other messages between the same pair wait until it is dropped.
 pub struct Turn {
     pub message: Bytes,
-    /// True if the message was overtaken, and now reports the newer role.
+    /// True if the message was stale and has been rewritten with the newer role.
     pub is_renewed: bool,
     _told: OwnedMutexGuard<Told>,
 }
 
-/// The role that the receiver was told last.
+/// The role most recently announced to the receiver.
 #[derive(Default)]
 enum Told {
     Replica,
@@ -53,7 +53,7 @@ enum Told {
         link: u64,
         at: Instant,
     },
-    /// Nothing yet, or always that of a master.
+    /// Nothing has been announced yet, or the sender has only ever announced itself as a master.
     #[default]
     NoReplica,
 }
@@ -76,7 +76,8 @@ impl RoleOrders {
 }
 
 impl RoleOrder {
-    /// Waits until this message of a link may be written. `has_read` ends when the receiver has read all that was written to it.
+    /// Waits until `link` may write this message. `has_read` must complete once the receiver has read everything written to it so
+    /// far.
     pub async fn turn(&self, link: u64, message: RoleMessage, has_read: impl Future) -> Turn {
         let mut told = self.0.clone().lock_owned().await;
         match (&*told, message.is_master) {
@@ -101,7 +102,8 @@ impl RoleOrder {
     }
 }
 
-/// Returns a message with the role of another one. It is not dropped instead, because it may be a question or an answer.
+/// Returns a copy of `message` with the role from `newer`. A stale message can't simply be dropped, because it may be a request
+/// or a reply.
 fn with_role_of(message: &RoleMessage, newer: &RoleMessage) -> Bytes {
     let mut bytes = BytesMut::from(&message.bytes[..]);
     if let (Some(role), Some(newer)) =
@@ -121,7 +123,7 @@ mod tests {
 
     use super::*;
 
-    /// Builds a message from its kind, a blank, and `master` or `second`.
+    /// Builds a message from text such as `ping master`: its kind, a space, and `master` or `second`.
     fn message(text: &'static str, epoch: u64) -> RoleMessage {
         let (bytes, is_master) = (Bytes::from_static(text.as_bytes()), text.ends_with("master"));
         RoleMessage { bytes, sender: 4..5, role: 5..11, is_master, epoch }
@@ -131,7 +133,7 @@ mod tests {
         order.turn(link, message(text, epoch), ready(())).await.message
     }
 
-    /// Returns the order of a sender that link 1 has reported as promoted at epoch 10.
+    /// Returns the ordering state after link 1 has announced the sender's promotion at epoch 10.
     async fn promoted() -> RoleOrder {
         let order = RoleOrders::default().of("receiver".into(), b"sender");
         assert_eq!(passed(&order, 2, "pong second", 7).await, "pong second");

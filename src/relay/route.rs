@@ -1,5 +1,5 @@
-//! Finds where an accepted connection goes: to the target of its configured link, or, if the kernel redirected it here,
-//! to its original destination.
+//! Determines where an accepted connection goes: to the target of its configured link or, if the kernel redirected it here, to
+//! its original destination.
 
 use std::{
     io,
@@ -16,12 +16,12 @@ use tokio::net::{TcpStream, lookup_host};
 
 use super::context::RelayContext;
 
-/// Time limit for looking up the host name of a peer's server.
+/// Timeout for resolving the host name of a peer's server.
 const LOOKUP_TIME_MAX: Duration = Duration::from_secs(1);
-/// Metric label of all peers that the config does not name: their number has no limit.
+/// Metric label shared by all peers that aren't in the config, since their number is unbounded.
 const UNNAMED: &str = "unnamed";
 
-/// Kinds of connections that a listener accepts.
+/// The kind of connections that a listener accepts.
 #[derive(Clone, Debug)]
 pub enum ListenerKind {
     /// Connections to the listener's own address.
@@ -30,40 +30,41 @@ pub enum ListenerKind {
     Intercepted { listen: SocketAddr, direction: Direction },
 }
 
-/// Destination of one connection.
+/// Where a connection goes, and how to connect there.
 pub struct Route {
-    /// The link as it would be written in the config.
+    /// The equivalent `[[link]]` entry for this connection.
     pub configured: config::Link,
     pub target: StoreAddress,
-    /// The target's name in the metrics.
+    /// The target's label in the metrics.
     pub label: PeerName,
     /// True if the dialer uses TLS.
     pub dialer_tls: bool,
     /// True if the target uses TLS.
     pub listener_tls: bool,
-    /// The target's name, as its certificate may say it.
+    /// The target's host name, for verifying its certificate.
     pub host: String,
     pub stranger: Option<Stranger>,
     source: SourceAddr,
 }
 
-/// A dialer on another host that need not show a certificate. A server that refuses such clients must not get it from the sidecar.
+/// A remote dialer that doesn't have to present a certificate. The sidecar must not relay it to a server that would refuse such a
+/// client.
 #[derive(Clone, Copy, Debug)]
 pub struct Stranger {
     from: IpAddr,
-    /// The address of this host that it has reached.
+    /// The local address that the dialer connected to.
     to: IpAddr,
 }
 
 /// Source address of the connection to the target.
 enum SourceAddr {
-    /// The sidecar's own.
+    /// Connect from the sidecar's own address.
     Own { mark: Option<u32> },
-    /// The dialer's, so that the server sees it.
+    /// Connect from the dialer's address, so that the server sees the real client.
     Dialer { from: IpAddr, to: SocketAddr, mark: u32 },
 }
 
-/// Errors that leave a connection without a route.
+/// Why a connection could not be routed.
 #[derive(Debug, thiserror::Error)]
 pub enum RouteError {
     #[error("the kernel does not know the connection's original destination")]
@@ -74,7 +75,7 @@ pub enum RouteError {
     PeerGone,
     #[error("no node is master, or none that this sidecar can reach")]
     NoMaster,
-    /// The address of the dialer, and what the server does with other hosts.
+    /// An unknown remote dialer was refused. Holds its address and a description of the server's policy on remote hosts.
     #[error(
         "{0} is not the address of a peer, and {1}; name the peer in the config, set a password in the servers, or listen on \
          loopback"
@@ -89,7 +90,7 @@ impl RouteError {
     pub const LABELS: [&str; 6] =
         ["no-original-destination", "self-loop", "peer-gone", "no-master", "stranger", "accept"];
 
-    /// Returns a stable label, as in `segue_refusals_total{reason}`.
+    /// Returns the error's stable label in `segue_refusals_total{reason}`.
     pub const fn label(&self) -> &'static str {
         let [no_destination, self_loop, peer_gone, no_master, stranger, accept] = Self::LABELS;
         match self {
@@ -137,10 +138,10 @@ impl ListenerKind {
         all
     }
 
-    /// Finds the destination of an accepted connection.
+    /// Determines the destination of an accepted connection.
     ///
     /// # Errors
-    /// There is no destination, or it is this sidecar.
+    /// The connection has no destination, or its destination is this sidecar.
     pub async fn route(&self, context: &RelayContext, dialer: &TcpStream) -> Result<Route, RouteError> {
         let config = context.config();
         let directory = &*context.directory;
@@ -214,7 +215,7 @@ impl ListenerKind {
         }
     }
 
-    /// Returns the link as it would be written in the config, to report a connection without a route.
+    /// Returns the equivalent `[[link]]` entry for this listener, for reporting a connection that couldn't be routed.
     pub fn configured(&self) -> config::Link {
         match self {
             Self::Configured(link) => link.clone(),
@@ -226,7 +227,7 @@ impl ListenerKind {
 }
 
 impl Route {
-    /// Returns the route of a link to a node.
+    /// Builds the route for a link to a specific node.
     ///
     /// # Errors
     /// The node is unknown, or its server would not accept the dialer.
@@ -261,7 +262,7 @@ impl Route {
         })
     }
 
-    /// Returns true if this node's server sees the sidecar's address instead of the dialer's.
+    /// Returns whether the local server sees the sidecar's address instead of the dialer's.
     pub const fn hides_dialer(&self) -> bool {
         matches!(self.configured.to, LinkTarget::Store) && matches!(self.source, SourceAddr::Own { .. })
     }
@@ -269,7 +270,7 @@ impl Route {
     /// Connects to the target.
     ///
     /// # Errors
-    /// The system's own, or `TimedOut`.
+    /// The connection fails, or takes longer than `time_max` (`TimedOut`).
     pub async fn dial(&self, time_max: Duration) -> io::Result<TcpStream> {
         match self.source {
             SourceAddr::Own { mark } => net::dial_with(&self.target.to_string(), mark, time_max).await,
@@ -278,7 +279,7 @@ impl Route {
     }
 }
 
-/// Returns a link as if the config led it to this node.
+/// Returns a copy of `link` that targets `node`.
 pub fn link_to(context: &RelayContext, link: &config::Link, node: PeerName) -> config::Link {
     let to = if node == *context.directory.own_name() { LinkTarget::Store } else { LinkTarget::Peer(node) };
     config::Link { to, ..link.clone() }
@@ -293,7 +294,7 @@ impl Stranger {
         Ok((!from.is_loopback() && from != to).then_some(Self { from, to }))
     }
 
-    /// Checks that the server of a node would accept this dialer.
+    /// Checks that `node`'s server would accept a direct connection from this dialer.
     async fn check(self, context: &RelayContext, node: &PeerName) -> Result<(), RouteError> {
         let reason = match context.directory.keeps_strangers_out(node, self.to).await {
             Ok(false) => return Ok(()),
@@ -310,7 +311,7 @@ impl Stranger {
     }
 }
 
-/// Returns true if the config names this address for this node's server, or for a peer's server or sidecar.
+/// Returns whether `ip` is a configured address of the local server, or of a peer's server or sidecar.
 async fn is_of_node(config: &Config, ip: IpAddr) -> bool {
     let mut addresses = Vec::from_iter(&config.node.store);
     for peer in &config.peers {
@@ -325,7 +326,7 @@ async fn is_of_node(config: &Config, ip: IpAddr) -> bool {
     false
 }
 
-/// Returns the destination that a redirected connection had.
+/// Returns the original destination of a redirected connection.
 fn original_destination(
     dialer: &TcpStream,
     is_transparent: bool,
@@ -344,7 +345,7 @@ fn original_destination(
     }
 }
 
-/// Returns the peer whose server, or whose bus, has this address.
+/// Returns the peer whose server has this address or, if `bus` is set, whose cluster bus does.
 async fn peer_at(directory: &NodeDirectory, address: SocketAddr, bus: bool) -> Option<PeerName> {
     for name in directory.names() {
         let store = if bus { directory.bus_of(&name) } else { directory.store_of(&name) };
@@ -373,7 +374,7 @@ pub async fn has_peer_at(directory: &NodeDirectory, ip: IpAddr) -> bool {
     false
 }
 
-/// Names a server that the config does not name, by its own address, even if its bus was dialled.
+/// Derives a name for a server that isn't in the config. The name is the server's main address, even if its bus port was dialled.
 fn unnamed_store(dialled: SocketAddr, bus_port_offset: Option<u16>) -> PeerName {
     let port = dialled.port().saturating_sub(bus_port_offset.unwrap_or(0));
     SocketAddr::new(dialled.ip(), port).to_string().into()

@@ -1,4 +1,4 @@
-//! Serves the session of one link: answers its questions, saves its state and records its notes.
+//! Provides the I/O for one link's session: answers its queries, saves its state and records its notes.
 
 use std::{
     net::SocketAddr,
@@ -32,11 +32,11 @@ use super::{
     upgrade_pin::check_pin,
 };
 
-/// Time limit for an earlier link of the same replica to save its state and end.
+/// How long to wait for the same replica's previous link to save its state and close.
 const SUPERSEDE_TIME_MAX: Duration = Duration::from_secs(2);
 
-/// Time limit for a stream to reach the offset at which its master has paused. The master repeats its message every
-/// 100 ms.
+/// How long to wait for a stream to reach the offset at which its master has paused. Giving up is harmless, because the master
+/// repeats its message every 100 ms.
 const STREAM_DELAY_MAX: Duration = Duration::from_millis(50);
 const STREAM_CHECK_PERIOD: Duration = Duration::from_millis(1);
 
@@ -50,13 +50,13 @@ pub struct SessionHost {
     pub configured: config::Link,
     /// True if the listener sees the sidecar's address instead of the dialer's.
     hides_dialer: bool,
-    /// An operator's settings, read before the session opened: a change since then is noticed.
+    /// The operator's settings as of just before the session opened, kept to detect later changes.
     settings: Arc<Settings>,
-    /// ID of the link that this one belongs to, if it carries that link's snapshot.
+    /// ID of the main link, if this link carries the snapshot of a dual-channel sync.
     main_link: OnceLock<u64>,
-    /// Open file of the stream state that was saved last.
+    /// The open journal of the most recently saved stream state.
     journal: Mutex<Option<(StreamKey, Journal)>>,
-    /// Keeps the order of the messages to the dialer and to the listener alive between two of them.
+    /// Keeps the role ordering state for the dialer and the listener alive between messages.
     role_orders: Mutex<[Option<RoleOrder>; 2]>,
 }
 
@@ -135,7 +135,8 @@ impl SessionHost {
         answer
     }
 
-    /// Records a refusal and returns true if the link's master would wipe its replica.
+    /// Checks whether a sync would wipe the link's replica because its master is empty. If so, records a refusal and returns
+    /// true.
     pub async fn refuses_empty_master(&self, link: &Link) -> bool {
         let Some(detail) = empty_master::refusal(&self.context, link).await else { return false };
         let peer = link.peer(self.context.directory.own_name());
@@ -143,8 +144,8 @@ impl SessionHost {
         true
     }
 
-    /// Returns the last refusal of a replica that is not linked yet. Within its backoff, its master is asked whether it still has
-    /// the refused key.
+    /// Returns the latest refusal of a replica that has not connected since. During its backoff, also checks whether the master
+    /// still has the offending key.
     async fn last_refusal(&self, (name, known): &NamedStore, master: &PeerName) -> Option<LastRefusal> {
         let refusals = &self.context.sessions.refusals;
         let known = known.as_ref().map(|known| (&known.release, &known.capabilities));
@@ -158,7 +159,7 @@ impl SessionHost {
         refusals.last(name, known, Instant::now())
     }
 
-    /// Gives a link that carries the snapshot of another one the same ends as that one.
+    /// Pairs a snapshot link with its main link, copying the main link's information about both servers.
     fn join(&self, link: &Link, main_link: u64, offer: Bytes) -> Answer {
         let _ = self.main_link.set(main_link);
         let stores = self.context.links.get(main_link).map(|main_link| {
@@ -177,7 +178,8 @@ impl SessionHost {
         Answer::Ends { dialer, listener, refuse_early, refused_before: None, joined: Some(offer), settings }
     }
 
-    /// Returns the settings for the peer among these servers, if they are not those that the session has begun with.
+    /// Returns the translation settings for whichever of these servers is the peer, if they differ from the defaults that the
+    /// session started with.
     fn settings_for(&self, names: [&PeerName; 2]) -> Option<Box<PeerSettings>> {
         let own = self.context.directory.own_name();
         let peer = names.into_iter().find(|name| *name != own)?;
@@ -188,7 +190,8 @@ impl SessionHost {
         differs.then(|| Box::new(PeerSettings { mode, on_loss: loss, without_rules }))
     }
 
-    /// Returns the settings that pass a link unchanged, if the relay gives up learning the release of one of these servers.
+    /// Returns settings that pass the link through untranslated, if the relay has given up on detecting the release of one of
+    /// these servers.
     fn settings_for_unknown(&self, stores: [&NamedStore; 2]) -> Option<Box<PeerSettings>> {
         let context = &self.context;
         let (unknown, _) = stores.into_iter().find(|(_, known)| known.is_none())?;
@@ -207,7 +210,7 @@ impl SessionHost {
         }))
     }
 
-    /// Sends a message to the session of the link that this one belongs to.
+    /// Sends a message to the session of this snapshot link's main link.
     pub fn send_paired(&self, message: Bytes) {
         if let Some(main_link) = self.main_link.get() {
             self.context.sessions.pairing.send(*main_link, message);
@@ -227,8 +230,8 @@ impl SessionHost {
         Answer::Paired(message)
     }
 
-    /// Identifies the two servers of a bus link. A server that does not answer counts as the release that it last was:
-    /// refused a bus, its peers would consider it failed.
+    /// Identifies the two servers of a bus link. For a server that doesn't respond, its last known release is used, because
+    /// refusing the bus link would make its peers mark it as failed.
     async fn bus(&self, link: &Link, listening_port: Option<u16>, address: Option<String>) -> Answer {
         let stores = self.stores(link, listening_port, address, true).await;
         let stores = stores.map(|(name, known)| {
@@ -241,8 +244,8 @@ impl SessionHost {
         answer
     }
 
-    /// Identifies a client that may be a server. It is not asked for its release: a server that migrates keys answers
-    /// nobody until it is done.
+    /// Identifies a client that may be a server migrating keys. Its last known release is used instead of querying it, because a
+    /// server is blocked for the duration of a migration.
     async fn client(&self, link: &Link) -> Answer {
         link.info().client = true;
         let directory = &self.context.directory;
@@ -268,7 +271,7 @@ impl SessionHost {
         answer
     }
 
-    /// Returns the dialer's server and the listener's.
+    /// Identifies the dialer's and the listener's servers, and looks up their releases.
     async fn stores(
         &self,
         link: &Link,
@@ -297,9 +300,9 @@ impl SessionHost {
         }
     }
 
-    /// Identifies the replica that dialled: by the config, else by the address that it announced, else by the one that
-    /// it dialled from. A server that only the dialer names is not asked until its master has accepted the dialer; another link
-    /// may tell its release, if this one carries only the snapshot.
+    /// Identifies the dialing replica from the config, its announced address or its source address, in that order. A server known
+    /// only from the dialer's own announcement isn't queried until the master has accepted the dialer. If this link carries only
+    /// the snapshot, the release may be known from another link.
     async fn identify_replica(
         &self,
         link: &Link,
@@ -336,7 +339,7 @@ impl SessionHost {
         }
     }
 
-    /// Waits until a message that reports a role may be written to this side.
+    /// Waits until a role announcement may be written to the given side.
     pub async fn role_turn(&self, link: &Link, to: Side, message: RoleMessage) -> Turn {
         let index = usize::from(to == Side::Listener);
         let receiver = link.names()[index].take().unwrap_or_default();
@@ -351,7 +354,7 @@ impl SessionHost {
         turn
     }
 
-    /// Returns whether the dialer's server, a replica, can learn when it has everything from the listener's.
+    /// Returns whether the dialer's server, a replica, can detect that it has caught up with the listener's server.
     async fn can_hand_over(&self, link: &Link) -> bool {
         let links = &self.context.links;
         if !links.can_hand_over(link) {
@@ -370,8 +373,8 @@ impl SessionHost {
         share
     }
 
-    /// Returns the offset that a replica reports once it has everything up to this offset of its master's, which has
-    /// paused its clients.
+    /// Translates the offset at which a master has paused its clients into the offset that its replica will report once it has
+    /// caught up.
     async fn replica_offset(&self, link: &Link, master: Side, offset: u64) -> Option<u64> {
         let deadline = Instant::now() + STREAM_DELAY_MAX;
         loop {
@@ -392,14 +395,14 @@ impl SessionHost {
         }
     }
 
-    /// Returns true if the server at this side can reach its master by a way without this sidecar.
+    /// Returns whether the replica on the given side could be connected to its master without going through this sidecar.
     fn may_follow_elsewhere(&self, replica: Side) -> bool {
         let own = if self.configured.to == LinkTarget::Store { Side::Listener } else { Side::Dialer };
         let config = self.context.config();
         config.intercept.as_ref().is_none_or(|rules| replica == own && rules.outbound_ports.is_empty())
     }
 
-    /// Loads the saved state of a stream for the server at each end.
+    /// Loads a stream's saved state for the server at each end of the link.
     fn stream(&self, link: &Link, stream: &str) -> Answer {
         let (dialer, listener) = {
             let info = link.info();
@@ -413,7 +416,7 @@ impl SessionHost {
         Answer::Stream { dialer: load(dialer), listener: load(listener) }
     }
 
-    /// Asks the servers at both ends which commands have these names.
+    /// Queries both servers to find out which commands these names refer to.
     async fn command_names(&self, link: &Link, names: &[Bytes]) -> Answer {
         let [dialer, listener] = {
             let info = link.info();
@@ -433,7 +436,7 @@ impl SessionHost {
         Answer::CommandNames { dialer, listener, script_refusal }
     }
 
-    /// Saves a stream's state. It is on disk before the session's next effect.
+    /// Saves a stream's state. The state is on disk before the session's next effect is applied.
     pub async fn save(&self, key: StreamKey, state: Bytes) {
         let context = self.context.clone();
         let saved = tokio::task::spawn_blocking(move || {
@@ -452,8 +455,8 @@ impl SessionHost {
         }
     }
 
-    /// Appends to a stream's saved state. The system has it, though perhaps not the disk, before the session's next
-    /// effect. After an error the file is not written to again: a gap in it would be worse than its end.
+    /// Appends to a stream's saved state. The data reaches the OS, but not necessarily the disk, before the session's next effect
+    /// is applied. After an error, nothing more is appended, because a gap in the file would be worse than a truncated file.
     pub fn append(&self, key: &StreamKey, entry: &[u8]) {
         let mut journal = self.journal();
         let Some((_, open)) = journal.as_mut().filter(|(of, _)| of == key) else { return };
@@ -479,7 +482,7 @@ impl SessionHost {
         self.journal.lock()
     }
 
-    /// Records that the bytes of this link pass unchanged from here on.
+    /// Records that this link's bytes are copied unchanged from now on.
     pub fn on_spliced(&self, link: &Link) {
         // A link that belongs to another one carries nothing but a snapshot, which is under way until both ends close.
         if self.main_link.get().is_none() {

@@ -1,21 +1,21 @@
-//! A setting of the translation that an operator changes: until the next change, or for a while.
+//! A translation setting that an operator can change permanently or temporarily.
 
 use std::time::Duration;
 
-/// A value that holds until it is changed, and one that replaces it for a while.
+/// A setting with a permanent value and an optional temporary override.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Setting<T> {
     pub lasting: Option<T>,
     pub temporary: Option<(T, Term)>,
 }
 
-/// The time for which a change holds, and whose change it is.
+/// The expiry and the author of a temporary setting.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Term {
-    /// End of the change, as time since the host has started.
+    /// When the temporary setting expires, as time since the host booted.
     pub end: Duration,
     pub who: String,
-    /// True if the end may cost a peer its link.
+    /// True if the setting should expire even if that disconnects a peer.
     pub forced: bool,
 }
 
@@ -26,17 +26,17 @@ impl<T> Default for Setting<T> {
 }
 
 impl<T> Setting<T> {
-    /// Returns the value that holds now, or `None` if a wider setting decides.
+    /// Returns the value currently in effect, or `None` if it is inherited from a broader scope.
     pub fn current(&self) -> Option<&T> {
         self.temporary.as_ref().map(|(value, _)| value).or(self.lasting.as_ref())
     }
 
-    /// Returns the term of the temporary value.
+    /// Returns the expiry and author of the temporary value, if there is one.
     pub fn term(&self) -> Option<&Term> {
         self.temporary.as_ref().map(|(_, term)| term)
     }
 
-    /// Sets a value for this term, or until the next change.
+    /// Sets a temporary value if `term` is given, and the permanent value otherwise.
     pub fn set(&mut self, value: T, term: Option<Term>) {
         match term {
             Some(term) => self.temporary = Some((value, term)),
@@ -44,12 +44,12 @@ impl<T> Setting<T> {
         }
     }
 
-    /// Ends the temporary value if it is over, and returns its term.
+    /// Removes the temporary value if `is_over` reports that it has expired, and returns its term.
     pub fn end(&mut self, is_over: impl Fn(&Term) -> bool) -> Option<Term> {
         self.temporary.take_if(|(_, term)| is_over(term)).map(|(_, term)| term)
     }
 
-    /// Lets the temporary value hold until the next change, if its term is over.
+    /// Makes the temporary value permanent if `is_over` reports that it has expired.
     pub fn keep(&mut self, is_over: impl Fn(&Term) -> bool) {
         if let Some((value, _)) = self.temporary.take_if(|(_, term)| is_over(term)) {
             self.lasting = Some(value);

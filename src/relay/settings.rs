@@ -1,6 +1,6 @@
-//! The settings of the translation that operators change, by the config or while the sidecar runs.
+//! Translation settings, which operators set in the config or change at runtime.
 //!
-//! Those for one peer count before those of the node, and these before the config.
+//! Peer settings override node settings, which override the config file.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -12,37 +12,37 @@ use super::{
     temporary_file::{SavedSetting, SettingName},
 };
 
-/// The settings in force for a link.
+/// The effective translation settings for a link.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TranslationSettings {
     pub mode: Mode,
     pub loss: LossPolicy,
-    /// Rules of the translator that are switched off.
+    /// Names of the translator rules that are disabled.
     pub without_rules: Vec<String>,
 }
 
-/// The valid values of a [`TranslationChange`].
+/// A parsed and validated [`TranslationChange`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ChangedSettings {
-    /// Peer that the change concerns, or `None` for the node.
+    /// The peer that the change applies to, or `None` for the whole node.
     pub peer: Option<PeerName>,
     pub mode: Option<Mode>,
     pub loss: Option<LossPolicy>,
     pub without_rules: Option<Vec<String>>,
-    /// True if the peer is to follow the settings of the node again.
+    /// True if the peer's overrides are removed, so that it inherits the node's settings again.
     pub inherits: bool,
 }
 
-/// All settings, with those that end by themselves.
+/// All translation settings of the node and its peers, including temporary ones.
 #[derive(Clone, Debug)]
 pub struct Settings {
     configured: TranslationSettings,
     node: Scope,
-    /// One for each peer that has settings of its own. Only known peers get some.
+    /// Overrides for individual peers. Only known peers can have an entry.
     peers: BTreeMap<PeerName, Scope>,
 }
 
-/// The settings that were changed for the node, or for a peer.
+/// The runtime overrides for the node or for one peer.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Scope {
     mode: Setting<Mode>,
@@ -50,18 +50,20 @@ struct Scope {
     without_rules: Setting<Vec<String>>,
 }
 
-/// Temporary settings that are over.
+/// Describes temporary settings that have expired.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Ended {
     pub peer: Option<PeerName>,
     pub who: String,
-    /// Peers of an older release that would lose their links. The mode stays because of them.
+    /// Peers on an older release that would have lost their links. If there are any, the temporary mode was kept.
     pub dependants: Vec<PeerName>,
 }
 
 impl ChangedSettings {
+    /// Parses a requested change, and validates it against the protocol and the known peers.
+    ///
     /// # Errors
-    /// The value that is not valid, and what is expected.
+    /// Returns a message with the invalid value and what was expected.
     pub fn parse(
         change: &TranslationChange,
         protocol: &dyn Protocol,
@@ -102,13 +104,13 @@ impl ChangedSettings {
     }
 }
 
-/// Names the peers among which a name is expected.
+/// Lists the valid peer names for an error message.
 pub fn one_of(peers: &[PeerName]) -> String {
     let names: Vec<_> = peers.iter().map(|peer| format!("\"{peer}\"")).collect();
     if names.is_empty() { "a peer, and none is known here".to_owned() } else { names.join(" or ") }
 }
 
-/// Parses an operator's mode. It may pin only to a release that the protocol knows.
+/// Parses a mode given by an operator. A pin or shadow mode must specify a release that the protocol supports.
 fn parse_mode(mode: &str, protocol: &dyn Protocol) -> Result<Mode, String> {
     let known = protocol.releases();
     match mode.parse() {
@@ -129,7 +131,7 @@ impl Settings {
         Self { configured, node: Scope::default(), peers: BTreeMap::new() }
     }
 
-    /// Returns the settings in force for a peer, or for one that has none of its own.
+    /// Returns the effective settings for a peer, or the node's settings if `peer` is `None`.
     pub fn of(&self, peer: Option<&PeerName>) -> TranslationSettings {
         let own = peer.and_then(|peer| self.peers.get(peer));
         let mode = own.and_then(|own| own.mode.current()).or(self.node.mode.current());
@@ -143,7 +145,7 @@ impl Settings {
         }
     }
 
-    /// Returns the peers that have settings of their own.
+    /// Returns the peers that have their own overrides.
     pub fn peers(&self) -> impl Iterator<Item = &PeerName> {
         self.peers.keys()
     }
@@ -159,7 +161,7 @@ impl Settings {
         }
     }
 
-    /// Applies a change for this term, or until the next change.
+    /// Applies a change, temporarily if `term` is given and permanently otherwise.
     pub fn set(&mut self, changed: ChangedSettings, term: Option<&Term>) {
         let ChangedSettings { peer, mode, loss, without_rules, inherits } = changed;
         if let Some(peer) = peer.as_ref().filter(|_| inherits) {
@@ -178,14 +180,14 @@ impl Settings {
         }
     }
 
-    /// Changes what holds on this node once the temporary settings have ended.
+    /// Changes the node's permanent settings, which apply once any temporary ones have expired.
     pub fn set_lasting(&mut self, changed: ChangedSettings) {
         let Scope { mode, loss, .. } = &mut self.node;
         mode.lasting = changed.mode.or(mode.lasting.take());
         loss.lasting = changed.loss.or(loss.lasting.take());
     }
 
-    /// Returns whether temporary settings are over.
+    /// Returns whether any temporary setting has expired, according to `is_over`.
     pub fn has_ended(&self, is_over: impl Fn(&Term) -> bool) -> bool {
         let scopes = std::iter::once(&self.node).chain(self.peers.values());
         let mut terms = scopes.flat_map(|Scope { mode, loss, without_rules }| {
@@ -194,8 +196,8 @@ impl Settings {
         terms.any(is_over)
     }
 
-    /// Ends the temporary settings that are over. A mode stays if one of the `dependants` would lose its link by its end,
-    /// unless that was forced.
+    /// Removes the expired temporary settings. A temporary mode is made permanent instead if its expiry would disconnect one of
+    /// the `dependants`, unless it was set with force.
     pub fn end(&mut self, is_over: impl Fn(&Term) -> bool, dependants: &[PeerName]) -> Vec<Ended> {
         let scopes: Vec<_> = std::iter::once(None).chain(self.peers.keys().cloned().map(Some)).collect();
         let mut all = Vec::new();
@@ -218,14 +220,14 @@ impl Settings {
         all
     }
 
-    /// Returns those of the peers that are translated now, and would not be `after` a change.
+    /// Returns the peers for which translation is on now, but would be off under the `after` settings.
     fn turned_off_for(&self, after: &Self, peers: &[PeerName]) -> Vec<PeerName> {
         let is_off = |settings: &Self, peer| settings.of(Some(peer)).mode == Mode::Off;
         peers.iter().filter(|peer| !is_off(self, peer) && is_off(after, peer)).cloned().collect()
     }
 
-    /// Returns the ends of mode and loss policy of the node, or of a peer, if they have one. `now` is the time since the
-    /// host has started.
+    /// Returns the expiry of the temporary mode and of the temporary loss policy, if set, for a peer or the node. `now` is the
+    /// time since the host booted.
     pub fn ends(&self, peer: Option<&PeerName>, now: Duration) -> [Option<SettingEnd>; 2] {
         let Some(scope) = self.scope(peer) else { return [None, None] };
         let mut after = self.clone();
@@ -242,7 +244,7 @@ impl Settings {
         ]
     }
 
-    /// Returns the time until the rules are as before that are switched off for a while, and the author of that change.
+    /// If the list of disabled rules was changed temporarily, returns when that change expires and who made it.
     pub fn rules_end(&self, peer: Option<&PeerName>, now: Duration) -> Option<SettingEnd> {
         let Setting { lasting, temporary } = &self.scope(peer)?.without_rules;
         let (_, term) = temporary.as_ref()?;
@@ -251,7 +253,7 @@ impl Settings {
         Some(SettingEnd { in_s, then: then.unwrap_or_else(|| "none".to_owned()), who: term.who.clone() })
     }
 
-    /// Returns the temporary settings in the form of their file.
+    /// Returns the temporary settings in their on-disk form.
     pub fn to_save(&self) -> Vec<SavedSetting> {
         let peers = self.peers.iter().map(|(peer, scope)| (Some(peer.to_string()), scope));
         let scopes = std::iter::once((None, &self.node)).chain(peers);
@@ -271,7 +273,7 @@ impl Settings {
             .collect()
     }
 
-    /// Restores a saved setting. Returns false if its value is unknown.
+    /// Restores a saved temporary setting. Returns false if its value is not recognized.
     pub fn restore(&mut self, saved: &SavedSetting) -> bool {
         let (mode, loss, without_rules) = match saved.name {
             SettingName::Mode => (saved.value.parse().ok(), None, None),

@@ -1,4 +1,4 @@
-//! The relay's status and metrics for the admin API, and its replication links for the gates of an upgrade.
+//! Builds the relay's status and metrics for the admin API, and the replication status that an upgrade's gates check.
 
 use std::{
     sync::{Arc, atomic::Ordering::Relaxed},
@@ -19,27 +19,27 @@ use super::{
     upgrade_pin::{is_outdated, unpinnable},
 };
 
-/// The links as the gates of an upgrade see them.
+/// The state of the replication links, as checked by an upgrade's gates.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReplicationStatus {
-    /// Release of this node's server as last known. Each new link asks for it, and the relay every ten seconds.
+    /// The local server's last known release. It is refreshed for each new link and every ten seconds.
     pub release: Option<Release>,
     pub links: Vec<ReplicationLink>,
-    /// Number of links that are to end because the release that links are pinned to has changed since they opened.
+    /// Number of links that have to be closed because the pinned release has changed since they were opened.
     pub outdated: usize,
 }
 
-/// A link by which one server replicates from another, decided and not refused.
+/// A replication link that has received a verdict and was not refused.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReplicationLink {
     pub replica: Option<PeerName>,
     pub master: Option<PeerName>,
     pub verdict: Verdict,
-    /// True while a rewritten link waits for its snapshot, receives it, or the replica loads it.
+    /// True while the replica on a rewritten link is waiting for, receiving or loading its snapshot.
     pub snapshot_under_way: bool,
-    /// The release that the link should be pinned to and can't be.
+    /// The release that the link should be pinned to, if pinning it is impossible.
     pub unspoken: Option<Release>,
-    /// True if the link was decided for another release than it would be now.
+    /// True if the link was set up for a different target release than a new link would get.
     pub outdated: bool,
 }
 
@@ -95,7 +95,7 @@ pub fn translation(context: &RelayContext) -> TranslationStatus {
     status
 }
 
-/// Returns each limit with its use and the number of times that it was reached.
+/// Returns each limit with its current usage and the number of times it has been hit.
 fn limits(context: &RelayContext) -> Vec<LimitStatus> {
     context.report_pipes();
     let limits = &context.config().limits;
@@ -126,7 +126,7 @@ fn milliseconds(time: Duration) -> usize {
     usize::try_from(time.as_millis()).unwrap_or(usize::MAX)
 }
 
-/// Updates the metrics that are computed on request, and returns all.
+/// Refreshes the metrics that are computed at scrape time, and returns all of the relay's metrics.
 pub fn gather_metrics(context: &RelayContext) -> Vec<MetricFamily> {
     let metrics = &context.metrics;
     let links = context.links.all();
@@ -155,8 +155,8 @@ pub fn gather_metrics(context: &RelayContext) -> Vec<MetricFamily> {
     metrics.gather()
 }
 
-/// Reports when the certificates in use expire. Also checks for renewed files, which the next call reports: otherwise
-/// only handshakes notice them.
+/// Updates the certificate expiry metrics. Also starts a background check for renewed certificate files, which otherwise only
+/// handshakes trigger. Its result shows up in the next call.
 fn report_certificates(context: &RelayContext) {
     let expiry = &context.metrics.tls_certificate_expiry;
     match context.tls.in_use() {

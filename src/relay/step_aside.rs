@@ -1,6 +1,7 @@
-//! Lets a link pass unchanged that a sidecar with a guessed config would otherwise refuse for good.
+//! Passes a link through unchanged if a sidecar with a guessed config would otherwise refuse it forever.
 //!
-//! Such a link is first refused for a while, because the cause may be a server that is starting, or a secret that has just changed.
+//! Such a link is still refused for a short while first, because the cause may be a server that is starting up or a secret that
+//! has just been rotated.
 
 use std::{
     sync::atomic::{AtomicBool, Ordering::Relaxed},
@@ -9,12 +10,12 @@ use std::{
 
 use parking_lot::Mutex;
 
-/// Time for which failures must go on.
+/// How long failures must persist before the relay gives up and passes links through.
 const PATIENCE: Duration = Duration::from_secs(4);
-/// Time without a failure after which the earlier ones no longer count.
+/// A gap of this length between failures starts a new streak.
 const GAP_MAX: Duration = Duration::from_secs(60);
 
-/// Failures in a row.
+/// A run of consecutive failures, with the times of the first and the latest.
 #[derive(Clone, Copy, Debug)]
 pub struct Streak {
     first: Instant,
@@ -22,7 +23,7 @@ pub struct Streak {
 }
 
 impl Streak {
-    /// Returns the streak that ends with a failure `now`.
+    /// Extends the previous streak with a failure at `now`, or starts a new streak.
     pub fn after(previous: Option<Self>, now: Instant) -> Self {
         let first = previous.filter(|streak| streak.is_current(now)).map_or(now, |streak| streak.first);
         Self { first, last: now }
@@ -48,7 +49,7 @@ impl StepAside {
         self.is_allowed.store(true, Relaxed);
     }
 
-    /// Returns whether to give up after these failures.
+    /// Returns whether these failures have lasted long enough to give up and pass the link through.
     pub fn is_due(&self, failures: Option<Streak>) -> bool {
         self.is_allowed.load(Relaxed) && failures.is_some_and(|streak| streak.is_lasting(Instant::now()))
     }
@@ -58,7 +59,8 @@ impl StepAside {
         *failures = Some(Streak::after(*failures, Instant::now()));
     }
 
-    /// Returns whether the servers are to negotiate TLS with each other, if they use it.
+    /// Returns whether TLS has been failing long enough that the sidecar should stop terminating it and let the servers negotiate
+    /// it end to end.
     pub fn is_due_for_tls(&self) -> bool {
         self.is_allowed.load(Relaxed) && self.is_due(*self.tls_failures.lock())
     }

@@ -1,13 +1,13 @@
-//! Saved stream states: the data with which a translator lets a replica resume its stream after a reconnect.
+//! Saved stream states, which a translator uses to let a replica resume its stream after reconnecting.
 //!
-//! Each pair of a stream and a follower has one file. A save writes a temporary file and renames it; while the link
-//! runs, more is appended. Appended data survives a crash of the process, but not of the host, and translators allow
-//! for that. A file that can't be read counts as an empty state, which no translator accepts as a valid one.
+//! There is one file per stream and replica. A save writes a temporary file and renames it, and further data is appended while
+//! the link runs. Appended data survives a process crash but not a host crash, which translators must tolerate. An unreadable
+//! file is treated as an empty state, which no translator accepts as valid.
 //!
-//! Format: 8 bytes `SEGUEST2` (format and version), then frames. A frame is the length of its content (u32 BE), the
-//! CRC-64/NVME of the content (u64 BE), and the content. The first frame holds the stream's name and the follower's
-//! name, each after its length (u16 BE), and then the state. Each other frame holds one appended piece. Reading stops
-//! at the first frame that is cut off or damaged.
+//! Format: the 8 bytes `SEGUEST2` (format and version), followed by frames. A frame consists of the content length (u32 BE), the
+//! content's CRC-64/NVME (u64 BE), and the content. The first frame holds the stream name and the replica name, each prefixed
+//! with its length (u16 BE), followed by the state. Each later frame holds one appended piece. Reading stops at the first
+//! truncated or corrupt frame.
 
 use std::{
     collections::HashMap,
@@ -26,25 +26,27 @@ use segue_core::StreamKey;
 const MAGIC: &[u8; 8] = b"SEGUEST2";
 const FRAME_HEAD_BYTES: usize = 12;
 const SUFFIX: &str = "stream";
-/// Largest number of files; beyond it the oldest are deleted. A follower whose state is gone gets a full sync.
+/// Maximum number of state files. Beyond this, the oldest are deleted, and their replicas will need a full sync.
 pub const FILES_MAX: usize = 1024;
-/// Size beyond which a file is not read.
+/// Maximum size of a state file. A larger file is treated as unreadable.
 pub const FILE_BYTES_MAX: u64 = 16 << 20;
-/// Size up to which a state that can't be written is kept in memory. At most [`FILES_MAX`] are kept.
+/// Maximum size of a state that is kept in memory when it can't be written to disk. At most [`FILES_MAX`] such states are kept.
 pub const UNWRITTEN_BYTES_MAX: usize = 64;
 
-/// The directory of saved states.
+/// The directory of saved stream states.
 #[derive(Debug)]
 pub struct StreamStates {
     dir: PathBuf,
     files_max: usize,
-    /// Small states that could not be written to disk. A link may end only so that the next one starts from its new
-    /// state; without that state, the next link would end for the same reason. The lock also serializes writers,
-    /// because two links of one follower may end at the same time.
+    /// Small states that could not be written to disk. A link may close just so that the next one starts from its new state, and
+    /// without that state the next link would close for the same reason. The lock also serializes writers, because two links of
+    /// the same replica may close concurrently.
     unwritten: Mutex<HashMap<PathBuf, Bytes>>,
 }
 
 impl StreamStates {
+    /// Opens the state directory, creating it if necessary.
+    ///
     /// # Errors
     /// The directory can't be created.
     pub fn open(dir: &Path) -> io::Result<Self> {
@@ -57,11 +59,12 @@ impl StreamStates {
         Ok(Self { dir: dir.to_owned(), files_max: FILES_MAX, unwritten: Mutex::default() })
     }
 
-    /// Saves a state. It is on disk when this returns. Earlier journals of it no longer have an effect.
+    /// Durably saves a state and returns a journal for appending to it. Writes to earlier journals for the same key no longer
+    /// have any effect.
     ///
     /// # Errors
-    /// The system's own. Then the earlier state, if any, is still on disk; a small new state is kept in memory and
-    /// outranks it.
+    /// An I/O operation fails. Any earlier state then remains on disk, but a small new state is kept in memory and takes
+    /// precedence over it.
     pub fn save(&self, key: &StreamKey, state: &[u8]) -> io::Result<Journal> {
         let file = self.file(key);
         let mut unwritten = self.unwritten();
@@ -79,7 +82,8 @@ impl StreamStates {
         Ok(Journal { file })
     }
 
-    /// Returns the state with everything that was appended to it: empty if it can't be read, `None` if there is none.
+    /// Loads a state, including everything appended to it. Returns `None` if there is no saved state, and an empty state if the
+    /// file is unreadable.
     pub fn load(&self, key: &StreamKey) -> Option<Bytes> {
         let file = self.file(key);
         if let Some(state) = self.unwritten().get(&file) {
@@ -98,8 +102,10 @@ impl StreamStates {
         Some(state.unwrap_or_default())
     }
 
+    /// Deletes a saved state, if there is one.
+    ///
     /// # Errors
-    /// The system's own. A missing state is not an error.
+    /// The file exists but can't be removed.
     pub fn delete(&self, key: &StreamKey) -> io::Result<()> {
         let file = self.file(key);
         self.unwritten().remove(&file);
@@ -110,8 +116,8 @@ impl StreamStates {
         self.unwritten.lock()
     }
 
-    /// Returns the path of a state's file. It is named by a checksum, because the names of stream and follower may
-    /// contain any character; the file itself holds both names.
+    /// Returns the path of a state's file. The file name is a checksum, because stream and replica names may contain any
+    /// character. Both names are stored inside the file.
     fn file(&self, key: &StreamKey) -> PathBuf {
         let mut names = key.stream.clone().into_bytes();
         names.push(0);
@@ -132,17 +138,17 @@ impl StreamStates {
     }
 }
 
-/// An open file of a state, to append to.
+/// An open state file that can be appended to.
 #[derive(Debug)]
 pub struct Journal {
     file: fs::File,
 }
 
 impl Journal {
-    /// Appends to the state. Survives a crash of the process once this has returned.
+    /// Appends to the state. Once this returns, the data survives a process crash.
     ///
     /// # Errors
-    /// The system's own. The file is then emptied if possible, so that its state counts as unreadable.
+    /// The write fails. The file is then truncated if possible, so that its state is treated as unreadable.
     pub fn append(&mut self, bytes: &[u8]) -> io::Result<()> {
         let mut framed = BytesMut::with_capacity(bytes.len() + FRAME_HEAD_BYTES);
         put_frame(&mut framed, bytes)?;
@@ -192,7 +198,7 @@ fn decode(key: &StreamKey, mut file: Bytes) -> Option<Bytes> {
     Some(state.freeze())
 }
 
-/// Removes and returns the content of the next frame, unless that is cut off or damaged.
+/// Consumes the next frame and returns its content, or `None` if it is truncated or corrupt.
 fn take_frame(file: &mut Bytes) -> Option<Bytes> {
     if file.len() < FRAME_HEAD_BYTES {
         return None;
@@ -202,7 +208,7 @@ fn take_frame(file: &mut Bytes) -> Option<Bytes> {
     (crc_fast::checksum(Crc64Nvme, &content) == checksum).then_some(content)
 }
 
-/// Entry point of the fuzz target `answers`: reads a file, and a whole state with the same bytes appended.
+/// Entry point for the `answers` fuzz target: decodes the input as a state file, and again as trailing data after a valid state.
 pub fn fuzz_file(file: &[u8]) {
     let key = StreamKey { stream: "a".into(), follower: "n2".into() };
     drop(decode(&key, Bytes::copy_from_slice(file)));

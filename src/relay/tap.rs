@@ -1,5 +1,5 @@
-//! Shows operators what is translated on live links. Nothing is copied while nobody watches, and no link ever waits for an
-//! operator.
+//! Taps, which let operators watch the translation on live links. Messages are only copied while a tap is open, and a slow tap
+//! never blocks a link.
 
 use std::{
     sync::{
@@ -16,19 +16,19 @@ use segue_core::{PeerName, TappedMessage, TappedWord};
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
-/// Most operators who can watch at the same time.
+/// Maximum number of taps that can be open at once.
 const TAPS_MAX: usize = 4;
-/// Most messages that wait for an operator. Further ones are dropped and counted.
+/// Maximum number of messages queued for one tap. Further messages are dropped and counted.
 const QUEUE_MESSAGES_MAX: usize = 256;
 
-/// The operators who watch the links.
+/// The set of open taps.
 #[derive(Default)]
 pub struct Taps {
     is_open: AtomicBool,
     open: Mutex<Vec<OpenTap>>,
 }
 
-/// Selection of the messages that an operator wants to see. What is `None` selects all.
+/// Selects the messages that a tap receives. A field that is `None` matches everything.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TapFilter {
     pub link: Option<u64>,
@@ -42,7 +42,7 @@ struct OpenTap {
     dropped: Arc<AtomicU64>,
 }
 
-/// A message with its place and time.
+/// A tapped message, with its timestamp, link and peer.
 struct Seen {
     at_unix_ms: u64,
     link: u64,
@@ -50,25 +50,25 @@ struct Seen {
     message: TappedMessage,
 }
 
-/// The messages for one operator, until it is dropped.
+/// An operator's stream of tapped messages. Dropping it closes the tap.
 pub struct Tap {
     messages: mpsc::Receiver<Arc<Seen>>,
     dropped: Arc<AtomicU64>,
     shows_values: bool,
-    /// Cancelled once the selected link has ended.
+    /// Cancelled once the link selected by the filter has closed.
     ended: Option<CancellationToken>,
 }
 
 impl Taps {
-    /// Returns whether anybody watches. Links ask before they translate.
+    /// Returns whether any tap is open. Links check this before translating.
     pub fn is_open(&self) -> bool {
         self.is_open.load(Relaxed)
     }
 
-    /// Lets an operator watch from now on. `ended` is cancelled once there will be no more messages.
+    /// Opens a tap. `ended` must be cancelled once no more messages can arrive.
     ///
     /// # Errors
-    /// Too many watch already.
+    /// Too many taps are already open.
     pub fn add(
         &self,
         filter: TapFilter,
@@ -88,7 +88,7 @@ impl Taps {
         Ok(Tap { messages, dropped, shows_values, ended })
     }
 
-    /// Gives a message to all who want to see it.
+    /// Delivers a message to every tap whose filter matches it.
     pub fn send(&self, link: u64, peer: Option<PeerName>, message: TappedMessage) {
         let at_unix_ms = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis();
         let at_unix_ms = u64::try_from(at_unix_ms).unwrap_or(u64::MAX);
@@ -114,7 +114,7 @@ impl TapFilter {
 }
 
 impl Tap {
-    /// Returns the next line, or `None` if there will be no more.
+    /// Polls for the tap's next output line. Returns `None` at the end of the stream.
     pub fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<Option<TapLine>> {
         let dropped = self.dropped.swap(0, Relaxed);
         if dropped > 0 {
@@ -124,7 +124,7 @@ impl Tap {
         Poll::Ready(seen.map(|seen| TapLine::Message(self.line(&seen))))
     }
 
-    /// Returns whether the selected link has ended.
+    /// Returns whether the link selected by the filter has closed.
     pub fn is_over(&self) -> bool {
         self.ended.as_ref().is_some_and(CancellationToken::is_cancelled)
     }

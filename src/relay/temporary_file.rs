@@ -1,4 +1,4 @@
-//! The file that keeps temporary settings of the translation over a restart of the sidecar.
+//! The file that persists temporary translation settings across sidecar restarts.
 
 use std::{
     io,
@@ -13,22 +13,22 @@ use super::setting::Term;
 
 const FILE: &str = "translation-temporary.json";
 
-/// Content of the file.
+/// The JSON format of the temporary settings file.
 #[derive(Debug, Serialize, Deserialize)]
 struct Content {
-    /// ID of the start of the host to which the times refer.
+    /// The kernel's boot ID, which identifies the boot that the expiry times are relative to.
     boot: Option<String>,
     settings: Vec<SavedSetting>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SavedSetting {
-    /// Peer that the setting concerns, or `None` for the node.
+    /// The peer that the setting applies to, or `None` for the whole node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub peer: Option<String>,
     pub name: SettingName,
     pub value: String,
-    /// Milliseconds from the start of the host to the end of the setting.
+    /// When the setting expires, in milliseconds since the host booted.
     end_ms: u64,
     pub who: String,
     forced: bool,
@@ -73,8 +73,8 @@ impl TemporaryFile {
         Self { dir: dir.to_owned() }
     }
 
-    /// Returns the saved settings, and whether the host has run without a break since they were saved. Only then it is
-    /// known how much of their time is left.
+    /// Returns the saved settings, and whether they were saved during the current boot. After a reboot, their remaining time is
+    /// unknown.
     ///
     /// # Errors
     /// The file can't be read.
@@ -87,7 +87,7 @@ impl TemporaryFile {
     /// Replaces the saved settings.
     ///
     /// # Errors
-    /// The system's own. The settings would end with the process.
+    /// An I/O operation fails, in which case the settings won't survive a restart.
     pub fn save(&self, settings: Vec<SavedSetting>) -> io::Result<()> {
         let file = self.dir.join(FILE);
         if settings.is_empty() {

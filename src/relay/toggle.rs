@@ -1,4 +1,4 @@
-//! Applies an operator's settings of the translation while links are up.
+//! Applies an operator's changes to the translation settings while links are up.
 
 use std::{sync::Arc, time::Duration};
 
@@ -15,10 +15,10 @@ use super::{
     status,
 };
 
-/// Time between two checks whether a temporary setting is over.
+/// Interval between checks for expired temporary settings.
 const TERM_CHECK_PERIOD: Duration = Duration::from_secs(1);
 
-/// Reasons to refuse a change of the translation.
+/// Why a change to the translation settings was rejected.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ChangeError {
     #[error("{0}")]
@@ -28,7 +28,7 @@ pub enum ChangeError {
 }
 
 impl ChangeError {
-    /// Says that these peers can't read untranslated content.
+    /// Builds the error for a change that would disconnect these peers, which can't read untranslated content.
     pub fn breaks_links_of(dependants: &[PeerName]) -> Self {
         Self::WouldBreak(format!(
             "{} of an older release would lose its link; upgrade it first, or force the change",
@@ -36,7 +36,7 @@ impl ChangeError {
         ))
     }
 
-    /// Says that content was omitted for these peers, which `loss = "refuse"` does not allow.
+    /// Builds the error for switching to `loss = "refuse"` although content has already been dropped for these peers.
     pub fn refuses_links_of(lacking: &[PeerName]) -> Self {
         Self::WouldBreak(format!(
             "content was omitted on the link with {}, which would be refused as long as the master has such content; upgrade \
@@ -46,10 +46,10 @@ impl ChangeError {
     }
 }
 
-/// Changes the translation's settings, and ends the links that the change concerns.
+/// Changes the translation settings and closes the affected links.
 ///
 /// # Errors
-/// A value is not valid, or a peer of an older release would lose its link and the change is not forced.
+/// A value is invalid, or the change is not forced and would disconnect a peer that runs an older release.
 pub fn set_translation(
     context: &RelayContext,
     change: TranslationChange,
@@ -69,11 +69,11 @@ pub fn set_translation(
     Ok(status::translation(context))
 }
 
-/// Does the same for an operator of this node, who is also asked before losses are refused that a peer already has. All nodes follow
-/// what they have agreed on, and their configs, without that question.
+/// Like [`set_translation`], but for a change made directly by an operator. Unless forced, it also rejects switching to `loss =
+/// "refuse"` for a peer that already has losses. Changes that come from the agreed state or from the config skip this check.
 ///
 /// # Errors
-/// As [`set_translation`].
+/// Same as [`set_translation`].
 pub fn set_by_operator(
     context: &RelayContext,
     change: TranslationChange,
@@ -87,7 +87,7 @@ pub fn set_by_operator(
     set_translation(context, change)
 }
 
-/// Checks that a change refuses no losses that an older server already has.
+/// Checks that a change doesn't switch to `loss = "refuse"` for an older server that already has losses.
 fn check_losses(context: &RelayContext, change: &TranslationChange) -> Result<(), ChangeError> {
     let before = context.sessions.translation.settings();
     let mut after = Settings::clone(&before);
@@ -98,7 +98,7 @@ fn check_losses(context: &RelayContext, change: &TranslationChange) -> Result<()
     if refused.is_empty() { Ok(()) } else { Err(ChangeError::refuses_links_of(&refused)) }
 }
 
-/// Checks that no peer of an older release loses its link by a change.
+/// Checks that a change won't break the link of a peer that runs an older release.
 fn check_links(
     context: &RelayContext,
     before: &Settings,
@@ -117,15 +117,15 @@ fn check_links(
     unreadable_without(context, changed).map_or(Ok(()), |why| Err(ChangeError::WouldBreak(why)))
 }
 
-/// Checks a change. It may name the peers that the config or an open link has.
+/// Parses and validates a change. It may refer to any peer that is configured or has an open link.
 fn parse(context: &RelayContext, change: &TranslationChange) -> Result<ChangedSettings, ChangeError> {
     ChangedSettings::parse(change, context.protocol(), &context.peer_names()).map_err(ChangeError::Invalid)
 }
 
-/// Changes what holds once the temporary settings have ended.
+/// Changes the permanent settings, which apply once any temporary ones have expired.
 ///
 /// # Errors
-/// A value is not valid.
+/// A value is invalid.
 pub fn set_lasting(context: &RelayContext, change: &TranslationChange) -> Result<(), ChangeError> {
     let changed = parse(context, change)?;
     let before = context.sessions.translation.settings();
@@ -134,7 +134,7 @@ pub fn set_lasting(context: &RelayContext, change: &TranslationChange) -> Result
     Ok(())
 }
 
-/// Ends each temporary setting of the translation at its time.
+/// Background task that removes temporary translation settings as they expire.
 pub async fn watch_temporary(context: Arc<RelayContext>, stop: CancellationToken) {
     let watch = async {
         loop {
@@ -146,7 +146,7 @@ pub async fn watch_temporary(context: Arc<RelayContext>, stop: CancellationToken
     stop.run_until_cancelled(watch).await;
 }
 
-/// Ends these temporary settings. A mode that peers depend on stays, unless its end was forced.
+/// Removes the temporary settings selected by `is_over`. A mode that peers depend on is kept, unless it was set with force.
 pub fn end_temporary(context: &RelayContext, is_over: impl Fn(&Term) -> bool) {
     let translation = &context.sessions.translation;
     let before = translation.settings();
@@ -158,7 +158,7 @@ pub fn end_temporary(context: &RelayContext, is_over: impl Fn(&Term) -> bool) {
     end_changed_links(context, &before);
 }
 
-/// Ends the links that a change of the settings concerns, so that they open again under the new ones.
+/// Closes the links affected by a settings change, so that they reconnect under the new settings.
 fn end_changed_links(context: &RelayContext, before: &Settings) {
     context.sessions.refusals.clear();
     for link in context.links.all() {
@@ -166,7 +166,7 @@ fn end_changed_links(context: &RelayContext, before: &Settings) {
     }
 }
 
-/// Names a peer that may get what it can't read without one of these rules, or returns `None`.
+/// If disabling these rules could send a peer content that it can't read, returns a message identifying the peer and the rule.
 fn unreadable_without(context: &RelayContext, changed: &ChangedSettings) -> Option<String> {
     let rules = changed.without_rules.as_ref().filter(|rules| !rules.is_empty())?;
     let directory = &context.directory;
@@ -186,7 +186,7 @@ fn unreadable_without(context: &RelayContext, changed: &ChangedSettings) -> Opti
     })
 }
 
-/// Returns the peers that can't replicate with this node's server without translation, whether they are linked or not.
+/// Returns the peers that need translation to replicate with the local server, whether or not they are currently connected.
 fn dependants(context: &RelayContext) -> Vec<PeerName> {
     let directory = &context.directory;
     let links = context.links.all();
@@ -208,7 +208,7 @@ fn dependants(context: &RelayContext) -> Vec<PeerName> {
     names
 }
 
-/// Returns the linked peers on whose links content was omitted for an older server.
+/// Returns the connected peers whose links have dropped content that an older server can't hold.
 pub fn lacking(context: &RelayContext) -> Vec<PeerName> {
     let (own, lost) = (context.directory.own_name(), context.sessions.losses.peers());
     let links = context.links.all();
@@ -223,8 +223,8 @@ pub fn lacking(context: &RelayContext) -> Vec<PeerName> {
     peers
 }
 
-/// Returns whether the receiver of a link can't read its bytes untranslated. A link can also be translated only because an
-/// operator or an upgrade has named an older release than the receiver's.
+/// Returns whether a link's receiver actually needs translation to read the stream. A link may also be translated merely because
+/// an operator or an upgrade pinned it to a release older than the receiver's.
 fn needs_translation(context: &RelayContext, link: &Link) -> bool {
     let info = link.info();
     let is_for_receiver = info.receiver().is_none_or(|receiver| info.target.as_ref() == Some(receiver));

@@ -1,7 +1,7 @@
-//! The translation's settings while the sidecar runs, and the release that an upgrade pins the links to.
+//! The runtime translation settings, and the release that an upgrade pins the links to.
 //!
-//! The leader of an upgrade sends the pin again after each start. Until then it comes from a file, so that a restarted
-//! sidecar opens no link for a newer release than before.
+//! The upgrade's leader resends the pin after each sidecar start. Until then, the pin is read from a file, so that a restarted
+//! sidecar never opens a link for a newer release than before.
 
 use std::{collections::VecDeque, io, path::Path, sync::Arc, time::Duration};
 
@@ -21,7 +21,7 @@ use super::{
     temporary_file::TemporaryFile,
 };
 
-/// An operator's settings and an upgrade's pin.
+/// The operator's translation settings and the current upgrade's pin.
 #[derive(Debug)]
 pub struct Translation {
     inner: Mutex<Inner>,
@@ -32,19 +32,19 @@ pub struct Translation {
 
 #[derive(Debug)]
 struct Inner {
-    /// Shared with the links, which compare it with later ones.
+    /// The current settings. Each link keeps a reference to its snapshot, in order to detect later changes.
     settings: Arc<Settings>,
-    /// Set while an upgrade runs.
+    /// The pin of the upgrade in progress, if any.
     pin: Option<ReleasePin>,
-    /// The content that the pinned release can't hold, once there was some. The pin has no effect from then on.
+    /// Describes the first content seen that the pinned release can't hold. Once this is set, the pin no longer applies.
     exceeded_by: Option<String>,
-    /// The operator rolls an upgrade back and has accepted its losses.
+    /// True during a rollback whose losses the operator has accepted.
     accepts_losses: bool,
-    /// Newest first.
+    /// Recent changes to the settings, newest first.
     changes: VecDeque<TranslationAuditEntry>,
 }
 
-/// Author of a change and the circumstances, for the records.
+/// The author and circumstances of a change, for the audit log.
 struct Record {
     peer: Option<PeerName>,
     who: String,
@@ -54,13 +54,15 @@ struct Record {
 }
 
 impl Record {
-    /// Describes a change that nobody has asked for at this moment.
+    /// Creates a record for a change that Segue made on its own, such as an expiry.
     fn own(reason: String) -> Self {
         Self { peer: None, who: "segue".to_owned(), reason: Some(reason), forced: false, for_s: None }
     }
 }
 
 impl Translation {
+    /// Initializes the settings from the config, and restores any saved pin.
+    ///
     /// # Errors
     /// The saved pin can't be read.
     pub fn new(configured: &config::Translation, state_dir: &Path) -> io::Result<Self> {
@@ -88,17 +90,17 @@ impl Translation {
         })
     }
 
-    /// Returns the settings as operators made them.
+    /// Returns the operator's settings, without an upgrade's pin applied.
     pub fn settings(&self) -> Arc<Settings> {
         self.inner.lock().settings.clone()
     }
 
-    /// Returns true if an operator has switched the translation off, so that bytes of any protocol may pass.
+    /// Returns whether an operator has turned translation off, in which case links may carry any protocol.
     pub fn is_off(&self) -> bool {
         self.inner.lock().settings.of(None).mode == Mode::Off
     }
 
-    /// Returns the settings for a new link with this peer. An operator's own mode outranks an upgrade's pin.
+    /// Returns the effective settings for a new link with this peer. A mode set by an operator overrides an upgrade's pin.
     pub fn effective(&self, peer: Option<&PeerName>) -> TranslationSettings {
         let Inner { settings, pin, exceeded_by, accepts_losses, .. } = &*self.inner.lock();
         let settings = settings.of(peer);
@@ -115,15 +117,15 @@ impl Translation {
         }
     }
 
-    /// Returns the release that an open upgrade comes from, unless an operator's mode overrides its pin for this peer.
+    /// Returns the source release of the upgrade in progress, unless an operator's mode overrides its pin for this peer.
     pub fn governing_pin(&self, peer: Option<&PeerName>) -> Option<Release> {
         let inner = self.inner.lock();
         let is_automatic = matches!(inner.settings.of(peer).mode, Mode::Auto | Mode::Shadow(_));
         inner.pin.as_ref().filter(|_| is_automatic).map(|pin| pin.release.clone())
     }
 
-    /// Ends the effect of an upgrade's pin, because the pinned release can't hold `content`. Returns the release, or
-    /// `None` if the pin had no effect already.
+    /// Suspends an upgrade's pin because the pinned release can't hold `content`. Returns that release, or `None` if no pin was
+    /// in effect.
     pub fn exceed_pin(&self, content: &str) -> Option<Release> {
         let mut inner = self.inner.lock();
         let release = inner.pin.as_ref().filter(|_| inner.exceeded_by.is_none())?.release.clone();
@@ -131,16 +133,16 @@ impl Translation {
         Some(release)
     }
 
-    /// Returns the release that a rollback would lead to, and the content by which its pin has lost its effect, if the shadow
-    /// translation of a link with this peer is for it and not for an operator.
+    /// If the pin has been exceeded, returns the release that a rollback would return to and the content that exceeded it.
+    /// Returns `None` if an operator has set a mode for this peer, since the link then doesn't track rollback losses.
     pub fn way_back(&self, peer: Option<&PeerName>) -> Option<(Release, String)> {
         let inner = self.inner.lock();
         let (pin, content) = inner.pin.as_ref().zip(inner.exceeded_by.as_ref())?;
         (inner.settings.of(peer).mode == Mode::Auto).then(|| (pin.release.clone(), content.clone()))
     }
 
-    /// Lets new links omit what an older release can't hold, while the operator rolls an upgrade back whose losses
-    /// are accepted.
+    /// Allows or forbids new links to drop content that an older release can't hold. It is allowed during a rollback whose losses
+    /// the operator has accepted.
     pub fn accept_losses(&self, accepts_losses: bool) {
         self.inner.lock().accepts_losses = accepts_losses;
     }
@@ -194,12 +196,12 @@ impl Translation {
         self.record(&mut inner, Record { peer, who, reason, forced, for_s }, at_unix_s);
     }
 
-    /// Applies a change to what holds once the temporary settings have ended.
+    /// Changes the permanent settings, which apply once any temporary ones have expired.
     pub fn set_lasting(&self, changed: ChangedSettings) {
         Arc::make_mut(&mut self.inner.lock().settings).set_lasting(changed);
     }
 
-    /// Continues with the temporary settings of the process before this one, for the rest of their time.
+    /// Restores the previous process's temporary settings for the remainder of their duration.
     pub fn restore_temporary(&self, at_unix_s: u64) {
         let (saved, is_same_boot) = self.temporary_file.load().unwrap_or_else(|error| {
             tracing::error!(%error, "the temporary settings of the translation have ended early: set them again");
@@ -221,7 +223,7 @@ impl Translation {
         self.save_temporary(&inner);
     }
 
-    /// Ends the temporary settings that are over. A mode that `dependants` need stays until the next change.
+    /// Removes the expired temporary settings. A mode that `dependants` rely on is made permanent instead.
     pub fn end_temporary(&self, is_over: impl Fn(&Term) -> bool, dependants: &[PeerName], at_unix_s: u64) {
         let mut inner = self.inner.lock();
         for Ended { peer, who, dependants } in Arc::make_mut(&mut inner.settings).end(is_over, dependants) {
@@ -245,18 +247,18 @@ impl Translation {
         }
     }
 
-    /// Returns the newest recorded changes, newest first, and whether there are older ones.
+    /// Returns the most recent entries of the audit log, newest first, and whether older ones exist.
     ///
     /// # Errors
-    /// The file of the records can't be read.
+    /// The audit log can't be read.
     pub fn recorded_changes(&self, entries_max: usize) -> io::Result<(Vec<TranslationAuditEntry>, bool)> {
         self.audit_file.newest(entries_max)
     }
 
-    /// Saves the pin, so that it outlives the process.
+    /// Saves the pin so that it survives a restart.
     ///
     /// # Errors
-    /// The system's own; the next call tries again.
+    /// An I/O operation fails. The next call retries.
     pub fn save_pin(&self, pin: Option<&ReleasePin>) -> io::Result<()> {
         let exceeded_by = {
             let inner = self.inner.lock();
@@ -265,7 +267,7 @@ impl Translation {
         self.pin_file.save(pin.map(|pin| KeptPin { pin: pin.clone(), exceeded_by }))
     }
 
-    /// Applies the pin and records who asked for it. Returns false if it was applied already.
+    /// Sets or clears the pin and records who requested it. Returns false if nothing changed.
     pub fn set_pin(&self, pin: Option<ReleasePin>, who: &str, at_unix_s: u64) -> bool {
         let mut inner = self.inner.lock();
         if inner.pin == pin {
@@ -284,7 +286,7 @@ impl Translation {
         true
     }
 
-    /// Records a change, with the settings in force after it.
+    /// Writes a change to the audit log, together with the resulting settings.
     fn record(&self, inner: &mut Inner, record: Record, at_unix_s: u64) {
         let Record { peer, who, reason, forced, for_s } = record;
         let TranslationSettings { mode, loss, without_rules } = inner.settings.of(peer.as_ref());

@@ -1,6 +1,6 @@
-//! Pins the links to the release that an upgrade comes from, until the upgrade is finalized.
+//! Pins the links to an upgrade's source release until the upgrade is finalized.
 //!
-//! Where a pin makes no difference to a link, the link stays.
+//! Links that the pin doesn't affect stay open.
 
 use std::sync::{Arc, atomic::Ordering::Relaxed};
 
@@ -13,30 +13,30 @@ use super::{
     pin_file::ReleasePin,
 };
 
-/// Pins all links to a release, or unpins them. The links concerned end once no snapshot is under way on them, and the
-/// servers connect again. `who` is for the records.
+/// Pins all links to a release, or unpins them if `release` is `None`. Affected links are closed once they have no snapshot in
+/// progress, and the servers reconnect. `who` is recorded in the audit log.
 ///
-/// A call that changes nothing costs little; any other one waits for the disk.
+/// This is cheap if nothing changes. Otherwise it blocks on a disk write.
 pub fn pin_release(context: &Arc<RelayContext>, release: Option<Release>, who: &str) {
     if set_pin(context, release, who) {
         end_outdated(context, |_| true);
     }
 }
 
-/// Unpins all links, but keeps each replication link until [`reconnect_replica`] is called for its replica.
+/// Unpins all links, but keeps each replication link open until [`reconnect_replica`] is called for its replica.
 pub fn unpin(context: &Arc<RelayContext>, who: &str) {
     if set_pin(context, None, who) {
         end_outdated(context, |link| !link.is_replication());
     }
 }
 
-/// Ends the links of this replica that would be decided for another release now, as [`pin_release`] does.
+/// Closes this replica's links if their target release is out of date, in the same way as [`pin_release`].
 pub fn reconnect_replica(context: &Arc<RelayContext>, replica: Option<PeerName>) {
     end_outdated(context, move |link| link.is_replication() && link.info().dialer.name == replica);
 }
 
-/// Unpins all links, because a server sends content that the pinned release can't hold and the receiver can. The loss is
-/// counted for a rollback.
+/// Unpins all links because a server sent content that the receiver can hold but the pinned release can't. The content is
+/// recorded as a rollback loss.
 pub fn exceed_pin(context: &Arc<RelayContext>, link: &Link, loss: &Loss) {
     if let Some(release) = yield_pin(context, &loss.to_string(), Some(link.id)) {
         let peer = link.peer(context.directory.own_name());
@@ -44,8 +44,8 @@ pub fn exceed_pin(context: &Arc<RelayContext>, link: &Link, loss: &Loss) {
     }
 }
 
-/// Unpins all links, because upgraded nodes have content that the pinned release can't hold. Returns that release, or
-/// `None` if the pin had no effect already. `link` is the ID of the link that carries the content, if it is one of this node.
+/// Unpins all links because upgraded nodes have content that the pinned release can't hold. Returns that release, or `None` if no
+/// pin was in effect. `link` is the ID of the link that carried the content, if it passes through this node.
 pub fn yield_pin(context: &Arc<RelayContext>, content: &str, link: Option<u64>) -> Option<Release> {
     let release = context.sessions.translation.exceed_pin(content)?;
     tracing::warn!(link, %release, content,
@@ -55,7 +55,7 @@ pub fn yield_pin(context: &Arc<RelayContext>, content: &str, link: Option<u64>) 
     Some(release)
 }
 
-/// Saves and sets the pin. Returns false if it was set already.
+/// Saves and applies the pin. Returns false if nothing changed.
 fn set_pin(context: &RelayContext, release: Option<Release>, who: &str) -> bool {
     let translation = &context.sessions.translation;
     let pin = release.map(|release| ReleasePin { release, who: who.to_owned() });
@@ -86,7 +86,7 @@ fn end_outdated(context: &Arc<RelayContext>, is_concerned: impl Fn(&Link) -> boo
     });
 }
 
-/// Checks a link that has just been decided: ends it if the pin has changed since it opened, and warns if it can't be
+/// Checks a link that has just received its verdict: closes it if the pin has changed since it opened, and warns if it can't be
 /// pinned.
 pub fn check_pin(context: &RelayContext, link: &Link) {
     if is_outdated(context, link) {
@@ -101,8 +101,8 @@ pub fn check_pin(context: &RelayContext, link: &Link) {
     }
 }
 
-/// Returns true if this link was decided for another release than it would be now, or counts what a rollback would lose although
-/// none is possible any more.
+/// Returns whether a link was set up for a different target release than a new link would get, or is still counting rollback
+/// losses although a rollback is no longer possible.
 pub fn is_outdated(context: &RelayContext, link: &Link) -> bool {
     let peer = link.peer(context.directory.own_name());
     if link.counts_way_back.load(Relaxed) && context.sessions.translation.way_back(peer.as_ref()).is_none() {
@@ -130,8 +130,7 @@ pub fn is_outdated(context: &RelayContext, link: &Link) -> bool {
     !is_for_target && (verdict, &verdict_now) != (&Verdict::Same, &Verdict::Same)
 }
 
-/// Returns the release that this link should be pinned to and can't be, because it has nothing in common with the
-/// receiver's.
+/// Returns the pinned release if this link can't be pinned to it, because it shares no common release with the receiver.
 pub fn unpinnable(context: &RelayContext, link: &Link) -> Option<Release> {
     let peer = link.peer(context.directory.own_name());
     let info = link.info();
@@ -143,8 +142,7 @@ pub fn unpinnable(context: &RelayContext, link: &Link) -> Option<Release> {
     }
 }
 
-/// Returns the release that a new link to such a receiver would be translated for, or `None` where an operator has set
-/// the mode.
+/// Returns the target release that a new link to `receiver` would be translated for, or `None` if an operator has set the mode.
 fn target(context: &RelayContext, peer: Option<&PeerName>, receiver: &Release) -> Option<Release> {
     match context.sessions.translation.effective(peer).mode {
         Mode::Auto | Mode::Shadow(_) => Some(receiver.clone()),

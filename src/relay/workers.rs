@@ -1,7 +1,7 @@
-//! The threads that links run on. Each has a runtime of its own, and a link never changes its thread.
+//! The worker threads that links run on. Each has its own single-threaded runtime, and a link never moves between threads.
 //!
-//! A runtime with several threads would wake a second one whenever a task is ready. For messages of a few bytes, that
-//! costs more than copying them.
+//! A multi-threaded runtime would wake a second thread whenever a task becomes ready. For messages of a few bytes, that costs
+//! more than copying them.
 
 use std::{
     io,
@@ -16,13 +16,14 @@ use std::{
 use tokio::runtime::{self, Handle};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-/// Number of connections in a row, each within [`BURST_GAP_MAX`] of the one before, from which a listener is in a burst.
+/// Number of consecutive connections, each within [`BURST_GAP_MAX`] of the previous one, that count as a burst.
 const BURST_CONNECTIONS_MIN: u32 = 32;
 const BURST_GAP_MAX: Duration = Duration::from_millis(10);
-/// Number of links by which a listener's thread may exceed the others in a burst.
+/// During a burst, how many more links the accepting thread may have than the other threads.
 const BURST_SURPLUS_MAX: usize = 16;
 
-/// The rate of a listener's connections. In a burst most of them are short, and waking another thread costs more than it spreads.
+/// Detects bursts of connections on a listener. In a burst most connections are short-lived, so waking another thread costs more
+/// than spreading the load gains.
 #[derive(Default)]
 pub struct Arrivals {
     last: Option<Instant>,
@@ -30,7 +31,7 @@ pub struct Arrivals {
 }
 
 impl Arrivals {
-    /// Counts a connection, and returns the argument for [`Workers::assign_nearby`].
+    /// Records a new connection, and returns the `surplus_max` to pass to [`Workers::assign_nearby`].
     pub fn count(&mut self, now: Instant) -> usize {
         let is_close = self.last.replace(now).is_some_and(|last| now - last <= BURST_GAP_MAX);
         self.in_a_row = if is_close { self.in_a_row.saturating_add(1) } else { 1 };
@@ -38,7 +39,7 @@ impl Arrivals {
     }
 }
 
-/// Threads for links, one for each processor that this process may use. They end when this is dropped.
+/// The worker threads for links, one per CPU available to the process. They stop when this is dropped.
 pub struct Workers {
     all: Arc<[Worker]>,
     _running: DropGuard,
@@ -56,8 +57,10 @@ pub struct WorkerGuard {
 }
 
 impl Workers {
+    /// Starts one worker thread per available CPU.
+    ///
     /// # Errors
-    /// The system can't create a thread, or the files that a runtime needs.
+    /// A thread can't be spawned, or a runtime can't open its file descriptors.
     pub fn start() -> io::Result<Self> {
         let stop = CancellationToken::new();
         let start = |number| {
@@ -77,19 +80,19 @@ impl Workers {
         self.all.len()
     }
 
-    /// Returns once every thread has run a task.
+    /// Liveness check that runs an empty task on every worker thread and waits for them all.
     pub async fn respond(&self) {
         for worker in self.all.iter() {
             let _stopped = worker.runtime.spawn(async {}).await;
         }
     }
 
-    /// Assigns a link to the thread with the fewest links, and preferably to the calling one if several have as few.
+    /// Assigns a link to the thread with the fewest links, preferring the current thread in a tie.
     pub fn assign(&self) -> WorkerGuard {
         self.assign_nearby(0)
     }
 
-    /// Same as [`Self::assign`], but the calling thread may have this many links more than another one.
+    /// Like [`Self::assign`], but prefers the current thread even if it has up to `surplus_max` more links than another.
     pub fn assign_nearby(&self, surplus_max: usize) -> WorkerGuard {
         let here = current_runtime();
         let load = |worker: &Worker| {

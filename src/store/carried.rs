@@ -1,6 +1,7 @@
-//! The interface between a planned switchover and the connections that links carry to the master.
+//! The interface between a planned switchover and the client connections that are carried to the new master.
 //!
-//! A family implements [`SwitchoverNotices`], and the relay [`CarriedClients`]. `docs/switchover.md` shows the order of the steps.
+//! A server family implements [`SwitchoverNotices`], and the relay implements [`CarriedClients`]. `docs/switchover.md` shows the
+//! order of the steps.
 
 use std::time::Duration;
 
@@ -10,14 +11,14 @@ use segue_core::{PeerName, Release};
 
 use crate::{directory::NodeDirectory, driver::DriverError};
 
-/// Receives the notices of switchovers, whichever process runs them.
+/// Listens for switchover notifications, regardless of which process runs the switchover.
 #[async_trait]
 pub trait SwitchoverNotices: Send + Sync {
-    /// Waits for the next switchover of a master, and takes these clients through it. Clients that are still held afterwards have
-    /// not learned its outcome.
+    /// Waits for the master's next switchover and takes `clients` through it. If clients are still held when this returns, the
+    /// outcome of the switchover is unknown.
     ///
     /// # Errors
-    /// A server can't be reached, or, with [`DriverError::Failed`], doesn't let the sidecar listen.
+    /// A server is unreachable, or doesn't allow the sidecar to listen for notifications ([`DriverError::Failed`]).
     async fn follow(
         &self,
         directory: &NodeDirectory,
@@ -26,9 +27,10 @@ pub trait SwitchoverNotices: Send + Sync {
     ) -> Result<(), DriverError>;
 }
 
-/// The carried connections of one sidecar.
+/// The client connections that one sidecar carries across a switchover.
 ///
-/// No step has a deadline. Each lasts for as long as connections keep completing it, and fails once none has for a while.
+/// The steps have no fixed deadline. Each one continues as long as connections keep completing it, and fails once progress has
+/// stalled for a while.
 #[async_trait]
 pub trait CarriedClients: Send + Sync {
     fn count(&self) -> usize;
@@ -36,10 +38,10 @@ pub trait CarriedClients: Send + Sync {
     /// Returns the scripts that clients expect the master to have.
     async fn scripts(&self) -> Scripts;
 
-    /// Returns the bodies that have appeared since the last call of [`Self::scripts`].
+    /// Returns the script bodies first seen since the last call to [`Self::scripts`].
     fn new_scripts(&self) -> Vec<Bytes>;
 
-    /// Lets each connection reach a safe point once, which shows that it can. Clients are served meanwhile.
+    /// Waits for each connection to reach a safe point once, to verify that it can. Clients continue to be served.
     async fn settle(&self) -> Result<(), NotReady>;
 
     /// Opens a standby connection to the successor for each client, and restores its login and settings there.
@@ -47,25 +49,26 @@ pub trait CarriedClients: Send + Sync {
 
     fn has_subscribers(&self) -> bool;
 
-    /// Subscribes the standbys of the subscribers that have had no message since [`Self::connect`], so that they need nothing
-    /// while writes are paused. The successor must have replicated everything that was published before that step ended.
+    /// Subscribes the standbys of subscribers that have received no message since [`Self::connect`], so that they need no work
+    /// during the write pause. The successor must already have replicated everything that was published before `connect`
+    /// returned.
     async fn subscribe_quiet(&self, successor: &Master) -> Result<(), NotReady>;
 
-    /// Holds new commands back, and waits until the earlier ones are answered.
+    /// Starts holding new commands, and waits until all earlier ones have been answered.
     async fn hold(&self, stall_time_max: Duration) -> Result<(), NotReady>;
 
-    /// Collects the other subscribers' last messages from the old master, and subscribes their standbys. Neither server may
-    /// publish anything meanwhile.
+    /// Drains the remaining subscribers' last messages from the old master, and subscribes their standbys. Neither server may
+    /// publish anything during this step.
     async fn subscribe(&self, successor: &Master) -> Result<(), NotReady>;
 
-    /// Repeats the blocking commands on the new master.
+    /// Reissues the clients' pending blocking commands on the new master.
     async fn move_blocked(&self, to: &Master);
 
-    /// Lets all clients continue on this master, and returns once none of them is waiting.
+    /// Resumes all clients on the given master, and returns once no client is being held any more.
     async fn resume(&self, on: &Master);
 }
 
-/// A node whose server is master, or is about to be.
+/// A node whose server is the master or is about to become it.
 #[derive(Clone, Debug)]
 pub struct Master {
     pub node: PeerName,
@@ -75,16 +78,16 @@ pub struct Master {
 #[derive(Debug, Default)]
 pub struct Scripts {
     pub bodies: Vec<Bytes>,
-    /// Digests by which clients have called scripts. Their bodies may be among the others.
+    /// The digests that clients have used to call scripts. The matching bodies may or may not be in `bodies`.
     pub digests: Vec<Bytes>,
 }
 
-/// Connections have not completed a step.
+/// The error returned when some connections have not completed a switchover step.
 #[derive(Debug, thiserror::Error)]
 #[error("the connection from {client} is not ready{}, because {why}", others(*count))]
 pub struct NotReady {
     pub count: usize,
-    /// The address and the obstacle of one of them.
+    /// The address of the first connection that isn't ready. `why` gives its reason.
     pub client: std::net::SocketAddr,
     pub why: String,
 }
@@ -96,17 +99,17 @@ fn others(count: usize) -> String {
     }
 }
 
-/// What a switchover has meant for clients.
+/// How a switchover affected clients.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ClientImpact {
-    /// The longest time for which a client may have waited, or have been without a master.
+    /// The longest time that any client may have been held or left without a master.
     pub longest_wait: Duration,
-    /// Approximate number of clients that were connected directly, and had to reconnect.
+    /// Approximate number of directly connected clients that had to reconnect.
     pub disconnected: usize,
 }
 
 impl ClientImpact {
-    /// Returns a line for the operator if clients were disconnected.
+    /// Returns a message for the operator if any clients were disconnected.
     #[must_use]
     pub fn disconnections(&self) -> Option<String> {
         match self.disconnected {

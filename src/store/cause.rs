@@ -7,10 +7,10 @@ use segue_base::process::Fault;
 use segue_config::StoreAddress;
 use segue_core::{PeerName, Release};
 
-/// Number of keys or users that a message lists, so that it stays readable.
+/// Maximum number of keys or users to list in a message, to keep it readable.
 const LISTED_MAX: usize = 3;
 
-/// A reason to wait or to fail. It is displayed as its message, followed by the remedy if it has one.
+/// Why an upgrade step is waiting or has failed. Displayed as a message, followed by a suggested fix if there is one.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Cause {
     HookUnusable {
@@ -47,7 +47,7 @@ pub enum Cause {
         dial: StoreAddress,
         error: String,
     },
-    /// Like `DialSilent`, but not even a refusal has arrived.
+    /// Like `DialSilent`, but the connection wasn't even refused, which points to a firewall or a host that is down.
     DialBlocked {
         node: PeerName,
         peer: PeerName,
@@ -115,9 +115,9 @@ pub enum Cause {
         reason: String,
         detail: String,
     },
-    /// A cause that only a server family can describe, in its words.
+    /// A cause specific to a server family, with a message supplied by that family.
     Family(Code, String),
-    /// A reason without a code of its own.
+    /// A free-form reason that has no cause code.
     Other(String),
 }
 
@@ -158,8 +158,8 @@ impl Cause {
         })
     }
 
-    /// Describes what is wrong. Older sidecars derive the code from these words, so a mixed mesh needs them unchanged.
-    /// Describes the cause without its remedy.
+    /// Describes the problem, without its remedy. Older sidecars derive the cause code from this text, so it must not change while a
+    /// mesh can mix releases.
     #[doc(hidden)]
     pub fn message(&self) -> String {
         match self {
@@ -299,10 +299,10 @@ impl fmt::Display for Cause {
     }
 }
 
-/// Why a try at a step ended before the step was done.
+/// Why an attempt at an upgrade step did not complete.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum StepError {
-    /// A later try may succeed.
+    /// The step may succeed if retried later.
     #[error("{0}")]
     NotYet(Cause),
     #[error("{0}")]
@@ -310,12 +310,12 @@ pub enum StepError {
 }
 
 impl StepError {
-    /// Waits for a reason without a code.
+    /// Creates a retryable error with a free-form reason and no cause code.
     pub fn not_yet(why: impl Into<String>) -> Self {
         Self::NotYet(Cause::Other(why.into()))
     }
 
-    /// Fails for a reason without a code.
+    /// Creates a permanent failure with a free-form reason and no cause code.
     pub fn failed(why: impl Into<String>) -> Self {
         Self::Failed(Cause::Other(why.into()))
     }
@@ -348,18 +348,18 @@ impl From<StepError> for DriverError {
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DriverError {
-    /// Nothing has changed, and a later call may succeed.
+    /// The call had no effect, and may succeed if retried later.
     #[error("{0}")]
     NotYet(String),
     #[error("{0}")]
     Failed(String),
-    /// The server wants a login, and there are no credentials.
+    /// The server requires authentication, but no credentials are configured.
     #[error("{0}")]
     NoLogin(String),
 }
 
 impl DriverError {
-    /// Returns the error of a call that needs this node's server, on a witness.
+    /// Returns the error for calling an operation that needs a local server on a witness.
     pub(super) fn no_store() -> Self {
         Self::Failed("this node is a witness, which has no server to control".to_owned())
     }

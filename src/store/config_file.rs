@@ -1,14 +1,14 @@
-//! Reads the configuration files of servers. A server names the path, so anything may be there.
+//! Reads a server's configuration file. The path is reported by the server, so it could point to anything.
 
 use std::{fs, io, io::Read, path::Path};
 
-/// Size up to which a configuration file is read.
+/// Maximum size of a server configuration file.
 const BYTES_MAX: u64 = 4 << 20;
 
 /// Returns the content of a configuration file.
 ///
 /// # Errors
-/// There is no regular file, the sidecar's user may not read it, or it is too large.
+/// The path is not a regular file, is not readable by the sidecar's user, or is too large.
 pub fn read(file: &Path) -> io::Result<Vec<u8>> {
     // A pipe or a device may have no end, or never answer.
     if !fs::metadata(file)?.is_file() {

@@ -17,62 +17,64 @@ use crate::{
     upkeep::Upkeep,
 };
 
-/// Controls this node's server. Every call may be interrupted at any point and repeated.
+/// Controls the local server. Every call must be safe to interrupt at any point and to repeat.
 #[async_trait]
 pub trait Store: Send + Sync {
     async fn status(&self) -> Result<StoreStatus, DriverError>;
 
-    /// Returns the status of another node's server, at the address by which the sidecar reaches it.
+    /// Returns the status of another node's server, given the address that the sidecar uses to reach it.
     async fn status_of(&self, store: &StoreAddress) -> Result<StoreStatus, DriverError>;
 
-    /// Returns the offset at which a promotion began the history of a server, or of this node's for `None`.
+    /// Returns the replication offset at which a server's current history branched off when it was promoted. `None` selects the
+    /// local server.
     async fn branch_offset(&self, _store: Option<&StoreAddress>) -> Option<u64> {
         None
     }
 
-    /// Returns why the server, which is a master, refuses writes, or `None` if it is not known to.
+    /// Returns the reason why the server, a master, is rejecting writes, or `None` if it isn't known to be.
     async fn write_refusal(&self) -> Result<Option<String>, DriverError>;
 
-    /// Waits until the running server has gone down. Never returns if that can't be noticed at once.
+    /// Waits until the running server goes down. Never completes if the driver can't detect that immediately.
     async fn wait_until_down(&self);
 
     /// Checks that the server can be controlled, before an upgrade changes anything. Returns notes for the operator, such as a
-    /// missing right without which the upgrade takes longer.
+    /// missing permission that will slow the upgrade down.
     async fn preflight(&self) -> Result<Vec<String>, StepError>;
 
     fn progress(&self, replica: &Position<'_>, master: &Position<'_>) -> Progress;
 
-    /// Decides what happens to the data files of one release before another starts.
+    /// Decides what to do with the data files written by release `writer` before release `reader` starts.
     fn data_plan(&self, protocol: &dyn Protocol, writer: &Release, reader: &Release) -> DataPlan;
 
-    /// Compares up to `keys` keys with those of `master`, and returns the names of those that differ.
+    /// Compares up to `keys` keys against `master`, and returns the names of those that differ.
     async fn compare(&self, master: &StoreAddress, keys: usize) -> Result<Vec<String>, DriverError>;
 
-    /// Makes the server replicate from `master`, unless it does already. Returns `Some` if it was a master until then.
+    /// Makes the server replicate from `master`, unless it already does. Returns `Some` if this demoted it from master.
     async fn follow(&self, master: &StoreAddress) -> Result<Option<Demoted>, DriverError>;
 
-    /// Makes the server a master. Called only if no other server is one.
+    /// Promotes the server to master. Called only when there is no other master.
     async fn promote(&self) -> Result<(), DriverError>;
 
-    /// Returns whether the server, which is a master, has been a replica since it was a master with this replication ID.
+    /// Returns whether the server, now a master, has been a replica at any point since it was master under this replication ID.
     async fn has_followed_since(&self, replication_id: &str) -> bool;
 
-    /// Moves the master role to a replica: pauses writes until the replica has them all, demotes this server, then promotes the
-    /// replica. The two never accept writes at the same time. Managers are informed before writes resume.
+    /// Moves the master role to a replica: pauses writes until the replica has caught up, demotes this server, then promotes the
+    /// replica. The two never accept writes at the same time. Managers such as Sentinel are notified before writes resume.
     async fn switch_over(
         &self,
         switchover: &Switchover,
         control: &(dyn SwitchoverControl + '_),
     ) -> Result<Moved, StepError>;
 
-    /// Returns `None` if commands that are under way can't be cancelled, or only this node's server can be controlled.
+    /// Returns the driver's fencing support, or `None` if it can't cancel in-flight commands or can control only the local
+    /// server.
     fn fencing(&self) -> Option<&dyn Fencing>;
 
     fn setup(&self) -> &dyn Setup;
 
     fn managers(&self) -> &dyn Managers;
 
-    /// Returns `None` if servers of this kind can't form a cluster with shards.
+    /// Returns the driver for sharded clusters, or `None` if this kind of server can't form one.
     fn cluster(&self) -> Option<&dyn ClusterDriver>;
 }
 
@@ -80,12 +82,13 @@ pub trait Store: Send + Sync {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DataPlan {
     Keep,
-    /// The next release can't read them.
+    /// Move the files aside, because the next release can't read them.
     SetAside,
 }
 
 impl DataPlan {
-    /// Returns the plan for servers that can read the files of every release whose link they can read.
+    /// Chooses the plan for servers that can read another release's data files exactly when they can read its replication stream
+    /// untranslated.
     pub fn by_link(protocol: &dyn Protocol, writer: &Release, reader: &Release) -> Self {
         match protocol.verdict(writer, reader) {
             Verdict::Same => Self::Keep,
@@ -97,57 +100,59 @@ impl DataPlan {
 /// Queries how a server is configured, without changing it.
 #[async_trait]
 pub trait Setup: Send + Sync {
-    /// Finds out what any node's server would refuse in an upgrade. With `compares_keys`, that includes reading keys.
+    /// Checks any node's server for anything that it would refuse during an upgrade. If `compares_keys` is set, this includes
+    /// reading keys.
     async fn survey(&self, store: &StoreAddress, compares_keys: bool) -> Result<Survey, DriverError>;
 
     /// Returns the config files that the server reads when it starts.
     async fn settings_files(&self) -> Result<Vec<PathBuf>, DriverError>;
 
-    /// Returns the rights of the server's users, without their passwords, in a form for [`Setup::lost_rights`].
+    /// Returns the permissions of the server's users, without passwords, for a later call to [`Setup::lost_rights`].
     async fn rights(&self) -> Result<Vec<String>, DriverError>;
 
-    /// Describes which of these rights the users have lost, each with the remedy.
+    /// Describes which of the permissions in `before` the users have lost, each with a suggested fix.
     async fn lost_rights(&self, before: &[String]) -> Result<Vec<String>, DriverError>;
 
-    /// Returns the settings with which the server announces an address other than its own, with their values, as far as the
-    /// sidecar may read them. Settings for hosts end in `-ip`, and those for ports in `-port`.
+    /// Returns the names and values of the settings that make the server announce an address other than its own, as far as the
+    /// sidecar is allowed to read them. Host settings end in `-ip`, and port settings in `-port`.
     async fn announced(&self) -> Result<Vec<(&'static str, String)>, DriverError>;
 
-    /// Returns the command with which an operator promotes the server, if there is one.
+    /// Returns the command that an operator would run to promote the server manually, if there is one.
     fn promotion_command(&self) -> Option<&'static str>;
 
-    /// Returns `None` if only the operator's hooks know what the server needs around a restart.
+    /// Returns the driver's support for restarts, or `None` if preparing and restoring the server is left to the operator's
+    /// hooks.
     fn upkeep(&self) -> Option<&dyn Upkeep> {
         None
     }
 }
 
-/// Tracks the systems other than Segue that decide which server is master.
+/// Tracks managers: systems other than Segue, such as Sentinel, that decide which server is master.
 #[async_trait]
 pub trait Managers: Send + Sync {
-    /// Sets the login for managers that require one.
+    /// Sets the credentials for managers that require authentication.
     fn set_login(&self, login: Option<&Credentials>);
 
-    /// Discovers managers for as long as it runs. When another node's sidecar promotes this server, it calls `listener` and holds
-    /// that sidecar's clients back meanwhile.
+    /// Continuously discovers managers. When another node's sidecar promotes this server, also calls `listener`, and holds that
+    /// sidecar's clients until the call returns.
     async fn watch(&self, listener: &(dyn RoleListener + '_));
 
     /// Returns the managers that [`Managers::watch`] has discovered.
     fn known(&self) -> Vec<Manager>;
 
-    /// Discovers the managers once, for a process that doesn't watch them.
+    /// Performs a one-off discovery of the managers, for processes that don't run [`Managers::watch`].
     async fn find(&self) -> Result<Vec<Manager>, DriverError>;
 
-    /// Describes a manager process that was seen recently but is silent now, or has been silent `since`, with the remedy.
+    /// Describes a known manager process that has not been heard from recently, or not since `since`, along with a suggested fix.
     fn silent(&self, since: Option<Instant>) -> Option<String>;
 
-    /// Returns whether a manager process runs on this host, where it may be restarted with the server.
+    /// Returns whether a manager process runs on this host, where it may be restarted along with the server.
     fn are_on_own_host(&self) -> bool;
 
-    /// Describes a silent manager process that must return before the one on this host may be restarted.
+    /// Describes an unresponsive manager process that must come back before the one on this host can safely be restarted.
     fn needed(&self) -> Option<String>;
 
-    /// Describes the commands with which an unknown party keeps changing the server's master.
+    /// If an unknown party keeps reassigning the server's master, describes the commands that it sends.
     fn foreign_orders(&self) -> Option<String>;
 
     /// Queries the manager processes that [`Managers::watch`] has discovered.
@@ -156,23 +161,23 @@ pub trait Managers: Send + Sync {
         Vec::new()
     }
 
-    /// Explains why managers need the server to announce its address while interception hides it.
+    /// Returns the message that explains why managers need the server to announce its address when interception hides it.
     fn hidden_address(&self) -> &'static str;
 }
 
-/// One process of a manager.
+/// A single manager process, such as one Sentinel.
 #[doc(hidden)]
 #[derive(Clone, Debug)]
 pub struct ManagerProcess {
-    /// Its kind and address, for an operator.
+    /// The process's kind and address, for display.
     pub name: String,
-    /// Its exact version, such as `redis-7.0.15`, if it has answered.
+    /// The process's exact version, such as `redis-7.0.15`, if it responded.
     pub version: Option<String>,
-    /// True if a node's server runs on its host.
+    /// True if the process shares its host with a node's server.
     pub is_beside_server: bool,
 }
 
-/// The [`Setup`] and [`Managers`] of a server that reports neither.
+/// A no-op [`Setup`] and [`Managers`] implementation, for servers that support neither.
 pub struct Unknown;
 
 #[async_trait]

@@ -1,4 +1,4 @@
-//! The size and the origin of a server's data, by which a master that has lost them is recognized.
+//! The size and lineage of a server's dataset, used to detect a master that has lost its data.
 
 use std::time::Duration;
 
@@ -7,23 +7,23 @@ pub struct Dataset {
     pub keys: u64,
     /// The replication ID.
     pub history: String,
-    /// The ID of the history that this one continues, after a promotion or a restart from a snapshot.
+    /// The previous replication ID, if this history continues another one after a promotion or a restart from a snapshot.
     pub earlier_history: Option<String>,
-    /// Identifies the process.
+    /// The run ID, which identifies the server process.
     pub run: String,
     pub uptime: Duration,
-    /// Time since a replica has last had a link, or else since its start.
+    /// How long a replica has been disconnected from its master, or its uptime if it has never connected.
     pub unlinked_for: Duration,
 }
 
 impl Dataset {
-    /// Returns whether a full sync from `master` would replace these data with an empty dataset of another history.
+    /// Returns whether a full sync from `master` would replace this dataset with an empty, unrelated one.
     ///
-    /// Clients write to a master as soon as it is up, so one that has started while the replica had no link counts as empty for as
-    /// long as it has less than half of the replica's keys.
+    /// Clients start writing to a master as soon as it is up. A master that started while the replica was disconnected therefore
+    /// counts as empty as long as it has fewer than half of the replica's keys.
     #[must_use]
     pub fn is_wiped_by(&self, master: &Self) -> bool {
-        /// Servers report these times in whole seconds.
+        /// Tolerance for comparing uptimes, which servers report in whole seconds.
         const ROUNDING: Duration = Duration::from_secs(2);
         let is_related =
             master.history == self.history || master.earlier_history.as_ref() == Some(&self.history);

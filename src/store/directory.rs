@@ -1,8 +1,9 @@
 //! This node and its peers: their addresses, credentials and releases.
 //!
-//! The release of this node's server can be set in the config. Those of the peers are learned: by the session from its own wire, or by
-//! asking the server. If that tells none that the protocol knows, the one in the config counts, or else the nearest
-//! older one. A known one counts before the config, because an upgrade changes it while the config stays.
+//! The local server's release can be set in the config. A peer's release is detected, either by the session from the link's
+//! traffic or by querying the server. If that yields no release that the protocol supports, the configured release is used, or
+//! else the nearest older one. A detected, supported release overrides the config, because an upgrade changes the release without
+//! changing the config.
 
 use std::{
     collections::{HashMap, HashSet, VecDeque},
@@ -30,23 +31,23 @@ use hosts::Hosts;
 
 mod hosts;
 
-/// Largest answer of a server that the config does not name, in bytes. The largest that is asked for is a value of 1 MiB.
+/// Maximum size of a reply from a server that isn't in the config. The largest reply that the sidecar requests is a 1 MiB value.
 const UNNAMED_BYTES_MAX: u64 = 4 << 20;
-/// Number of unlisted peers for which it is remembered that they need a login. Others are probed again when they connect.
+/// Maximum number of unlisted peers remembered as requiring a login. Any others are probed again when they connect.
 const SHARED_LOGINS_MAX: usize = 1024;
-/// Time for which it counts whether a server keeps strangers out.
+/// How long to cache whether a server rejects remote clients.
 const TRUST_AGE_MAX: Duration = Duration::from_secs(1);
 
-/// A release and how it was learned.
+/// A server's release, and how it was determined.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ResolvedRelease {
     pub release: Release,
     pub source: ReleaseSource,
-    /// The capabilities that the server reported with its release. Empty if it was not asked.
+    /// The capabilities that the server reported along with its release. Empty if it was not queried.
     pub capabilities: Capabilities,
-    /// The known release as which the server counts, if the protocol does not know its own.
+    /// The supported release that the server is treated as, if the protocol doesn't support its actual release.
     pub taken_for: Option<Release>,
-    /// The release that the server reports, if the config sets another one.
+    /// The release that the server reports, if the config overrides it with a different one.
     pub reported: Option<Release>,
 }
 
@@ -61,7 +62,7 @@ impl ResolvedRelease {
         Self { release, source, capabilities, taken_for, reported: None }
     }
 
-    /// Returns whether the release in the config counts although the server reports another one.
+    /// Returns whether the configured release overrides a different one reported by the server.
     pub const fn is_fixed(&self) -> bool {
         self.reported.is_some()
     }
@@ -78,10 +79,10 @@ impl From<&ResolvedRelease> for KnownRelease {
     }
 }
 
-/// The answer of a server to a probe. Empty if it gave none.
+/// A server's response to a release probe. Empty if it didn't respond.
 #[derive(Default)]
 struct Asked {
-    /// `None` if the protocol does not recognize the server's version.
+    /// The server's release, or `None` if the protocol does not recognize its version.
     release: Option<Release>,
     /// See [`ServerVersion::is_borrowed`](super::driver::ServerVersion::is_borrowed).
     is_borrowed: bool,
@@ -95,48 +96,49 @@ impl Asked {
     }
 }
 
-/// This node and its peers.
+/// The directory of this node and its peers, used to look up and query their servers.
 pub struct NodeDirectory {
     protocol: Arc<dyn Protocol>,
-    /// Absent for a protocol whose releases make no difference: its servers are not asked.
+    /// The probe for querying servers, or `None` if releases don't matter for this protocol.
     probe: Option<Arc<dyn Probe>>,
     tls: Arc<tls::ReloadingKeys>,
-    /// Fixed for the life of the process.
+    /// This node's name, which is fixed for the lifetime of the process.
     own_name: PeerName,
     nodes: ArcSwap<Nodes>,
-    /// The newest release learned of each configured node, for the status and for the check before a toggle.
+    /// The most recently detected release of each configured node, used for the status output and for validating translation
+    /// changes.
     last_releases: RwLock<HashMap<PeerName, ResolvedRelease>>,
-    /// Configured servers whose last probe failed. Only the first failure in a row is logged.
+    /// Configured servers whose last probe failed. Only the first of several consecutive failures is logged.
     unreachable: RwLock<HashSet<StoreAddress>>,
-    /// What is known of the configured servers, for each address family of the dialers.
+    /// Caches whether each configured server rejects remote clients, separately for IPv4 and IPv6 dialers.
     trust: Mutex<HashMap<(PeerName, bool), Trust>>,
-    /// The run of this node's server whose release is known.
+    /// The local server's run ID at the time its release was last detected.
     own_run: Mutex<Option<String>>,
     hosts: Hosts,
     /// Unlisted peers that need this node's login, most recent first.
     shared_logins: Mutex<VecDeque<StoreAddress>>,
 }
 
-/// When a server was last asked whether it keeps strangers out, and its answer.
+/// The cached result of checking whether a server rejects remote clients, with the time of the check.
 type Trust = Arc<AsyncMutex<Option<(Instant, Result<bool, String>)>>>;
 
-/// Everything that a driver is made of.
+/// The parameters for constructing a driver.
 pub struct DriverOptions {
     pub directory: Arc<NodeDirectory>,
     pub state_dir: PathBuf,
-    /// The `segue` program, for a process that outlives the sidecar. Without it, the driver does without such processes.
+    /// Path of the `segue` binary, for spawning helper processes that outlive the sidecar. If `None`, the driver spawns none.
     pub program: Option<PathBuf>,
 }
 
-/// The nodes of one config; a reload replaces them all.
+/// The nodes from one config. A reload replaces the whole set.
 struct Nodes {
-    /// Absent for a witness, which has no server.
+    /// This node, or `None` on a witness, which has no server.
     own: Option<Node>,
     peers: Vec<Node>,
     /// The firewall mark of the sidecar's own connections.
     mark: Option<u32>,
-    /// Ports at which servers that the config does not name expect plain connections. At all other ports they expect
-    /// TLS. Absent without `[tls]`.
+    /// Ports on which servers that aren't in the config expect plain connections. All other ports are assumed to use TLS. `None`
+    /// if the config has no `[tls]`.
     plain_ports: Option<Vec<u16>>,
     probe_timeout: Duration,
 }
@@ -145,7 +147,7 @@ struct Nodes {
 struct Node {
     name: PeerName,
     store: StoreAddress,
-    /// Address at which other servers reach a peer through its sidecar.
+    /// The address at which other servers reach this peer through its sidecar.
     dial: Option<StoreAddress>,
     bus_port: Option<u16>,
     release: ReleaseSetting,
@@ -175,7 +177,7 @@ impl NodeDirectory {
         }
     }
 
-    /// Takes the nodes of another config. Releases stay known only for nodes that have not changed.
+    /// Replaces the nodes with those of a new config. Cached releases are kept only for nodes that haven't changed.
     pub fn replace(&self, config: &Config) {
         let after = Nodes::of(config);
         let before = self.nodes.swap(Arc::new(after));
@@ -214,7 +216,7 @@ impl NodeDirectory {
         self.nodes.load().named(peer).map(Node::bus)
     }
 
-    /// Returns true if this port of the server expects TLS. The config need not name the server.
+    /// Returns whether this port of the server expects TLS. The server doesn't have to be in the config.
     pub fn uses_tls(&self, name: &PeerName, port: u16) -> bool {
         let nodes = self.nodes.load();
         match nodes.named(name).filter(|node| node.store.port() == port) {
@@ -223,8 +225,8 @@ impl NodeDirectory {
         }
     }
 
-    /// Returns the peer with this address if exactly one is configured with it. The port is that of its server or of its `dial`,
-    /// which the nodes of a cluster announce as their own.
+    /// Returns the configured peer at this address, if there is exactly one. `port` may match either the peer's server port or
+    /// its `dial` port, which cluster nodes announce as their own.
     pub fn by_address(&self, ip: IpAddr, port: Option<u16>) -> Option<PeerName> {
         let nodes = self.nodes.load();
         let has_port = |peer: &&Node| port.is_none_or(|port| peer.addresses().any(|it| it.port() == port));
@@ -239,14 +241,15 @@ impl NodeDirectory {
         self.nodes.load().peers.iter().any(|peer| self.hosts.is_at(peer.store.host(), ip))
     }
 
-    /// Looks up the host names of the config, so that [`Self::by_address`] and [`Self::any_at`] recognize their addresses.
+    /// Resolves the host names in the config, so that [`Self::by_address`] and [`Self::any_at`] recognize their IP addresses.
     pub async fn resolve_names(&self) {
         let nodes = self.nodes.load_full();
         let hosts = nodes.all().flat_map(Node::addresses).map(StoreAddress::host);
         self.hosts.resolve(hosts.map(str::to_owned).collect()).await;
     }
 
-    /// Returns an address as the config spells it, if the config has another name or address of the same host and port.
+    /// Normalizes an address to its spelling in the config, if the config refers to the same host and port by another name or IP
+    /// address.
     pub async fn as_configured(&self, address: StoreAddress) -> StoreAddress {
         let nodes = self.nodes.load_full();
         let known: Vec<_> =
@@ -262,7 +265,7 @@ impl NodeDirectory {
         found.cloned().unwrap_or(address)
     }
 
-    /// Returns the peer that announces itself by this host name.
+    /// Returns the peer that matches an announced host name and port.
     pub async fn by_name(&self, host: &str, port: u16) -> Option<PeerName> {
         let address = self.as_configured(StoreAddress::from_parts(host, &port.to_string())?).await;
         let nodes = self.nodes.load();
@@ -273,8 +276,8 @@ impl NodeDirectory {
             .map(|peer| peer.name.clone())
     }
 
-    /// Same as [`Self::release_at`] for a server that replicates from this node's, or that this node's has dialled. If it wants a
-    /// login, it gets this node's from now on.
+    /// Like [`Self::release_at`], but for a server that replicates from the local server or that the local server has dialled. If
+    /// it requires a login, this node's credentials are used for it from now on.
     pub async fn release_of_peer(&self, address: SocketAddr) -> Option<ResolvedRelease> {
         let (store, tls) = (address.into(), self.uses_tls(&address.to_string().into(), address.port()));
         if let Some(probe) = self.probe.as_ref().filter(|_| self.own_login().is_some()) {
@@ -293,7 +296,7 @@ impl NodeDirectory {
         self.release_at((Ipv4Addr::LOCALHOST, address.port()).into()).await
     }
 
-    /// Uses this node's login for a server that the config does not list.
+    /// Starts using this node's credentials for a server that isn't in the config.
     pub fn share_login(&self, store: &StoreAddress) {
         let mut known = self.shared_logins.lock();
         known.retain(|known| known != store);
@@ -309,19 +312,19 @@ impl NodeDirectory {
         self.own_login().filter(|_| self.shared_logins.lock().contains(store))
     }
 
-    /// Omits the warning that this node's server can't be queried, until it has answered once.
+    /// Suppresses the warning that the local server can't be queried, until it has responded once.
     #[doc(hidden)]
     pub fn expect_own_start(&self) {
         self.unreachable.write().extend(self.own_store());
     }
 
-    /// Asks this node's server for its release.
+    /// Queries the local server for its release.
     pub async fn own_release(&self) -> Option<ResolvedRelease> {
         self.release(&self.own_name).await
     }
 
-    /// Learns the release of this node's server for the status. A configured one is known without a question: what the server's
-    /// configuration adds matters only to links.
+    /// Refreshes the local server's release for the status output. If the release is configured, the server isn't queried,
+    /// because its capabilities matter only to links.
     pub async fn watch_own_release(&self) {
         let own = self.nodes.load().own.clone();
         match own.map(|own| own.release) {
@@ -341,7 +344,8 @@ impl NodeDirectory {
         }
     }
 
-    /// Asks a node for its release. Every call asks again, because an upgrade changes the server at an address.
+    /// Queries a node for its release. The result is never served from a cache, because an upgrade can replace the server at an
+    /// address.
     pub async fn release(&self, name: &PeerName) -> Option<ResolvedRelease> {
         let node = self.nodes.load().named(name).cloned();
         let Some(node) = node else {
@@ -355,7 +359,7 @@ impl NodeDirectory {
         known
     }
 
-    /// Asks a server that the config does not name for its release, at the address that it announced.
+    /// Queries a server that isn't in the config for its release, at the address that it announced.
     pub async fn release_at(&self, address: SocketAddr) -> Option<ResolvedRelease> {
         let name = address.to_string().into();
         self.ask_release(
@@ -367,7 +371,7 @@ impl NodeDirectory {
         .known(&*self.protocol)
     }
 
-    /// Remembers the release of a configured node.
+    /// Caches the release of a configured node.
     pub fn record_release(&self, name: &PeerName, known: ResolvedRelease) {
         if self.nodes.load().named(name).is_some() {
             self.last_releases.write().insert(name.clone(), known);
@@ -432,12 +436,12 @@ impl NodeDirectory {
         nodes.all().any(|node| node.store == *address && node.release != ReleaseSetting::Auto)
     }
 
-    /// Returns a node's server. One that the config does not name is called by its address.
+    /// Returns the address of a node's server. For a server that isn't in the config, the name is the address.
     fn named_store(&self, name: &PeerName) -> Option<StoreAddress> {
         self.store_of(name).or_else(|| Some(name.parse::<SocketAddr>().ok()?.into()))
     }
 
-    /// Asks a node whether its server is a master. One that can't be asked counts as none.
+    /// Queries whether a node's server is a master. Returns false if the query fails.
     pub async fn is_master(&self, name: &PeerName) -> bool {
         let (Some(store), Some(probe)) = (self.named_store(name), &self.probe) else { return false };
         probe.is_master(&self.connect_options(&store).await).await.unwrap_or(false)
@@ -453,7 +457,8 @@ impl NodeDirectory {
         probe.follow_switchover(self, master, clients).await
     }
 
-    /// Asks two nodes whether the offsets of their servers mean the same. Without both answers, they count as different.
+    /// Returns whether two nodes' servers have the same replication ID, so that their offsets are comparable. Returns false if
+    /// either query fails.
     pub async fn share_offsets(&self, one: &PeerName, other: &PeerName) -> bool {
         let id = async |name: &PeerName| {
             let (store, probe) = (self.named_store(name)?, self.probe.as_ref()?);
@@ -463,13 +468,13 @@ impl NodeDirectory {
         one.is_some() && one == other
     }
 
-    /// Queries a node for the size and the origin of its data.
+    /// Queries a node for the size and lineage of its dataset.
     #[doc(hidden)]
     pub async fn dataset(&self, name: &PeerName) -> Option<Dataset> {
         self.probe.as_ref()?.dataset(&self.connect_options(&self.named_store(name)?).await).await
     }
 
-    /// Asks a node whether it has this content.
+    /// Queries whether a node's server still holds the given content.
     pub async fn content(&self, name: &PeerName, content: &Content) -> Held {
         let (Some(store), Some(probe)) = (self.named_store(name), &self.probe) else { return Held::Unknown };
         let asked = probe.content(&self.connect_options(&store).await, content).await;
@@ -479,7 +484,7 @@ impl NodeDirectory {
         })
     }
 
-    /// Asks a node which commands have these names.
+    /// Queries a node for the original names of these commands, which may have been renamed.
     pub async fn command_names(&self, name: &PeerName, names: &[Bytes]) -> CommandNames {
         let (Some(store), Some(probe)) = (self.named_store(name), &self.probe) else {
             return Err(format!("the address of {name} is unknown; name it in a [[peer]]"));
@@ -492,7 +497,8 @@ impl NodeDirectory {
         asked.map_err(|error| error.to_string())
     }
 
-    /// Asks a node why it refuses the writes of its master's scripts. Returns `None` if it executes them or doesn't report it.
+    /// Queries whether a replica rejects writes made by its master's scripts, and returns the reason. Returns `None` if it
+    /// executes them or the query fails.
     pub async fn script_refusal(&self, name: &PeerName) -> Option<String> {
         let (store, probe) = (self.named_store(name)?, self.probe.as_ref()?);
         let asked = probe.script_refusal(&self.connect_options(&store).await).await;
@@ -502,11 +508,12 @@ impl NodeDirectory {
         })
     }
 
-    /// Asks the server of a node whether it serves clients without a password, but not those of other hosts. `own_address` is one of
-    /// this host, at which others reach it. Many clients that connect at once cost one question.
+    /// Returns whether a node's server accepts passwordless clients only from its own host, as in protected mode. `own_address`
+    /// is an address at which other hosts reach this one. The result is cached briefly, so a burst of clients causes only one
+    /// query.
     ///
     /// # Errors
-    /// The reason why that is not certain.
+    /// Returns the reason why this could not be determined.
     pub async fn keeps_strangers_out(&self, name: &PeerName, own_address: IpAddr) -> Result<bool, String> {
         let key = (name.clone(), own_address.is_ipv6());
         let known = self.trust.lock().entry(key).or_default().clone();
@@ -539,7 +546,7 @@ impl NodeDirectory {
         }
     }
 
-    /// Returns how to reach and ask this node's server.
+    /// Returns the options for connecting to the local server.
     ///
     /// # Errors
     /// This node is a witness.
@@ -548,7 +555,7 @@ impl NodeDirectory {
         Ok(self.connect_options(&store).await)
     }
 
-    /// Returns how to reach and ask a server. The config need not name it.
+    /// Returns the options for connecting to a server, which doesn't have to be in the config.
     pub async fn connect_options(&self, store: &StoreAddress) -> ConnectOptions {
         let node = self.nodes.load().all().find(|node| node.store == *store).cloned();
         match node {
@@ -579,8 +586,8 @@ impl NodeDirectory {
         ConnectOptions { address, credentials, keys, mark, limit, bytes_max: None }
     }
 
-    /// Records a failed probe, and returns true if the one before it did not fail. Only configured servers are
-    /// remembered; for others this is always true.
+    /// Records a failed probe, and returns true unless the previous probe failed too. Only configured servers are tracked, so
+    /// this is always true for any other.
     fn is_first_failure(&self, address: &StoreAddress) -> bool {
         let is_configured = self.nodes.load().all().any(|node| node.store == *address);
         !is_configured || self.unreachable.write().insert(address.clone())

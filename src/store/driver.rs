@@ -1,4 +1,4 @@
-//! The probe that identifies a server of any kind, and the data that probes and drivers exchange with the core.
+//! The [`Probe`] trait for identifying servers, and the data types that probes and drivers exchange with the core.
 
 use std::{net::IpAddr, path::PathBuf, sync::Arc, time::Duration};
 
@@ -26,41 +26,42 @@ pub use crate::legacy::driver::*;
 pub struct ConnectOptions {
     pub address: StoreAddress,
     pub credentials: Option<Credentials>,
-    /// The sidecar's keys, if the server expects TLS.
+    /// The sidecar's TLS keys, if the server expects TLS.
     pub keys: Option<Arc<Keys>>,
     /// The firewall mark that exempts the sidecar's own connections from interception.
     pub mark: Option<u32>,
-    /// Time limit for each of these: the dial, the TLS handshake, every answer.
+    /// Timeout that applies separately to connecting, to the TLS handshake and to each reply.
     pub limit: Duration,
-    /// Largest answer, in bytes. `None` stands for the largest that a server of this family gives.
+    /// Maximum size of a reply. `None` allows the largest reply that a server of this family can send.
     pub bytes_max: Option<u64>,
 }
 
-/// A server's program and its version.
+/// A server's product name and version.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ServerVersion {
-    /// The product's name, as in its release names.
+    /// The product name as used in release names, such as `redis`.
     pub store: String,
-    /// The version as the server writes it, such as `8.0.6`.
+    /// The version as reported by the server, such as `8.0.6`.
     pub version: String,
-    /// Another product names this version, for clients that know only the program.
+    /// True if the server is really a different product that reports this version for client compatibility, as Dragonfly does.
     pub is_borrowed: bool,
 }
 
-/// Identifies stores of one family.
+/// Identifies and queries the servers of one family.
 #[async_trait]
 pub trait Probe: Send + Sync + 'static {
-    /// Asks a server for its program and version, and for what its configuration adds to them, within the time limit of
-    /// `options` as a whole.
+    /// Queries a server for its product, version and configuration-dependent capabilities. The timeout in `options` applies to
+    /// the whole call.
     ///
     /// # Errors
-    /// The server can't be reached, refuses the question, or gives no version.
+    /// The server is unreachable, rejects the query, or reports no version.
     async fn identify(&self, options: &ConnectOptions) -> Result<(ServerVersion, Capabilities), DriverError>;
 
-    /// Asks a server for the original names of its commands with these names; `None` stands for a command that it lacks.
+    /// Queries a server for the original name of each of these commands, which may have been renamed. An entry is `None` if the
+    /// server has no such command.
     ///
     /// # Errors
-    /// The server can't be reached, refuses the question, or belongs to a family that has no such question.
+    /// The server is unreachable or rejects the query, or its family doesn't support it.
     async fn command_names(
         &self,
         options: &ConnectOptions,
@@ -69,7 +70,8 @@ pub trait Probe: Send + Sync + 'static {
         Err(DriverError::Failed(format!("{} has no names for its commands", options.address)))
     }
 
-    /// Asks a replica why it refuses the writes of its master's scripts. Returns `None` if it executes them.
+    /// Queries whether a replica rejects writes made by its master's scripts, and returns the reason. Returns `None` if it
+    /// executes them.
     ///
     /// # Errors
     /// The server can't be reached.
@@ -77,20 +79,20 @@ pub trait Probe: Send + Sync + 'static {
         Ok(None)
     }
 
-    /// Asks a server whether it serves clients without a password, but only those of its own host.
+    /// Queries whether a server accepts passwordless clients only from its own host.
     ///
     /// # Errors
-    /// The server can't be reached, or does not report it.
+    /// The server is unreachable or doesn't report this setting.
     async fn trusts_its_host(&self, _options: &ConnectOptions) -> Result<bool, DriverError> {
         Ok(false)
     }
 
-    /// Tries whether a server accepts clients of other hosts, by a connection from `from`, an address of this host that is not on
-    /// loopback. With `is_direct`, only the server itself can answer at its address. Otherwise it may also be a sidecar that
-    /// trusts this one.
+    /// Tests whether a server accepts remote clients, by connecting from `from`, a non-loopback address of this host. If
+    /// `is_direct` is set, only the server itself can be listening at its address. Otherwise the response may come from a sidecar
+    /// that trusts this one.
     ///
     /// # Errors
-    /// The server can't be reached like this, or it is not certain that the server itself has answered.
+    /// The server is unreachable from that address, or the response may not have come from the server itself.
     async fn accepts_other_hosts(
         &self,
         _options: &ConnectOptions,
@@ -100,37 +102,39 @@ pub trait Probe: Send + Sync + 'static {
         Ok(true)
     }
 
-    /// Asks a server about itself and the cluster that it belongs to.
+    /// Queries a server for a description of itself and its cluster.
     ///
     /// # Errors
-    /// The server can't be reached. [`DriverError::Failed`] means that it rejects the login, or that its family can't do this.
+    /// The server is unreachable. [`DriverError::Failed`] means that it rejected the login, or that its family doesn't support
+    /// this query.
     async fn describe(&self, options: &ConnectOptions) -> Result<StoreDescription, DriverError> {
         Err(DriverError::Failed(format!("{} can't be queried for its cluster", options.address)))
     }
 
-    /// Returns the masters that a manager at this address monitors. A server monitors none.
+    /// Returns the masters monitored by the manager at this address. The list is empty if the address belongs to an ordinary
+    /// server.
     async fn monitored(&self, _options: &ConnectOptions) -> Vec<StoreAddress> {
         Vec::new()
     }
 
-    /// Asks a server whether it is a master.
+    /// Queries whether a server is a master.
     ///
     /// # Errors
-    /// The server can't be reached, or belongs to a family that has no such question.
+    /// The server is unreachable, or its family doesn't support this query.
     async fn is_master(&self, options: &ConnectOptions) -> Result<bool, DriverError> {
         Err(DriverError::Failed(format!("{} can't be queried for its role", options.address)))
     }
 
-    /// Returns `None` if the family doesn't announce its switchovers.
+    /// Returns the family's source of switchover notifications, or `None` if it doesn't announce switchovers.
     #[doc(hidden)]
     fn switchover_notices(&self) -> Option<&dyn SwitchoverNotices> {
         None
     }
 
-    /// Follows the next switchover by the family's notices, or waits forever if it has none.
+    /// Takes `clients` through the next switchover, using the family's notifications. Never completes if the family has none.
     ///
     /// # Errors
-    /// A server can't be reached, or, with [`DriverError::Failed`], doesn't let the sidecar listen.
+    /// A server is unreachable, or doesn't allow the sidecar to listen for notifications ([`DriverError::Failed`]).
     async fn follow_switchover(
         &self,
         directory: &NodeDirectory,
@@ -141,12 +145,12 @@ pub trait Probe: Send + Sync + 'static {
         notices.follow(directory, master, clients).await
     }
 
-    /// Queries a server for an ID that changes whenever it restarts. Returns `None` if it doesn't report it.
+    /// Queries a server for its run ID, which changes on every restart. Returns `None` if the server doesn't report one.
     async fn run_id(&self, _options: &ConnectOptions) -> Option<String> {
         None
     }
 
-    /// Queries a server for the ID that indicates which servers' offsets can be compared with its own.
+    /// Queries a server for its replication ID. Offsets are comparable only between servers with the same ID.
     ///
     /// # Errors
     /// The server can't be reached, or belongs to a family that has no such ID.
@@ -154,50 +158,50 @@ pub trait Probe: Send + Sync + 'static {
         Err(DriverError::Failed(format!("{} has no replication ID", options.address)))
     }
 
-    /// Queries a server for the size and the origin of its data. Returns `None` if it doesn't report them.
+    /// Queries a server for the size and lineage of its dataset. Returns `None` if the server doesn't report them.
     #[doc(hidden)]
     async fn dataset(&self, _options: &ConnectOptions) -> Option<Dataset> {
         None
     }
 
-    /// Returns whether anything accepts connections at an address, which a new sidecar then can't use.
+    /// Returns whether something is already listening at an address, which makes it unavailable to a new sidecar.
     #[doc(hidden)]
     async fn is_in_use(&self, _address: &StoreAddress) -> bool {
         false
     }
 
-    /// Asks a server whether it has this content. The question must be cheap, because it is repeated every second while a
-    /// replica is refused.
+    /// Queries whether a server still holds the given content. The query must be cheap, because it is repeated every second while
+    /// a replica is being refused.
     ///
     /// # Errors
-    /// The server can't be reached, or refuses the question.
+    /// The server is unreachable or rejects the query.
     async fn content(&self, _options: &ConnectOptions, _content: &Content) -> Result<Held, DriverError> {
         Ok(Held::Unknown)
     }
 }
 
-/// A server, the cluster that it belongs to, and how it was started, as it reports all of it.
+/// A server's own description of itself, its cluster, and how it was started.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StoreDescription {
     pub version: ServerVersion,
-    /// Identifies this run of the server, whatever address leads to it.
+    /// The server's run ID, which identifies the process regardless of the address used to reach it.
     pub run_id: String,
     pub is_master: bool,
-    /// True for a node of a cluster with shards.
+    /// True if the server is a node of a sharded cluster.
     pub has_shards: bool,
-    /// Addresses of the nodes that it knows: its master and its replicas, or all of its cluster.
+    /// Addresses of the other servers that this one reports: its master and replicas, or all nodes of a sharded cluster.
     pub neighbours: Vec<StoreAddress>,
-    /// Port at which it accepts other servers itself, whatever it announces.
+    /// The port that the server actually listens on for other servers, which may differ from the one it announces.
     pub port: Option<u16>,
-    /// Port of its cluster bus, if that is configured.
+    /// The server's cluster bus port, if explicitly configured.
     pub bus_port: Option<u16>,
-    /// True if it connects to other servers by TLS. `None` if it doesn't report it.
+    /// Whether the server uses TLS to connect to other servers, or `None` if it doesn't report this.
     pub uses_tls: Option<bool>,
-    /// Number of managers that monitor it.
+    /// Number of managers, such as Sentinels, that monitor the server.
     pub sentinels: u64,
-    /// Names of its modules.
+    /// Names of the server's loaded modules.
     pub modules: Vec<String>,
-    /// The program that runs.
+    /// Path of the running server binary.
     pub program: Option<PathBuf>,
     pub config_file: Option<PathBuf>,
     pub data_dir: Option<PathBuf>,
@@ -212,26 +216,26 @@ pub struct StoreStatus {
     pub is_master: bool,
     /// True for a replica that is connected to its master and has loaded a full snapshot of it.
     pub link_up: bool,
-    /// The master that a replica replicates from, by the address that the replica was given.
+    /// For a replica, the address of its master exactly as it was configured on the replica.
     pub follows: Option<StoreAddress>,
     /// Position in the replication stream; comparable only between servers with the same `replication_id`.
     pub offset: u64,
     pub replication_id: String,
-    /// True while the server reads its data from disk or from its master.
+    /// True while the server is loading its dataset from disk or from its master.
     pub loading: bool,
-    /// True while the server has to write its data out before it can stop.
+    /// True while the server has data that it must write out before it can stop.
     pub is_saving: bool,
-    /// Identifies this run of the server, if it reports one: a restart changes it.
+    /// The server's run ID, which changes on every restart, if it reports one.
     pub run_id: Option<String>,
     /// True if operators have excluded the server from becoming master.
     pub is_reserve: bool,
-    /// Number of replicas that receive their stream from this server, if it reports that.
+    /// Number of replicas connected to this server, if it reports that.
     pub followers: Option<usize>,
 }
 
 #[cfg(any(test, feature = "fixtures"))]
 impl StoreStatus {
-    /// Returns the status of a replica that is connected to its master.
+    /// Test fixture: the status of a replica that is connected to its master.
     pub fn linked(version: &str) -> Self {
         Self {
             store: "redis".to_owned(),
@@ -250,56 +254,56 @@ impl StoreStatus {
     }
 }
 
-/// What a server reports about an upgrade in advance.
+/// The results of checking a server before an upgrade.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Survey {
-    /// Rights that the sidecar's user lacks, as the server grants them.
+    /// Permissions that the sidecar's user lacks, in the server's own ACL syntax.
     pub missing_rights: Vec<String>,
-    /// Command by which an operator grants them.
+    /// The command that an operator can run to grant the missing permissions.
     pub grant: String,
     /// Number of managers that monitor the server, if it reports that.
     pub sentinels: Option<u64>,
-    /// Time by which the clock of the server's host is ahead of the one of this host, if the server reports it.
+    /// How far the server's clock is ahead of this host's, in milliseconds, if the server reports its time.
     pub clock_ahead_ms: Option<i64>,
 }
 
-/// A server that was a master until it was made to replicate from another one.
+/// Information about a master that has just been turned into a replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Demoted {
-    /// Number of writes that it carried out since its start, if it counts them.
+    /// Number of writes that the server has executed since it started, if it counts them.
     pub writes: Option<u64>,
 }
 
-/// A switchover: moves the master's role from this node's server to a replica.
+/// The parameters of a switchover, which moves the master role from the local server to a replica.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Switchover {
-    /// Address by which the sidecar reaches the replica that becomes master.
+    /// The address at which the sidecar reaches the replica that will become master.
     pub to: StoreAddress,
-    /// Address by which this node's server replicates from that replica afterwards.
+    /// The address from which the local server will replicate after the switchover.
     pub dial: StoreAddress,
-    /// Longest total time for which writes may be paused.
+    /// Maximum total duration of the write pause.
     pub pause_time_max: Duration,
 }
 
-/// A completed switchover.
+/// The result of a completed switchover.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Moved {
-    /// What an operator still has to do.
+    /// Follow-up actions that are left to the operator.
     pub notes: Vec<String>,
-    /// True if an earlier call had moved the role already.
+    /// True if an earlier call had already moved the role.
     pub had_moved: bool,
 }
 
 /// A system other than Segue that monitors the servers and replaces a failed master.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Manager {
-    /// The name by which it knows the master and its replicas.
+    /// The manager's name for the master and its replicas, such as Sentinel's master name.
     pub group: String,
-    /// A name for operators.
+    /// A human-readable name for the manager.
     pub description: String,
-    /// The server that it takes for the master.
+    /// The server that the manager considers to be the master.
     pub master: StoreAddress,
-    /// Number of its decision. A higher one is newer.
+    /// The epoch of the manager's decision. A higher epoch is more recent.
     pub epoch: u64,
     /// True if `master` is this node's server.
     pub names_own_store: bool,
@@ -312,38 +316,38 @@ pub struct Shard {
     pub replicas: Vec<PeerName>,
 }
 
-/// A node of a cluster, with the address by which the sidecar reaches its server.
+/// A cluster node's name, and the address at which the sidecar reaches its server.
 pub type ClusterNode = (PeerName, StoreAddress);
 
-/// Remedy for a node that belongs to no shard, in terms that fit every family.
+/// Suggested fix for a node that belongs to no shard, worded generically for all server families.
 pub const JOIN_REMEDY: &str = "let it replicate the master of a shard";
 
 /// Conditions under which a cluster is ready for the next change.
 #[derive(Clone, Copy, Debug)]
 pub struct ClusterLimits {
-    /// Number of all nodes, whether they are asked or not.
+    /// Total number of nodes in the cluster, including those that aren't queried.
     pub nodes: usize,
-    /// Number of those that are not asked because they are being upgraded.
+    /// Number of nodes that aren't queried because they are being upgraded.
     pub away: usize,
-    /// Number of bytes that a replica may have left to acknowledge.
+    /// Maximum number of bytes that a replica may have left unacknowledged.
     pub lag_bytes_max: u64,
 }
 
-/// Controls this node's server as a node of a cluster that has a master for each shard. The cluster itself decides which node
-/// is master, and is only asked to move the role.
+/// Controls the local server as a node of a sharded cluster. The cluster elects each shard's master itself, so the driver can
+/// only request a failover.
 #[async_trait]
 pub trait ClusterDriver: Send + Sync {
-    /// Returns the shards that these nodes form, in the order of their key ranges. Returns none if this node's server is not a node
-    /// of a cluster. `nodes` includes this one. A node that has never answered is omitted.
+    /// Returns the shards formed by `nodes`, which must include this node, ordered by key range. Nodes that have never responded
+    /// are omitted. The list is empty if the local server is not part of a cluster.
     async fn shards(&self, nodes: &[ClusterNode]) -> Result<Vec<Shard>, DriverError>;
 
-    /// Checks on each of these nodes that the cluster is healthy and agrees with itself.
+    /// Checks that each of these nodes sees a healthy cluster, and that their views agree.
     ///
     /// # Errors
-    /// [`DriverError::NotYet`] names the node and what is wrong there.
+    /// [`DriverError::NotYet`] identifies the node and its problem.
     async fn check(&self, nodes: &[ClusterNode], limits: ClusterLimits) -> Result<(), DriverError>;
 
-    /// Does what [`ClusterDriver::check`] does. A driver overrides this if its causes have codes.
+    /// Like [`ClusterDriver::check`], but returns a [`StepError`]. Drivers override this to attach cause codes.
     async fn check_health(&self, nodes: &[ClusterNode], limits: ClusterLimits) -> Result<(), StepError> {
         Ok(self.check(nodes, limits).await?)
     }
@@ -353,19 +357,18 @@ pub trait ClusterDriver: Send + Sync {
         Vec::new()
     }
 
-    /// Returns the remedy for a node that belongs to no shard.
+    /// Returns the suggested fix for a node that belongs to no shard.
     fn join_remedy(&self) -> &'static str {
         JOIN_REMEDY
     }
 
-    /// Makes this node's server a replica in the shard of `master`, unless the cluster has made it a replica by itself.
+    /// Makes the local server a replica in `master`'s shard, unless the cluster has already made it a replica.
     ///
     /// # Errors
     /// [`DriverError::NotYet`] while this node's server is not a replica.
     async fn replicate(&self, master: &StoreAddress) -> Result<(), DriverError>;
 
-    /// Asks the cluster to move the master's role from this node's server to its replica `to`. `control` is asked right
-    /// before.
+    /// Requests a cluster failover from the local server to its replica `to`. `control` is consulted immediately beforehand.
     async fn fail_over(
         &self,
         to: &StoreAddress,
@@ -373,68 +376,70 @@ pub trait ClusterDriver: Send + Sync {
     ) -> Result<(), DriverError>;
 }
 
-/// Reacts to a new role of this node's server.
+/// Receives notifications when the local server's role changes.
 #[async_trait]
 pub trait RoleListener: Send + Sync {
     /// Returns whether [`RoleListener::promoted`] has anything to do.
     fn is_interested(&self) -> bool;
 
-    /// Called when another node's sidecar has made this node's server master, which others know by the address `known_as`. Clients
-    /// can't write until this returns, or for [`PROMOTED_TIME_MAX`].
+    /// Called when another node's sidecar has promoted the local server. `known_as` is the address that other nodes use for it.
+    /// Client writes are held until this returns, for at most [`PROMOTED_TIME_MAX`].
     async fn promoted(&self, known_as: Option<StoreAddress>);
 }
 
-/// Time for which writes are held for a [`RoleListener`].
+/// Maximum time for which writes are held while a [`RoleListener`] runs.
 pub const PROMOTED_TIME_MAX: Duration = Duration::from_secs(1);
 
-/// Answers a driver's questions during a switchover.
+/// Callbacks through which a driver consults and informs the sidecar during a switchover.
 #[async_trait]
 pub trait SwitchoverControl: Send + Sync {
-    /// Returns whether the switchover is still wanted. Asked shortly before the first step that can't be undone.
+    /// Returns whether the switchover should still go ahead. Called shortly before the first irreversible step.
     async fn still_wanted(&self) -> bool;
 
-    /// Returns whether this sidecar still has the say over the roles. Checked before every command that changes one.
+    /// Returns whether this sidecar still has the authority to change roles. Checked before every command that changes a role.
     async fn may_act(&self) -> bool {
         true
     }
 
-    /// Returns `None` if the other sidecars can't take a switchover over.
+    /// Returns the handle for recording the switchover in the agreed state, or `None` if other sidecars can't take it over.
     fn agreement(&self) -> Option<&dyn Agreement> {
         None
     }
 
-    /// Called after each pause of writes with its duration, also if the role has not moved.
+    /// Called with the duration of each write pause, even if the role did not move.
     fn writes_paused(&self, _time: Duration) {}
 
-    /// Called once clients can continue, also if the role has not moved. They wait longer than the server's pause lasts.
+    /// Called once clients can continue, even if the role did not move. Clients wait somewhat longer than the server's own write
+    /// pause.
     #[doc(hidden)]
     fn clients_resumed(&self, _impact: ClientImpact) {}
 
-    /// Returns the settings in which the operator allows the servers to differ.
+    /// Returns the settings that the operator allows to differ between servers.
     #[doc(hidden)]
     fn ignored_settings(&self) -> Vec<String> {
         Vec::new()
     }
 
-    /// Returns how far the stream of this node's server to the replica has come, if a sidecar on this node rewrites it. The two
-    /// servers then count it differently.
+    /// Returns the position of the replication stream to the replica, if the local sidecar rewrites that stream. In that case,
+    /// the two servers' offsets differ.
     fn secondary_position(&self) -> Option<StreamPosition> {
         None
     }
 
-    /// Returns whether the replica is among the replicas that replicate from this node's server by a sidecar on this node. `None` means
-    /// that this is not known: there are no such replicas, or the config has no name for one.
+    /// Returns whether the replica replicates from the local server through the local sidecar. Returns `None` if that can't be
+    /// determined, because no replica is connected or one of the connected replicas isn't a configured peer.
     fn carries_secondary(&self) -> Option<bool> {
         None
     }
 
-    /// Returns whether the messages of this node's server to the replica on the bus of their cluster pass a sidecar on this node,
-    /// which corrects the offsets in them.
+    /// Returns whether the local server's cluster bus messages to the replica pass through the local sidecar, which corrects the
+    /// offsets in them.
     fn corrects_bus(&self) -> bool {
         false
     }
 
-    /// Returns whether only the replica's acknowledgements can show how far it is, because no sidecar here reports that.
+    /// Returns whether the replica's progress can be determined only from its acknowledgements, because no local sidecar reports
+    /// it.
     fn relies_on_acknowledgements(&self) -> bool {
         false
     }

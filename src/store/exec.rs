@@ -1,4 +1,4 @@
-//! The driver that controls servers by the operator's own commands.
+//! The `exec` driver, which controls servers through operator-supplied commands.
 
 use std::{
     path::{Path, PathBuf},
@@ -30,9 +30,9 @@ use crate::{
     switchover::Fencing,
 };
 
-/// Most bytes that a command may print. One that prints more is killed.
+/// Maximum size of a command's output. A command that prints more is killed.
 const OUTPUT_BYTES_MAX: u64 = 1 << 20;
-/// Bytes of a command's standard error that are kept for the error message.
+/// Number of bytes of a command's stderr that are kept for the error message.
 const ERROR_BYTES_MAX: u64 = 1024;
 
 /// Placeholders such as `{store}`, each with the value that replaces it.
@@ -67,7 +67,8 @@ pub struct ExecDriver {
 }
 
 impl ExecDriver {
-    /// Makes a driver that notes in a file which command changes the server, as it is done for hooks.
+    /// Creates the driver. While a command is modifying the server, its process is recorded in the file `note`, as is done for
+    /// hooks.
     #[must_use]
     pub fn new(directory: Arc<NodeDirectory>, commands: ExecCommands, note: Option<PathBuf>) -> Self {
         Self { directory, commands, changes: Changes { note, running: Mutex::default() } }
@@ -86,7 +87,7 @@ impl ExecDriver {
     }
 }
 
-/// Runs the commands that change a server, one at a time. One that a killed sidecar has left running is ended first.
+/// Runs the commands that modify a server, one at a time. Any command left running by a killed sidecar is terminated first.
 struct Changes {
     note: Option<PathBuf>,
     /// Held while a command runs.
@@ -114,7 +115,7 @@ impl Changes {
     }
 }
 
-/// Runs a command that changes nothing, and returns its answer.
+/// Runs a read-only command and parses its output.
 async fn ask<T: DeserializeOwned>(
     command: &[String],
     placeholders: &Placeholders,
@@ -124,7 +125,7 @@ async fn ask<T: DeserializeOwned>(
     parse_output(&command, &run(&command, time_max, &NoSwitchover, None).await?)
 }
 
-/// Queries servers for their release by the operator's command `see`.
+/// Queries servers for their release using the operator's `see` command.
 pub struct ExecProbe(pub ExecCommands);
 
 #[async_trait]
@@ -248,14 +249,14 @@ impl Store for ExecDriver {
     }
 }
 
-/// Answer of any command that can't act yet and has changed nothing.
+/// The output of a command that can't act yet and has changed nothing.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields, expecting = "a JSON object")]
 struct NotYet {
     not_yet: String,
 }
 
-/// Answer of the command `see`.
+/// The output of the `see` command.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields, expecting = "a JSON object")]
 struct StatusOutput {
@@ -274,14 +275,14 @@ struct StatusOutput {
     run: Option<String>,
 }
 
-/// Answer of the commands `follow` and `switch`.
+/// The output of the `follow` and `switch` commands.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields, expecting = "a JSON object")]
 struct Done {
     done: bool,
 }
 
-/// Answer of the command `compare`.
+/// The output of the `compare` command.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields, expecting = "a JSON object")]
 struct Compared {
@@ -310,7 +311,7 @@ fn parse_output<T: DeserializeOwned>(command: &[String], output: &str) -> Result
     })
 }
 
-/// Entry point of the fuzz target `answers`: reads the output of each command.
+/// Entry point for the `answers` fuzz target: parses the input as the output of each command.
 pub fn fuzz_answer(output: &str) {
     drop(parse_output::<StatusOutput>(&[], output));
     drop(parse_output::<Compared>(&[], output));
@@ -322,7 +323,7 @@ fn program(command: &[String]) -> &str {
     command.first().map(String::as_str).unwrap_or_default()
 }
 
-/// Answers "no" to a command that asks its question although no switchover is under way.
+/// The control used outside of a switchover. It replies "no" if a command sends the `still-wanted` query.
 struct NoSwitchover;
 
 #[async_trait]
@@ -332,7 +333,7 @@ impl SwitchoverControl for NoSwitchover {
     }
 }
 
-/// A line by which a command asks a question. It is not part of the answer.
+/// An output line with which a command queries the sidecar. It is not part of the command's result.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Asked {
@@ -345,8 +346,8 @@ enum Question {
     StillWanted,
 }
 
-/// Runs a command and returns what it printed, without its questions. Each question is answered on the command's
-/// standard input, by the line `yes` or `no`. The file `note` names the command from its start on.
+/// Runs a command and returns its output, excluding query lines. Each query is answered with `yes` or `no` on the command's
+/// stdin. If `note` is given, the process is recorded in that file as soon as it starts.
 async fn run(
     command: &[String],
     time_max: Duration,
@@ -369,7 +370,7 @@ async fn run(
     }
 }
 
-/// A command in a process group of its own. If it is dropped before the command has ended, the whole group is killed.
+/// A command running in its own process group. If this is dropped before the command exits, the whole group is killed.
 struct RunningCommand {
     child: Child,
     stdin: ChildStdin,
@@ -388,7 +389,7 @@ impl RunningCommand {
         Ok(Self { child, stdin, stdout, stderr, group })
     }
 
-    /// Answers the command's questions until it ends, and returns the rest of its output.
+    /// Answers the command's queries until it exits, and returns the rest of its output.
     async fn finish(&mut self, control: &(dyn SwitchoverControl + '_)) -> Result<String, String> {
         let output = read_output(&mut self.stdout, &mut self.stdin, control);
         let error_text = async { Ok(read_error_text(&mut self.stderr).await) };
@@ -427,7 +428,7 @@ async fn read_output(
     }
 }
 
-/// Reads standard error to its end, so that the command never blocks on it, and returns its beginning.
+/// Drains stderr so that the command never blocks on it, and returns the first [`ERROR_BYTES_MAX`] bytes.
 async fn read_error_text(stderr: &mut ChildStderr) -> String {
     let mut kept = Vec::new();
     let mut beginning = stderr.take(ERROR_BYTES_MAX);

@@ -1,4 +1,4 @@
-//! Names from earlier releases of the Rust API.
+//! Deprecated aliases, kept for compatibility with earlier releases of the Rust API.
 
 use std::{ops::Deref, path::PathBuf, sync::Arc, time::Instant};
 
@@ -45,7 +45,8 @@ pub mod driver {
     pub type Switch = crate::driver::Switchover;
 }
 
-/// The released form of [`Store`], [`Setup`] and [`Managers`]. Every [`Store`] implements it, and [`Foreign`] converts it back.
+/// The stable public API for [`Store`], [`Setup`] and [`Managers`], as a single trait. Every [`Store`] implements it, and
+/// [`Foreign`] adapts it in the other direction.
 #[async_trait]
 pub trait Driver: Send + Sync + 'static {
     async fn status(&self) -> Result<StoreStatus, DriverError>;
@@ -141,7 +142,7 @@ pub trait Driver: Send + Sync + 'static {
     async fn compare(&self, master: &StoreAddress, keys: usize) -> Result<Vec<String>, DriverError>;
 }
 
-/// Anything that holds a [`Store`].
+/// Implemented by types that can be borrowed as a [`Store`].
 pub trait AsStore: Send + Sync + 'static {
     fn as_store(&self) -> &dyn Store;
 }
@@ -265,7 +266,7 @@ impl<S: AsStore> Driver for S {
     }
 }
 
-/// A [`Driver`] in the role of a [`Store`].
+/// Adapts a [`Driver`] to the [`Store`] trait.
 pub struct Foreign<D>(pub D);
 
 #[async_trait]

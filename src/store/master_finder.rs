@@ -1,4 +1,4 @@
-//! Finds the node whose server is master, by asking the servers.
+//! Finds the current master by querying the nodes' servers.
 
 use std::time::{Duration, Instant};
 
@@ -9,15 +9,16 @@ use tokio::sync::Mutex;
 
 use super::directory::NodeDirectory;
 
-/// Time for which a client waits if no node is master, as during a failover.
+/// How long a client waits for a master when there is none, for example during a failover.
 const MASTER_TIME_MAX: Duration = Duration::from_secs(5);
 const RETRY_PERIOD: Duration = Duration::from_millis(20);
 
-/// The node that was master when it was last asked.
+/// Finds the current master, starting with the node that last had the role.
 #[derive(Default)]
 pub struct MasterFinder {
     last: RwLock<Option<PeerName>>,
-    /// The latest search for a new connection. Held during a search, so that a burst of connections costs the servers only one more.
+    /// The most recent search on behalf of a new connection. The lock is held during a search, so a burst of connections triggers
+    /// at most one additional search.
     search: Mutex<Option<Search>>,
 }
 
@@ -27,7 +28,7 @@ struct Search {
 }
 
 impl MasterFinder {
-    /// Returns the node that is master. Waits for one up to [`MASTER_TIME_MAX`].
+    /// Returns the current master, waiting up to [`MASTER_TIME_MAX`] for there to be one.
     pub async fn find(&self, directory: &NodeDirectory) -> Option<PeerName> {
         let until = Instant::now() + MASTER_TIME_MAX;
         loop {
@@ -39,7 +40,7 @@ impl MasterFinder {
         }
     }
 
-    /// Returns the result of a search that has started after this call, whichever caller has run it.
+    /// Returns the result of a search that started after this call, sharing that search with concurrent callers.
     async fn find_together(&self, directory: &NodeDirectory) -> Option<PeerName> {
         let called = Instant::now();
         let mut latest = self.search.lock().await;
@@ -52,7 +53,7 @@ impl MasterFinder {
         found
     }
 
-    /// Queries the last master, and then all other nodes at once, so that one that hangs delays nothing.
+    /// Queries the last known master first, then all other nodes concurrently so that a hung node can't delay the result.
     pub async fn find_now(&self, directory: &NodeDirectory) -> Option<PeerName> {
         let last = self.last();
         if let Some(last) = &last
@@ -73,7 +74,7 @@ impl MasterFinder {
         None
     }
 
-    /// Returns the node that was master when it was last asked.
+    /// Returns the last known master, without querying any server.
     pub fn last(&self) -> Option<PeerName> {
         self.last.read().clone()
     }

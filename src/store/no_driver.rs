@@ -1,4 +1,4 @@
-//! The driver of servers that Segue can't control by itself.
+//! The placeholder driver for servers that Segue has no built-in way to control.
 
 use async_trait::async_trait;
 use segue_config::StoreAddress;

@@ -4,8 +4,8 @@ use crate::driver::StoreStatus;
 
 /// How much of a replication stream a server has applied.
 ///
-/// A witness elects masters without knowing the family. Every family must therefore choose its positions so that, within one
-/// history, a higher offset means newer data.
+/// A witness elects masters without any family-specific logic. Every family must therefore define its positions so that, within
+/// one replication history, a higher offset means newer data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Position<'a> {
     offset: u64,
@@ -15,7 +15,7 @@ pub struct Position<'a> {
 /// How a replica's position relates to its master's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Progress {
-    /// Zero bytes means that the replica has everything.
+    /// The replica lags by this many bytes. Zero means that it has caught up.
     Behind { bytes: u64 },
     /// The positions belong to different histories, as on a translated link.
     Incomparable,
@@ -42,7 +42,7 @@ impl<'a> Position<'a> {
         self.history == other.history
     }
 
-    /// Returns the number by which the agreed topology orders the servers of one history.
+    /// Returns the value that the agreed topology uses to rank servers with the same replication history.
     #[must_use]
     pub const fn rank(&self) -> u64 {
         self.offset

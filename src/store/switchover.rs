@@ -1,7 +1,8 @@
-//! The order of a switchover's commands. A family supplies the commands, and the agent the agreement.
+//! Sequences the commands of a switchover. The server family provides the commands, and the agent provides the consensus.
 //!
-//! `docs/switchover.md` explains why this order is safe. Two rules apply throughout: no connection is reopened, because another
-//! sidecar fences this one by closing them, and no role changes without [`SwitchoverControl::may_act`].
+//! `docs/switchover.md` explains why this order is safe. Two rules apply throughout: a connection is never reopened, because
+//! another sidecar fences this one by closing its connections, and no role is changed without checking
+//! [`SwitchoverControl::may_act`].
 
 use std::{net::SocketAddr, time::Duration};
 
@@ -15,67 +16,70 @@ use crate::{
     driver::{Demoted, Moved, StoreStatus, SwitchoverControl},
 };
 
-/// Returns the address that a demoted master replicates from until the switchover is decided. Nothing listens there, so such a
-/// *parked* server keeps its data, and every sidecar can recognize it.
+/// Returns the address that a demoted master replicates from until the switchover is decided. Nothing listens there, so a
+/// *parked* server keeps its data, and any sidecar can recognize that it is parked.
 #[must_use]
 pub fn parking_address() -> StoreAddress {
     SocketAddr::from(([127, 0, 0, 1], 1)).into()
 }
 
-/// Controls the role of any node's server.
+/// Controls the role of any node's server, through sessions that fence off earlier ones.
 #[async_trait]
 pub trait Fencing: Send + Sync {
-    /// Opens a session on a server, or on this node's, and closes all earlier ones there. No command of those runs afterwards.
+    /// Opens a session on `server`, or on the local server if `None`, and closes all earlier sessions there. None of their
+    /// commands can run afterwards.
     async fn open(&self, server: Option<&StoreAddress>) -> Result<Box<dyn Session + '_>, DriverError>;
 
-    /// Queries the managers themselves, for at most `time_max`. Returns `None` if there are none.
+    /// Queries the managers directly for their view of the master, waiting at most `time_max`. Returns `None` if there are no
+    /// managers.
     async fn verdict(&self, time_max: Duration) -> Option<Verdict>;
 }
 
-/// The master according to the managers.
+/// The managers' view of which server is master.
 #[derive(Clone, Debug, Default)]
 pub struct Verdict {
     pub master: Option<StoreAddress>,
-    /// [`StoreStatus::run_id`] of that server, if they report it.
+    /// The master's [`StoreStatus::run_id`], if the managers report it.
     pub run_id: Option<String>,
     pub is_own: bool,
-    /// Changes whenever they take another server for the master.
+    /// Changes whenever the managers choose a different master.
     pub epoch: u64,
-    /// True if they are, or may be, replacing it.
+    /// True if the managers are, or may be, in the middle of a failover.
     pub is_busy: bool,
 }
 
-/// A connection whose commands run in order, and only until another session is opened on the server.
+/// A fenced connection to a server. Its commands run in order, and stop taking effect once another session is opened on that
+/// server.
 #[async_trait]
 pub trait Session: Send {
     async fn status(&mut self) -> Result<StoreStatus, DriverError>;
 
-    /// Makes the server a master. [`DriverError::Failed`] means that it has refused.
+    /// Promotes the server to master. [`DriverError::Failed`] means that the server refused.
     async fn promote(&mut self) -> Result<(), DriverError>;
 
     /// See [`Store::follow`](crate::control::Store::follow).
     async fn follow(&mut self, master: &StoreAddress) -> Result<Option<Demoted>, DriverError>;
 
-    /// Lifts any pause or hold of the server's writes.
+    /// Lifts any write pause or hold on the server.
     async fn release(&mut self) -> Result<(), DriverError>;
 
-    /// Informs the managers that the server is master.
+    /// Notifies the managers that the server is now master.
     async fn announce(&mut self) -> Result<(), DriverError>;
 }
 
-/// How far a switchover has come, according to the two servers.
+/// The stage that a switchover has reached, as inferred from the two servers' state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Stage {
     /// The old master is still master.
     Serving,
-    /// Both are replicas, and the successor may lack writes.
+    /// Both servers are replicas, and the successor may be missing writes.
     Parked,
     /// The old master replicates from the successor, which has every write but is not master yet.
     Following,
     Moved,
 }
 
-/// Sessions on both servers of a switchover.
+/// A pair of sessions, on the old master and on its successor, that carries out the steps of a switchover.
 #[async_trait]
 pub trait Pair: Send {
     fn old_master(&mut self) -> &mut dyn Session;
@@ -84,31 +88,32 @@ pub trait Pair: Send {
 
     async fn stage(&mut self) -> Result<Stage, StepError>;
 
-    /// Does whatever can be done before writes are paused. Returns the successor's [`StoreStatus::run_id`].
+    /// Performs all the preparation that is possible before writes are paused. Returns the successor's [`StoreStatus::run_id`].
     async fn prepare(&mut self) -> Result<Option<String>, StepError>;
 
-    /// Pauses the old master's writes for a limited time, and waits until the successor has them all.
+    /// Pauses writes on the old master for a limited time, and waits until the successor has caught up.
     async fn pause(&mut self) -> Result<(), StepError>;
 
-    /// Parks the old master. Fails unless the successor has every write.
+    /// Demotes the old master by pointing it at [`parking_address`]. Fails unless the successor has every write.
     async fn demote(&mut self) -> Result<(), StepError>;
 
-    /// Blocks the successor's writes until it is released, whatever its role. Returns false if the server can't do that.
+    /// Blocks writes on the successor until it is released, regardless of its role. Returns false if the server doesn't support
+    /// this.
     async fn hold(&mut self) -> Result<bool, StepError>;
 
     /// Makes the old master replicate from the successor.
     async fn follow(&mut self) -> Result<(), StepError>;
 
-    /// Waits until the successor accepts writes, and moves the clients that links carry to it.
+    /// Waits until the successor accepts writes, then moves the carried client connections to it.
     async fn move_carried(&mut self) {}
 
-    /// Informs those who direct clients to the master, and then disconnects the old master's clients.
+    /// Notifies the systems that direct clients to the master, then disconnects the old master's clients.
     async fn tell(&mut self);
 
-    /// Returns for how long clients have been unable to write, if the pause has begun.
+    /// Returns how long clients have been unable to write, or `None` if the pause hasn't started.
     fn paused_for(&self) -> Option<Duration>;
 
-    /// Lifts the old master's pause.
+    /// Lifts the write pause on the old master.
     async fn resume(&mut self);
 
     /// Waits until clients reach the new master.
@@ -118,22 +123,23 @@ pub trait Pair: Send {
 /// Records a switchover in the agreed state, so that any sidecar can finish or undo it.
 #[async_trait]
 pub trait Agreement: Send + Sync {
-    /// Records that the successor may be held from now on.
+    /// Records that the switchover has begun, and that the successor's writes may be held from now on. Returns whether this was
+    /// recorded.
     async fn begin(&self, successor_run: Option<String>) -> bool;
 
-    /// Makes the successor the agreed master. After `false`, that may still happen.
+    /// Commits the successor as the agreed master. If this returns false, the commit may still take effect later.
     async fn commit(&self) -> bool;
 
-    /// Closes the record. Unless the successor `is_released`, its own sidecar has to release it.
+    /// Marks the switchover as finished. If `is_released` is false, the successor's own sidecar has to lift its write hold.
     async fn end(&self, is_released: bool);
 }
 
 type Control<'a> = &'a (dyn SwitchoverControl + 'a);
 
-/// Runs a switchover, or continues one that was interrupted.
+/// Runs a switchover, or resumes one that was interrupted.
 ///
 /// # Errors
-/// The role has not moved, or clients don't reach the new master yet.
+/// The role has not moved, or clients can't reach the new master yet.
 pub async fn run(pair: &mut dyn Pair, control: Control<'_>) -> Result<Moved, StepError> {
     let stage = pair.stage().await?;
     let moved = match stage {
@@ -202,7 +208,8 @@ async fn move_role(pair: &mut dyn Pair, control: Control<'_>) -> Result<(), Step
     Ok(())
 }
 
-/// Promotes the successor if it can be kept from accepting writes. Otherwise it stays a replica until the commit.
+/// Promotes the successor with its writes held, and returns true. If the server can't hold writes, returns false and leaves it a
+/// replica until the commit.
 async fn promote_held(pair: &mut dyn Pair, control: Control<'_>) -> Result<bool, StepError> {
     permit(control).await?;
     let is_held = pair.hold().await?;
@@ -231,7 +238,8 @@ async fn tell(pair: &mut dyn Pair, control: Control<'_>) -> Result<(), StepError
     Ok(())
 }
 
-/// Reports a pause that has just ended. If this sidecar has lost its say meanwhile, another one ended the pause earlier.
+/// Reports the duration of a write pause that has just ended. Fails instead if this sidecar has lost its authority, because
+/// another sidecar will have lifted the pause earlier.
 async fn report_pause(pair: &mut dyn Pair, control: Control<'_>) -> Result<(), StepError> {
     let time = pair.paused_for();
     permit(control).await?;
@@ -248,7 +256,7 @@ async fn undo(pair: &mut dyn Pair, control: Control<'_>, why: &StepError, is_rel
     error
 }
 
-/// Makes a parked master serve again, and returns the error to report.
+/// Undoes a failed switchover by promoting the parked master again, and returns the error to report.
 pub async fn restore(old_master: &mut dyn Session, control: Control<'_>, why: &str) -> StepError {
     let restored = async {
         permit(control).await?;
@@ -284,8 +292,8 @@ fn left_to_sidecars() -> StepError {
     StepError::not_yet("the switchover was interrupted, and the sidecars are finishing or undoing it")
 }
 
-/// Returns the address at which others reach this node's server: a loopback address is replaced by the one that this host uses
-/// towards the old master.
+/// Returns the address at which other hosts reach the local server. A loopback address is replaced with the source address that
+/// this host uses to reach the old master.
 #[must_use]
 pub fn reachable_from(own: &StoreAddress, old: Option<&StoreAddress>) -> StoreAddress {
     let towards = old.and_then(StoreAddress::socket_addr).filter(|_| own.is_loopback());

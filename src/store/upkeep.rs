@@ -1,4 +1,5 @@
-//! What a server needs around its restart: its settings, its backlog, its role in its files, and patience while it works.
+//! Looks after a server around a restart: preserves its settings, sizes its backlog, persists its role, and tracks long-running
+//! work.
 
 use std::{
     collections::BTreeMap,
@@ -14,42 +15,43 @@ use serde::{Deserialize, Serialize};
 
 use crate::cause::DriverError;
 
-/// Effective settings by name. Values may be secret, and need not be text.
+/// A server's effective settings, by name. Values may be secret or binary.
 pub type Settings = BTreeMap<String, Vec<u8>>;
 
 #[async_trait]
 pub trait Upkeep: Send + Sync {
     async fn settings(&self) -> Result<Settings, DriverError>;
 
-    /// Gives the server the settings that it had `before` its restart, except for the `ignored` ones.
+    /// Restores the settings that the server had `before` its restart, except for the `ignored` ones.
     async fn restore(&self, before: &Settings, ignored: &[String]) -> Result<Restored, DriverError>;
 
-    /// Returns the last lines that a server with these settings has logged.
+    /// Returns the last lines of the server's log, which is located using its `settings`.
     fn log_tail(&self, settings: &Settings) -> Option<String>;
 
-    /// Checks that the server can be a replica of each peer, and take the place of its master.
+    /// Checks that the server can replicate from each peer and can take over from its master.
     async fn readiness(&self, roles: &Roles<'_>) -> Result<Readiness, DriverError>;
 
-    /// Returns the long-running work that the server does, or waits for on its `master`.
+    /// Returns any long-running work that the server is doing, or is waiting for its `master` to finish.
     async fn activity(&self, master: Option<&StoreAddress>, data_dir: Option<&Path>) -> Option<Activity>;
 
-    /// Estimates from its data size how long any node's server needs to stop and start.
+    /// Estimates how long any node's server takes to stop and start, based on its dataset size.
     async fn restart_time(&self, server: &StoreAddress) -> Option<Duration>;
 
-    /// Enlarges the replication backlog so that it covers a replica's restart at this write rate, and returns its new size in
-    /// bytes. Unless `is_calm`, a replica depends on the backlog's present content.
+    /// Enlarges the replication backlog to cover a replica's restart at the given write rate, and returns the new size in bytes.
+    /// `is_calm` is false if a replica still depends on the backlog's current content.
     async fn reserve_backlog(&self, bytes_per_s: u64, is_calm: bool) -> Result<Option<u64>, DriverError>;
 
     /// Undoes [`Upkeep::reserve_backlog`].
     async fn release_backlog(&self) -> Result<(), DriverError>;
 
-    /// Returns the replicas on hosts without a node that replicate from a server, or from this node's for `None`, or try to.
+    /// Returns the replicas outside the deployment that replicate from a server or are trying to. `None` selects the local
+    /// server.
     #[doc(hidden)]
     async fn outside_replicas(&self, _server: Option<&StoreAddress>) -> Vec<SocketAddr> {
         Vec::new()
     }
 
-    /// Disconnects the clients of this node's server whose address is selected, and returns their number.
+    /// Disconnects the local server's clients whose address matches the predicate, and returns how many there were.
     #[doc(hidden)]
     async fn disconnect_clients(
         &self,
@@ -58,34 +60,34 @@ pub trait Upkeep: Send + Sync {
         Ok(0)
     }
 
-    /// Makes the server's files agree with its role, so that it keeps that role when it restarts.
+    /// Writes the server's current role to its config files, so that it keeps that role after a restart.
     async fn persist_role(&self) -> Result<(), DriverError>;
 }
 
-/// Names of the settings that differed after a restart.
+/// The settings that changed during a restart, split into those that were restored and those that could not be.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Restored {
     pub restored: Vec<String>,
     pub lost: Vec<String>,
 }
 
-/// The roles that an upgrade may give this node's server.
+/// The roles that an upgrade may assign to the local server.
 pub struct Roles<'a> {
-    /// The servers that it may replicate from.
+    /// The servers that the local server may have to replicate from.
     pub peers: Vec<Source>,
-    /// The master that it may have to replace.
+    /// The master that the local server may have to take over from.
     pub replaces: Option<PeerName>,
-    /// The release of the upgrade, if it is known.
+    /// The upgrade's target release, if known.
     pub to: Option<&'a Release>,
     pub ignored: &'a [String],
-    /// False if nothing may be changed.
+    /// Whether the check may change the server's settings to fix problems.
     pub may_fix: bool,
 }
 
 pub struct Source {
     pub node: PeerName,
     pub store: StoreAddress,
-    /// Address by which this node's server replicates from it.
+    /// The address that the local server would use to replicate from this peer.
     pub dial: StoreAddress,
 }
 
@@ -101,12 +103,12 @@ pub struct Obstacle {
     pub remedy: String,
 }
 
-/// Work whose duration grows with the data.
+/// The progress of an operation whose duration depends on the dataset size.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Activity {
     pub work: Work,
     pub done_bytes: u64,
-    /// May be an estimate.
+    /// The total amount of work in bytes, if known. May be an estimate.
     pub total_bytes: Option<u64>,
 }
 
@@ -117,9 +119,9 @@ pub enum Work {
     Verifying,
     Converting,
     Loading,
-    /// The master saves the snapshot for a full sync.
+    /// The server is waiting for its master to save the snapshot for a full sync.
     MasterSaving,
     Syncing,
-    /// The server loads what it has received in a full sync.
+    /// The server is loading the snapshot that it received in a full sync.
     LoadingSync,
 }

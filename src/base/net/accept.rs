@@ -1,4 +1,4 @@
-//! Accepts connections up to a limit. When it is reached, a new one takes the place of the one that has been silent longest.
+//! Accepts connections up to a limit. At the limit, a new connection evicts the one that has been idle longest.
 
 use std::{
     collections::BTreeMap,
@@ -18,7 +18,7 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
-/// Pause after a failed accept, which mostly means that the process has no file descriptor left.
+/// Delay after a failed `accept`, which usually means that the process has run out of file descriptors.
 const ACCEPT_RETRY: Duration = Duration::from_millis(100);
 
 /// A listening socket.
@@ -37,17 +37,18 @@ impl Listener for TcpListener {
     }
 }
 
-/// Time of a silence: first those of clients that have never sent a request, each in the order of its beginning.
+/// Eviction order of an idle connection: whether it has ever sent a request, and a sequence number for when it went idle.
+/// Connections that never sent a request are evicted first, oldest first.
 type Silence = (bool, u64);
 
-/// The places for the connections of a server.
+/// A server's limited pool of connection slots.
 pub struct Places {
     permits: Arc<Semaphore>,
     silent: Mutex<BTreeMap<Silence, CancellationToken>>,
     silences: AtomicU64,
 }
 
-/// The place of one connection, until it is dropped.
+/// A connection's slot, which is released on drop.
 pub struct Place {
     places: Arc<Places>,
     silence: Mutex<Silence>,
@@ -62,8 +63,8 @@ impl Places {
         Arc::new(Self { permits, silent: Mutex::default(), silences: AtomicU64::new(0) })
     }
 
-    /// Returns the next connection with its place, or `None` on `stop`. While no place is free and no client is silent, it
-    /// waits. `server` is for the log, as in "an admin".
+    /// Accepts the next connection and returns it with its slot, or returns `None` once `stop` is cancelled. Waits if all slots
+    /// are taken and no connection is idle. `server` describes the listener in log messages, for example "an admin".
     pub async fn accept<L: Listener>(
         self: &Arc<Self>,
         listener: &L,
@@ -105,7 +106,7 @@ impl Places {
 }
 
 impl Place {
-    /// Runs the answer to a request that is complete. The connection keeps its place meanwhile.
+    /// Awaits the response to a fully received request. The connection can't be evicted in the meantime.
     pub async fn answer<T>(&self, answer: impl Future<Output = T>) -> T {
         self.places.silent().remove(&self.silence());
         let answer = answer.await;
@@ -115,7 +116,7 @@ impl Place {
         answer
     }
 
-    /// Waits until another connection needs this place.
+    /// Waits until this connection is evicted to make room for a new one.
     pub async fn needed(&self) {
         self.is_needed.cancelled().await;
     }

@@ -1,11 +1,10 @@
-//! Receives listening sockets from another process: the service manager, or the previous sidecar.
+//! Inherits listening sockets from another process: the service manager or the previous sidecar.
 //!
-//! systemd passes them by socket activation (sd_listen_fds(3)): `LISTEN_FDS` file descriptors from 3 on, for the
-//! process
-//! `LISTEN_PID`.
+//! systemd passes sockets by socket activation (sd_listen_fds(3)): process `LISTEN_PID` receives `LISTEN_FDS` file descriptors,
+//! starting at 3.
 //!
-//! A sidecar sends them to the next one over a Unix stream socket: first their number as u16 BE, then messages of one
-//! byte [`CARRIER`], each with up to [`SOCKETS_PER_MESSAGE_MAX`] sockets as `SCM_RIGHTS` (unix(7)).
+//! A sidecar passes them to its successor over a Unix stream socket. It first sends the socket count as a big-endian u16, then
+//! one-byte messages ([`CARRIER`]) that each carry up to [`SOCKETS_PER_MESSAGE_MAX`] sockets as `SCM_RIGHTS` (unix(7)).
 
 use std::{
     io::{self, IoSlice, IoSliceMut, Read, Write},
@@ -26,10 +25,10 @@ use rustix::{
     },
 };
 
-/// Largest number of sockets in a message. The kernel accepts up to 253 (`SCM_MAX_FD`), but a sidecar of an earlier
-/// release has room for 64.
+/// Maximum number of sockets per message. The kernel allows up to 253 (`SCM_MAX_FD`), but older sidecar releases can only receive
+/// 64.
 const SOCKETS_PER_MESSAGE_MAX: usize = 64;
-/// The byte that carries the sockets, because a message can't be empty.
+/// Dummy payload for messages that pass sockets, since a message can't be empty.
 const CARRIER: u8 = b'S';
 
 /// Returns the sockets that the service manager passed.
@@ -40,10 +39,10 @@ pub fn from_service_manager(mut passed: ListenFd) -> io::Result<Vec<TcpListener>
     (0..passed.len()).filter_map(|index| passed.take_tcp_listener(index).transpose()).collect()
 }
 
-/// Sends copies of the sockets to the next sidecar.
+/// Sends duplicates of the sockets to the successor sidecar.
 ///
 /// # Errors
-/// The other process has ended, or does not read within the stream's timeout.
+/// The other process has exited, or does not read before the stream times out.
 pub fn send(mut to: &UnixStream, sockets: &[OwnedFd]) -> io::Result<()> {
     let count = u16::try_from(sockets.len()).map_err(|_| io::Error::other("more than 65535 listeners"))?;
     to.write_all(&count.to_be_bytes())?;
@@ -63,7 +62,7 @@ pub fn send(mut to: &UnixStream, sockets: &[OwnedFd]) -> io::Result<()> {
 /// Receives the sockets that the previous sidecar sends with [`send`].
 ///
 /// # Errors
-/// The other process has ended, or sends something else.
+/// The other process has exited, or sends unexpected data.
 pub fn receive(mut from: &UnixStream) -> io::Result<Vec<TcpListener>> {
     let mut count = [0; 2];
     from.read_exact(&mut count)?;

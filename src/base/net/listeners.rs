@@ -1,8 +1,8 @@
-//! The listening sockets of the process.
+//! The process's listening sockets.
 //!
-//! An address gets the socket that is already open for it, else an inherited one, else a new one. A copy of each socket
-//! stays here, so that the next process can receive it: connections that wait in the kernel's queue are kept, and none
-//! is refused during the takeover.
+//! Opening an address reuses an open socket if there is one, then tries the inherited sockets, and otherwise binds a new one. A
+//! duplicate of each socket is kept here so that it can be passed to the next process. This preserves the kernel's accept queue,
+//! so no connection is refused during a takeover.
 
 use std::{
     collections::BTreeMap,
@@ -16,8 +16,8 @@ use socket2::{Domain, SockRef, Socket, Type};
 
 use super::set_tcp_options;
 
-/// Number of connections that the kernel keeps for a listener until they are accepted. It is enough for all replicas of
-/// a large cluster that reconnect at once. The kernel lowers it to `net.core.somaxconn`.
+/// Listen backlog, large enough for all replicas of a large cluster to reconnect at once. The kernel caps it at
+/// `net.core.somaxconn`.
 pub(super) const BACKLOG_CONNECTIONS_MAX: i32 = 1024;
 
 #[derive(Debug, Default)]
@@ -28,15 +28,15 @@ pub struct Listeners {
 #[derive(Debug, Default)]
 struct Inner {
     inherited: Vec<TcpListener>,
-    /// Open sockets by the address that was requested.
+    /// Open sockets, keyed by the requested address.
     open: BTreeMap<SocketAddr, TcpListener>,
 }
 
 impl Listeners {
-    /// Creates a set that takes its sockets from `inherited` first.
+    /// Creates a listener set that reuses the `inherited` sockets before binding new ones.
     ///
     /// # Errors
-    /// An inherited socket does not listen.
+    /// An inherited socket is not in the listening state.
     pub fn new(inherited: Vec<TcpListener>) -> io::Result<Self> {
         for socket in &inherited {
             if !SockRef::from(socket).is_listener()? {
@@ -48,18 +48,18 @@ impl Listeners {
         Ok(Self { inner: Mutex::new(Inner { inherited, open: BTreeMap::new() }) })
     }
 
-    /// Returns a non-blocking socket that listens on this address.
+    /// Returns a non-blocking socket that listens on `address`.
     ///
     /// # Errors
-    /// The address can't be listened on. The error names it.
+    /// The address can't be bound. The error message includes the address.
     pub fn open(&self, address: SocketAddr) -> io::Result<TcpListener> {
         self.open_or(address, bind)
     }
 
-    /// Does the same as [`Self::open`], but creates a new socket with `bind`.
+    /// Like [`Self::open`], but calls `bind` if a new socket is needed.
     ///
     /// # Errors
-    /// The same as of [`Self::open`].
+    /// Same as [`Self::open`].
     pub fn open_or(
         &self,
         address: SocketAddr,
@@ -81,7 +81,8 @@ impl Listeners {
         Ok(accepting)
     }
 
-    /// Closes the copy that is kept here. The kernel refuses connections once the accepting copy is closed too.
+    /// Closes this set's duplicate of the socket. The kernel starts refusing connections once the accepting duplicate is closed
+    /// too.
     pub fn close(&self, address: SocketAddr) {
         self.inner.lock().open.remove(&address);
     }
@@ -127,7 +128,7 @@ mod tests {
 
     use super::{super::prepare_accepted, *};
 
-    /// Listens on a port that the kernel gives to no connection once the listener is closed.
+    /// Listens on a port that the kernel won't reuse as an ephemeral port after the listener is closed.
     fn loopback() -> TcpListener {
         TcpListener::bind((Ipv4Addr::LOCALHOST, port::free().unwrap())).unwrap()
     }

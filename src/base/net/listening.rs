@@ -1,4 +1,4 @@
-//! The addresses on which any process of this network namespace listens.
+//! Lists the addresses that any process in this network namespace is listening on.
 
 use std::{
     fs, io,
@@ -18,7 +18,7 @@ pub fn addresses() -> io::Result<Vec<SocketAddr>> {
     Ok(ipv4.lines().chain(ipv6.lines()).filter_map(listener_in).collect())
 }
 
-/// Returns whether a socket that listens on one address accepts connections to another.
+/// Returns whether a socket bound to `listener` would accept connections to `destination`.
 #[must_use]
 pub fn accepts(listener: SocketAddr, destination: SocketAddr) -> bool {
     let is_wildcard = listener.ip().is_unspecified() && listener.is_ipv4() == destination.is_ipv4();

@@ -2,15 +2,15 @@
 //!
 //! | module | content |
 //! |---|---|
-//! | here | connections of links, and the options of every socket |
+//! | here | outgoing connections and common socket options |
 //! | [`listeners`] | listening sockets |
-//! | [`listening`] | the addresses on which other processes listen |
+//! | [`listening`] | addresses that other processes are listening on |
 //! | [`inherit`] | listening sockets from the service manager or the previous sidecar |
 //! | [`accept`] | accepts connections up to a limit |
 //! | [`unix`] | listening Unix sockets |
-//! | [`rlimit`] | the limit of open files |
+//! | [`rlimit`] | the open file limit |
 //! | [`pipes`] | pipes that move bytes between sockets inside the kernel |
-//! | [`orig_dst`], [`transparent`] | sockets of intercepted connections |
+//! | [`orig_dst`], [`transparent`] | sockets for intercepted connections |
 
 pub mod accept;
 pub mod inherit;
@@ -38,13 +38,13 @@ pub use listeners::Listeners;
 #[doc(hidden)]
 pub use crate::legacy::net::*;
 
-/// Idle time before the first keepalive probe. With the constants below, a peer that has vanished is noticed after
-/// about 30 s + 3 * 10 s.
+/// Idle time before the first keepalive probe. A dead peer is detected after about 60 s: this idle time plus three probes, 10 s
+/// apart.
 const KEEPALIVE_IDLE: Duration = Duration::from_secs(30);
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
 const KEEPALIVE_PROBES_MAX: u32 = 3;
 
-/// Returns the address from which this host connects to another one. No packet is sent.
+/// Returns the source address that this host would use to reach `to`. No packet is sent.
 ///
 /// # Errors
 /// There is no route.
@@ -80,7 +80,7 @@ pub fn is_blocked(error: &io::Error) -> bool {
     matches!(error.kind(), TimedOut | HostUnreachable | NetworkUnreachable | PermissionDenied)
 }
 
-/// Sets the options of a connection that this process has made.
+/// Sets the socket options for an outgoing connection.
 fn prepare_dialed(stream: &TcpStream, is_loopback: bool) -> io::Result<()> {
     // A peer on loopback can't vanish unnoticed, and keepalive costs four system calls.
     if is_loopback { stream.set_nodelay(true) } else { set_tcp_options(stream) }
@@ -102,7 +102,7 @@ async fn connect_within<T>(limit: Duration, connect: impl Future<Output = io::Re
 /// Connects to `host:port`, with a firewall mark if one is given.
 ///
 /// # Errors
-/// The same as of [`dial`], or the process lacks CAP_NET_ADMIN for the mark.
+/// Same as [`dial`], or the process lacks CAP_NET_ADMIN to set the mark.
 pub async fn dial_with(address: &str, mark: Option<u32>, limit: Duration) -> io::Result<TcpStream> {
     match mark {
         None => dial(address, limit).await,
@@ -110,21 +110,23 @@ pub async fn dial_with(address: &str, mark: Option<u32>, limit: Duration) -> io:
     }
 }
 
-/// A listener whose connections belong to no runtime yet, so that any thread can take them at no cost.
+/// A listener whose accepted connections are not yet registered with a runtime, so they can be handed to any thread cheaply.
 pub struct Acceptor(TcpStream);
 
 impl Acceptor {
+    /// Registers the listener with the current runtime.
+    ///
     /// # Errors
-    /// The runtime can't watch the socket.
+    /// The runtime can't register the socket.
     pub fn new(listener: TcpListener) -> io::Result<Self> {
         // Tokio tells when a stream is readable, but its listener only accepts by itself.
         TcpStream::from_std(OwnedFd::from(listener).into()).map(Self)
     }
 
-    /// Returns a non-blocking connection and its dialer's address.
+    /// Accepts a connection and returns it in non-blocking mode, with the dialer's address.
     ///
     /// # Errors
-    /// The system's own.
+    /// The `accept` system call fails.
     pub async fn accept(&self) -> io::Result<(std::net::TcpStream, SocketAddr)> {
         let accept = || {
             let (socket, from) = acceptfrom_with(&self.0, SocketFlags::NONBLOCK | SocketFlags::CLOEXEC)?;
@@ -134,10 +136,10 @@ impl Acceptor {
     }
 }
 
-/// Makes the socket send small messages at once, and notice a peer that has vanished.
+/// Enables `TCP_NODELAY`, and TCP keepalive to detect dead peers.
 ///
 /// # Errors
-/// The system refuses an option.
+/// A socket option can't be set.
 pub fn set_tcp_options(socket: &impl AsFd) -> io::Result<()> {
     let socket = SockRef::from(socket);
     socket.set_tcp_nodelay(true)?;
@@ -148,11 +150,11 @@ pub fn set_tcp_options(socket: &impl AsFd) -> io::Result<()> {
     socket.set_tcp_keepalive(&keepalive)
 }
 
-/// Sets the same options on an accepted connection, unless it already has them from its listener. It lacks them if it
-/// waited in an inherited socket.
+/// Applies [`set_tcp_options`] to an accepted connection, unless it inherited the options from its listener. They are missing if
+/// the connection was already queued on an inherited socket.
 ///
 /// # Errors
-/// The system refuses an option.
+/// A socket option can't be set.
 pub fn prepare_accepted(socket: &impl AsFd) -> io::Result<()> {
     if SockRef::from(socket).keepalive()? { Ok(()) } else { set_tcp_options(socket) }
 }

@@ -1,4 +1,4 @@
-//! Original destinations of connections that the kernel handed it over.
+//! Looks up the original destination of connections that the kernel redirected to the sidecar.
 
 use std::{
     io,
@@ -8,14 +8,14 @@ use std::{
 use socket2::SockRef;
 use tokio::net::TcpStream;
 
-/// ENOENT, the kernel's answer for a connection that it does not track, and so has not redirected.
+/// ENOENT, which the kernel returns for a connection that conntrack doesn't track and that therefore wasn't redirected.
 const NOT_TRACKED: i32 = 2;
 
-/// Returns the original destination of a redirected connection, from `SO_ORIGINAL_DST` (IPv4) or `IP6T_SO_ORIGINAL_DST`
-/// (IPv6). Returns `None` if the kernel does not track the connection, and the local address if it was not redirected.
+/// Returns the original destination of a redirected connection, from `SO_ORIGINAL_DST` (IPv4) or `IP6T_SO_ORIGINAL_DST` (IPv6).
+/// Returns `None` if the kernel does not track the connection, and the local address if it was not redirected.
 ///
 /// # Errors
-/// The system can't tell.
+/// The socket option or the local address can't be read.
 pub fn original_destination(stream: &TcpStream) -> io::Result<Option<SocketAddr>> {
     let socket = SockRef::from(stream);
     let found = match stream.local_addr()?.ip() {

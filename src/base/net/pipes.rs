@@ -19,17 +19,17 @@ pub use crate::legacy::pipes::*;
 /// Requested capacity of a pipe. If the kernel refuses it (`pipe-user-pages-soft`), the pipe keeps its default
 /// capacity.
 pub const PIPE_BYTES: usize = 256 << 10;
-/// Requested capacity of a pipe that is opened while fewer than [`LARGE_PIPES_MAX`] are in use. It moves bytes with fewer system
-/// calls, but the kernel grants all pipes of a user only 64 MiB by default.
+/// Requested capacity of a pipe opened while fewer than [`LARGE_PIPES_MAX`] are in use. Large pipes need fewer system calls, but
+/// by default the kernel limits each user to 64 MiB of pipe buffers in total.
 const LARGE_PIPE_BYTES: usize = 1 << 20;
 const LARGE_PIPES_MAX: usize = 16;
-/// File descriptors that a pipe needs.
+/// Number of file descriptors per pipe.
 pub const PIPE_FILES: usize = 2;
 
 /// A pool with a limited number of pipes.
 #[derive(Debug)]
 pub struct PipePool {
-    /// Limit of the pipes in use and idle together.
+    /// Maximum number of pipes, counting both idle and in-use ones.
     pipes_max: AtomicUsize,
     refused: AtomicU64,
     pipes: Mutex<PoolState>,
@@ -47,7 +47,7 @@ struct Pipe {
     into: OwnedFd,
 }
 
-/// A pipe in use. When it is dropped, an empty pipe returns to the pool, and one that contains bytes is closed.
+/// A pipe borrowed from the pool. On drop, it returns to the pool if it is empty and is closed otherwise.
 #[derive(Debug)]
 pub struct PooledPipe<'a> {
     pool: &'a PipePool,
@@ -63,7 +63,8 @@ impl PipePool {
         Self { pipes_max, refused, pipes: Mutex::new(PoolState { idle: Vec::new(), in_use: 0 }) }
     }
 
-    /// Sets the limit. Surplus pipes are closed at once if they are idle, otherwise when they are returned.
+    /// Sets the maximum number of pipes. Excess idle pipes are closed immediately, and excess in-use pipes when they are
+    /// returned.
     pub fn set_pipes_max(&self, pipes_max: usize) {
         self.pipes_max.store(pipes_max, Relaxed);
         let mut pipes = self.pipes();
@@ -75,7 +76,7 @@ impl PipePool {
         self.pipes_max.load(Relaxed)
     }
 
-    /// Returns a pipe, or `None` if the limit is reached or the system provides none.
+    /// Borrows a pipe. Returns `None` if the pool is at its limit or a new pipe can't be created.
     #[must_use]
     pub fn acquire(&self) -> Option<PooledPipe<'_>> {
         let mut pipes = self.pipes();
@@ -95,7 +96,7 @@ impl PipePool {
         self.pipes().in_use
     }
 
-    /// Returns how often the limit was reached since the last call.
+    /// Returns the number of requests refused because the pool was at its limit, and resets the counter.
     pub fn take_refused(&self) -> u64 {
         self.refused.swap(0, Relaxed)
     }
@@ -120,8 +121,8 @@ impl PooledPipe<'_> {
         self.buffered_bytes
     }
 
-    /// Moves the bytes that a socket has received into the pipe, and returns their number, or 0 at the end of the
-    /// socket's stream. The pipe must be empty, because the system reports a full pipe like a socket without data.
+    /// Splices received bytes from a socket into the pipe. Returns the byte count, or 0 at EOF. The pipe must be empty, because
+    /// the kernel returns the same error for a full pipe as for a socket with no data.
     ///
     /// # Errors
     /// The socket fails, or has nothing to read (`WouldBlock`).
@@ -132,10 +133,10 @@ impl PooledPipe<'_> {
         Ok(count)
     }
 
-    /// Moves bytes from the pipe into a socket, as many as it accepts, and returns their number.
+    /// Splices as many bytes as the socket accepts from the pipe, and returns the byte count.
     ///
     /// # Errors
-    /// The socket fails, or accepts nothing now (`WouldBlock`).
+    /// The socket fails, or its send buffer is full (`WouldBlock`).
     pub fn drain(&mut self, to: impl AsFd) -> io::Result<usize> {
         let pipe = self.pipe.as_ref().ok_or(io::ErrorKind::BrokenPipe)?;
         // Asked for more than the pipe contains, the kernel would delay the last segment until more bytes come.

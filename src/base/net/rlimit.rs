@@ -1,8 +1,8 @@
-//! The limit of open files, of which each link needs two for its sockets.
+//! The open file limit (`RLIMIT_NOFILE`). Each link needs two file descriptors for its sockets.
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-/// Raises the limit of open files to `wanted`, or as far as the system permits, and returns the resulting limit.
+/// Raises the open file limit to `wanted`, or as far as the system permits, and returns the resulting limit.
 pub fn raise_limit(wanted: usize) -> usize {
     let wanted = wanted as u64;
     let limits = getrlimit(Resource::Nofile);

@@ -17,21 +17,21 @@ use super::{connect_within, listeners::BACKLOG_CONNECTIONS_MAX, prepare_dialed};
 #[doc(hidden)]
 pub use crate::legacy::transparent::*;
 
-/// First source port of connections that use a peer's address. The range ends below the ports that Linux gives to the
-/// peer's own connections (`net.ipv4.ip_local_port_range`, from 32768), because the kernel would confuse two
-/// connections with the same port.
+/// First source port for connections that use a peer's address. The range lies below Linux's ephemeral ports
+/// (`net.ipv4.ip_local_port_range`, from 32768), because the kernel could not distinguish our connection from one of the peer's
+/// own with the same port.
 const SOURCE_PORT_MIN: u16 = 16_384;
-/// Number of source ports in that range.
+/// Size of the source port range that starts at [`SOURCE_PORT_MIN`].
 const SOURCE_PORTS: u16 = 16_384;
-/// Number of ports that are tried before a dial fails. So many ports in use in a row mean that the range is exhausted,
-/// and each try costs system calls.
+/// Number of source ports to try before a dial fails. If this many consecutive ports are taken, the range is considered
+/// exhausted, since each attempt costs system calls.
 const SOURCE_PORT_TRIES_MAX: u16 = 64;
 
-/// Returns a non-blocking listener for one address family. With `transparent`, it also accepts connections to foreign
+/// Returns a non-blocking listener for one address family. With `transparent`, it also accepts connections to non-local
 /// addresses.
 ///
 /// # Errors
-/// The address can't be listened on. The error names it.
+/// The address can't be bound. The error message includes the address.
 pub fn bind(address: SocketAddr, transparent: bool) -> io::Result<TcpListener> {
     let bound = || {
         let socket = Socket::new(Domain::for_address(address), Type::STREAM, None)?;
@@ -71,11 +71,11 @@ pub async fn dial_marked(address: &str, mark: u32, limit: Duration) -> io::Resul
     within(limit, dial).await
 }
 
-/// Connects to `host:port` so that the other end does not see a loopback address, with a firewall mark if one is given. If it is on
-/// loopback itself, it sees `from`, another address of this host.
+/// Connects to `host:port` from a non-loopback source address, with a firewall mark if one is given. If the target is on
+/// loopback, the socket is bound to `from`, another address of this host.
 ///
 /// # Errors
-/// The other end is on loopback and of another address family, or the same as of [`dial_marked`].
+/// Same as [`dial_marked`], or the target is on loopback and its address family differs from that of `from`.
 pub async fn dial_as_other_host(
     address: &str,
     from: IpAddr,
@@ -126,7 +126,8 @@ pub async fn dial_from(from: IpAddr, to: SocketAddr, mark: u32, limit: Duration)
     within(limit, dial).await
 }
 
-/// `dial` returns with its connection whether the other end is on loopback.
+/// Awaits `dial` with a timeout and sets the socket options. `dial` yields the connection and whether the remote end is on
+/// loopback.
 async fn within(
     limit: Duration,
     dial: impl Future<Output = io::Result<(TcpStream, bool)>>,
@@ -165,19 +166,19 @@ fn socket(ip: IpAddr) -> io::Result<TcpSocket> {
     if ip.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }
 }
 
-/// Returns the unspecified address of a family, on which interception listens.
+/// Returns the IPv4 or IPv6 wildcard address, which the interception listeners bind to.
 #[must_use]
 pub const fn unspecified(ipv6: bool) -> IpAddr {
     if ipv6 { IpAddr::V6(Ipv6Addr::UNSPECIFIED) } else { IpAddr::V4(Ipv4Addr::UNSPECIFIED) }
 }
 
-/// Returns the loopback address of a family, where redirected connections of this node's server arrive.
+/// Returns the IPv4 or IPv6 loopback address, where redirected connections from the local server arrive.
 #[must_use]
 pub const fn loopback(ipv6: bool) -> IpAddr {
     if ipv6 { IpAddr::V6(Ipv6Addr::LOCALHOST) } else { IpAddr::V4(Ipv4Addr::LOCALHOST) }
 }
 
-/// Returns whether the port was in use, either at bind or at connect for this destination.
+/// Returns whether a `bind` or `connect` error means that the source port is already in use.
 fn is_taken(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::AddrInUse | io::ErrorKind::AddrNotAvailable)
 }

@@ -1,4 +1,4 @@
-//! Listening Unix sockets that only some users can connect to.
+//! Unix socket listeners with restricted access.
 
 use std::{
     fs::{self, Permissions},
@@ -9,10 +9,11 @@ use std::{
 
 use rustix::{fs::chown, process::Gid};
 
-/// Listens at this path, in place of whatever socket is there. This process's user, root and the group can connect.
+/// Listens on `path`, replacing any existing socket. Only the process's user, root and members of `group` can connect.
 ///
 /// # Errors
-/// The path is longer than 107 bytes, its directory can't be written, or the group can't be set: this process must be a member.
+/// The path is longer than 107 bytes, its directory is not writable, or the group can't be set because the process is not a
+/// member of it.
 pub fn listen(path: &Path, group: Option<u32>) -> io::Result<UnixListener> {
     // Created under a temporary name and renamed, so that it is never accessible to other users, and never missing.
     let mut temporary = path.as_os_str().to_owned();

@@ -1,5 +1,5 @@
-//! Verifies that a known CA signed a server's certificate, but not the host name in it. Servers do the same among
-//! themselves, because most of their certificates name no host.
+//! Verifies that a server's certificate is signed by a trusted CA, without checking the host name. The servers verify each other
+//! the same way, because their certificates usually contain no host name.
 
 use std::sync::Arc;
 

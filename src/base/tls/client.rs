@@ -1,4 +1,4 @@
-//! TLS for connections to a server that is not a server, such as an etcd.
+//! TLS for connections to external services such as etcd.
 
 use std::{path::PathBuf, sync::Arc};
 
@@ -9,20 +9,20 @@ use super::{
     keys::{certificates, client, pair_error, private_key, roots},
 };
 
-/// Files of a TLS client, in PEM.
+/// The PEM files of a TLS client.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClientFiles {
-    /// CAs, one of which must have signed the server's certificate.
+    /// Trusted CAs. The server's certificate must be signed by one of them.
     pub ca: PathBuf,
-    /// Client certificate with its chain, and its key.
+    /// Paths of the client certificate (with its chain) and its private key.
     pub certificate: Option<(PathBuf, PathBuf)>,
 }
 
 impl ClientFiles {
-    /// Reads the files. The resulting client requires that the server's certificate names the host.
+    /// Reads the files and builds a client config that verifies the server's host name.
     ///
     /// # Errors
-    /// A file can't be read or is not PEM, or the key does not belong to the certificate.
+    /// A file can't be read or is not PEM, or the key does not match the certificate.
     pub fn read(&self) -> Result<Arc<ClientConfig>, KeysError> {
         let ca_error = |why| KeysError::Ca(self.ca.clone(), why);
         let roots = certificates(&self.ca).and_then(roots).map_err(ca_error)?;

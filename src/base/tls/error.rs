@@ -19,7 +19,7 @@ pub enum TlsError {
     NoCertificate,
     #[error("the certificate of the other end is not accepted: {0}")]
     Certificate(CertificateError),
-    /// A refusal by the other end, mostly of our certificate.
+    /// The peer sent a TLS alert, usually because it rejected our certificate.
     #[error("the other end refused the handshake: {}", describe_alert(*.0))]
     Alert(AlertDescription),
     #[error("TLS failed: {0}")]
@@ -31,7 +31,7 @@ pub enum TlsError {
 }
 
 impl TlsError {
-    /// Returns a stable label, as in `segue_refusals_total{reason}`, or `None` if only the connection broke.
+    /// Returns the stable label used in `segue_refusals_total{reason}`, or `None` for a plain I/O error.
     #[must_use]
     pub const fn label(&self) -> Option<&'static str> {
         let [
@@ -68,7 +68,7 @@ impl TlsError {
         })
     }
 
-    /// Returns the TLS error that an I/O error of a stream contains, if any.
+    /// Extracts the TLS error wrapped in a stream's I/O error, if any.
     #[must_use]
     pub fn in_error(error: &io::Error) -> Option<Self> {
         error.get_ref()?.downcast_ref::<rustls::Error>().map(|error| error.clone().into())
@@ -90,7 +90,7 @@ impl TlsError {
     ];
 }
 
-/// Describes an alert in words, or by its number in RFC 8446 if it is a rare one.
+/// Returns a description of a common alert, or the RFC 8446 code of any other.
 fn describe_alert(alert: AlertDescription) -> String {
     let known = match alert {
         AlertDescription::AccessDenied => "access denied",

@@ -1,4 +1,4 @@
-//! TLS handshakes with a time limit.
+//! TLS handshakes with a timeout.
 
 use std::{io, sync::Arc, time::Duration};
 
@@ -13,20 +13,20 @@ use super::{
     stream::{SharedTcp, Tls},
 };
 
-/// Performs the server's side of a handshake.
+/// Performs the server side of a handshake.
 ///
 /// # Errors
-/// The dialer does not use TLS, its certificate is missing or not accepted, the ends support no common parameters, or
-/// the handshake takes longer than `limit`.
+/// The dialer does not use TLS, its certificate is missing or rejected, the two sides have no parameters in common, or the
+/// handshake takes longer than `limit`.
 pub async fn accept(keys: &Keys, dialer: TcpStream, limit: Duration) -> Result<Stream, TlsError> {
     let tcp = SharedTcp::new(dialer);
     within(limit, TlsAcceptor::from(keys.server.clone()).accept(tcp.clone()), tcp).await
 }
 
-/// Performs the client's side of a handshake with a server. `host` is the name or address that was dialled.
+/// Performs the client side of a handshake. `host` is the name or address that was dialled.
 ///
 /// # Errors
-/// As [`accept`].
+/// Same as [`accept`].
 pub async fn connect(
     keys: &Keys,
     host: &str,
@@ -36,11 +36,10 @@ pub async fn connect(
     connect_as(&keys.client, host, listener, limit).await
 }
 
-/// Performs the client's side of a handshake with the TLS configuration `client`, which
-/// [`ClientFiles::read`](super::ClientFiles::read) returns.
+/// Performs the client side of a handshake, using a config from [`ClientFiles::read`](super::ClientFiles::read).
 ///
 /// # Errors
-/// As [`accept`].
+/// Same as [`accept`].
 pub async fn connect_as(
     client: &Arc<ClientConfig>,
     host: &str,

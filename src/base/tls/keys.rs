@@ -1,4 +1,4 @@
-//! Reads certificate, key and CA from their files, and prepares them for handshakes.
+//! Loads the certificate, key and CA files and builds the TLS configs for handshakes.
 
 use std::{
     fmt,
@@ -22,21 +22,21 @@ use super::{ca_verifier::CaOnlyVerifier, validity::Validity};
 #[doc(hidden)]
 pub use crate::legacy::keys::*;
 
-/// Largest size of a PEM file. It keeps a wrong path, such as that of a device, from filling the memory. A bundle of
-/// all public CAs takes about a quarter of it.
+/// Maximum size of a PEM file, so that a wrong path such as a device file can't exhaust memory. A bundle of all public CAs is
+/// about a quarter of this size.
 const PEM_BYTES_MAX: u64 = 1 << 20;
 
-/// Files of a TLS end that is both server and client, in PEM.
+/// The PEM files of an endpoint that acts as both TLS server and client.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Files {
-    /// Certificate for dialers and for servers that ask for one, followed by its chain.
+    /// The certificate, followed by its chain. It is presented to dialers, and to servers that request a client certificate.
     pub certificate: PathBuf,
     pub key: PathBuf,
     /// CAs that sign the certificates of dialers and servers.
     pub ca: PathBuf,
 }
 
-/// Policy for certificates of dialers.
+/// Whether dialers must present a client certificate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AuthClients {
     Yes,
@@ -49,16 +49,16 @@ pub enum AuthClients {
 pub struct TlsOptions {
     pub files: Files,
     pub auth_clients: AuthClients,
-    /// Requires a server's certificate to name the host that was dialled.
+    /// Requires a server's certificate to match the dialled host name.
     pub verify_name: bool,
 }
 
-/// The content of the files at the time when they were read.
+/// TLS configs built from a snapshot of the certificate, key and CA files.
 #[derive(Clone)]
 pub struct Keys {
     options: TlsOptions,
     stamps: Stamps,
-    /// Validity of the chain, and of the CAs.
+    /// Validity periods of the certificate chain and of the CAs.
     validities: [Option<Validity>; 2],
     pub(super) server: Arc<ServerConfig>,
     pub(super) client: Arc<ClientConfig>,
@@ -67,7 +67,7 @@ pub struct Keys {
 /// Modification times, sizes and inodes of the three files, which change whenever a file is replaced.
 pub(super) type Stamps = [Option<(i64, i64, u64, u64)>; 3];
 
-/// The file that can't be used, and the reason.
+/// An unusable TLS file, with its path and the reason.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum KeysError {
     #[error("certificate_file {0:?}: {1}")]
@@ -79,10 +79,10 @@ pub enum KeysError {
 }
 
 impl Keys {
-    /// Reads the files.
+    /// Loads the certificate, key and CA files.
     ///
     /// # Errors
-    /// A file can't be read or is not PEM, or the key does not belong to the certificate.
+    /// A file can't be read or is not PEM, or the key does not match the certificate.
     pub fn read(options: TlsOptions) -> Result<Self, KeysError> {
         // Taken first, so that files that change during the read are read again later.
         let stamps = options.files.stamps();
@@ -129,7 +129,7 @@ impl Keys {
         &self.options
     }
 
-    /// Returns the validity of the certificates in each file, with the file's key in the config.
+    /// Returns the config key and validity period of each certificate file.
     pub fn validities(&self) -> impl Iterator<Item = (&'static str, Validity)> {
         let named = ["certificate_file", "ca_file"].into_iter().zip(self.validities);
         named.filter_map(|(key, validity)| Some((key, validity?)))
@@ -140,7 +140,7 @@ impl Keys {
     }
 }
 
-/// Keys are equal if they were read from the same files in the same state.
+/// Keys are equal if they were loaded with the same options from unchanged files.
 impl PartialEq for Keys {
     fn eq(&self, other: &Self) -> bool {
         (&self.options, &self.stamps) == (&other.options, &other.stamps)
@@ -191,7 +191,7 @@ pub(super) fn certificates(file: &Path) -> Result<Vec<CertificateDer<'static>>, 
     }
 }
 
-/// Reads a private key. Errors never contain a part of the file.
+/// Reads a private key. Error messages never include file content.
 pub(super) fn private_key(file: &Path) -> Result<PrivateKeyDer<'static>, String> {
     let text = text(file)?;
     PrivateKeyDer::from_pem_slice(&text).map_err(|_| {
@@ -226,7 +226,7 @@ fn text(file: &Path) -> Result<Vec<u8>, String> {
     Ok(text)
 }
 
-/// Explains why a certificate and a key can't be used together, and blames the right file.
+/// Converts a rustls error about a certificate and key pair into a [`KeysError`] for the file at fault.
 pub(super) fn pair_error(error: &rustls::Error, certificate: &Path, key: &Path) -> KeysError {
     match error {
         rustls::Error::InconsistentKeys(_) => KeysError::Key(

@@ -1,15 +1,15 @@
-//! TLS on links: terminated for dialers that use it, originated to servers that do.
+//! TLS for links: terminated for dialers that use TLS, and originated towards servers that require it.
 //!
 //! | module | content |
 //! |---|---|
-//! | [`keys`] | certificate, key and CA, read from their files |
-//! | [`client`] | the same for connections to a server that is not a server |
-//! | [`validity`] | time range in which certificates are valid |
-//! | [`reloading`] | the keys in use, replaced when their files change |
-//! | `ca_verifier` | verification of a certificate without its host name |
+//! | [`keys`] | loading of the certificate, key and CA files |
+//! | [`client`] | the same for connections to external services such as etcd |
+//! | [`validity`] | certificate validity periods |
+//! | [`reloading`] | the active keys, reloaded when their files change |
+//! | `ca_verifier` | certificate verification without a host name check |
 //! | [`names`] | names in a certificate |
-//! | [`handshake`] | handshakes with a time limit |
-//! | [`stream`] | a connection, plain or TLS |
+//! | [`handshake`] | handshakes with a timeout |
+//! | [`stream`] | a plain or TLS connection |
 //! | [`error`] | errors, with their stable labels |
 
 mod ca_verifier;
@@ -32,7 +32,7 @@ pub use validity::Validity;
 #[doc(hidden)]
 pub use crate::legacy::current;
 
-/// Returns whether the first bytes from either end of a connection can be those of TLS: a handshake or an alert record.
+/// Returns whether the first bytes from either side of a connection look like a TLS handshake or alert record.
 #[must_use]
 pub fn begins_tls(bytes: &[u8]) -> bool {
     matches!(bytes, [0x15 | 0x16] | [0x15 | 0x16, 0x03, ..])

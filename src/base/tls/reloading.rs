@@ -1,4 +1,4 @@
-//! The keys in use, replaced when their files change.
+//! The active TLS keys, reloaded when their files change.
 
 use std::{
     sync::Arc,
@@ -11,10 +11,10 @@ use prometheus::IntCounterVec;
 
 use super::keys::{Keys, Stamps};
 
-/// Shortest time between two checks of the files. Handshakes trigger the checks, and may come in large numbers.
+/// Minimum interval between checks for changed files. Checks are triggered by handshakes, which can be very frequent.
 const CHECK_PERIOD: Duration = Duration::from_secs(5);
 
-/// Keys of the config, or newer ones from the same files.
+/// The configured TLS keys, reloaded whenever their files change.
 pub struct ReloadingKeys {
     pub(super) keys: ArcSwapOption<Keys>,
     last_check: Mutex<Check>,
@@ -24,7 +24,7 @@ pub struct ReloadingKeys {
 
 struct Check {
     at: Instant,
-    /// State of the files that could not be used, so that it is logged only once.
+    /// Stamps of the files that last failed to load, so that the failure is logged only once.
     refused: Option<Stamps>,
 }
 
@@ -35,14 +35,14 @@ impl ReloadingKeys {
         Self { keys: ArcSwapOption::new(keys.map(Arc::new)), last_check, renewals }
     }
 
-    /// Replaces the keys by those of another config.
+    /// Replaces the keys with those of a new config.
     pub fn replace(&self, keys: Option<Keys>) {
         *self.last_check() = Check { at: Instant::now(), refused: None };
         self.keys.store(keys.map(Arc::new));
     }
 
-    /// Returns the keys for a handshake, after a check of the files if one is due. Returns `None` if the config has no
-    /// `[tls]`.
+    /// Returns the keys for a handshake, first checking the files for changes if a check is due. Returns `None` if the config has
+    /// no `[tls]` section.
     pub async fn keys(self: &Arc<Self>) -> Option<Arc<Keys>> {
         let keys = self.keys.load_full()?;
         if !self.is_due(Instant::now()) {
@@ -54,7 +54,7 @@ impl ReloadingKeys {
         self.keys.load_full()
     }
 
-    /// Returns the keys without a check of the files.
+    /// Returns the current keys without checking the files for changes.
     pub fn in_use(&self) -> Option<Arc<Keys>> {
         self.keys.load_full()
     }
@@ -68,8 +68,8 @@ impl ReloadingKeys {
         is_due
     }
 
-    /// Reads the files again if they have changed. While a renewal has replaced only some of them, they do not match,
-    /// and the old keys stay in use.
+    /// Reloads the files if they have changed. If a renewal has replaced only some of them so far, they don't match and the old
+    /// keys stay in use.
     pub(super) fn reload_changed(&self, keys: &Arc<Keys>) {
         let stamps = keys.options().files.stamps();
         if stamps == *keys.stamps() || self.last_check().refused == Some(stamps) {

@@ -1,4 +1,4 @@
-//! A connection, plain or TLS.
+//! A connection that is either plain TCP or TLS.
 
 use std::{
     io::{self, IoSlice},
@@ -24,10 +24,10 @@ use tokio_util::io::poll_read_buf;
 #[doc(hidden)]
 pub use crate::legacy::stream::*;
 
-/// Largest content of a TLS record, as TLS defines it.
+/// Maximum plaintext size of a TLS record, as defined by the protocol.
 pub const RECORD_BYTES_MAX: usize = 16 << 10;
 
-/// A supported version of TLS.
+/// A supported TLS version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Version {
     V1_2,
@@ -35,7 +35,7 @@ pub enum Version {
 }
 
 impl Version {
-    /// Returns a stable label, as in the status.
+    /// Returns the stable label shown in the status output.
     #[must_use]
     pub const fn label(self) -> &'static str {
         match self {
@@ -55,7 +55,7 @@ pub struct Tls {
     tcp: SharedTcp,
 }
 
-/// A connection in both directions, plain or TLS.
+/// A bidirectional byte stream, either plain or TLS.
 pub trait Duplex: AsyncRead + AsyncWrite + Unpin + Send {}
 
 impl<T: AsyncRead + AsyncWrite + Unpin + Send> Duplex for T {}
@@ -67,7 +67,7 @@ impl Tls {
 }
 
 impl Stream {
-    /// Returns the version of TLS, or `None` for a plain connection.
+    /// Returns the negotiated TLS version, or `None` for a plain connection.
     #[must_use]
     pub fn version(&self) -> Option<Version> {
         let Self::Tls(tls) = self else { return None };
@@ -78,7 +78,7 @@ impl Stream {
         }
     }
 
-    /// Returns the certificate that the other end has sent, if any.
+    /// Returns the peer's certificate, if it presented one.
     #[must_use]
     pub fn certificate(&self) -> Option<CertificateDer<'static>> {
         let Self::Tls(tls) = self else { return None };
@@ -101,7 +101,7 @@ impl Stream {
         }
     }
 
-    /// Returns the stream of decrypted bytes, and the TCP connection below it.
+    /// Returns the plaintext stream and the underlying TCP connection.
     #[must_use]
     pub fn into_parts(self) -> (Box<dyn Duplex>, Arc<TcpStream>) {
         match self {
@@ -120,8 +120,8 @@ pub enum ReadHalf<'s> {
 }
 
 impl ReadHalf<'_> {
-    /// Reads at most `bytes_max()` bytes, a limit that is evaluated only when there is something to read. While there
-    /// is nothing to read, an empty `into` has no allocated memory.
+    /// Reads up to `bytes_max()` bytes into `into`. On a plain connection, the limit is evaluated only once data is available.
+    /// While the read is pending, an empty `into` releases its allocation.
     pub fn poll_read_into(
         &mut self,
         cx: &mut Context<'_>,
@@ -154,8 +154,8 @@ impl ReadHalf<'_> {
     }
 }
 
-/// Reads from a TLS stream. Treats a connection that ends without a `close_notify` as ended regularly, because some
-/// servers never send one. The protocol of the server shows whether its data is complete.
+/// Reads from a TLS stream, treating EOF without a `close_notify` as a clean close, because some servers never send one. The
+/// application protocol detects truncated data.
 pub fn poll_read_record(
     from: Pin<&mut (impl AsyncRead + ?Sized)>,
     cx: &mut Context<'_>,
@@ -216,7 +216,7 @@ impl AsyncWrite for WriteHalf<'_> {
     }
 }
 
-/// The TCP connection below TLS, shared so that others can read its errors and set its options.
+/// The TCP connection underlying a TLS stream, shared so that other code can check it for errors and set socket options.
 #[derive(Clone, Debug)]
 pub struct SharedTcp(Arc<TcpStream>);
 

@@ -1,4 +1,4 @@
-//! Time range in which certificates are valid.
+//! Certificate validity periods.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -27,7 +27,7 @@ impl Validity {
         self.to.timestamp()
     }
 
-    /// Returns why the certificates are not valid at this time, with the date.
+    /// If the certificates are expired or not yet valid at `now`, returns a message with the relevant date.
     #[must_use]
     pub fn fault(&self, now: SystemTime) -> Option<String> {
         let now_s = now.duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs());

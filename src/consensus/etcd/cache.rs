@@ -23,7 +23,7 @@ use super::{
 };
 use crate::{ConsensusStatus, MemberStatus, ProposeError, RawReport, raft::Metrics};
 
-/// Time for which a sidecar uses a report that it has fetched, and whose changes it does not receive.
+/// How long a fetched report stays valid on a sidecar that isn't watching the reports for changes.
 const FETCHED_AGE_MAX: Duration = Duration::from_secs(5);
 
 pub(super) struct KeyCache {
@@ -33,10 +33,11 @@ pub(super) struct KeyCache {
     member_set: BTreeSet<PeerName>,
     keys: Keys,
     cached: Mutex<CachedKeys>,
-    /// True while the leader's key is on this sidecar's lease. The sidecar leads once it has the reports too.
+    /// True while the leader key is attached to this sidecar's lease. The sidecar acts as leader only once it has also loaded the
+    /// reports.
     elected: watch::Sender<bool>,
     status: watch::Sender<Arc<ConsensusStatus>>,
-    /// Tells whether this sidecar takes part, or why it does not. `None` until that is known.
+    /// Whether this sidecar has been admitted to the cluster, or the reason it was excluded. `None` until that is decided.
     admission: watch::Sender<Option<Result<(), ProposeError>>>,
     /// Notified when the cluster has no leader.
     pub leader_missing: Notify,
@@ -50,20 +51,20 @@ pub(super) struct KeyCache {
 struct CachedKeys {
     nodes: BTreeMap<PeerName, Node>,
     leader: Option<Leader>,
-    /// The etcd revision that the cached leader is current for.
+    /// The etcd revision as of which the cached leader is current.
     leader_revision: i64,
-    /// Lease of this sidecar.
+    /// This sidecar's etcd lease.
     lease: Option<Lease>,
-    /// Keys that are to be watched, and whose changes don't arrive now.
+    /// Keys that should be watched but currently have no active watch.
     unwatched: BTreeSet<Watched>,
-    /// True if this sidecar has read all reports in order to watch them.
+    /// True if this sidecar has loaded all node reports and is watching them.
     follows_nodes: bool,
-    /// Number of sidecars in etcd, as last counted by a sidecar that does not follow them.
+    /// Last known number of sidecars registered in etcd. Used when this sidecar isn't watching the node keys.
     connected: usize,
     own_report: Option<(Bytes, Instant)>,
 }
 
-/// Keys that have a watch of their own.
+/// The keys or key ranges that each have a separate etcd watch.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Watched {
     State,
@@ -72,12 +73,12 @@ pub(super) enum Watched {
 }
 
 struct Node {
-    /// 0 once the sidecar has left.
+    /// ID of the node's lease, or 0 once its sidecar has left.
     lease: i64,
     mod_revision: i64,
     report: Bytes,
     received: Instant,
-    /// Time at which etcd has last sent the report, new or not.
+    /// When etcd last returned this report, whether or not it had changed.
     confirmed: Instant,
 }
 
@@ -91,7 +92,7 @@ pub(super) struct Leader {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Lease {
     pub id: i64,
-    /// The earliest time at which etcd may end the lease.
+    /// The earliest time at which etcd may expire the lease.
     pub until: Instant,
 }
 
@@ -115,7 +116,7 @@ impl KeyCache {
         cache
     }
 
-    /// Forgets all keys until they are read again.
+    /// Clears the cached keys until they are read again.
     pub fn forget(&self) {
         let mut cached = self.cached.lock();
         *cached = CachedKeys {
@@ -139,7 +140,7 @@ impl KeyCache {
         self.members.len() > SMALL_MEMBERS_MAX
     }
 
-    /// Multiplies a time by the number of members.
+    /// Multiplies a duration by the number of members.
     pub fn for_each_member(&self, time: Duration) -> Duration {
         time.saturating_mul(u32::try_from(self.members.len()).unwrap_or(u32::MAX))
     }
@@ -148,14 +149,14 @@ impl KeyCache {
         self.status.subscribe()
     }
 
-    /// Lets this sidecar take part, because it has its node's key.
+    /// Admits this sidecar to the cluster, now that it owns its node key.
     pub fn admit(&self) {
         if self.admission.send_replace(Some(Ok(()))) != Some(Ok(())) {
             self.publish(&self.cached.lock());
         }
     }
 
-    /// Lets this sidecar take no part, for this reason.
+    /// Excludes this sidecar from the cluster for the given reason.
     pub fn exclude(&self, why: ProposeError) {
         self.admission.send_replace(Some(Err(why)));
         self.publish(&self.cached.lock());
@@ -165,14 +166,14 @@ impl KeyCache {
         *self.admission.borrow() == Some(Ok(()))
     }
 
-    /// Waits until this sidecar takes part.
+    /// Waits until this sidecar has been admitted to the cluster.
     pub async fn admitted(&self) {
         let mut admission = self.admission.subscribe();
         // The sender is in this value, so it is there.
         let _admitted = admission.wait_for(|known| *known == Some(Ok(()))).await;
     }
 
-    /// Waits until it is known whether this sidecar takes part, and returns the reason why it does not.
+    /// Waits until this sidecar has been admitted or excluded. If it was excluded, returns the reason.
     pub async fn admission(&self) -> Result<(), ProposeError> {
         let mut admission = self.admission.subscribe();
         match admission.wait_for(Option::is_some).await.as_deref() {
@@ -181,7 +182,7 @@ impl KeyCache {
         }
     }
 
-    /// Waits until this sidecar has the leader's key, or until it does not.
+    /// Waits until this sidecar holds the leader key or, if `is_elected` is false, until it no longer does.
     pub async fn until_elected(&self, is_elected: bool) {
         let mut elected = self.elected.subscribe();
         // The sender is in this value, so it is there.
@@ -196,7 +197,7 @@ impl KeyCache {
         self.status.borrow().leads
     }
 
-    /// Returns the other sidecars that could lead, each with its lease. The one with the newest report comes first.
+    /// Returns the other sidecars that could become leader, with their lease IDs, ordered by most recent report.
     pub fn successors(&self) -> Vec<(PeerName, i64)> {
         let cached = self.cached.lock();
         let successors = cached.nodes.iter().filter(|(name, node)| **name != self.own && node.lease != 0);
@@ -225,12 +226,12 @@ impl KeyCache {
         own.chain(others).map(report).collect()
     }
 
-    /// Returns whether this sidecar gets the reports of the others only by asking for them.
+    /// Returns whether this sidecar has to fetch the other nodes' reports on demand because it isn't watching them.
     pub fn must_fetch(&self) -> bool {
         self.is_large() && self.is_admitted() && !self.cached.lock().follows_nodes
     }
 
-    /// Adopts the keys of all nodes, whose changes are watched from now on.
+    /// Replaces all cached node keys and marks them as watched from now on.
     pub fn follow_nodes(&self, all: Vec<KeyValue>) {
         let mut cached = self.cached.lock();
         cached.follows_nodes = true;
@@ -246,7 +247,7 @@ impl KeyCache {
         self.publish(&cached);
     }
 
-    /// Adopts the answer to a request for the key of one node, or for those of all.
+    /// Caches the result of fetching one node's key, or all node keys if `node` is `None`.
     pub fn set_fetched(&self, node: Option<&PeerName>, found: Vec<KeyValue>) {
         let mut cached = self.cached.lock();
         // A watch that has begun meanwhile knows better.
@@ -287,7 +288,7 @@ impl KeyCache {
         self.publish(&cached);
     }
 
-    /// Notes that a watch has begun or ended. All members count as unreachable while one is missing.
+    /// Records that a watch has started or stopped. While any watch is down, all members are reported as unreachable.
     pub fn set_watched(&self, watched: Watched, is_watched: bool) {
         let mut cached = self.cached.lock();
         let has_changed =
@@ -308,7 +309,7 @@ impl KeyCache {
         self.lease_changed.notify_one();
     }
 
-    /// Ends this sidecar's leadership when its lease expires, even if etcd is unreachable.
+    /// Gives up leadership when this sidecar's lease expires, even if etcd is unreachable.
     pub async fn expire_leadership(&self) {
         loop {
             let changed = self.lease_changed.notified();
@@ -354,7 +355,7 @@ impl KeyCache {
         self.publish(cached);
     }
 
-    /// Adopts the key of a node, and returns whether the node was unreachable before.
+    /// Caches a node's key, and returns whether the node was previously unreachable.
     fn update_node(&self, cached: &mut CachedKeys, kv: KeyValue) -> bool {
         let Some(Key::Node(name)) = self.keys.key(&kv.key) else { return false };
         let Some(name) = self.member_set.get(name) else {

@@ -30,20 +30,20 @@ use super::messages::{
 };
 use crate::{ProposeError, raft::Metrics};
 
-/// Time limit for opening a connection. It is short because the next endpoint is tried after it.
+/// Connect timeout, kept short so that failover to the next endpoint is quick.
 const DIAL_TIME_MAX: Duration = Duration::from_secs(1);
-/// Time limit for an answer. By default, an etcd elects another leader in less time.
+/// Response timeout. With default settings, etcd elects a new leader within this time.
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(3);
-/// Largest answer, or line of a streamed answer, in bytes. The largest ones contain the agreed state and the reports of
-/// all sidecars, in base64.
+/// Maximum size of a response, or of one line of a streamed response. The largest responses contain the agreed state and all
+/// sidecars' reports, base64-encoded.
 const ANSWER_BYTES_MAX: usize = 16 << 20;
-/// Time after which an idle connection is replaced, because a firewall on the way may have dropped it.
+/// Idle time after which a connection is replaced, because a firewall along the path may have dropped it.
 const IDLE_TIME_MAX: Duration = Duration::from_secs(10);
 
-/// Header that makes an etcd member without a leader refuse a request instead of waiting.
+/// Header that makes an etcd member with no leader reject a request instead of blocking.
 const HAS_LEADER: (&str, &str) = ("grpc-metadata-hasleader", "true");
 
-/// Status codes of gRPC.
+/// gRPC status codes.
 pub(super) mod code {
     pub const DEADLINE_EXCEEDED: i64 = 4;
     pub const NOT_FOUND: i64 = 5;
@@ -51,38 +51,38 @@ pub(super) mod code {
     pub const UNAUTHENTICATED: i64 = 16;
 }
 
-/// The reason why a request has no answer.
+/// Why a request to etcd failed.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum GatewayError {
-    /// The request had no effect.
+    /// The request did not reach etcd and had no effect.
     #[error("{0}")]
     Unreached(String),
-    /// The request may have had an effect, or may still have one.
+    /// The request may have taken effect, or may yet do so.
     #[error("{0}")]
     Broken(String),
-    /// No answer in time, with the same uncertainty as [`Self::Broken`].
+    /// The request timed out. As with [`Self::Broken`], its outcome is unknown.
     #[error("{0}: no answer within {1:?}")]
     Silent(Endpoint, Duration),
     #[error("{endpoint} refused the request: {message}")]
     Refused { endpoint: Endpoint, code: i64, message: String },
-    /// The request may have had an effect on the restored data.
+    /// etcd was restored from a backup. The request may have been applied to the restored data.
     #[error(transparent)]
     Restored(#[from] Restored),
 }
 
-/// Data that all connections to an etcd share.
+/// State shared by all connections to an etcd cluster.
 pub(super) struct Gateway {
     settings: Etcd,
-    /// The last valid content of the certificate files, which are read again for each connection.
+    /// The most recent valid TLS config. The certificate files are reread for each new connection.
     tls: Mutex<Option<Arc<ClientConfig>>>,
-    /// Number of changes from one endpoint to the next.
+    /// Number of endpoint failovers so far, which determines the active endpoint.
     endpoint_changes: watch::Sender<usize>,
     token: Mutex<Option<String>>,
     pub history: History,
     metrics: Metrics,
 }
 
-/// A sender of requests, with one connection that is opened when needed.
+/// A request channel to etcd, with a single connection that is opened on demand.
 pub(super) struct Channel {
     gateway: Arc<Gateway>,
     idle: Option<Connection>,
@@ -94,19 +94,19 @@ struct Connection {
     sender: SendRequest<Full<Bytes>>,
 }
 
-/// The endpoint in use after a number of changes.
+/// The active endpoint, with the failover count at which it was selected.
 #[derive(Clone)]
 struct ActiveEndpoint {
     changes: usize,
     endpoint: Endpoint,
 }
 
-/// A streamed answer.
+/// A streamed response from etcd, read line by line.
 pub(super) struct ResponseStream {
     endpoint: Endpoint,
     body: Incoming,
     buffer: BytesMut,
-    /// Number of bytes at the buffer's beginning that contain no line end.
+    /// Length of the buffer prefix that is known to contain no newline.
     searched: usize,
     gateway: Arc<Gateway>,
     /// Keeps the connection open.
@@ -114,10 +114,10 @@ pub(super) struct ResponseStream {
 }
 
 impl Gateway {
-    /// Creates a gateway without connecting it.
+    /// Creates a gateway without connecting to etcd.
     ///
     /// # Errors
-    /// The certificates can't be used.
+    /// The certificates can't be loaded.
     pub fn new(settings: Etcd, metrics: Metrics) -> Result<Arc<Self>, KeysError> {
         let tls = settings.tls.as_ref().map(ClientFiles::read).transpose()?;
         let endpoint_changes = watch::Sender::new(0);
@@ -139,7 +139,7 @@ impl Gateway {
         Channel { gateway: self.clone(), idle: None }
     }
 
-    /// Returns a receiver that is notified when another endpoint is used.
+    /// Returns a receiver that is notified whenever the gateway switches endpoints.
     pub fn endpoint_changes(&self) -> watch::Receiver<usize> {
         self.endpoint_changes.subscribe()
     }
@@ -154,7 +154,7 @@ impl Gateway {
             .ok_or_else(|| GatewayError::Unreached("the config has no etcd endpoint".into()))
     }
 
-    /// Switches all channels to the next endpoint, unless one of them has already done so.
+    /// Switches all channels to the next endpoint, unless another channel has already switched away from `at`.
     fn switch_endpoint(&self, at: &ActiveEndpoint) {
         self.metrics.call_failures.with_label_values(&[&at.endpoint.to_string()]).inc();
         self.endpoint_changes.send_if_modified(|changes| {
@@ -210,7 +210,8 @@ impl Gateway {
         self.token.lock().clone()
     }
 
-    /// Discards the token if etcd has rejected it, so that the next request logs in again. Returns whether it has.
+    /// Discards the auth token if etcd rejected it, so that the next request logs in again. Returns whether the token was
+    /// rejected.
     fn discard_rejected_token(&self, error: &GatewayError) -> bool {
         let is_rejected = error.is_old_token() && self.settings.login.is_some();
         self.token.lock().take_if(|_| is_rejected);
@@ -219,7 +220,7 @@ impl Gateway {
 }
 
 impl Channel {
-    /// Sends a request, and returns its answer.
+    /// Sends a request and returns the decoded response.
     pub async fn call<A: DeserializeOwned>(
         &mut self,
         path: &str,
@@ -241,7 +242,7 @@ impl Channel {
         answer
     }
 
-    /// Reads keys, in the order of their names.
+    /// Reads a range of keys, sorted by key.
     pub async fn range(&mut self, range: &impl Serialize) -> Result<RangeResponse, GatewayError> {
         let floor = self.gateway.history.newest();
         let answer: RangeResponse = self.call("/v3/kv/range", range).await?;
@@ -258,7 +259,7 @@ impl Channel {
         Ok(answer)
     }
 
-    /// Sends a request with a streamed answer, and returns its only line.
+    /// Sends a request to a streaming API and returns the single line of its response.
     pub async fn call_line<A: DeserializeOwned>(
         &mut self,
         path: &str,
@@ -274,7 +275,7 @@ impl Channel {
         }
     }
 
-    /// Sends a request, and returns its streamed answer, which uses the connection from now on.
+    /// Sends a request and returns the streamed response, which takes over the connection.
     pub async fn stream(
         mut self,
         path: &str,
@@ -291,7 +292,7 @@ impl Channel {
         })
     }
 
-    /// Sends a request to the endpoint in use, or to the next one that can be reached.
+    /// Sends a request to the active endpoint, failing over to the next one if it is unreachable.
     async fn send(
         &mut self,
         path: &str,
@@ -327,8 +328,8 @@ impl Channel {
         }
     }
 
-    /// Sends a request to an endpoint. The channel does not own the connection during that time, so that it is closed
-    /// if the caller stops waiting.
+    /// Sends a request to one endpoint. The connection is taken out of the channel for the duration, so it is closed if the
+    /// caller drops the future.
     async fn send_to(
         &mut self,
         at: &ActiveEndpoint,
@@ -364,7 +365,7 @@ impl Channel {
 }
 
 impl ResponseStream {
-    /// Returns the next line.
+    /// Reads and decodes the next line of the stream.
     pub async fn next<A: DeserializeOwned>(&mut self) -> Result<A, GatewayError> {
         let broken = |error: &dyn Display| GatewayError::Broken(format!("{}: {error}", self.endpoint));
         loop {
@@ -433,7 +434,7 @@ const fn is_unavailable(code: i64) -> bool {
     matches!(code, code::UNAVAILABLE | code::DEADLINE_EXCEEDED)
 }
 
-/// Returns a new token for this login.
+/// Authenticates with etcd and returns a new auth token.
 async fn authenticate(
     sender: &mut SendRequest<Full<Bytes>>,
     at: &ActiveEndpoint,
@@ -528,7 +529,7 @@ mod tests {
 
     use super::{super::messages::LeaseResponse, *};
 
-    /// Returns a gateway to a server that answers each request with the next of these statuses and bodies.
+    /// Returns a gateway to a mock server that replies to successive requests with the given statuses and bodies.
     async fn scripted(answers: Vec<(u16, &'static str)>) -> Arc<Gateway> {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let password = Secret::new("password".to_owned());

@@ -1,7 +1,7 @@
 //! Detects that etcd was restored from a backup.
 //!
-//! Reads and transactions are linearizable: the revision of an answer is at least any revision that was known when its request
-//! was sent. A late answer keeps this rule, even if newer ones have overtaken it. Only a restore breaks it.
+//! Reads and transactions are linearizable, so a response's revision is at least as high as any revision seen before its request
+//! was sent. This holds even for a late response that newer ones have overtaken. Only a restore violates it.
 
 use std::sync::atomic::{AtomicI64, Ordering};
 
@@ -30,7 +30,8 @@ impl History {
         self.newest.fetch_max(revision, Ordering::SeqCst);
     }
 
-    /// Observes the revision of an answer. `floor` is [`Self::newest`] from before the request was sent.
+    /// Records a response's revision, and fails if it reveals that etcd was restored. `floor` is the value of [`Self::newest`]
+    /// from before the request was sent.
     pub fn check(&self, floor: i64, revision: i64) -> Result<(), Restored> {
         if revision < floor {
             self.restored.notify_waiters();
@@ -40,7 +41,7 @@ impl History {
         Ok(())
     }
 
-    /// Forgets all revisions, and returns the highest one.
+    /// Resets the history and returns the highest revision seen.
     pub fn forget(&self) -> i64 {
         self.newest.swap(0, Ordering::SeqCst)
     }

@@ -1,4 +1,4 @@
-//! Keys of a cluster in etcd. Their names sort such that one range has those that are read or watched together.
+//! The layout of a cluster's keys in etcd. Keys that are read or watched together sort into one contiguous range.
 
 use segue_config::Etcd;
 
@@ -6,26 +6,26 @@ use super::messages::{Base64Bytes, RangeRequest};
 
 #[derive(Clone)]
 pub(super) struct Keys {
-    /// Beginning of all keys of this cluster, and of no others.
+    /// Key prefix that is unique to this cluster.
     prefix: String,
     state: String,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Key<'k> {
-    /// Contains the whole state, or indicates that there is a log.
+    /// Holds the whole agreed state, or a marker that the state is stored as a log.
     State,
-    /// Contains the status report of a sidecar, and lasts as long as its lease. It is empty at first.
+    /// Holds a sidecar's status report, initially empty. The key is attached to that sidecar's lease.
     Node(&'k str),
-    /// Contains the newest entry that a sidecar has proposed for the log.
+    /// Holds the latest log entry that a sidecar has proposed.
     Proposal(&'k str),
-    /// Contains the position up to which proposals are in the log.
+    /// Holds the position of the last proposal appended to the log.
     Position,
-    /// Contains the entries of the log after the batch before it, up to this position.
+    /// Holds the log entries since the previous batch, up to this position.
     Batch(i64),
-    /// Names the snapshot that the log continues.
+    /// Identifies the snapshot that the log starts from.
     Snapshot,
-    /// Contains a part of the snapshot with this ID.
+    /// Holds one part of the snapshot with this ID.
     Part(i64),
 }
 
@@ -50,7 +50,7 @@ impl Keys {
         self.state.clone().into()
     }
 
-    /// Returns the key that contains the name of the leader, and lasts as long as its lease.
+    /// Returns the key that holds the leader's name. It is attached to the leader's lease.
     pub fn leader(&self) -> Base64Bytes {
         format!("{}{LEADER}", self.prefix).into()
     }
@@ -83,17 +83,17 @@ impl Keys {
         self.below(NODES)
     }
 
-    /// Returns the range of the proposals and of the log's position.
+    /// Returns the key range covering the proposals and the log position.
     pub fn proposals(&self) -> RangeRequest {
         RangeRequest { key: self.position(), ..self.below(PROPOSALS) }
     }
 
-    /// Returns the range of the key `state` and of the log.
+    /// Returns the key range covering the `state` key and the log.
     pub fn changes(&self) -> RangeRequest {
         RangeRequest { key: self.state(), ..self.below(STATE) }
     }
 
-    /// Returns the range of the snapshot, of the key `state` and of the log.
+    /// Returns the key range covering the snapshot, the `state` key and the log.
     pub fn agreed(&self) -> RangeRequest {
         RangeRequest { key: self.snapshot(), ..self.below(STATE) }
     }
@@ -102,7 +102,7 @@ impl Keys {
         RangeRequest::prefix(&format!("{}{name}/", self.prefix))
     }
 
-    /// Interprets a key. Returns `None` for the leader's, and for a key that this release does not know.
+    /// Parses a key. Returns `None` for the leader key and for keys unknown to this release.
     pub fn key<'k>(&self, key: &'k Base64Bytes) -> Option<Key<'k>> {
         match std::str::from_utf8(&key.0).ok()?.strip_prefix(&self.prefix)? {
             STATE => Some(Key::State),

@@ -1,4 +1,5 @@
-//! Keeps this sidecar's lease alive, publishes its status report on it, and takes the leadership when it is free.
+//! Keeps this sidecar's lease alive, publishes its status report under that lease, and campaigns for leadership when there is no
+//! leader.
 
 use std::{convert::Infallible, path::PathBuf, sync::Arc, time::Duration};
 
@@ -21,33 +22,34 @@ use super::{
     namesake::Namesake,
 };
 
-/// Shortest interval between two reports, because etcd stores each until it is compacted.
+/// Minimum interval between status reports, because etcd keeps every version until it is compacted.
 const REPORT_INTERVAL: Duration = Duration::from_millis(500);
-/// Time after which an unchanged report is written again, so that the leader knows that it is current.
+/// Interval at which an unchanged report is rewritten, so that the leader can see that it is still current.
 const REPORT_REPEAT_INTERVAL: Duration = Duration::from_secs(2);
-/// Time limit for revoking the lease. If it is exceeded, the lease expires by itself.
+/// Timeout for revoking the lease. If revocation times out, the lease is left to expire.
 const REVOKE_TIME_MAX: Duration = Duration::from_secs(1);
-/// Number of renewals in the time of a lease, so that it survives the failure of one or two.
+/// Number of renewals per lease TTL, so that the lease survives one or two failed renewals.
 const RENEWALS_PER_LEASE: u32 = 3;
 
-/// File with the ID of this node's newest lease.
+/// File that stores the ID of this node's most recent lease.
 const LEASE_FILE: &str = "etcd-lease.json";
 
 pub(super) struct LeaseKeeper {
     own: PeerName,
     folder: PathBuf,
-    /// The newest lease, and the one before it. This node's key can still be on that one, such as after a crash.
+    /// IDs of the current and the previous lease. This node's key may still be attached to the previous one, for example after a
+    /// crash.
     own_leases: [Option<i64>; 2],
     cache: Arc<KeyCache>,
     gateway: Arc<Gateway>,
     channel: Channel,
-    /// Requested time to live, which etcd counts in whole seconds.
+    /// Requested lease TTL. etcd only supports whole seconds.
     lease_time: Duration,
     own_report: watch::Receiver<Bytes>,
     last_written: Option<WrittenReport>,
-    /// Revision in which this node's key was found or written last; 0 if it does not exist.
+    /// Revision of this node's key when it was last read or written, or 0 if the key does not exist.
     key_revision: i64,
-    /// Another sidecar that has had the key.
+    /// Another sidecar that was seen holding this node's key.
     namesake: Option<Namesake>,
     log_throttle: LogThrottle,
 }
@@ -98,7 +100,7 @@ impl LeaseKeeper {
         }
     }
 
-    /// Renews the lease, publishes new reports and runs for the leadership, until a request fails.
+    /// Renews the lease, publishes new reports and campaigns for leadership, until a request fails.
     async fn maintain(&mut self) -> Result<Infallible, GatewayError> {
         let mut renewals = interval(self.lease_time / RENEWALS_PER_LEASE);
         renewals.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -170,7 +172,7 @@ impl LeaseKeeper {
         result.map(drop)
     }
 
-    /// Writes this node's key, unless another sidecar has it. Returns whether it was written.
+    /// Writes this node's key unless another sidecar holds it. Returns whether the key was written.
     async fn write_key(&mut self, report: &Bytes, lease: i64) -> Result<bool, GatewayError> {
         let key = self.cache.keys().node(&self.own);
         let may_write = !self.namesake.as_ref().is_some_and(|other| other.keeps_key(Instant::now()));
@@ -198,7 +200,7 @@ impl LeaseKeeper {
         }
     }
 
-    /// Takes no part, because another sidecar has written this node's key.
+    /// Withdraws from the cluster because another sidecar has written this node's key.
     async fn stand_back(&mut self, found: &KeyValue) {
         let namesake = Namesake::seen(self.namesake.take(), found, Instant::now());
         let why = namesake.refusal(&String::from_utf8_lossy(&found.key.0));
@@ -214,7 +216,7 @@ impl LeaseKeeper {
         }
     }
 
-    /// Takes the leadership if there is no leader.
+    /// Tries to become leader if there currently is none.
     async fn campaign(&mut self) -> Result<(), GatewayError> {
         let may_lead = self.cache.is_admitted() && self.cache.leader().is_none();
         let Some(lease) = self.cache.lease().filter(|_| may_lead) else { return Ok(()) };
@@ -230,7 +232,7 @@ impl LeaseKeeper {
         Ok(())
     }
 
-    /// Performs a transaction. Returns `None` if the lease has ended, after which the next renewal requests a new one.
+    /// Runs a transaction. Returns `None` if the lease has expired, in which case the next renewal requests a new lease.
     async fn transact(
         &mut self,
         compare: Vec<Compare>,
@@ -247,7 +249,7 @@ impl LeaseKeeper {
     }
 }
 
-/// Revokes this sidecar's lease, so that the others do not wait until it expires.
+/// Revokes this sidecar's lease, so that the other sidecars don't have to wait for it to expire.
 pub(super) async fn revoke(cache: &KeyCache, gateway: &Arc<Gateway>) {
     let Some(lease) = cache.lease() else { return };
     cache.set_lease(None);
@@ -259,12 +261,13 @@ pub(super) async fn revoke(cache: &KeyCache, gateway: &Arc<Gateway>) {
     }
 }
 
-/// Returns the remaining time of a lease, or `None` if it has ended.
+/// Returns a lease's remaining TTL, or `None` if it has expired.
 fn time_to_live(lease: &LeaseResponse) -> Option<Duration> {
     u64::try_from(lease.ttl.0).ok().filter(|seconds| *seconds > 0).map(Duration::from_secs)
 }
 
-/// Waits for a new report, but at least until `not_before`. If the future is dropped, the report still counts as new.
+/// Waits for a new report, returning no earlier than `not_before`. Cancel safe: if the future is dropped, the report still counts
+/// as new.
 async fn next_report(own_report: &mut watch::Receiver<Bytes>, not_before: Instant) {
     sleep_until(not_before).await;
     if own_report.changed().await.is_err() {

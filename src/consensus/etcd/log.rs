@@ -1,6 +1,6 @@
-//! The leader's work on the log: appends the proposals in batches, and replaces old batches by a snapshot.
+//! Log maintenance by the leader: appends proposals in batches, and compacts old batches into a snapshot.
 //!
-//! Every write is a compare-and-swap, so a sidecar that wrongly takes itself for the leader does no harm.
+//! Every write is a compare-and-swap, so a sidecar that wrongly believes it is the leader can do no harm.
 
 use std::{convert::Infallible, mem, sync::Arc, time::Duration};
 
@@ -17,18 +17,19 @@ use super::{
 };
 use crate::StateMachine;
 
-/// Largest entry, and largest part of a snapshot, in bytes. With a full batch before it, an entry fits into a request to etcd.
+/// Maximum size of a log entry or snapshot part. An entry of this size still fits in one etcd request when added to a full batch.
 pub(super) const VALUE_BYTES_MAX: usize = 1 << 20;
 /// Size at which a batch is written without waiting for further proposals.
 const BATCH_BYTES_FULL: usize = 256 << 10;
-/// Shortest time between two batches, for each member. The etcd then sends at most 10,000 messages a second for the log.
+/// Minimum interval between batches, multiplied by the number of members. This caps etcd's log traffic at 10,000 messages per
+/// second.
 const BATCH_PAUSE_PER_MEMBER: Duration = Duration::from_micros(100);
-/// Size of the log at which a snapshot replaces it.
+/// Log size at which the log is compacted into a snapshot.
 const LOG_BYTES_MAX: u64 = 512 << 10;
 
 pub(super) struct LogKeeper<M: StateMachine>(pub Arc<Watcher<M>>);
 
-/// A writer that goes on only while the log and one key are as it has left them.
+/// A compare-and-swap writer. Its writes succeed only while the same log is in use and nobody else has modified `key`.
 struct Writer {
     channel: Channel,
     same_log: Compare,
@@ -37,7 +38,7 @@ struct Writer {
 }
 
 impl Writer {
-    /// Performs operations, and gives the key this value.
+    /// Atomically runs the `success` operations and sets the writer's key to `value`.
     async fn write(&mut self, value: String, mut success: Vec<RequestOp>) -> Result<(), WatchError> {
         success.push(RequestOp::put(self.key.clone(), value));
         let compare = vec![self.same_log.clone(), Compare::mod_revision(&self.key, self.mod_revision)];
@@ -71,7 +72,7 @@ impl<M: StateMachine> LogKeeper<M> {
         }
     }
 
-    /// Appends each proposal once to the log that has begun in this revision, in the order in which etcd has received them.
+    /// Appends each proposal exactly once, in the order etcd received them, to the log that was started at revision `begun`.
     async fn append(&self, begun: i64) -> Result<Infallible, WatchError> {
         let (mut channel, keys) = (self.0.gateway.channel(), self.0.cache.keys());
         let all = channel.range(&keys.proposals()).await?;
@@ -112,7 +113,7 @@ impl<M: StateMachine> LogKeeper<M> {
         }
     }
 
-    /// Adds a proposal to the JSON of a batch as `[position, node, entry]`. Returns false if the key has no valid proposal.
+    /// Appends a proposal to a batch's JSON as `[position, node, entry]`. Returns false if `kv` is not a valid proposal.
     fn add(&self, batch: &mut Vec<u8>, kv: &KeyValue) -> bool {
         let Some(Key::Proposal(node)) = self.0.cache.keys().key(&kv.key) else { return false };
         // In the log, such an entry would stop all sidecars.
@@ -146,7 +147,8 @@ impl<M: StateMachine> LogKeeper<M> {
         }
     }
 
-    /// Writes a snapshot part by part. The last request brings it into force, and deletes what it replaces.
+    /// Writes a snapshot one part at a time. The final request activates it and deletes the old snapshot and the batches it
+    /// replaces.
     async fn save(&self, base: &VersionedState<M>) -> Result<(), WatchError> {
         let keys = self.0.cache.keys();
         let found = self.0.gateway.channel().range(&RangeRequest::one(&keys.snapshot())).await?.kvs.pop();

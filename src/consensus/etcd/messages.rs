@@ -1,6 +1,5 @@
-//! Requests and answers of etcd's JSON gateway. Keys and values are in base64, 64-bit numbers are strings, and fields
-//! that are zero or empty are absent. The names of fields differ between releases of the gateway, and both forms are
-//! accepted.
+//! Request and response types for etcd's JSON gateway. Keys and values are base64-encoded, 64-bit integers are strings, and zero
+//! or empty fields are omitted. Field names differ between gateway releases, so both spellings are accepted.
 
 use std::fmt;
 
@@ -8,11 +7,11 @@ use base64::{Engine, prelude::BASE64_STANDARD};
 use bytes::Bytes;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
-/// Bytes that are base64 in JSON.
+/// Bytes that serialize as a base64 string.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub(super) struct Base64Bytes(pub Bytes);
 
-/// A number that is a string in JSON.
+/// An integer that serializes as a JSON string.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Int64Text(pub i64);
 
@@ -29,11 +28,11 @@ pub(super) struct KeyValue {
     pub value: Base64Bytes,
     #[serde(alias = "modRevision")]
     pub mod_revision: Int64Text,
-    /// ID of the lease that the key lasts for, or 0.
+    /// ID of the lease that the key is attached to, or 0 if there is none.
     pub lease: Int64Text,
 }
 
-/// A request for one key, or for all keys from `key` up to `range_end`, which is excluded.
+/// A request for a single key, or for the keys in the half-open range from `key` to `range_end`.
 #[derive(Clone, Debug, Serialize)]
 pub(super) struct RangeRequest {
     pub key: Base64Bytes,
@@ -116,7 +115,7 @@ pub(super) struct LeaseIdRequest {
     pub id: Int64Text,
 }
 
-/// The answer to a request about a lease. Its time to live is 0 if the lease has ended.
+/// The response to a lease grant or keep-alive request. The TTL is 0 if the lease has expired.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
 pub(super) struct LeaseResponse {
@@ -140,7 +139,7 @@ struct WatchCreateRequest {
     #[serde(flatten)]
     range: RangeRequest,
     start_revision: Int64Text,
-    /// Permits etcd to split large answers.
+    /// Allows etcd to split large responses into fragments.
     fragment: bool,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     filters: Vec<&'static str>,
@@ -174,14 +173,14 @@ pub(super) enum EventKind {
     Delete,
 }
 
-/// A line of a streamed answer.
+/// One line of a streamed response.
 #[derive(Debug, Deserialize)]
 pub(super) struct StreamItem<A> {
     pub result: Option<A>,
     pub error: Option<RpcStatus>,
 }
 
-/// An error: the body of an answer with another status than 200, or the last line of a streamed one.
+/// An etcd error, sent as the body of a non-200 response or as the last line of a streamed response.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
 pub(super) struct RpcStatus {
@@ -203,7 +202,7 @@ pub(super) struct AuthenticateResponse {
 }
 
 impl RpcStatus {
-    /// Parses the body of a failed request, which has the form of a line if the answer would have been streamed.
+    /// Parses the body of an error response. For streaming APIs, the error is wrapped in a [`StreamItem`].
     pub fn parse(body: &[u8]) -> Option<Self> {
         let line = serde_json::from_slice::<StreamItem<de::IgnoredAny>>(body).ok();
         line.and_then(|line| line.error).or_else(|| serde_json::from_slice(body).ok())
@@ -226,7 +225,7 @@ impl RangeRequest {
 }
 
 impl Compare {
-    /// Compares the revision of a key's last change. It is 0 if the key does not exist.
+    /// Builds a condition that the key was last modified at `mod_revision`, where 0 means that the key does not exist.
     pub fn mod_revision(key: &Base64Bytes, mod_revision: i64) -> Self {
         Self { key: key.clone(), target: "MOD", result: "EQUAL", mod_revision: Int64Text(mod_revision) }
     }
@@ -238,7 +237,7 @@ impl RequestOp {
         Self::RequestPut(PutRequest { key, value: Base64Bytes(value.into()), lease: Int64Text(0) })
     }
 
-    /// Deletes the keys from `key` up to `end`, which is excluded.
+    /// Deletes the keys from `key` up to, but not including, `end`.
     pub fn delete(key: Base64Bytes, end: Base64Bytes) -> Self {
         Self::DeleteRange(RangeRequest { key, range_end: Some(end) })
     }
@@ -320,7 +319,7 @@ impl<'de> Deserialize<'de> for Int64Text {
     }
 }
 
-/// Entry point of the fuzz target `answers`: reads an answer as each of those that etcd gives.
+/// Entry point for the `answers` fuzz target: parses the input as each type of etcd response.
 pub fn fuzz_answer(answer: &[u8]) {
     if let Ok(answer) = serde_json::from_slice::<TxnResponse>(answer) {
         drop(answer.found());

@@ -1,29 +1,30 @@
-//! Agreement by an existing etcd.
+//! Consensus backed by an existing etcd cluster.
 //!
-//! The state is one JSON value at `<prefix><cluster>/state`. A sidecar applies an entry to its copy, and stores the
-//! result if the value is still the same. Otherwise it applies the entry to the new value. The leader owns the key
-//! `leader` on its lease. Each sidecar writes its status report to `nodes/<id>`, on its own lease. It takes part only while no
-//! other sidecar has that key.
+//! The state is a single JSON value at `<prefix><cluster>/state`. A sidecar applies an entry to its local copy and stores the
+//! result with a compare-and-swap. On a conflict, it reapplies the entry to the new value. The leader holds the `leader` key
+//! under its lease. Each sidecar writes its status report to `nodes/<id>` under its own lease, and participates only while no
+//! other sidecar holds that key.
 //!
-//! In a cluster of more than [`SMALL_MEMBERS_MAX`] members, only the leader receives the reports, and the state becomes a log as
-//! soon as [`StateMachine::allows_log`]. A sidecar then writes its entry to `proposals/<id>`, the leader appends the entries in
-//! batches, and every sidecar applies them. A log stays one, whatever the number of members.
+//! In a cluster with more than [`SMALL_MEMBERS_MAX`] members, only the leader receives the reports, and the state is converted to
+//! a log as soon as [`StateMachine::allows_log`] returns true. From then on, a sidecar writes its entry to `proposals/<id>`, the
+//! leader appends the entries in batches, and every sidecar applies them. The conversion is permanent, even if the cluster
+//! shrinks.
 //!
-//! Requests go to etcd's JSON gateway instead of gRPC, because the crate `etcd-client` needs `protoc` at build time.
+//! Requests use etcd's JSON gateway instead of gRPC, because the `etcd-client` crate needs `protoc` at build time.
 //!
 //! | module | content |
 //! |---|---|
 //! | here | [`start`], and the implementation of [`Consensus`] |
-//! | `gateway` | connections to etcd: endpoints, TLS, login, requests and watches |
-//! | `history` | detects a restore from a backup, after which all tasks start again |
-//! | `messages` | requests and answers |
-//! | `keys` | keys of a cluster |
-//! | `cache` | the local copy of the leader's key and of the reports |
+//! | `gateway` | connections to etcd: endpoints, TLS, authentication, requests and watches |
+//! | `history` | detects a restore from a backup, after which all tasks restart |
+//! | `messages` | request and response types |
+//! | `keys` | the layout of a cluster's keys |
+//! | `cache` | the local copy of the leader key and the reports |
 //! | `replica` | the local copy of the agreed state |
-//! | `watcher` | keeps both copies current |
+//! | `watcher` | keeps both copies up to date |
 //! | `log` | the leader's batches and snapshots |
-//! | `lease` | this sidecar's lease, its status report, and its candidacy for the leadership |
-//! | `namesake` | another sidecar that has this node's key |
+//! | `lease` | this sidecar's lease, status report and leader campaign |
+//! | `namesake` | detects another sidecar that holds this node's key |
 //! | `proposer` | applies entries to the state |
 
 mod cache;
@@ -66,40 +67,40 @@ use proposer::{Deadline, Proposer, Request};
 use replica::Replica;
 use watcher::Watcher;
 
-/// Name of this kind of consensus in the status.
+/// Name of this consensus backend, as shown in the status output.
 pub const BACKEND: &str = "etcd";
-/// Largest status report, in bytes. Reports take less than 1 KiB, and are written every second during an upgrade. The
-/// limit keeps a defective sidecar from filling the etcd, which stores every version until it is compacted.
+/// Maximum size of a status report. Reports are normally under 1 KiB and are written every second during an upgrade. The limit
+/// keeps a faulty sidecar from filling up etcd, which keeps every version until it is compacted.
 pub const REPORT_BYTES_MAX: usize = 64 << 10;
-/// Largest number of members of which each receives every report and every whole state.
+/// Largest cluster in which every member receives every report and every full copy of the state.
 pub const SMALL_MEMBERS_MAX: usize = 16;
-/// Time limit for reading reports on demand. An operator gets a status in time although the etcd hangs.
+/// Timeout for fetching reports on demand, so that a status request returns promptly even if etcd hangs.
 const FETCH_TIME_MAX: Duration = Duration::from_secs(2);
-/// Number of requests in the proposer's queue. Callers wait for a free place, within their own time limit.
+/// Capacity of the proposer's request queue. When it is full, callers wait until their own deadline.
 const QUEUED_REQUESTS_MAX: usize = 64;
-/// Pause before another attempt to reach etcd.
+/// Delay before retrying after a failure to reach etcd.
 const RETRY_INTERVAL: Duration = Duration::from_millis(300);
 
-/// Everything that a sidecar needs to start.
+/// Options for starting the etcd consensus backend.
 pub struct EtcdOptions {
     pub node: PeerName,
     pub etcd: Etcd,
-    /// Directory that no other living process of this node uses.
+    /// State directory, which must not be shared with any other running process of this node.
     pub folder: PathBuf,
     pub metrics: Metrics,
 }
 
-/// The reason why a sidecar can't start.
+/// Why the etcd backend failed to start.
 #[derive(Debug, thiserror::Error)]
 pub enum EtcdError {
     #[error("cannot use the certificates for etcd: {0}")]
     Keys(#[from] KeysError),
 }
 
-/// Joins the other sidecars, with tasks on this runtime. They connect to etcd later, and try again until it answers.
+/// Starts the etcd backend, spawning its tasks on `runtime`. The tasks connect in the background and retry until etcd responds.
 ///
 /// # Errors
-/// The certificates can't be used.
+/// The certificates can't be loaded.
 pub fn start<M: StateMachine>(
     options: EtcdOptions,
     runtime: &Handle,
@@ -131,7 +132,8 @@ pub fn start<M: StateMachine>(
     }))
 }
 
-/// Runs the tasks until `stop`. All of them remember revisions, so they start from scratch when etcd was restored.
+/// Runs the backend's tasks until `stop` is cancelled. They all track etcd revisions, so they are restarted from scratch if etcd
+/// is restored from a backup.
 async fn supervise<M: StateMachine>(
     watcher: Arc<Watcher<M>>,
     folder: PathBuf,
@@ -166,12 +168,12 @@ async fn supervise<M: StateMachine>(
     }
 }
 
-/// Returns a random time up to a limit.
+/// Returns a random duration between zero and `limit`.
 fn jitter(limit: Duration) -> Duration {
     limit.mul_f64(f64::from(getrandom::u32().unwrap_or(u32::MAX)) / f64::from(u32::MAX))
 }
 
-/// Membership of this sidecar.
+/// This sidecar's handle to the etcd backend, which implements [`Consensus`].
 struct Member<M: StateMachine> {
     cache: Arc<KeyCache>,
     replica: Arc<Replica<M>>,
@@ -185,7 +187,7 @@ struct Member<M: StateMachine> {
 }
 
 impl<M: StateMachine> Member<M> {
-    /// Sends a request to the proposer, and waits for the answer.
+    /// Sends a request to the proposer and waits for the response.
     async fn request<T>(
         &self,
         request: impl FnOnce(Deadline, oneshot::Sender<Result<T, ProposeError>>) -> Request<M> + Send,
@@ -263,7 +265,7 @@ impl<M: StateMachine> Consensus<M> for Member<M> {
     }
 }
 
-/// Ends the tasks if nobody has called [`Consensus::stop`].
+/// Stops the background tasks if [`Consensus::stop`] was never called.
 impl<M: StateMachine> Drop for Member<M> {
     fn drop(&mut self) {
         self.stop.cancel();

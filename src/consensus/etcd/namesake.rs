@@ -1,8 +1,8 @@
-//! Another sidecar that has this node's key in etcd.
+//! Detects a namesake: another sidecar that holds this node's key in etcd.
 //!
-//! An earlier process of this sidecar, if it was killed, has the key until its lease ends, but writes it no more. One that goes on
-//! writing it belongs to another cluster or node with the same names. This sidecar then takes no part, because each would
-//! upgrade the servers of the other.
+//! If an earlier process of this sidecar was killed, it holds the key until its lease expires, but no longer writes to it. A
+//! sidecar that keeps writing must belong to another cluster or node that was configured with the same names. In that case this
+//! sidecar stays out of the cluster, because each of the two would otherwise upgrade the other's servers.
 
 use std::time::Duration;
 
@@ -12,24 +12,24 @@ use tokio::time::Instant;
 use super::messages::KeyValue;
 use crate::ProposeError;
 
-/// Time for which the key of a living namesake has to be free until this sidecar takes it. A host is restarted in less.
+/// How long a live namesake must have been absent before this sidecar takes over the key. This is longer than a host reboot.
 const FREE_TIME_MIN: Duration = Duration::from_secs(600);
-/// Number of writes that show that a namesake lives. A single one may have been on its way when its process was killed.
+/// Number of writes that prove that a namesake is alive. A single write may have been in flight when its process was killed.
 const LIVING_WRITES: u32 = 2;
 
 #[derive(Debug)]
 pub(super) struct Namesake {
-    /// Revision of its newest write.
+    /// Revision of the namesake's latest write.
     revision: i64,
-    /// Number of its writes since it was found.
+    /// Number of writes observed since the namesake was first seen.
     writes: u32,
     seen_at: Instant,
-    /// Address of its server, if it has reported one.
+    /// Address of the namesake's server, if it has reported one.
     store: Option<String>,
 }
 
 impl Namesake {
-    /// Returns the sidecar that has written the key. `before` is the one that had it last.
+    /// Records a sighting of the other sidecar that wrote `key`. `before` is the previous sighting, if any.
     pub fn seen(before: Option<Self>, key: &KeyValue, now: Instant) -> Self {
         let revision = key.mod_revision.0;
         let count = |before: Self| before.writes.saturating_add(u32::from(before.revision != revision));
@@ -42,12 +42,12 @@ impl Namesake {
         self.writes >= LIVING_WRITES
     }
 
-    /// Returns whether this sidecar must not take the key even if it is free.
+    /// Returns whether the key is still reserved for the namesake, so that this sidecar must not take it even if it is free.
     pub fn keeps_key(&self, now: Instant) -> bool {
         self.lives() && now.saturating_duration_since(self.seen_at) < FREE_TIME_MIN
     }
 
-    /// Returns the reason why this sidecar takes no part, with the remedy.
+    /// Returns the error that explains why this sidecar is excluded and how to fix it.
     pub fn refusal(&self, key: &str) -> ProposeError {
         let store = self.store.as_ref().map(|store| format!(" with the server {store}")).unwrap_or_default();
         if self.lives() {

@@ -1,4 +1,4 @@
-//! Applies entries to the agreed state, one after the other.
+//! Applies proposed entries to the agreed state, one at a time.
 
 use std::{sync::Arc, time::Duration};
 
@@ -19,25 +19,25 @@ use super::{
 };
 use crate::{ProposeError, StateMachine};
 
-/// Largest state, in bytes of its JSON. By default, etcd accepts requests of up to 1.5 MiB
-/// (`--max-request-bytes`), and the rest of that is for the other parts of the request.
+/// Maximum size of the state as JSON. By default, etcd accepts requests of up to 1.5 MiB (`--max-request-bytes`), which leaves
+/// some room for the rest of the request.
 pub const STATE_BYTES_MAX: usize = 1_500_000;
-/// Limit of the random pause after a sidecar of a large cluster has lost a race for the state. It grows with each lost race, up
-/// to this time for each member.
+/// Initial bound on the random backoff after a sidecar in a large cluster loses a compare-and-swap on the state. The bound grows
+/// with each conflict, up to this duration times the number of members.
 const BACKOFF_STEP: Duration = Duration::from_millis(20);
 const BACKOFF_FACTOR: u32 = 4;
 
-/// A request to the proposer, with the channel for its answer.
+/// A request to the proposer, with the channel for its response.
 pub(super) enum Request<M: StateMachine> {
     Propose(M::Entry, Deadline, oneshot::Sender<Result<M::Response, ProposeError>>),
     TransferLeadership(Deadline, oneshot::Sender<Result<(), ProposeError>>),
 }
 
-/// Time by which a request must be answered.
+/// The deadline for a request to the proposer.
 #[derive(Clone, Copy)]
 pub(super) struct Deadline {
     pub at: Instant,
-    /// Time from the request to the deadline, for the error message.
+    /// The original timeout, for the error message.
     pub time_max: Duration,
 }
 
@@ -45,9 +45,10 @@ pub(super) struct Proposer<M: StateMachine> {
     cache: Arc<KeyCache>,
     replica: Arc<Replica<M>>,
     channel: Channel,
-    /// End and limit of the pause after a lost race. The pause outlasts a deadline, because callers try again.
+    /// When the current backoff after a conflict expires, and the bound it was drawn from. It persists past a request's deadline,
+    /// because callers retry.
     backoff: Option<(Instant, Duration)>,
-    /// Revision of this node's newest proposal for the log, as far as it is known.
+    /// Last known revision of this node's most recent log proposal.
     proposal_revision: i64,
 }
 
@@ -56,7 +57,7 @@ impl Deadline {
         Self { at: Instant::now() + time_max, time_max }
     }
 
-    /// Fails the work if it is not complete at the deadline.
+    /// Awaits `work`, failing with a timeout error if it has not completed by the deadline.
     pub async fn limit<T>(
         self,
         work: impl Future<Output = Result<T, ProposeError>>,
@@ -70,7 +71,7 @@ impl<M: StateMachine> Proposer<M> {
         Self { cache, replica, channel, backoff: None, proposal_revision: 0 }
     }
 
-    /// Handles requests until all senders are gone. Answers are discarded if the caller no longer waits.
+    /// Handles requests until all senders are dropped. A response is discarded if its caller has stopped waiting.
     pub async fn run(mut self, mut requests: OwnedMutexGuard<mpsc::Receiver<Request<M>>>) {
         while let Some(request) = requests.recv().await {
             match request {
@@ -84,8 +85,8 @@ impl<M: StateMachine> Proposer<M> {
         }
     }
 
-    /// Tries until the entry is agreed on. The number of tries has no limit but the deadline: each time, the entry of another
-    /// sidecar has succeeded, and hundreds of them may propose at once.
+    /// Retries until the entry is committed. Only the deadline limits the retries, because each conflict means that another
+    /// sidecar's entry succeeded, and hundreds of sidecars may propose at once.
     async fn propose(&mut self, entry: M::Entry) -> Result<M::Response, ProposeError> {
         self.cache.admission().await?;
         loop {
@@ -106,7 +107,8 @@ impl<M: StateMachine> Proposer<M> {
         }
     }
 
-    /// Applies an entry to the state, and stores the result. Returns `None` if somebody else has changed the state meanwhile.
+    /// Applies an entry to the state and stores the result with a compare-and-swap. Returns `None` if another sidecar changed the
+    /// state first.
     async fn swap(
         &mut self,
         entry: &M::Entry,
@@ -148,8 +150,8 @@ impl<M: StateMachine> Proposer<M> {
         Ok(None)
     }
 
-    /// Leaves an entry for the leader, and waits until it arrives in the log that has begun in this revision. Returns `None` if
-    /// the entry was not stored.
+    /// Submits an entry for the leader to append, and waits until it appears in the log that was started at revision `begun`.
+    /// Returns `None` if the proposal could not be stored.
     async fn submit(&mut self, entry: &M::Entry, begun: i64) -> Result<Option<M::Response>, ProposeError> {
         let json = serde_json::to_vec(entry)
             .map_err(|error| ProposeError::Failed(format!("cannot encode the entry: {error}")))?;
@@ -191,7 +193,8 @@ impl<M: StateMachine> Proposer<M> {
         Ok(self.replica.load(all.header.revision.0, &all.kvs)?)
     }
 
-    /// Writes another sidecar's name and lease to the leader's key, so that there is always a leader.
+    /// Transfers leadership by writing another sidecar's name and lease to the leader key, so that the cluster is never without a
+    /// leader.
     async fn transfer_leadership(&mut self) -> Result<(), ProposeError> {
         let Some(leader) = self.cache.leader().filter(|_| self.cache.leads()) else { return Ok(()) };
         let key = self.cache.keys().leader();

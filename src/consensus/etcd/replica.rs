@@ -1,4 +1,4 @@
-//! The local copy of the agreed state, from the whole state in etcd or from a snapshot and the log after it.
+//! The local copy of the agreed state, built either from the full state in etcd or from a snapshot and the log that follows it.
 
 use std::sync::Arc;
 
@@ -14,9 +14,10 @@ use super::{
 };
 use crate::{ProposeError, StateMachine, unreadable};
 
-/// Value of the key `state` while the state is kept as a log. A sidecar that knows no log can't read it, and so changes nothing.
+/// Value of the `state` key while the state is stored as a log. A sidecar without log support can't parse this marker, and
+/// therefore makes no changes.
 pub(super) const LOG_MARK: &str = r#""kept as a snapshot and a log""#;
-/// Bytes that an answer of etcd has for each key beside its value, roughly.
+/// Approximate per-key overhead in an etcd response, excluding the value.
 const KEY_OVERHEAD_BYTES: u64 = 200;
 
 pub(super) struct Replica<M: StateMachine> {
@@ -24,21 +25,21 @@ pub(super) struct Replica<M: StateMachine> {
     keys: Keys,
     known: Mutex<VersionedState<M>>,
     state: watch::Sender<Arc<M>>,
-    /// Position of this sidecar's newest entry in the log, and the response to it.
+    /// Log position of this sidecar's most recently applied entry, and the state machine's response to it.
     response: watch::Sender<Option<(i64, M::Response)>>,
 }
 
-/// A state together with the form in which etcd has it.
+/// The agreed state, together with its stored form and revisions in etcd.
 #[derive(Clone, Default)]
 pub(super) struct VersionedState<M> {
     pub state: Arc<M>,
-    /// The value of the key `state`, byte for byte. Empty if the key does not exist.
+    /// The raw value of the `state` key, or empty if the key does not exist.
     pub stored: Bytes,
-    /// Revision of that value; 0 if the key does not exist.
+    /// Revision at which the `state` key was last modified, or 0 if it does not exist.
     pub mod_revision: i64,
-    /// The etcd revision that the state is current for. Answers of lower revisions are ignored.
+    /// The etcd revision as of which the state is current. Responses from older revisions are ignored.
     pub revision: i64,
-    /// Position up to which the log is applied. An entry's position is the revision in which it was proposed.
+    /// Position up to which the log has been applied. An entry's position is the revision at which it was proposed.
     pub position: i64,
     /// Size of all batches that this process has applied.
     pub log_bytes: u64,
@@ -47,9 +48,9 @@ pub(super) struct VersionedState<M> {
 /// The value of the key `snapshot`.
 #[derive(Clone, Copy, Default, Serialize, Deserialize)]
 pub(super) struct SnapshotHead {
-    /// Number in the keys of the snapshot's parts.
+    /// The snapshot's ID, which appears in the keys of its parts.
     pub id: i64,
-    /// Position up to which the snapshot contains the log.
+    /// The last log position included in the snapshot.
     pub position: i64,
 }
 
@@ -84,7 +85,8 @@ impl<M: StateMachine> Replica<M> {
         self.known.lock().clone()
     }
 
-    /// Forgets the state until it is loaded again. Until then, readers keep the last one, and no compare-and-swap succeeds.
+    /// Invalidates the state until it is reloaded. In the meantime, readers keep seeing the last known state and every
+    /// compare-and-swap fails.
     pub fn forget(&self) {
         *self.known.lock() = VersionedState { mod_revision: -1, ..VersionedState::default() };
         self.response.send_replace(None);
@@ -102,7 +104,8 @@ impl<M: StateMachine> Replica<M> {
         }
     }
 
-    /// Waits until this sidecar's entry at a position of the log is applied. Never returns if it arrives inside a snapshot.
+    /// Waits until this sidecar's entry at log position `position` is applied, and returns the response. Never completes if the
+    /// entry arrives as part of a snapshot.
     pub async fn response(&self, position: i64) -> Option<M::Response> {
         let mut responses = self.response.subscribe();
         let found = responses.wait_for(|last| last.as_ref().is_some_and(|(at, _)| *at == position)).await;
@@ -112,7 +115,8 @@ impl<M: StateMachine> Replica<M> {
         Some(response)
     }
 
-    /// Adopts the value that the key `state` has got in this revision, and the state that it stands for.
+    /// Records the state and the raw value that were written to the `state` key at `revision`, unless a newer revision is already
+    /// known.
     pub fn commit(&self, revision: i64, state: M, stored: Bytes) {
         let mut known = self.known.lock();
         if revision > known.revision {
@@ -121,7 +125,7 @@ impl<M: StateMachine> Replica<M> {
         }
     }
 
-    /// Adopts the keys of [`Keys::agreed`] at this revision, which are in the order of their names.
+    /// Loads the state from the keys in the [`Keys::agreed`] range, as read at `revision` and sorted by key.
     pub fn load(&self, revision: i64, all: &[KeyValue]) -> Result<(), Unreadable> {
         let mut known = self.known.lock();
         if revision < known.revision {
@@ -145,7 +149,8 @@ impl<M: StateMachine> Replica<M> {
         Ok(())
     }
 
-    /// Applies the next change of the keys of [`Keys::changes`]. Returns false if a log has begun, which has to be loaded.
+    /// Applies a watch event from the [`Keys::changes`] range. Returns false if the state was converted to a log, in which case
+    /// the caller must reload it.
     pub fn apply_event(&self, Event { kind, kv }: Event) -> Result<bool, Unreadable> {
         let revision = kv.mod_revision.0;
         match (self.keys.key(&kv.key), kind) {
@@ -198,7 +203,7 @@ impl<M: StateMachine> Replica<M> {
         ))
     }
 
-    /// Applies the batch that ends at a position, and returns whether it was new.
+    /// Applies the batch that ends at `position`. Returns false if it had already been applied.
     fn apply_batch(
         &self,
         known: &mut VersionedState<M>,
@@ -228,7 +233,7 @@ impl<M: StateMachine> Replica<M> {
     }
 }
 
-/// Reads JSON that belongs to a key.
+/// Parses JSON from etcd. `kv` identifies the key and revision in the error message.
 pub(super) fn read<T: DeserializeOwned>(kv: &KeyValue, json: &[u8]) -> Result<T, Unreadable> {
     serde_json::from_slice(json).map_err(|error| {
         let (key, revision) = (String::from_utf8_lossy(&kv.key.0), kv.mod_revision.0);

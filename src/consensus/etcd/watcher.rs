@@ -1,4 +1,5 @@
-//! Keeps the local copies current: reads keys, then watches their changes. Starts again if a watch ends.
+//! Keeps the local copies of the etcd keys up to date by reading the keys and then watching them. Starts over whenever a watch
+//! fails.
 
 use std::{convert::Infallible, sync::Arc, time::Duration};
 
@@ -15,12 +16,12 @@ use super::{
 };
 use crate::StateMachine;
 
-/// Longest pause between two whole states that a sidecar of a large cluster receives unless they are urgent, for each member.
-/// The etcd then sends some 200 states a second at most, however many sidecars register.
+/// Maximum delay between non-urgent updates of the full state in a large cluster, multiplied by the number of members. This
+/// limits etcd to sending about 200 states per second, however many sidecars register.
 const STATE_PAUSE_PER_MEMBER: Duration = Duration::from_millis(10);
-/// Longest random addition to the pause after a failure, for each member, so that they don't all return at once.
+/// Maximum jitter added to the retry delay, multiplied by the number of members, so that sidecars don't all reconnect at once.
 const RETRY_SPREAD_PER_MEMBER: Duration = Duration::from_millis(1);
-/// Time between two counts of the connected sidecars by one that does not receive their reports.
+/// How often a sidecar that isn't watching the reports counts the connected sidecars.
 const COUNT_PERIOD: Duration = Duration::from_secs(8);
 
 pub(super) struct Watcher<M: StateMachine> {
@@ -30,14 +31,14 @@ pub(super) struct Watcher<M: StateMachine> {
     pub log_throttle: LogThrottle,
 }
 
-/// The reason why a watch has ended.
+/// Why a watch stopped.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum WatchError {
     #[error(transparent)]
     Gateway(#[from] GatewayError),
     #[error(transparent)]
     Unreadable(#[from] Unreadable),
-    /// A part of the history that the watch needs was deleted. This is normal, and reading all keys again cures it.
+    /// etcd has compacted revisions that the watch still needed. This is normal, and rereading all keys recovers from it.
     #[error("etcd has compacted the revisions before {0}")]
     Compacted(i64),
     #[error("{0}")]
@@ -48,7 +49,7 @@ pub(super) enum WatchError {
     Overtaken,
 }
 
-/// The changes of a range of keys.
+/// A stream of change events for a key range.
 pub(super) struct Watch {
     lines: ResponseStream,
     gateway: Arc<Gateway>,
@@ -56,7 +57,7 @@ pub(super) struct Watch {
 }
 
 impl Watch {
-    /// Returns the next changes. None are lost if the future is dropped.
+    /// Returns the next batch of events. Cancel safe: no events are lost if the future is dropped.
     pub async fn next(&mut self) -> Result<Vec<Event>, WatchError> {
         let response: WatchResponse = tokio::select! {
             line = self.lines.next() => line?,
@@ -81,14 +82,15 @@ impl<M: StateMachine> Watcher<M> {
         tokio::join!(self.keep_state(), self.keep_leader(), self.keep_nodes());
     }
 
-    /// Starts a watch. Callers read a range first, which replaces an expired token and detects a restore; a watch does neither.
+    /// Starts a watch. Callers must read a range first, because a read renews an expired token and detects a restore, while a
+    /// watch does neither.
     pub async fn watch(&self, channel: Channel, request: &WatchRequest) -> Result<Watch, WatchError> {
         let endpoint_changes = self.gateway.endpoint_changes();
         let lines = channel.stream("/v3/watch", request).await?;
         Ok(Watch { lines, gateway: self.gateway.clone(), endpoint_changes })
     }
 
-    /// Logs a failure with its consequence, and waits until the next attempt is due.
+    /// Logs a failure and its consequence, then waits before the next attempt.
     pub async fn pause_after(&self, error: &WatchError, consequence: &str) {
         if matches!(error, WatchError::Compacted(_) | WatchError::EndpointChanged | WatchError::Overtaken) {
             tracing::debug!("reading from etcd again: {error}");
@@ -115,7 +117,8 @@ impl<M: StateMachine> Watcher<M> {
         }
     }
 
-    /// Follows the agreed state until it has to be read again. With `resumes`, a log is continued where it was left.
+    /// Watches the agreed state until it has to be reloaded. If `resumes` is set and the state is stored as a log, continues from
+    /// the last applied batch.
     async fn follow_state(&self, resumes: bool) -> Result<(), WatchError> {
         let (mut channel, keys) = (self.gateway.channel(), self.cache.keys());
         // A restored log lacks the last applied batch, even if its revision has caught up.
@@ -173,7 +176,7 @@ impl<M: StateMachine> Watcher<M> {
         }
     }
 
-    /// Receives all reports: always in a small cluster, and only as the leader in a large one.
+    /// Watches the reports of all nodes. In a large cluster, only the leader does this.
     async fn keep_nodes(&self) {
         let is_large = self.cache.is_large();
         loop {

@@ -1,4 +1,4 @@
-//! Sends requests to other members over reused connections.
+//! Sends requests to other mesh members over pooled connections.
 
 use std::{
     collections::BTreeMap,
@@ -32,23 +32,24 @@ use super::{
     types::Id,
 };
 
-/// Largest number of idle connections to a member. Log entries, greetings and proposals are sent at the same time, each
-/// over a connection of its own. Connections beyond these are opened only under load, and closed after their request.
+/// Maximum number of idle connections per member. Log entries, heartbeats and proposals are sent concurrently, each on its own
+/// connection. Additional connections are opened only under load and are closed after one request.
 pub const IDLE_MAX: usize = 4;
-/// Bytes of a refusal's reason that are kept, enough for a sentence. The reason is for the log, and comes from outside.
+/// Maximum length of a refusal reason, enough for one sentence. The text comes from the remote member and is only used for
+/// logging.
 const REASON_BYTES_MAX: usize = 256;
 
 type Connection = SendRequest<Full<Bytes>>;
 
-/// The reason why a request has no answer.
+/// Why a request to another member failed.
 #[derive(Debug, thiserror::Error)]
 pub enum CallError {
     #[error("{0} is not a member in this config; name the same members in all files")]
     Unknown(Id),
-    /// The member has not received the request.
+    /// The request never reached the member.
     #[error("{0} can't be reached: {1}")]
     Unreached(Id, String),
-    /// The member may have received the request.
+    /// No valid response arrived, but the member may have received the request.
     #[error("{0} does not answer: {1}")]
     Unanswered(Id, String),
     #[error("{0} refused the request: {1}")]
@@ -56,7 +57,7 @@ pub enum CallError {
 }
 
 impl CallError {
-    /// Returns whether the request had no effect, so that it can be repeated.
+    /// Returns whether the request certainly had no effect and is therefore safe to retry.
     pub const fn is_unsent(&self) -> bool {
         matches!(self, Self::Unknown(_) | Self::Unreached(..) | Self::Refused(..))
     }
@@ -64,7 +65,7 @@ impl CallError {
 
 pub struct Client {
     node: Id,
-    /// ID of the mesh that this node is a member of, or 0.
+    /// ID of the mesh that this node belongs to, or 0 if it hasn't joined one.
     mesh: Arc<AtomicU64>,
     members: BTreeMap<Id, Member>,
     tls: Option<Arc<ReloadingKeys>>,
@@ -96,10 +97,10 @@ impl Client {
         &self.mesh
     }
 
-    /// Sends a request as JSON, and returns the answer.
+    /// Sends a JSON request and returns the decoded response.
     ///
     /// # Errors
-    /// The member does not answer within `limit`, refuses, or its answer can't be read.
+    /// The member does not respond within `limit`, refuses the request, or sends an unreadable response.
     pub async fn call<A: Serialize, B: DeserializeOwned>(
         &self,
         to: Id,
@@ -113,10 +114,10 @@ impl Client {
         serde_json::from_slice(&answer).map_err(|error| CallError::Unanswered(to, error.to_string()))
     }
 
-    /// Sends a request, and returns the body of the answer.
+    /// Sends a request and returns the raw response body.
     ///
     /// # Errors
-    /// The same as of [`Self::call`].
+    /// Same as [`Self::call`].
     pub async fn send(&self, to: Id, path: &str, body: Bytes, limit: Duration) -> Result<Bytes, CallError> {
         let timed_out = || Err(CallError::Unanswered(to, format!("no answer within {limit:?}")));
         self.metrics.count_message(body.len());
@@ -128,7 +129,7 @@ impl Client {
         answer
     }
 
-    /// Ends all connections.
+    /// Closes all connections and waits for their tasks to finish.
     pub async fn stop(&self) {
         self.stop.cancel();
         for member in self.members.values() {

@@ -15,11 +15,11 @@ use super::{
     types::Id,
 };
 
-/// Time between two status reports to a member that does not lead. It shows them to operators, and waits for one before it stops
-/// the server of an old master.
+/// Interval between status reports to a member that is not the leader. Followers show the reports to operators, and wait for one
+/// before stopping an old master's server.
 const FOLLOWER_REPORT_PERIOD: Duration = Duration::from_secs(5);
 
-/// Returns the greeting of this node.
+/// Builds this node's heartbeat message.
 pub fn own_hello(member: &Member) -> Hello {
     Hello {
         mesh: super::member::mesh_of(&member.raft_metrics()),
@@ -30,23 +30,25 @@ pub fn own_hello(member: &Member) -> Hello {
 }
 
 impl Member {
-    /// Greets the sidecar at the address of a member, and records its answer.
+    /// Sends a heartbeat to another member's address and records the response.
     async fn greet(&self, other: Id, time_max: Duration) -> Result<(), CallError> {
         let hello = self.client.call(other, HELLO, &own_hello(self), time_max).await?;
         self.liveness.record_hello(other, hello);
         Ok(())
     }
 
-    /// Returns whether the sidecar at the address of a member belongs to this mesh. It is asked if its last answer does not say
-    /// so, because it may have joined since. The caller, which waits for a heartbeat's time, is to get the answer in time.
+    /// Returns whether the sidecar at a member's address belongs to `mesh`. If its last heartbeat doesn't confirm this, it is
+    /// queried again, because it may have joined since. The query is limited to half a heartbeat interval, because the remote
+    /// caller waits for only one.
     pub async fn is_in_mesh(&self, other: Id, mesh: u64) -> bool {
         let answered = || self.liveness.hello(other).is_some_and(|hello| hello.mesh == Some(mesh));
         answered() || (self.greet(other, self.timing.heartbeat / 2).await.is_ok() && answered())
     }
 }
 
-/// Greets another member periodically, and sends it this node's report. While it leads, it gets each new one at once, and
-/// the last one again with every greeting, so that a new leader receives it. Otherwise it gets one now and then.
+/// Periodically sends heartbeats and this node's status report to another member. If that member is the leader, it receives each
+/// new report immediately, and the latest one again with every heartbeat so that a newly elected leader has it. A follower
+/// receives a report every [`FOLLOWER_REPORT_PERIOD`].
 pub async fn run(member: Arc<Member>, other: Id) {
     let mut ticks = interval(member.timing.hello);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);

@@ -1,9 +1,10 @@
-//! Keeps members that have lost their data from undoing what was agreed.
+//! Prevents members that have lost their data from undoing committed entries.
 //!
-//! An agreed entry is on the disks of a majority. If one of these disks is replaced, the entry may be left on a single other
-//! one. While that member is down, the rest could elect a leader that lacks the entry. So a member is incomplete from its first
-//! start until it has everything that a leader has agreed on. It gives no votes and gets none as long as waiting for the others
-//! can help. When the mesh forms, most members are incomplete, and nobody has to wait.
+//! A committed entry is stored on the disks of a majority. If one of those disks is replaced, the entry may survive on only one
+//! other member. While that member is down, the rest could elect a leader that lacks the entry. A member therefore counts as
+//! incomplete from its first start until it has caught up with everything a leader has committed. It neither grants nor receives
+//! votes as long as waiting for the other members can help. When a mesh first forms, most members are incomplete, so none has to
+//! wait.
 
 use std::{sync::atomic::Ordering::Relaxed, time::Instant};
 
@@ -15,20 +16,21 @@ use super::{
     types::{Id, LogId, Types},
 };
 
-/// Returns whether an entry that these voters have agreed on could be on the disks of complete ones only, so that one of them has
-/// to take part in an election.
+/// Returns whether an election must wait for complete voters, given the total number of voters and how many are incomplete. It
+/// must if a committed entry might survive only on the complete ones.
 const fn must_wait(voters: usize, incomplete: usize) -> bool {
     let majority = voters / 2 + 1;
     incomplete > 0 && incomplete < majority && voters > majority
 }
 
 impl Member {
-    /// Returns whether this member may lack something that was agreed with its own vote.
+    /// Returns whether this member may be missing entries that it previously helped to commit.
     pub fn is_incomplete(&self) -> bool {
         self.lacks_entries.load(Relaxed) || mesh_of(&self.raft_metrics()).is_none()
     }
 
-    /// Returns the answer to a candidate that must not be elected now, or `None` if raft may decide.
+    /// Returns a vote rejection if the candidate must not be elected now because of an incomplete member, or `None` to leave the
+    /// decision to Raft.
     pub fn refused_vote(&self, candidate: Id, request: &VoteRequest<Id>) -> Option<VoteResponse<Id>> {
         // A member that does not answer has its data, as far as anybody knows.
         let is_incomplete = |voter: &Id| {
@@ -50,7 +52,7 @@ impl Member {
         Some(VoteResponse { vote: request.vote, vote_granted: false, last_log_id: None })
     }
 
-    /// Notes that entries are missing, before the first ones arrive.
+    /// Durably marks this member as missing entries, before it receives its first ones.
     pub async fn note_first_entries(&self) -> Result<(), LogStorageError> {
         if mesh_of(&self.raft_metrics()).is_none() && !self.lacks_entries.swap(true, Relaxed) {
             self.storage.set_lacks_entries(true).await?;
@@ -58,7 +60,8 @@ impl Member {
         Ok(())
     }
 
-    /// Notes that nothing is missing any more, if this request, which has succeeded, shows that.
+    /// Clears the missing-entries flag if a successful append shows that this member has caught up. The arguments come from
+    /// [`progress`].
     pub async fn note_complete(&self, up_to: Option<LogId>, agreed: Option<LogId>, is_of_leader: bool) {
         if self.lacks_entries.load(Relaxed)
             && is_of_leader
@@ -71,8 +74,8 @@ impl Member {
     }
 }
 
-/// Returns the last entry that a member has after this request, the last one that the leader knows to be agreed, and whether the
-/// leader itself has proposed that one. An earlier one may not be the last that was agreed.
+/// Returns the last entry that a member holds after this request, the leader's commit point, and whether that commit point is
+/// from the leader's own term. A commit point from an earlier term may not be the latest one.
 pub fn progress(request: &AppendEntriesRequest<Types>) -> (Option<LogId>, Option<LogId>, bool) {
     let up_to = request.entries.last().map(|entry| entry.log_id).or(request.prev_log_id);
     let agreed = request.leader_commit;

@@ -1,4 +1,4 @@
-//! Transfers the leadership to another member: the leader stops its heartbeats, and lets that member start an election.
+//! Transfers leadership to another member: the leader suspends its heartbeats and has that member start an election.
 
 use std::{sync::atomic::Ordering::Relaxed, time::Duration};
 
@@ -11,7 +11,7 @@ use super::{
     types::{Id, RaftMetrics},
 };
 
-/// Stops this node's heartbeats until it is dropped.
+/// A guard that suspends this node's Raft heartbeats until it is dropped.
 struct MuteGuard<'a>(&'a Member);
 
 impl<'a> MuteGuard<'a> {
@@ -64,7 +64,7 @@ impl Member {
         }
     }
 
-    /// Starts elections until this node leads or the time is over.
+    /// Triggers elections until this node becomes leader or the deadline passes.
     pub async fn run_for_leader(&self) -> Elected {
         let deadline = Instant::now() + self.election_time_max();
         let mut metrics = self.raft.metrics();

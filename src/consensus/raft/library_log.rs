@@ -1,4 +1,4 @@
-//! The log of the raft library, as far as operators need it.
+//! Filters the Raft library's log down to what operators need.
 //!
 //! The library logs a line for every request to an unreachable member. At the level `info` and below, only its warnings and
 //! errors are logged, and each kind at most once a minute, with the number of suppressed ones.
@@ -9,20 +9,20 @@ use segue_base::log_throttle::LogThrottle;
 use tracing::{Event, Level, Metadata, Subscriber, field::Field};
 use tracing_subscriber::layer::{Context, Layer};
 
-/// Start of the targets of the library's lines.
+/// Prefix of the Raft library's log targets.
 const LIBRARY: &str = "openraft";
-/// Longest text of the library in a line, in characters.
+/// Maximum number of characters to keep from one of the library's log messages.
 const TEXT_CHARS_MAX: usize = 500;
 
-/// Logs the warnings and errors of the raft library anew, as lines of Segue. Add it after the layer that writes the log: the
-/// new lines would otherwise let the original ones through.
+/// A tracing layer that re-emits the Raft library's warnings and errors as throttled Segue log lines. Add it after the layer that
+/// writes the log, or the re-emitted events will let the original ones through the filter.
 #[derive(Debug, Default)]
 pub struct LibraryLog {
     throttle: LogThrottle,
 }
 
 impl LibraryLog {
-    /// Returns whether a line is one of the library's own.
+    /// Returns whether a log event comes from the Raft library.
     #[must_use]
     pub fn is_from_library(line: &Metadata<'_>) -> bool {
         line.target().starts_with(LIBRARY)
@@ -45,7 +45,7 @@ impl<S: Subscriber> Layer<S> for LibraryLog {
     }
 }
 
-/// The message and the fields of a line.
+/// Collects a log event's message and fields into one string.
 #[derive(Default)]
 struct Text(String);
 

@@ -1,4 +1,4 @@
-//! Starts and stops a member with its tasks.
+//! Starts and stops a mesh member and its background tasks.
 
 use std::{
     net::TcpListener,
@@ -32,25 +32,24 @@ use super::{
     types::{Id, Raft},
 };
 
-/// Number of log entries after which a new snapshot is taken. It limits the log on disk, and the entries that a start
-/// has to apply again.
+/// Number of log entries between snapshots. This bounds both the log on disk and the number of entries replayed at startup.
 const SNAPSHOT_ENTRIES: u64 = 200;
 
-/// Largest number of entries in a request. Their size is limited too, when they are read from the log.
+/// Maximum number of log entries per request. Their total size is limited separately, when they are read from the log.
 const SENT_ENTRIES_MAX: u64 = 64;
 
-/// Time limit for a chunk of a snapshot, which the receiver writes to its disk after the last one.
+/// Timeout for sending one snapshot chunk. After the last chunk, it also covers the receiver's write to disk.
 const CHUNK_TIME_MAX: Duration = Duration::from_secs(10);
 
-/// Largest number of this node's proposals in progress. With the limit of an entry, it keeps them below 16 MiB of
-/// memory. Further ones wait.
+/// Maximum number of in-flight proposals from this node. Further proposals wait. Given the entry size limit, this caps their
+/// memory use at 16 MiB.
 const PROPOSALS_MAX: usize = 64;
 
-/// Time limit for the tasks to end, so that a disk or a connection that hangs does not block the end of the process.
+/// Timeout for the tasks to stop, so that a hung disk or connection can't keep the process from exiting.
 const STOP_TIME_MAX: Duration = Duration::from_secs(5);
 
 impl Member {
-    /// Starts a member, and returns it with its copy of the state. Its tasks run on the current runtime.
+    /// Starts a member on the current runtime, and returns it with a receiver for its copy of the state.
     pub async fn start<M: StateMachine>(
         options: RaftOptions,
     ) -> Result<(Arc<Self>, watch::Receiver<Arc<M>>), MeshError> {

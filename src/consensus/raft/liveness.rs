@@ -12,11 +12,11 @@ use super::{
     types::Id,
 };
 
-/// The last answer to a greeting and the newest report of each member. Only members of the config have an entry, which limits the
-/// memory.
+/// The latest heartbeat response and status report from each member. Only configured members are tracked, which bounds memory
+/// use.
 pub struct Liveness {
     node: Id,
-    /// Time after its last answer during which a member counts as reachable.
+    /// How long a member counts as reachable after its last heartbeat response.
     reachable_time: Duration,
     hellos: Mutex<BTreeMap<Id, LastHello>>,
     reports: Mutex<BTreeMap<Id, StampedReport>>,
@@ -28,7 +28,7 @@ struct LastHello {
     hello: Hello,
 }
 
-/// A status report with the time when its node wrote it.
+/// A status report, with the time at which its node produced it.
 #[derive(Clone, Debug)]
 pub struct StampedReport {
     pub body: Bytes,
@@ -46,20 +46,20 @@ impl Liveness {
         }
     }
 
-    /// Records the answer to a greeting.
+    /// Records a member's response to a heartbeat.
     pub fn record_hello(&self, member: Id, hello: Hello) {
         self.hellos().insert(member, LastHello { at: Instant::now(), hello });
     }
 
-    /// Returns the last answer of a member, or `None` if it is not recent.
+    /// Returns a member's latest heartbeat response, or `None` if there is no recent one.
     pub fn hello(&self, member: Id) -> Option<Hello> {
         let hellos = self.hellos();
         let last = hellos.get(&member).filter(|last| last.at.elapsed() < self.reachable_time)?;
         Some(last.hello.clone())
     }
 
-    /// Replaces this node's report. A report that is too large is logged and not sent, so that the age of the previous
-    /// one shows that something is wrong.
+    /// Replaces this node's report. An oversized report is dropped with an error in the log, so the growing age of the previous
+    /// report reveals the problem.
     pub fn set_own_report(&self, body: Bytes) {
         if body.len() > REPORT_BYTES_MAX {
             tracing::error!(

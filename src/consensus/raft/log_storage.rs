@@ -1,4 +1,4 @@
-//! The data of a member on disk, in one file: its log, its vote and the newest snapshot.
+//! A member's persistent Raft state, stored in a single file: its log, its vote and the latest snapshot.
 
 use std::{
     fmt::Debug,
@@ -22,21 +22,21 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 use super::types::{Entry, Id, LogId, SnapshotMeta, Types, Vote};
 
-/// Name of the file in the mesh's directory.
+/// Name of the database file in the mesh directory.
 const FILE: &str = "mesh.redb";
-/// Time that the previous process may take to close the file before the start fails.
+/// How long startup waits for the previous process to close the database before failing.
 const OPEN_TIME_MAX: Duration = Duration::from_secs(20);
-/// Pause between two attempts to open the file.
+/// Delay between attempts to open the database file.
 const OPEN_RETRY: Duration = Duration::from_millis(100);
-/// Memory for cached pages of the file. The log and the state are small, so that redb's default of 1 GiB is not needed.
+/// Size of the database's page cache. The log and the state are small, so redb's default of 1 GiB is unnecessary.
 const CACHE_BYTES_MAX: usize = 4 << 20;
-/// Bytes of entries that are read, and so sent, at once. A larger entry is sent alone. A request stays below
-/// [`BODY_BYTES_MAX`](super::messages::BODY_BYTES_MAX) in either case.
+/// Maximum total size of the entries that are read and sent in one batch. A larger entry is sent on its own. Either way, the
+/// request stays below [`BODY_BYTES_MAX`](super::messages::BODY_BYTES_MAX).
 const READ_BYTES_MAX: usize = 256 << 10;
 
 /// Log entries by index, as JSON.
 const LOG: TableDefinition<u64, &[u8]> = TableDefinition::new("log");
-/// Single values, as JSON.
+/// Table of individual values such as the vote and the snapshot, stored as JSON.
 const VALUES: TableDefinition<&str, &[u8]> = TableDefinition::new("kept");
 
 const NODE: &str = "node";
@@ -47,7 +47,7 @@ const SNAPSHOT_META: &str = "snapshot-meta";
 const SNAPSHOT: &str = "snapshot";
 const LACKS_ENTRIES: &str = "lacks-entries";
 
-/// The reason why the file can't be used.
+/// Why the mesh's database file can't be used.
 #[derive(Debug, thiserror::Error)]
 pub enum LogStorageError {
     #[error("{0:?}: {1}")]
@@ -67,7 +67,7 @@ pub enum LogStorageError {
     Redb(Box<redb::Error>),
     #[error("the mesh's file in state.dir contains a value that can't be read: {0}")]
     Json(#[from] serde_json::Error),
-    /// A state of a newer Segue, with the remedy.
+    /// The state was written by a newer Segue release. The message explains how to fix this.
     #[error("{0}")]
     Unreadable(String),
     #[error("the mesh's file is closed")]
@@ -77,7 +77,7 @@ pub enum LogStorageError {
 }
 
 impl LogStorageError {
-    /// Names the file, and the remedy if its content is the reason.
+    /// Adds the file's path to the error, and recovery advice if the file is corrupt.
     fn in_file(self, path: &Path) -> Self {
         match self {
             Self::Redb(error) => match *error {
@@ -97,7 +97,7 @@ impl LogStorageError {
     }
 }
 
-/// Converts redb's errors, because each step of a transaction has a type of its own.
+/// Implements `From` for redb's error types, since each step of a transaction has its own.
 macro_rules! from_redb {
     ($($error:ident),*) => {$(
         impl From<redb::$error> for LogStorageError {
@@ -110,7 +110,7 @@ macro_rules! from_redb {
 
 from_redb!(CommitError, DatabaseError, SetDurabilityError, StorageError, TableError, TransactionError);
 
-/// The open file. Clones share it.
+/// A handle to the open database file, shared between clones.
 #[derive(Clone, Debug)]
 pub struct LogStorage {
     path: Arc<PathBuf>,
@@ -119,7 +119,7 @@ pub struct LogStorage {
 }
 
 impl LogStorage {
-    /// Opens the file, or creates it. Waits for a previous process to close it.
+    /// Opens or creates the database file, waiting for a previous process to close it if necessary.
     ///
     /// # Errors
     /// The directory or the file can't be used, or belongs to another node.
@@ -144,7 +144,7 @@ impl LogStorage {
         }
     }
 
-    /// Returns the first failure, after which this member no longer takes part in the mesh.
+    /// Returns the first storage failure, if any. After a failure, this member no longer participates in the mesh.
     pub fn failure(&self) -> Option<String> {
         self.failure.get().cloned()
     }
@@ -154,7 +154,7 @@ impl LogStorage {
         self.failure.get_or_init(|| message.to_owned());
     }
 
-    /// Closes the file once the operations in progress have ended. Later ones fail.
+    /// Closes the database once in-flight operations have finished. Any later operation fails.
     pub async fn close(&self) {
         let database = self.database.clone();
         let closed = tokio::task::spawn_blocking(move || {
@@ -164,7 +164,7 @@ impl LogStorage {
         let _closed = timeout_at(Instant::now() + OPEN_TIME_MAX, closed).await;
     }
 
-    /// Returns the error for content that is no JSON.
+    /// Converts a JSON parse error into an error that reports the file as corrupt.
     pub fn damaged(&self, error: &serde_json::Error) -> LogStorageError {
         LogStorageError::Damaged((*self.path).clone(), error.to_string())
     }
@@ -193,7 +193,7 @@ impl LogStorage {
         .await
     }
 
-    /// Returns whether this member has not received everything yet that was agreed before it joined.
+    /// Returns whether this member has yet to catch up with the entries committed before it joined.
     pub async fn lacks_entries(&self) -> Result<bool, LogStorageError> {
         Ok(self.get(LACKS_ENTRIES).await?.unwrap_or_default())
     }
@@ -265,7 +265,7 @@ impl LogStorage {
         .await
     }
 
-    /// Runs an operation on a thread for blocking work, because a disk may be slow.
+    /// Runs a database operation on the blocking thread pool, because the disk may be slow.
     async fn with_database<T: Send + 'static>(
         &self,
         work: impl FnOnce(&Database) -> Result<T, LogStorageError> + Send + 'static,
@@ -335,8 +335,8 @@ impl RaftLogStorage<Types> for LogStorage {
         vote.map_err(|error| StorageIOError::read_vote(AnyError::new(&error)).into())
     }
 
-    /// Saves the index up to which the log is agreed on. It reaches the disk only with the next entry: if it is lost, a
-    /// restarted member waits until the leader repeats it.
+    /// Saves the commit index. It is flushed to disk only with the next entry. If it is lost in a crash, the restarted member
+    /// waits for the leader to send it again.
     async fn save_committed(&mut self, committed: Option<LogId>) -> Result<(), StorageError<Id>> {
         self.put(COMMITTED, &committed, Durability::None).await.map_err(write_error)
     }

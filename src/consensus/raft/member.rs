@@ -1,4 +1,4 @@
-//! A member of the mesh: the data that its tasks share.
+//! The state shared by a mesh member's tasks.
 
 use std::{
     sync::{
@@ -22,7 +22,7 @@ use super::{
     types::{Id, LogId, Raft, RaftMetrics},
 };
 
-/// Number of entries before a snapshot that are kept, so that a member that lags only a little needs no snapshot.
+/// Number of log entries to retain behind a snapshot, so that a slightly lagging member can catch up without one.
 pub const KEPT_ENTRIES: u64 = 100;
 
 pub struct Member {
@@ -38,25 +38,25 @@ pub struct Member {
     pub verify_name: bool,
     pub tls: Option<Arc<ReloadingKeys>>,
     pub proposals: Semaphore,
-    /// True while this node transfers the leadership, and therefore accepts no proposals.
+    /// True while this node is transferring leadership, during which it accepts no proposals.
     pub is_transferring: AtomicBool,
     pub log_throttle: LogThrottle,
     pub stop: CancellationToken,
-    /// The error that ended this node's membership.
+    /// The error that made this node drop out of the mesh.
     pub failure: OnceLock<String>,
     pub tasks: TaskTracker,
     pub storage: LogStorage,
-    /// True from the first entries until nothing is missing; see [`Member::is_incomplete`].
+    /// True from when this member receives its first entries until it has caught up. See [`Member::is_incomplete`].
     pub lacks_entries: AtomicBool,
 }
 
 impl Member {
-    /// Returns the current state of the raft.
+    /// Returns a snapshot of the current Raft metrics.
     pub fn raft_metrics(&self) -> RaftMetrics {
         self.raft.metrics().borrow().clone()
     }
 
-    /// Returns whether this node leads and a majority has recently confirmed it.
+    /// Returns whether this node is the leader and has recently been acknowledged by a majority.
     pub fn leads(&self, raft: &RaftMetrics) -> bool {
         let is_alone = || raft.membership_config.voter_ids().all(|id| id == self.roster.node);
         let is_fresh = |ms| Duration::from_millis(ms) < self.timing.lease;
@@ -67,19 +67,19 @@ impl Member {
             && (raft.millis_since_quorum_ack.is_some_and(is_fresh) || is_alone())
     }
 
-    /// Returns whether a member of this node's mesh has answered lately.
+    /// Returns whether a member has responded recently and does not belong to a different mesh.
     pub fn is_reachable(&self, member: Id) -> bool {
         self.liveness.hello(member).is_some() && !self.is_foreign(member)
     }
 
-    /// Returns whether a sidecar of another mesh has answered at the address of a member.
+    /// Returns whether the sidecar at a member's address belongs to a different mesh.
     pub fn is_foreign(&self, member: Id) -> bool {
         let own = self.client.mesh().load(Relaxed);
         let theirs = self.liveness.hello(member).and_then(|hello| hello.mesh);
         own != 0 && theirs.is_some_and(|theirs| theirs != own)
     }
 
-    /// Records the failure if the raft has ended by itself. It does not recover without a new start.
+    /// Records the failure if Raft has stopped unexpectedly. Recovering from this requires a restart.
     pub fn record_failure(&self, raft: &RaftMetrics) {
         if let Err(error) = &raft.running_state
             && !self.stop.is_cancelled()
@@ -89,11 +89,11 @@ impl Member {
     }
 }
 
-/// End of a message about a sidecar that can't be a member of this mesh.
+/// Suffix for messages about a sidecar that belongs to a different mesh, including how to fix it.
 pub const ANOTHER_MESH: &str = "belongs to another mesh: check its mesh address in [[peer]]; only if both are of one cluster, \
                                 stop one of the two sidecars, delete the directory mesh in its state.dir, and start it again";
 
-/// Returns the ID of the mesh that this node is a member of.
+/// Returns the ID of the mesh that this node belongs to, or `None` if it hasn't joined one.
 pub fn mesh_of(raft: &RaftMetrics) -> Option<u64> {
     raft.membership_config.nodes().map(|(_, node)| node.mesh).find(|mesh| *mesh != 0)
 }

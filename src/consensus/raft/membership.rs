@@ -1,4 +1,4 @@
-//! Forms the mesh, and changes its members when the config names others.
+//! Bootstraps the mesh and keeps its membership in line with the config.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -17,8 +17,8 @@ use super::{
     types::{Id, Node, RaftMetrics},
 };
 
-/// Largest number of entries that a new voter may lag. It receives them from the log, without a snapshot, and so does
-/// not delay the next agreement.
+/// Maximum number of entries that a member may lag behind when it is promoted to voter. Within this limit it catches up from the
+/// log without a snapshot, so it won't delay the next commit.
 const LAG_ENTRIES_MAX: u64 = KEPT_ENTRIES;
 
 pub async fn run(member: Arc<Member>) {
@@ -41,8 +41,8 @@ pub async fn run(member: Arc<Member>) {
     }
 }
 
-/// Forms the mesh, if this node is the first voter. All voters must have answered that they belong to no mesh, so that
-/// a sidecar that has lost its disk does not form a second one.
+/// Bootstraps the mesh if this node is the first voter. All voters must first confirm that they belong to no mesh, so that a
+/// sidecar that has lost its disk can't form a second one.
 async fn form(member: &Member) -> Result<(), String> {
     let roster = &member.roster;
     let mut unreachable = Vec::new();
@@ -78,8 +78,8 @@ async fn form(member: &Member) -> Result<(), String> {
     Ok(())
 }
 
-/// Makes one change that brings the mesh's members closer to those of the config. Requires that all reachable members
-/// have the same config, because otherwise each new leader would undo the changes of the previous one.
+/// Makes one membership change towards the configured members and voters. All reachable members must have the same config, or
+/// each new leader would undo its predecessor's changes.
 async fn follow_config(member: &Member, raft: &RaftMetrics, mesh: u64) -> Result<(), String> {
     let roster = &member.roster;
     let current: BTreeSet<Id> = raft.membership_config.nodes().map(|(id, _)| *id).collect();

@@ -1,7 +1,7 @@
-//! Messages between members: HTTP requests with bodies in JSON, limited in size and time.
+//! Messages between mesh members: HTTP requests with JSON bodies, subject to size limits and timeouts.
 //!
-//! Members of two releases talk to each other while Segue itself is upgraded. So the limits of what a member accepts
-//! must not shrink, and what a member sends must stay within those of earlier releases.
+//! While Segue itself is being upgraded, members run different releases. The limits on what a member accepts must therefore never
+//! shrink, and what it sends must stay within the limits of earlier releases.
 
 use std::time::Duration;
 
@@ -9,35 +9,34 @@ use serde::{Deserialize, Serialize};
 
 use super::types::Id;
 
-/// Largest entry, in bytes of its JSON. The largest ones begin an upgrade and contain the cluster's topology, which
-/// takes 100 to 200 bytes a node, so that a thousand nodes fit.
+/// Maximum size of a log entry as JSON. The largest entries start an upgrade and contain the cluster topology at 100 to 200 bytes
+/// per node, so this leaves room for a thousand nodes.
 pub const ENTRY_BYTES_MAX: usize = 256 << 10;
-/// Largest status report, in bytes. Reports take less than 1 KiB. The limit keeps those of all members, which the
-/// leader stores, below 16 MiB.
+/// Maximum size of a status report. Reports are normally under 1 KiB. The leader stores one per member, and this limit caps their
+/// total at 16 MiB.
 pub const REPORT_BYTES_MAX: usize = 256 << 10;
-/// Bytes of a snapshot that are sent in a request. In JSON, where each byte is a number, they take up to four times as
-/// many, which must fit into [`BODY_BYTES_MAX`].
+/// Size of the snapshot chunk sent in one request. JSON encodes each byte as a number, which takes up to four times the space and
+/// must still fit in [`BODY_BYTES_MAX`].
 pub const CHUNK_BYTES_MAX: u64 = 128 << 10;
-/// Largest snapshot that is accepted, in bytes. The agreed state takes a few MB at most. The limit keeps a defective
-/// member from filling the memory of the others.
+/// Maximum accepted snapshot size. The agreed state takes a few MB at most. The limit keeps a faulty member from exhausting the
+/// other members' memory.
 pub const SNAPSHOT_BYTES_MAX: u64 = 64 << 20;
-/// Largest body of a request or an answer, in bytes. An entry is a string inside the JSON of a request, which at most
+/// Maximum size of a request or response body. An entry is embedded in the request's JSON as a string, and escaping at most
 /// doubles its size.
 pub const BODY_BYTES_MAX: usize = 1 << 20;
-/// Largest header of a request, in bytes. Members send less than 1 KiB. The limit keeps the buffers of all connections
-/// small.
+/// Maximum size of a request's headers. Members send less than 1 KiB. The limit keeps per-connection buffers small.
 pub const HEADER_BYTES_MAX: usize = 16 << 10;
 
-/// Time limit for a TLS handshake, so that a client that hangs does not occupy a connection.
+/// Timeout for a TLS handshake, so that a stalled client can't tie up a connection.
 pub const HANDSHAKE_TIME_MAX: Duration = Duration::from_secs(5);
-/// Time limit for opening a connection. It covers one lost packet, which TCP repeats after 1 s.
+/// Connect timeout. It allows for one lost packet, which TCP retransmits after 1 s.
 pub const DIAL_TIME_MAX: Duration = Duration::from_secs(2);
-/// Time limit for receiving a body, so that a client that hangs does not occupy a connection.
+/// Timeout for receiving a request body, so that a stalled client can't tie up a connection.
 pub const BODY_TIME_MAX: Duration = Duration::from_secs(5);
-/// Time after which an idle connection is closed. Members greet each other at least every second, so this only closes
-/// surplus connections and those of members that have vanished.
+/// Idle timeout for connections. Members exchange heartbeats at least once a second, so this closes only surplus connections and
+/// those of dead members.
 pub const IDLE_TIME_MAX: Duration = Duration::from_secs(30);
-/// Time limit for the answer to a greeting or a status report, after which the next one is sent.
+/// Timeout for a heartbeat or status report request, after which the next one is sent.
 pub const HELLO_TIME_MAX: Duration = Duration::from_secs(2);
 
 /// Header with the ID of the node that sends the request.
@@ -54,38 +53,38 @@ pub const ELECT: &str = "/elect";
 /// Path of a status report, followed by the report's age in milliseconds. The body is the report.
 pub const REPORT: &str = "/word/";
 
-/// A greeting, which members exchange periodically. The answer is a greeting too.
+/// The heartbeat message that members exchange periodically, used for both the request and the response.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Hello {
     /// ID of the mesh that the sender belongs to, if any.
     pub mesh: Option<u64>,
     /// Members in the sender's config.
     pub members: Vec<Id>,
-    /// Voters among them.
+    /// The subset of `members` that are voters.
     pub voters: Vec<Id>,
-    /// True if the sender may lack agreed entries.
+    /// True if the sender may be missing committed entries.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub incomplete: bool,
 }
 
-/// An entry that another member wants the leader to agree on.
+/// An entry that a member forwards to the leader to be committed.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Proposal {
     pub entry: String,
-    /// Time that the sender waits for the answer.
+    /// How long the sender will wait for the response, in milliseconds.
     pub time_max_ms: u64,
 }
 
-/// The leader's answer to a proposal.
+/// The leader's response to a forwarded proposal.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Proposed {
-    /// The entry is agreed on. `answer` is the state machine's response.
+    /// The entry was committed. `answer` is the state machine's response.
     Agreed {
         index: u64,
         answer: String,
     },
-    /// The receiver does not lead, and did not accept the entry.
+    /// The receiver is not the leader and did not accept the entry.
     NotLeader {
         leader: Option<Id>,
     },
@@ -94,7 +93,7 @@ pub enum Proposed {
     Failed(String),
 }
 
-/// The answer to a request to become the leader: true if the node leads now.
+/// The response to a request to start an election: true if the node is now the leader.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub struct Elected(pub bool);
 
@@ -113,7 +112,7 @@ mod tests {
         }
     }
 
-    /// Sidecars of two releases are members of one mesh while Segue itself is upgraded.
+    /// The wire format must stay stable, because a mesh mixes releases while Segue itself is being upgraded.
     #[test]
     fn messages_of_format_1_are_unchanged() {
         assert_unchanged::<Hello>(&[

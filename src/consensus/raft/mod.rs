@@ -1,18 +1,18 @@
-//! Agreement by a raft group of the sidecars, the mesh.
+//! Consensus through the mesh, a Raft group formed by the sidecars.
 //!
 //! | module | content |
 //! |---|---|
 //! | here | [`start`], and the implementation of [`Consensus`] |
-//! | `member`, `lifecycle` | the data that a member's tasks share, and their start and end |
-//! | `roster` | the members and voters in the config, and the time limits |
-//! | `membership` | forms the mesh, and changes its members |
+//! | `member`, `lifecycle` | the state shared by a member's tasks, and their startup and shutdown |
+//! | `roster` | the configured members, voters and timeouts |
+//! | `membership` | bootstraps the mesh and changes its membership |
 //! | `incomplete` | elections after the loss of a disk |
-//! | `propose`, `leader_transfer` | proposals, and the transfer of the leadership |
-//! | `heartbeat`, `liveness`, `status` | heartbeats and status reports, and the mesh as this node sees it |
+//! | `propose`, `leader_transfer` | proposals and leadership transfer |
+//! | `heartbeat`, `liveness`, `status` | heartbeats, status reports, and this node's view of the mesh |
 //! | `log_storage`, `state_machine` | the log on disk, and the agreed state |
 //! | `messages`, `client`, `network`, `server` | requests between members |
-//! | `types` | raft's types |
-//! | `library_log` | warnings of the raft library in Segue's log |
+//! | `types` | type configuration for the Raft library |
+//! | `library_log` | forwards the Raft library's warnings to Segue's log |
 
 mod client;
 mod heartbeat;
@@ -49,22 +49,22 @@ use member::Member;
 pub use messages::{BODY_BYTES_MAX, ENTRY_BYTES_MAX, REPORT_BYTES_MAX};
 pub use roster::VOTERS_MAX;
 
-/// Directory of the log, in `state.dir`.
+/// Subdirectory of `state.dir` that holds the Raft log.
 const FOLDER: &str = "mesh";
 
-/// Everything that a member needs to start.
+/// Options for starting a mesh member.
 pub struct RaftOptions {
     pub node: PeerName,
     pub mesh: Mesh,
     /// Socket that listens on [`Mesh::listen`].
     pub listener: TcpListener,
-    /// Directory of the log, created if it does not exist. Only one process can use it at a time.
+    /// Directory for the Raft log, created if it does not exist. Only one process can use it at a time.
     pub folder: PathBuf,
     pub metrics: Metrics,
 }
 
 impl RaftOptions {
-    /// Returns the options from a config, or `None` if it has no mesh.
+    /// Builds the options from a config, or returns `None` if the config has no mesh.
     #[must_use]
     pub fn of(config: &Config, listener: TcpListener, metrics: Metrics) -> Option<Self> {
         let (node, folder) = (config.node.id.clone(), config.state.dir.join(FOLDER));
@@ -72,7 +72,7 @@ impl RaftOptions {
     }
 }
 
-/// The reason why a member can't start.
+/// Why a mesh member failed to start.
 #[derive(Debug, thiserror::Error)]
 pub enum MeshError {
     #[error("cannot join the mesh: {0}")]
@@ -81,7 +81,7 @@ pub enum MeshError {
     Storage(#[from] LogStorageError),
 }
 
-/// Joins the mesh, with tasks on this runtime. Waits if a previous process still uses the directory.
+/// Joins the mesh, spawning its tasks on `runtime`. Waits if a previous process is still using the directory.
 ///
 /// # Errors
 /// The directory can't be used, or belongs to another node.
@@ -101,8 +101,7 @@ struct RaftConsensus<M> {
 }
 
 impl<M> RaftConsensus<M> {
-    /// Runs a task on the mesh's runtime, because the connections belong to it. The task continues if the caller stops
-    /// waiting.
+    /// Runs a task on the mesh's runtime, which owns the connections. The task keeps running if the caller drops the future.
     async fn run_on_mesh<T: Send + 'static>(
         &self,
         task: impl Future<Output = Result<T, ProposeError>> + Send + 'static,

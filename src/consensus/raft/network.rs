@@ -1,4 +1,4 @@
-//! Sends the requests of the raft library to the other members.
+//! Delivers the Raft library's RPCs to the other members.
 
 use std::{iter, sync::Arc, time::Duration};
 
@@ -22,7 +22,7 @@ use super::{
 #[derive(Clone)]
 pub struct Network {
     pub client: Arc<Client>,
-    /// Pause before the next request to a member that could not be reached.
+    /// Delay before retrying a member that was unreachable.
     pub backoff: Duration,
 }
 

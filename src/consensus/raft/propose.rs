@@ -1,4 +1,4 @@
-//! Proposes entries, on this node or through the leader.
+//! Proposes entries, either locally or by forwarding them to the leader.
 
 use std::{sync::atomic::Ordering::Relaxed, time::Duration};
 
@@ -12,9 +12,9 @@ use super::{
     types::Id,
 };
 
-/// Pause before the next try while no leader is known.
+/// Delay between retries while no leader is known.
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
-/// Time reserved for the way of the leader's answer, so that it arrives before this node stops waiting.
+/// Time reserved for the leader's response to travel back, so that it arrives before this node's deadline.
 const ANSWER_TRANSIT_TIME: Duration = Duration::from_millis(200);
 
 impl Member {
@@ -74,7 +74,8 @@ impl Member {
         }
     }
 
-    /// Proposes an entry as the leader. Accepts none while no majority answers, so that they do not pile up in the log.
+    /// Proposes an entry locally, as the leader. Proposals are rejected while no majority is responding, so that they don't pile
+    /// up in the log.
     pub async fn propose_here(&self, entry: &str, deadline: Instant) -> Proposed {
         let raft = self.raft_metrics();
         if let Err(error) = &raft.running_state {
@@ -130,7 +131,7 @@ impl Member {
         }
     }
 
-    /// Returns the reason why the mesh has no leader: the members that do not answer, if there are any.
+    /// Explains why the mesh has no leader, listing any unreachable members.
     pub fn explain_no_leader(&self) -> String {
         let silent = self.roster.others().filter(|id| !self.is_reachable(*id));
         let silent: Vec<String> = silent.map(|id| id.to_string()).collect();

@@ -1,4 +1,4 @@
-//! Members, voters and time limits, as the config defines them.
+//! The mesh's members, voters and timeouts, as derived from the config.
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -6,16 +6,17 @@ use segue_config::Mesh;
 
 use super::types::{Id, IdTooLong};
 
-/// Largest number of voters. Five tolerate the loss of two, and more would delay each agreement. The other members
-/// receive the log without a vote.
+/// Maximum number of voters. Five voters tolerate two failures, and more would slow down every commit. The remaining members
+/// receive the log as non-voting learners.
 pub const VOTERS_MAX: usize = 5;
 
-/// Members of the mesh in the config.
+/// The mesh's members and voters according to the config.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Roster {
     pub node: Id,
     pub members: BTreeSet<Id>,
-    /// Up to [`VOTERS_MAX`] members: witnesses first, because voting is their purpose, then the others by id.
+    /// Up to [`VOTERS_MAX`] voting members. Witnesses are chosen first, since they exist only to vote, then other members in ID
+    /// order.
     pub voters: BTreeSet<Id>,
 }
 
@@ -35,19 +36,19 @@ impl Roster {
     }
 }
 
-/// Time limits of the raft, most of them derived from `election_timeout_ms`.
+/// Raft timeouts and intervals, mostly derived from `election_timeout_ms`.
 #[derive(Clone, Copy, Debug)]
 pub struct Timing {
-    /// Shortest time without a leader after which a member starts an election. Each member waits for a random time
-    /// between this and `lease`.
+    /// Minimum election timeout. A member that hears from no leader starts an election after a random time between this and
+    /// `lease`.
     pub election: Duration,
-    /// Time after a message of the leader during which members vote for nobody else. So a leader that a majority has
-    /// confirmed can rely on its role for that long.
+    /// Leader lease: how long members refuse to vote for anyone else after hearing from the leader. A leader acknowledged by a
+    /// majority can rely on its role for this long.
     pub lease: Duration,
     pub heartbeat: Duration,
-    /// Interval of the greetings.
+    /// Interval between `Hello` heartbeats.
     pub hello: Duration,
-    /// Time without an answer to a greeting after which a member counts as unreachable.
+    /// How long a member may go without responding to heartbeats before it counts as unreachable.
     pub reachable: Duration,
     pub propose: Duration,
 }

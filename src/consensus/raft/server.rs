@@ -1,4 +1,4 @@
-//! Serves requests of the other members, over TLS if the config has keys.
+//! Serves requests from the other mesh members, over TLS if keys are configured.
 
 use std::{
     convert::Infallible,
@@ -50,8 +50,8 @@ use super::{
     types::{Id, Types},
 };
 
-/// Largest number of connections: as many as the members of the largest mesh keep open. A further one takes the place of a
-/// silent one.
+/// Maximum number of incoming connections, enough for the connection pools of the largest possible mesh. At the limit, a new
+/// connection evicts an idle one.
 const CONNECTIONS_MAX: usize = MEMBERS_MAX * IDLE_MAX;
 
 pub async fn serve(listener: TcpListener, member: Arc<Member>, stop: CancellationToken) {
@@ -103,7 +103,7 @@ async fn establish(tcp: TcpStream, member: &Member) -> Result<Stream, TlsError> 
 }
 
 impl Member {
-    /// Counts a refusal, and logs it if no other one with this label was logged recently.
+    /// Counts a refused connection or request, and logs it unless the same reason was logged recently.
     pub fn refuse(&self, reason: &'static str, from: SocketAddr, why: &str) {
         self.metrics.refusals.with_label_values(&[reason]).inc();
         if let Some(unsaid) = self.log_throttle.allow(reason, std::time::Instant::now()) {
@@ -112,7 +112,7 @@ impl Member {
     }
 }
 
-/// A refusal: the HTTP status, the metric's label, and the reason.
+/// A refused request: the HTTP status, the metric label, and the error message.
 struct RpcError(StatusCode, &'static str, String);
 
 async fn respond(
@@ -200,7 +200,7 @@ async fn append(request: AppendEntriesRequest<Types>, member: &Member) -> Result
     encode(&appended)
 }
 
-/// Returns the member that sends the request. With `verify_name`, its certificate must contain its ID.
+/// Identifies the member that sent a request. With `verify_name`, its certificate must contain its ID.
 fn identify_caller(
     request: &Request<Incoming>,
     certificate: Option<&CertificateDer<'_>>,
@@ -227,8 +227,8 @@ fn identify_caller(
     Ok(id)
 }
 
-/// Refuses members of another mesh, and of none: their logs must not mix with this one, and their operators decide nothing here.
-/// A sidecar that belongs to no mesh yet joins only the one that its own config leads to.
+/// Rejects callers that are not in this node's mesh, so that their logs can't mix with ours and their operators' commands have no
+/// effect here. A sidecar that hasn't joined a mesh yet accepts only the mesh that it finds at its own configured peer addresses.
 async fn check_same_mesh(request: &Request<Incoming>, caller: Id, member: &Member) -> Result<(), RpcError> {
     let theirs = request.headers().get(MESH_HEADER).and_then(|mesh| mesh.to_str().ok()?.parse().ok());
     let (own, theirs) = (member.client.mesh().load(Relaxed), theirs.unwrap_or(0_u64));

@@ -1,4 +1,4 @@
-//! The replicated state of a raft member, and its snapshots.
+//! A Raft member's replicated state and its snapshots.
 
 use std::{io::Cursor, sync::Arc};
 
@@ -23,7 +23,7 @@ pub struct AppliedState<M> {
     membership: StoredMembership,
 }
 
-/// The state at the moment that a snapshot was requested.
+/// A snapshot builder, holding the state as of the moment the snapshot was requested.
 pub struct Builder<M> {
     storage: LogStorage,
     state: Arc<M>,
@@ -32,7 +32,7 @@ pub struct Builder<M> {
 }
 
 impl<M: StateMachine> AppliedState<M> {
-    /// Loads the state of the newest snapshot. The raft applies later entries from its log.
+    /// Loads the state from the latest snapshot. Raft then replays any later entries from the log.
     ///
     /// # Errors
     /// Fails if the snapshot can't be read.
@@ -52,13 +52,12 @@ impl<M: StateMachine> AppliedState<M> {
         self.state.subscribe()
     }
 
-    /// Returns the ID of the last applied entry.
+    /// Returns a receiver for the ID of the last applied entry.
     pub fn position(&self) -> watch::Receiver<Option<LogId>> {
         self.position.subscribe()
     }
 
-    /// Applies one entry and returns the state machine's response as JSON. Entries of the raft itself have an empty
-    /// response.
+    /// Applies one entry and returns the state machine's response as JSON. Raft's internal entries produce an empty response.
     fn apply_one(&mut self, entry: Entry, state: &mut Arc<M>) -> Result<String, serde_json::Error> {
         match entry.payload {
             EntryPayload::Blank => Ok(String::new()),
@@ -75,7 +74,7 @@ impl<M: StateMachine> AppliedState<M> {
     }
 }
 
-/// Reads the state of a snapshot. `damaged` returns the error for one that is no JSON.
+/// Parses the state from a snapshot. If the snapshot is not valid JSON, `damaged` builds the error.
 fn read_state<M: StateMachine>(
     snapshot: &[u8],
     damaged: impl FnOnce(&serde_json::Error) -> LogStorageError,
@@ -184,7 +183,7 @@ mod tests {
 
     use super::*;
 
-    /// A state machine that knows the entry `old` only.
+    /// A test state machine whose only entry type is `old`.
     #[derive(Clone, Debug, Default, Serialize, Deserialize)]
     struct Count(u64);
 

@@ -1,4 +1,4 @@
-//! Publishes the mesh as this node sees it: after each change of the raft, and periodically.
+//! Publishes this node's view of the mesh, both periodically and whenever the Raft state changes.
 
 use std::sync::Arc;
 
@@ -29,7 +29,8 @@ pub async fn run(member: Arc<Member>) {
     }
 }
 
-/// Checks for renewed certificates, if that is due. Connections between members last, so that there may be no handshake to notice them.
+/// Checks for renewed certificates if a check is due. Mesh connections are long-lived, so there may be no handshake to trigger
+/// it.
 async fn notice_renewal(member: &Member) {
     if let Some(tls) = &member.tls {
         let _newest = tls.keys().await;

@@ -1,4 +1,4 @@
-//! Types of the raft library as Segue uses them. Entries and responses are JSON.
+//! Segue's type configuration for the Raft library. Entries and responses are JSON.
 
 use std::{
     fmt,
@@ -10,11 +10,11 @@ use std::{
 use segue_core::PeerName;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error as _};
 
-/// Longest ID of a node, in bytes, as the config permits it.
+/// Maximum length of a node ID, matching the limit in the config.
 const ID_BYTES_MAX: usize = 64;
 
 openraft::declare_raft_types!(
-    /// Types of the raft. Entries (`D`) and responses (`R`) are JSON that only the state machine interprets.
+    /// The Raft type configuration. Entries (`D`) and responses (`R`) are JSON strings that only the state machine interprets.
     pub Types:
         D = String,
         R = String,
@@ -30,10 +30,10 @@ pub type StoredMembership = openraft::StoredMembership<Id, Node>;
 pub type SnapshotMeta = openraft::SnapshotMeta<Id, Node>;
 pub type RaftMetrics = openraft::RaftMetrics<Id, Node>;
 
-/// ID of a node from the config, in a form that is `Copy`, as the raft library requires.
+/// A node ID from the config, stored inline because the Raft library requires IDs to be `Copy`.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Id {
-    /// Text of the ID, padded with zeros so that IDs are ordered like their texts.
+    /// The ID's text, zero-padded so that IDs sort in the same order as their strings.
     bytes: [u8; ID_BYTES_MAX],
     length: u8,
 }
@@ -96,10 +96,11 @@ impl<'de> Deserialize<'de> for Id {
     }
 }
 
-/// Data of a member in the raft's log. Its address is not part of it, but of each config, so that it can change there.
+/// Per-member data stored in the Raft log. The member's address is deliberately kept in the config files instead, where it can be
+/// changed.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Node {
-    /// ID of the mesh, drawn at random when it formed. It prevents two meshes from merging.
+    /// The mesh's ID, chosen at random when the mesh was formed. It prevents two meshes from merging.
     pub mesh: u64,
 }
 
@@ -123,7 +124,7 @@ mod tests {
         assert_eq!(Id::new(&"x".repeat(ID_BYTES_MAX + 1)), Err(IdTooLong));
     }
 
-    /// Types of the raft library are on the disks of members and in their messages too.
+    /// The Raft library's own types are also written to disk and sent between members, so their format must stay stable.
     #[test]
     fn the_log_of_format_1_is_unchanged() {
         let log = include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/compat/format-1/log.jsonl"));

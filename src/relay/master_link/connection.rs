@@ -1,4 +1,4 @@
-//! One client's connection, which a link carries from master to master.
+//! A client connection that is carried over from one master to the next.
 
 use std::{
     future::poll_fn,
@@ -31,15 +31,16 @@ use crate::{
     route::Route,
 };
 
-/// Permission to open a carried connection, which is withheld while a switchover holds commands.
+/// Permission to open a carried connection. No tickets are issued while a switchover is holding commands.
 pub struct Ticket {
     carrier: Box<dyn Carrier>,
-    /// The order at that time. It doesn't concern a connection that has yet to find the master.
+    /// The switchover order in effect when the ticket was issued. It doesn't apply to this connection, which has yet to look up
+    /// the master.
     order: Arc<Order>,
 }
 
 impl Ticket {
-    /// Returns `None` if the protocol can't carry connections, or the sidecar is stopping.
+    /// Waits for a ticket. Returns `None` if the protocol can't carry connections or the sidecar is stopping.
     pub async fn get(context: &RelayContext) -> Option<Self> {
         let mut carrier = context.protocol().open_carrier()?;
         carrier.share(context.carried.memory.clone());
@@ -48,26 +49,26 @@ impl Ticket {
     }
 }
 
-/// The end of a carried connection.
+/// How a carried connection finished.
 pub enum Outcome {
     Ended(EndReason),
-    /// The connection needs translation, beginning with these bytes of the dialer.
+    /// The connection turned out to need translation. Holds the unprocessed bytes from the dialer.
     Foreign(BytesMut),
 }
 
-/// Reasons to stop moving bytes.
+/// An event that interrupts the forwarding of bytes.
 enum Event {
     Ended(EndReason),
     Foreign,
-    /// The session continues on its standby.
+    /// The session switches to its standby connection to the new master.
     Moves(Box<Standby>, Master),
-    /// The session can't be carried, for this reason.
+    /// The session can't be carried over, for the given reason.
     Broken(String),
 }
 
 struct Connection<'a> {
     context: &'a RelayContext,
-    /// Each master has a link of its own in the table.
+    /// The link to the current master. A new link is registered each time the connection moves.
     link: &'a mut Arc<Link>,
     route: &'a mut Route,
     exchange: Exchange<'a>,
@@ -75,7 +76,7 @@ struct Connection<'a> {
     progress: Move<'a>,
 }
 
-/// Serves a client until its connection ends.
+/// Serves a client until its connection closes.
 pub async fn run(
     context: &RelayContext,
     link: &mut Arc<Link>,
@@ -113,7 +114,7 @@ pub async fn run(
 }
 
 impl Connection<'_> {
-    /// Moves bytes until something else has to be done.
+    /// Forwards bytes until an event needs handling.
     async fn next_event(&mut self, streams: &mut [Stream; 2]) -> Event {
         let mut halves = streams.each_mut().map(Stream::split);
         let link = self.link.clone();
@@ -133,7 +134,7 @@ impl Connection<'_> {
         .await
     }
 
-    /// Moves bytes as far as possible.
+    /// Forwards as many bytes as possible, and returns the event that interrupted it, if any.
     fn advance(&mut self, cx: &mut Context<'_>, halves: &mut Halves<'_>) -> Option<Event> {
         let exchange = &mut self.exchange;
         let expects_move = exchange.flow.expects_move();
@@ -155,7 +156,7 @@ impl Connection<'_> {
         }
     }
 
-    /// Moves bytes during a switchover, and carries out its latest order as far as possible.
+    /// Forwards bytes during a switchover, and makes as much progress as possible on the switchover's latest order.
     fn take_turn(&mut self, cx: &mut Context<'_>, halves: &mut Halves<'_>) -> Option<Event> {
         self.progress.begin_turn(self.seat.begin_turn());
         // A session that can move has nothing more to read from the old master, so the first step comes before any I/O.

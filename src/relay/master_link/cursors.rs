@@ -1,4 +1,5 @@
-//! The cursors that clients have received and not used yet. A pool may continue a scan on any of its connections.
+//! Tracks the scan cursors that clients have received but not yet used. They are tracked globally, because a connection pool may
+//! continue a scan on any of its connections.
 
 use std::{
     collections::HashMap,
@@ -10,19 +11,20 @@ use segue_core::{
     carry::{Cursor, Origin},
 };
 
-/// Number of cursors that are remembered at least. Only scans that are under way or abandoned count, the oldest go first.
+/// Number of cursors that are guaranteed to be remembered. Only active or abandoned scans count, and the oldest are evicted
+/// first.
 const CURSORS_MAX: u64 = 50_000;
 
 #[derive(Default)]
 pub struct Cursors {
     master: Option<PeerName>,
-    /// By the cursor's hash, because a key can be long.
+    /// The outstanding cursors, keyed by hash because a cursor can include a long key name.
     holders: HashMap<u64, Holders>,
     hasher: RandomState,
     issued: u64,
 }
 
-/// The numbers of scans that have reached the same position.
+/// Counts the scans that currently hold the same cursor, by which master issued it.
 #[derive(Default)]
 struct Holders {
     of_this_master: u32,
@@ -42,7 +44,8 @@ impl Cursors {
         }
     }
 
-    /// An earlier master's cursor is forgotten once it has been reported, because its scan restarts.
+    /// Returns which master issued a cursor. A cursor from an earlier master is reported only once, because its scan then
+    /// restarts.
     pub fn origin(&mut self, cursor: &Cursor) -> Origin {
         let id = self.hasher.hash_one(cursor);
         let Some(holders) = self.holders.get_mut(&id) else { return Origin::Unknown };

@@ -1,7 +1,7 @@
-//! Moves the bytes of a carried connection through its carrier.
+//! Moves a carried connection's bytes through its carrier.
 //!
-//! As in [`crate::copy`], the connections of a thread share their buffers, and an end is not read while the other one has bytes to
-//! receive. A switchover makes an exception for replies, so that it doesn't depend on clients reading them.
+//! As in [`crate::copy`], connections share per-thread buffers, and one side is not read while the other still has unsent bytes.
+//! During a switchover, replies are exempt from this backpressure, so that the switchover doesn't depend on clients reading them.
 
 use std::{
     cell::RefCell,
@@ -27,11 +27,12 @@ use tokio::{
 use super::memory::SharedMemory;
 use crate::{copy::CopyError, link::Link};
 
-/// Size of a read, and most bytes that are read ahead while commands wait.
+/// Size of one read, and the read-ahead limit while commands are being held.
 const READ_BYTES_MAX: usize = 64 << 10;
-/// Number of reads after which other connections have their turn.
+/// Maximum number of read rounds before yielding to other connections.
 const ROUNDS_MAX: u32 = 32;
-/// The part of `held_bytes_total_max` up to which replies are absorbed: half, so that other links and new connections have room.
+/// Replies are buffered for slow clients only until usage reaches `held_bytes_total_max` divided by this, which leaves room for
+/// other links and new connections.
 const ABSORBED_PART: usize = 2;
 const CLIENT: usize = 0;
 const SERVER: usize = 1;
@@ -40,20 +41,20 @@ thread_local! {
     static SHARED: RefCell<(Box<[u8]>, Output)> = RefCell::new((vec![0; READ_BYTES_MAX].into(), Output::default()));
 }
 
-/// The client's connection and the server's.
+/// The read and write halves of the client connection and the server connection, in that order.
 pub type Halves<'s> = [(ReadHalf<'s>, WriteHalf<'s>); 2];
 
-/// How bytes move.
+/// The flow control mode of a carried connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Flow {
     Free,
-    /// Replies are read even if the client doesn't read them. This also applies to the next two.
+    /// Replies are read and buffered even if the client isn't reading. This also applies to `Settling` and `Held`.
     Absorbing,
-    /// Commands wait until the earlier ones are answered.
+    /// New commands are held until all earlier ones have been answered.
     Settling,
-    /// Commands wait for the end of a switchover.
+    /// Commands are held until the switchover finishes.
     Held,
-    /// Commands wait, and the server is no longer read.
+    /// Commands are held, and nothing more is read from the server.
     Sealed,
 }
 
@@ -78,13 +79,13 @@ pub struct Exchange<'a> {
 
 #[derive(Default)]
 struct End {
-    /// Bytes from this end that the carrier has not consumed.
+    /// Bytes received from this side that the carrier has not consumed yet.
     unread: BytesMut,
-    /// Bytes for this end.
+    /// Bytes waiting to be written to this side.
     unsent: BytesMut,
     has_closed: bool,
     is_shut_down: bool,
-    /// True once a read in this turn has found nothing, and has arranged a wake-up.
+    /// True once a read in this turn has returned `Pending` and registered the waker.
     is_drained: bool,
 }
 
@@ -106,7 +107,7 @@ impl<'a> Exchange<'a> {
         self.ends[CLIENT].unsent.is_empty()
     }
 
-    /// Returns whether the client has closed its end. Nobody would receive the reply to a repeated command.
+    /// Returns whether the client has closed its side, in which case nobody would receive the reply to a retried command.
     pub fn is_abandoned(&self) -> bool {
         self.ends[CLIENT].has_closed
     }
@@ -127,7 +128,8 @@ impl<'a> Exchange<'a> {
         self.ends[SERVER].unsent.extend_from_slice(&out.to_server);
     }
 
-    /// Continues on a standby, which has `replayed` a part of the session and has received `unread` since.
+    /// Switches the session to a standby connection. `replayed` is the part of the session already restored there, and `unread`
+    /// holds the bytes received on it since.
     pub fn attach(
         &mut self,
         replayed: Option<Part>,
@@ -144,7 +146,7 @@ impl<'a> Exchange<'a> {
         self.ends[CLIENT].unsent.extend_from_slice(&out.to_client);
     }
 
-    /// Moves bytes as far as possible, and arranges for a wake-up when more can move.
+    /// Moves as many bytes as possible, and registers the waker for when more can be moved.
     pub fn advance(
         &mut self,
         cx: &mut Context<'_>,
@@ -188,7 +190,7 @@ impl<'a> Exchange<'a> {
         Ok(())
     }
 
-    /// Returns whether more may be read from an end.
+    /// Returns whether backpressure allows another read from the side at `index`.
     fn is_room_for(&self, index: usize, link: &Link) -> bool {
         let has_sent_all = self.ends[1 - index].unsent.is_empty();
         match (index, self.flow) {
@@ -198,7 +200,7 @@ impl<'a> Exchange<'a> {
         }
     }
 
-    /// Reads from an end once, and feeds the carrier. Returns whether anything has happened.
+    /// Reads once from one side and feeds the bytes to the carrier. Returns whether any progress was made.
     fn receive(
         &mut self,
         cx: &mut Context<'_>,
@@ -252,7 +254,8 @@ impl<'a> Exchange<'a> {
 }
 
 impl End {
-    /// Writes what is left over, and then `bytes`, which it empties. Returns whether anything was written.
+    /// Writes any pending bytes followed by `bytes`, buffers what doesn't fit, and clears `bytes`. Returns whether anything was
+    /// written.
     fn send(
         &mut self,
         cx: &mut Context<'_>,
@@ -277,7 +280,7 @@ impl End {
     }
 }
 
-/// Writes until the receiver takes no more.
+/// Writes as much of `bytes` as possible without blocking, and returns the number written.
 fn write_some(cx: &mut Context<'_>, write: &mut WriteHalf<'_>, bytes: &[u8]) -> io::Result<usize> {
     let mut sent = 0;
     while sent < bytes.len()

@@ -1,13 +1,13 @@
-//! Lets a quiet subscriber change servers without any work while writes are paused.
+//! Prepares a quiet Pub/Sub subscriber's move in advance, so that it needs no work during the write pause.
 //!
-//! Published messages are replicated, so a standby that subscribes on the successor gets the old master's messages from then on,
-//! and later the successor's own. It can replace the old connection at any time, provided that the two neither overlap nor leave a
-//! gap:
+//! Published messages are replicated, so a standby that subscribes on the successor receives the old master's messages from then
+//! on, and later the successor's own. It can replace the old connection at any time, provided that the two streams neither
+//! overlap nor leave a gap:
 //!
-//! 1. The connection notes its carrier's [mark](Carrier::quiet_mark).
-//! 2. The successor catches up, so the standby can't get a message that the client had before step 1.
+//! 1. The connection records its carrier's [mark](Carrier::quiet_mark).
+//! 2. The successor catches up, so the standby can't receive a message that the client got before step 1.
 //! 3. The standby subscribes.
-//! 4. The old connection is flushed, so any message that the standby has missed arrives and changes the mark.
+//! 4. The old connection is flushed, so any message that the standby missed arrives and changes the mark.
 //!
 //! If the mark changes before the pause, the standby unsubscribes again, and the subscriber moves during the pause.
 
@@ -18,7 +18,7 @@ pub enum Stage {
     Marked,
     Subscribing,
     Flushing,
-    /// The standby gets exactly the messages that the client has not had.
+    /// The standby receives exactly the messages that the client has not yet seen.
     Aligned,
 }
 
@@ -29,7 +29,7 @@ pub struct HeadStart {
 }
 
 impl HeadStart {
-    /// Returns `None` unless this is a subscriber that can have one.
+    /// Begins a head start, or returns `None` if the connection is not an eligible subscriber.
     pub fn begin(carrier: &dyn Carrier) -> Option<Self> {
         Some(Self { mark: carrier.quiet_mark()?, stage: Stage::Marked })
     }

@@ -1,4 +1,4 @@
-//! What clients have created on the master and may use on any connection: cursors and scripts.
+//! State that clients create on the master and may use from any connection: scan cursors and scripts.
 
 use parking_lot::Mutex;
 use segue_core::{
@@ -15,7 +15,7 @@ pub struct SharedMemory {
 }
 
 impl SharedMemory {
-    /// Records the server that a connection has just been led to.
+    /// Records which node a connection has just been routed to as the master.
     pub fn set_master(&self, node: &PeerName) {
         self.cursors.lock().set_master(node);
     }

@@ -1,15 +1,15 @@
-//! Links with `to = "master"`, which lead clients to whichever node is master.
+//! Links with `to = "master"`, which route clients to whichever node is currently master.
 //!
-//! | module | holds |
+//! | module | content |
 //! |---|---|
-//! | this one | the steps of a switchover, as orders to the carried connections |
-//! | `watch` | listens for switchovers, and notices any other change of master |
-//! | `roster` | delivers the orders, and waits for the connections |
-//! | `connection` | one carried connection, from master to master |
-//! | `exchange` | moves its bytes |
-//! | `moving`, `standby` | what it does for each order; its connection to the successor |
-//! | `head_start` | lets a quiet subscriber sleep through the pause |
-//! | `memory`, `cursors`, `scripts`, `script_file` | what clients have created on the master |
+//! | this one | the steps of a switchover, issued as orders to the carried connections |
+//! | `watch` | listens for switchovers, and detects any other change of master |
+//! | `roster` | delivers the orders, and waits for the connections to complete them |
+//! | `connection` | a client connection that is carried from master to master |
+//! | `exchange` | moves a connection's bytes |
+//! | `moving`, `standby` | how a connection handles each order; its connection to the successor |
+//! | `head_start` | moves a quiet subscriber without any work during the pause |
+//! | `memory`, `cursors`, `scripts`, `script_file` | state that clients have created on the master |
 
 pub mod connection;
 mod cursors;
@@ -43,22 +43,24 @@ use memory::SharedMemory;
 use roster::{Audience, Phase, Roster};
 pub use watch::watch;
 
-/// Time without progress after which a step gives up, where clients are being served meanwhile.
+/// How long a switchover step may go without progress before it gives up, if clients are still being served.
 const STALL_TIME_MAX: Duration = Duration::from_secs(1);
-/// The same where they are waiting.
+/// How long a switchover step may go without progress before it gives up, if clients' commands are being held.
 const HELD_STALL_TIME_MAX: Duration = Duration::from_millis(400);
-/// Number of standbys that are opened at once. TLS handshakes take the processor from the clients that are being served.
+/// Maximum number of standby connections being opened concurrently, because TLS handshakes take CPU time away from active
+/// clients.
 const HANDSHAKES_MAX: usize = 8;
 
-/// The carried connections.
+/// Shared state of all client connections that are carried across switchovers.
 pub struct Carried {
     roster: Roster,
     memory: Arc<SharedMemory>,
     handshakes: Semaphore,
     state_dir: PathBuf,
-    /// True from the end of a switchover until the idle connections have followed it.
+    /// True after a switchover until the idle connections have also moved to the new master.
     has_stragglers: AtomicBool,
-    /// Held while they are woken, so that the next switchover starts with all of them on one server.
+    /// Held while the remaining idle connections are being moved, so that the next switchover starts with all connections on one
+    /// server.
     gathering: Mutex<()>,
 }
 
@@ -74,7 +76,7 @@ impl Carried {
         }
     }
 
-    /// Writes the scripts that are new to the state directory.
+    /// Saves the clients' scripts to the state directory if they have changed.
     pub async fn save_scripts(&self) {
         let is_saved = self.memory.scripts.lock().unsaved() == scripts::Unsaved::Nothing;
         if !is_saved {
@@ -82,13 +84,14 @@ impl Carried {
         }
     }
 
-    /// Waits for the outstanding replies, so that no client is left wondering whether a command has run.
+    /// Before the sidecar exits, holds new commands and waits for outstanding replies, so that no client is left unsure whether a
+    /// command ran.
     pub async fn settle_for_exit(&self) {
         let _closed_regardless =
             self.roster.direct(Phase::Hold, None, Audience::Only(|_| false), HELD_STALL_TIME_MAX).await;
     }
 
-    /// Wakes the connections that have slept through the last switchover, and waits until they have followed it.
+    /// Wakes the connections that stayed idle through the last switchover, and waits until they have moved to the new master.
     async fn gather(&self) {
         let _gathering = self.gathering.lock().await;
         let order = self.roster.order();
@@ -101,7 +104,8 @@ impl Carried {
         self.has_stragglers.store(false, Relaxed);
     }
 
-    /// Returns whether connections may lead to a server that is not master, and still be carried.
+    /// Returns whether a switchover is still in progress, so that connections to a server that is no longer master can still be
+    /// carried.
     fn is_moving(&self) -> bool {
         self.roster.order().phase.holds_commands() || self.has_stragglers.load(Relaxed)
     }
@@ -162,7 +166,7 @@ impl CarriedClients for Carried {
     }
 }
 
-/// Ends a link that can't be carried. Its connection and the watcher may both get here, and it is counted once.
+/// Closes a link that can't be carried. Both the connection and the watcher may call this, but the close is counted only once.
 fn close(context: &RelayContext, link: &Link, why: &str) {
     {
         let _exclusive = link.info();
@@ -177,7 +181,7 @@ fn close(context: &RelayContext, link: &Link, why: &str) {
     }
 }
 
-/// Returns the node whose server a link leads to.
+/// Returns the node whose server a link is connected to.
 fn node_of(context: &RelayContext, link: &Link) -> PeerName {
     link.info().listener.name.as_ref().unwrap_or(context.directory.own_name()).clone()
 }

@@ -1,7 +1,7 @@
-//! What one connection does for each order of a switchover.
+//! How a single connection handles each order of a switchover.
 //!
-//! A connection may sleep through any number of orders that don't concern it. Each step therefore starts from the latest order and
-//! from where the connection is, not from the order before.
+//! An idle connection may skip any number of orders that don't affect it. Each step therefore depends only on the latest order
+//! and the connection's current state, never on the previous order.
 
 use std::{
     sync::Arc,
@@ -25,20 +25,20 @@ use crate::{
     route::{Route, link_to},
 };
 
-/// The parts of a connection that a step works on.
+/// The parts of a connection that a switchover step operates on.
 pub struct Mover<'a, 'b> {
     pub context: &'a RelayContext,
     pub link: &'b Link,
     pub route: &'b Route,
     pub exchange: &'b mut Exchange<'a>,
-    /// True if the connection has read what has arrived before this turn.
+    /// True if the connection has already read the input that arrived before this turn.
     pub has_advanced: bool,
 }
 
-/// The result of a step.
+/// What the connection should do after a switchover step.
 pub enum Next {
     Report(Progress),
-    /// Bytes have to move before the next step.
+    /// The connection must perform I/O before the next step.
     Advance,
     Switch(Box<Standby>, Master),
     Close(String),
@@ -48,20 +48,20 @@ const DONE: Next = Next::Report(Progress::Done);
 const CONNECTING: Next = Next::Report(Progress::Pending("the new master has not answered"));
 const UNCALLED: Next = Next::Report(Progress::Pending("the sidecar is overloaded"));
 
-/// How far a subscriber has come with the change of servers.
+/// A subscriber's progress in moving to the new master.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 enum Feed {
     #[default]
     Flowing,
-    /// It has asked the old master for a sign that follows the last message.
+    /// The subscriber has sent the old master a flush request, whose reply will follow the last message.
     Flushing,
-    /// It has every message of the old master.
+    /// The subscriber has received all of the old master's messages.
     Flushed,
-    /// Its standby was subscribed before the switchover went on, so it gets every later message.
+    /// The standby subscribed before the switchover proceeded, so it receives every later message.
     InPlace,
 }
 
-/// A connection's part in a switchover.
+/// One connection's progress through a switchover.
 pub struct Move<'a> {
     turn: Turn,
     is_done: bool,
@@ -71,7 +71,7 @@ pub struct Move<'a> {
 }
 
 impl<'a> Move<'a> {
-    /// Returns the state of a connection that has nothing to do for this order.
+    /// Creates the state for a connection that has nothing left to do for `order`.
     pub fn after(order: Arc<Order>) -> Self {
         let turn = Turn { order, is_awaited: false, is_called: false, is_late: false };
         Self { turn, is_done: true, standby: None, feed: Feed::Flowing, head_start: None }
@@ -119,7 +119,7 @@ impl<'a> Move<'a> {
         }
     }
 
-    /// Returns the status for the roster, and arranges a wake-up for anything that happens on the standby.
+    /// Returns the connection's status for the roster, and registers the waker for any activity on the standby.
     pub fn status(&mut self, cx: &mut Context<'_>, exchange: &Exchange<'_>) -> Status {
         let has_message = self.standby.as_mut().is_some_and(|slot| slot.has_news(cx));
         let carrier = exchange.carrier();
@@ -131,7 +131,7 @@ impl<'a> Move<'a> {
         }
     }
 
-    /// Carries out the order as far as possible without I/O on the connection to the old master.
+    /// Executes as much of the current order as possible without doing I/O on the connection to the old master.
     pub fn step(&mut self, cx: &mut Context<'_>, mover: &mut Mover<'a, '_>) -> Next {
         let order = self.turn.order.clone();
         let carrier = mover.exchange.carrier();
@@ -152,7 +152,7 @@ impl<'a> Move<'a> {
         next
     }
 
-    /// Opens the standby ahead of time.
+    /// Opens the standby connection to the successor ahead of the switchover.
     fn connect(&mut self, cx: &mut Context<'_>, mover: &Mover<'a, '_>, to: &Master) -> Next {
         if self.standby.is_none() {
             // Without a spare file, the connection is opened when it is needed.
@@ -167,7 +167,7 @@ impl<'a> Move<'a> {
         }
     }
 
-    /// Takes the steps of a [`HeadStart`].
+    /// Advances the subscriber's [`HeadStart`] to its next stage.
     fn subscribe_quiet(&mut self, cx: &mut Context<'_>, mover: &mut Mover<'a, '_>) -> Next {
         let (Some(head_start), Some(slot)) = (&mut self.head_start, &mut self.standby) else { return DONE };
         let carrier = mover.exchange.carrier();
@@ -191,7 +191,7 @@ impl<'a> Move<'a> {
         Next::Advance
     }
 
-    /// Uses a head start once the old master is parked, and gives it up if anything has happened before that.
+    /// Commits to the head start once the old master is parked, or abandons it if there was any activity before then.
     fn review_head_start(&mut self, cx: &mut Context<'_>, carrier: &dyn Carrier) {
         let (Some(head_start), Some(slot)) = (self.head_start, &mut self.standby) else { return };
         let Order { phase, master, .. } = &*self.turn.order;
@@ -219,7 +219,7 @@ impl<'a> Move<'a> {
         (self.standby, self.feed, self.head_start) = (None, Feed::Flowing, None);
     }
 
-    /// Collects the last messages of the old master, and subscribes the standby at the same time.
+    /// Drains the old master's last messages while subscribing the standby on the successor.
     fn subscribe(&mut self, cx: &mut Context<'_>, mover: &mut Mover<'a, '_>, to: &Master) -> Next {
         match (self.feed, mover.exchange.carrier().standing()) {
             (Feed::InPlace, _) => return DONE,
@@ -241,8 +241,8 @@ impl<'a> Move<'a> {
         }
     }
 
-    /// Returns whether nobody is waiting for this connection to move. The old master closes all idle ones at once, and moving them
-    /// all then would keep the busy ones waiting.
+    /// Returns whether this connection is idle and can put off moving until the roster wakes it. The old master closes all idle
+    /// connections at once, and moving them all at that moment would delay the busy ones.
     fn can_wait_for_call(&mut self, cx: &mut Context<'_>, mover: &Mover<'a, '_>, to: &Master) -> bool {
         let (exchange, carrier) = (&*mover.exchange, mover.exchange.carrier());
         let is_idle = matches!(carrier.standing(), Standing::Idle | Standing::Detached)
@@ -255,7 +255,7 @@ impl<'a> Move<'a> {
             && self.standby.as_mut().is_some_and(|slot| !slot.has_news(cx))
     }
 
-    /// Gets the connection to the server that is master in the end.
+    /// Moves the connection to the server that ended up as master, or closes it if it can't be moved.
     fn arrive(&mut self, cx: &mut Context<'_>, mover: &Mover<'a, '_>, to: &Master) -> Next {
         let carrier = mover.exchange.carrier();
         let standing = carrier.standing();
@@ -300,14 +300,14 @@ impl<'a> Move<'a> {
         }
     }
 
-    /// Lets the connection continue on the server that it leads to.
+    /// Drops the standby and resumes the connection on its current server.
     fn stay(&mut self, mover: &Mover<'a, '_>) -> Next {
         self.drop_standby();
         // The switchover may have dropped a blocking command, which is then repeated.
         if mover.has_advanced { DONE } else { Next::Advance }
     }
 
-    /// Returns once there is a standby with the session's current state, up to and including this part.
+    /// Polls until a standby is ready that has the session's current state replayed, up to and including `part`.
     fn poll_standby(
         &mut self,
         cx: &mut Context<'_>,
@@ -352,7 +352,7 @@ fn settle(mover: &Mover<'_, '_>) -> Next {
     if is_settled(carrier.standing()) { DONE } else { Next::Report(Progress::Pending(carrier.obstacle())) }
 }
 
-/// Returns whether a switchover has no reason to wait for a session with this standing.
+/// Returns whether a session in this state is settled, so that a switchover need not wait for it.
 const fn is_settled(standing: Standing) -> bool {
     !matches!(standing, Standing::Busy | Standing::Bound)
 }

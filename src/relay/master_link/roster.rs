@@ -1,7 +1,7 @@
-//! The list of carried connections, through which a switchover gives them orders and waits for them.
+//! The registry of carried connections, through which a switchover issues orders and waits for their completion.
 //!
-//! An order wakes only the connections that have something to do for it. The others read it when their client or server next
-//! wakes them, so clients that are held don't wait for idle connections.
+//! An order wakes only the connections that have work to do for it. The others see it the next time their client or server wakes
+//! them, so held clients never wait for idle connections.
 
 use std::{
     collections::BTreeMap,
@@ -21,11 +21,12 @@ use tokio::{
     time::{sleep, timeout},
 };
 
-/// Number of connections that are woken together where nobody waits for them. Clients on the same thread wait behind them.
+/// Number of connections to wake per batch when the order isn't urgent. Batches are small because active clients on the same
+/// thread queue behind them.
 const BATCH_CONNECTIONS: usize = 32;
 const BATCH_PAUSE: Duration = Duration::from_millis(1);
 
-/// The steps of [`CarriedClients`](segue_store::carried::CarriedClients).
+/// The phases of a switchover, which correspond to the steps of [`CarriedClients`](segue_store::carried::CarriedClients).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Phase {
     #[default]
@@ -48,23 +49,23 @@ impl Phase {
 pub struct Order {
     pub number: u64,
     pub phase: Phase,
-    /// The server to prepare for or to continue on. Without one, connections stay where they are.
+    /// The server that connections should prepare for or move to. If `None`, they stay on their current server.
     pub master: Option<Master>,
 }
 
-/// What a connection last reported about itself. The default means that anything is possible.
+/// A connection's last reported state. The default value means that its state is unknown.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Status {
-    /// True if its session could move.
+    /// True if the connection's session is ready to move.
     pub is_settled: bool,
-    /// True if it is a subscriber whose standby is not in place.
+    /// True if the connection is a subscriber whose standby isn't ready to take over yet.
     pub is_subscriber: bool,
     pub is_blocked: bool,
-    /// True if it is holding back a command or a message.
+    /// True if the connection is holding back a command or a message.
     pub is_waiting: bool,
 }
 
-/// How far a connection has come with an order.
+/// A connection's progress on an order.
 #[derive(Debug)]
 pub enum Progress {
     Pending(&'static str),
@@ -72,12 +73,12 @@ pub enum Progress {
     Failed(String),
 }
 
-/// The connections that an order is for.
+/// The connections that an order applies to.
 #[derive(Clone, Copy)]
 pub enum Audience {
-    /// All of them, in batches.
+    /// All connections, woken in batches.
     Everybody,
-    /// Those with such a status, and those that have not settled, at once.
+    /// Connections whose status matches the predicate, plus all unsettled ones, woken all at once.
     Only(fn(&Status) -> bool),
 }
 
@@ -85,7 +86,7 @@ struct Entry {
     client: SocketAddr,
     waker: Waker,
     status: Status,
-    /// Why it has not completed the order, if the order waits for it.
+    /// Why the connection has not yet completed the current order. `None` if the order isn't waiting for it.
     obstacle: Option<&'static str>,
     is_late: bool,
 }
@@ -95,19 +96,19 @@ struct State {
     order: Arc<Order>,
     entries: BTreeMap<u64, Entry>,
     last_id: u64,
-    /// Number of entries with an obstacle.
+    /// Number of connections that the current order is still waiting for.
     awaited: usize,
-    /// The last entry that has been woken for the order. Batches go by ID.
+    /// ID of the last connection woken for the current order. Batches are woken in ID order.
     called_up_to: u64,
     failed: Option<NotReady>,
 }
 
 pub struct Roster {
     state: Mutex<State>,
-    /// The number of the order, so that connections at rest take no lock.
+    /// The current order's sequence number, so that connections can check for a new order without locking.
     number: AtomicU64,
     completed: Notify,
-    /// False while commands are held.
+    /// False while commands are being held.
     is_open: watch::Sender<bool>,
 }
 
@@ -135,7 +136,7 @@ impl Roster {
         self.state.lock().entries.values().any(|entry| is_wanted(&entry.status))
     }
 
-    /// Waits until no commands are held, and returns the order then.
+    /// Waits until commands are no longer being held, and returns the order in effect at that point.
     pub async fn await_open(&self) -> Arc<Order> {
         loop {
             let order = self.order();
@@ -157,10 +158,10 @@ impl Roster {
         Seat { roster: self, id }
     }
 
-    /// Gives an order, and waits until its audience has carried it out.
+    /// Issues an order and waits until all connections in `audience` have completed it.
     ///
     /// # Errors
-    /// A connection has failed, or none has completed the order for `stall_time_max`.
+    /// A connection failed, or `stall_time_max` passed without any further connection completing the order.
     pub async fn direct(
         &self,
         phase: Phase,
@@ -191,7 +192,7 @@ impl Roster {
         self.state.lock().conclude()
     }
 
-    /// Lets all connections continue where they are, unless they have been told so.
+    /// Resumes all connections on their current server, unless they have already been ordered to resume.
     pub fn release(&self) {
         if self.order().phase != Phase::Serve {
             self.call(&self.publish(Phase::Serve, None, Audience::Everybody));
@@ -205,7 +206,7 @@ impl Roster {
         batch.iter().for_each(|(_, waker)| waker.wake_by_ref());
     }
 
-    /// Replaces the order, and returns the IDs and wakers of its audience.
+    /// Replaces the current order, and returns the IDs and wakers of the connections that it applies to.
     fn publish(&self, phase: Phase, master: Option<&Master>, audience: Audience) -> Vec<(u64, Waker)> {
         let mut state = self.state.lock();
         let number = state.order.number + 1;
@@ -231,7 +232,7 @@ impl Roster {
 }
 
 impl State {
-    /// Stops waiting, and marks the connections that are late.
+    /// Stops waiting for the current order, marks unfinished connections as late, and returns the outcome.
     fn conclude(&mut self) -> Result<(), NotReady> {
         let mut not_ready = self.failed.take();
         if std::mem::take(&mut self.awaited) > 0 {
@@ -250,20 +251,20 @@ fn count_in(not_ready: &mut Option<NotReady>, client: SocketAddr, why: &str) {
     not_ready.get_or_insert_with(|| NotReady { count: 0, client, why: why.to_owned() }).count += 1;
 }
 
-/// A connection's place in the roster, which it leaves when this is dropped.
+/// A connection's registration in the roster, which is removed on drop.
 pub struct Seat<'a> {
     roster: &'a Roster,
     id: u64,
 }
 
-/// What a connection learns at the start of a turn.
+/// The roster's state as seen by a connection at the start of its turn.
 pub struct Turn {
     pub order: Arc<Order>,
-    /// True if the order waits for this connection.
+    /// True if the order is waiting for this connection.
     pub is_awaited: bool,
-    /// True if it has also been woken for the order, and not only by its client or server.
+    /// True if the roster has woken this connection for the order, as opposed to only its client or server.
     pub is_called: bool,
-    /// True if the switchover has gone on without it.
+    /// True if the switchover has proceeded without this connection.
     pub is_late: bool,
 }
 
@@ -272,7 +273,8 @@ impl Seat<'_> {
         self.roster.number.load(Ordering::Acquire) != order.number
     }
 
-    /// Until [`Self::end_turn`], the connection counts as unsettled, so it is in the audience of any new order.
+    /// Starts a turn and returns the current order. Until [`Self::end_turn`], the connection counts as unsettled, so any new
+    /// order applies to it.
     pub fn begin_turn(&self) -> Turn {
         let mut state = self.roster.state.lock();
         let mut turn =
@@ -285,7 +287,7 @@ impl Seat<'_> {
         turn
     }
 
-    /// Reports the result of a turn. Returns false if it comes too late, because the order has been replaced.
+    /// Reports the result of a turn. Returns false if the order has been superseded in the meantime.
     pub fn end_turn(&self, order: &Order, status: Status, progress: &Progress) -> bool {
         let mut state = self.roster.state.lock();
         let State { order: current, entries, failed, .. } = &mut *state;

@@ -1,4 +1,4 @@
-//! Keeps the clients' scripts in the state directory, so that they outlast an update or a restart of the sidecar.
+//! Persists the clients' scripts in the state directory, so that they survive an update or restart of the sidecar.
 
 use std::{io, path::Path, sync::Arc};
 
@@ -13,7 +13,7 @@ const FILE: &str = "client-scripts.json";
 
 #[derive(Serialize, Deserialize)]
 struct Saved {
-    /// A character for each byte, because a script need not be UTF-8.
+    /// The script, encoded as one character per byte because it may not be valid UTF-8.
     body: String,
     is_loaded: bool,
 }
@@ -31,7 +31,7 @@ impl Saved {
     }
 }
 
-/// Makes the file and the memory contain each other's scripts.
+/// Merges the scripts in memory with those in the file, updating both.
 pub async fn synchronize(memory: &Arc<SharedMemory>, dir: &Path) {
     let (memory, dir) = (memory.clone(), dir.to_owned());
     if let Ok(Err(error)) = tokio::task::spawn_blocking(move || merge(&memory, &dir)).await {

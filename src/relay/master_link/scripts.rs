@@ -1,4 +1,4 @@
-//! The scripts that clients have given to the master. A new master gets them before the clients arrive.
+//! Tracks the scripts that clients have sent to the master, so that they can be loaded on a new master before the clients move.
 
 use std::collections::{HashMap, HashSet};
 
@@ -13,23 +13,23 @@ const DIGEST_BYTES: usize = 40;
 
 #[derive(Default)]
 pub struct Scripts {
-    /// At a limit, the script with the lowest rank is forgotten.
+    /// The script bodies with their eviction rank. When a limit is reached, the lowest-ranked script is evicted.
     ranks: HashMap<Bytes, Rank>,
     bytes: usize,
     uses: u64,
-    /// The value of `uses` when the scripts were last taken to a successor.
+    /// The value of `uses` when the scripts were last collected for a successor.
     taken_at: u64,
     digests: HashSet<Bytes>,
     unsaved: Unsaved,
 }
 
-/// How the scripts differ from their file.
+/// How the scripts in memory differ from the saved file.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Unsaved {
     #[default]
     Nothing,
     Additions,
-    /// The scripts in the file no longer count.
+    /// The scripts were flushed, so the file's content is obsolete.
     Flush,
 }
 
@@ -78,13 +78,13 @@ impl Scripts {
         self.ranks.keys().cloned().collect()
     }
 
-    /// Returns everything for a successor.
+    /// Returns all script bodies and digests for loading on a successor, and marks them as collected.
     pub fn take(&mut self) -> carried::Scripts {
         self.taken_at = self.uses;
         carried::Scripts { bodies: self.all(), digests: self.digests.iter().cloned().collect() }
     }
 
-    /// Returns the bodies that have appeared since [`Self::take`].
+    /// Returns the script bodies first seen since the last call to [`Self::take`].
     pub fn untaken(&self) -> Vec<Bytes> {
         let untaken = self.ranks.iter().filter(|(_, rank)| rank.first_use > self.taken_at);
         untaken.map(|(body, _)| body.clone()).collect()
@@ -94,8 +94,8 @@ impl Scripts {
         self.unsaved
     }
 
-    /// Adds the scripts of the file, which another process may have written. Returns what the file should contain, if it has to
-    /// change.
+    /// Merges in the scripts from the file, which another process may have written. Returns the file's new content if it needs
+    /// updating.
     pub fn merge(&mut self, saved: Vec<Script>) -> Option<Vec<Script>> {
         let unsaved = self.unsaved;
         if unsaved != Unsaved::Flush {

@@ -22,27 +22,27 @@ use crate::{
     route::{Route, Stranger},
 };
 
-/// Size of a read. Confirmations are short, and every standby may keep a buffer of this size.
+/// Size of one read. It is small because the replies are short and every standby may keep a buffer of this size.
 const READ_BYTES_MAX: usize = 512;
 
 /// An open standby connection.
 pub struct Standby {
     pub stream: Stream,
     pub route: Route,
-    /// The last part of the session that it has, if the carrier can replay any.
+    /// The last part of the session that was replayed on this connection, or `None` if the carrier can't replay any.
     pub replayed: Option<Part>,
-    /// Messages that have arrived since.
+    /// Bytes received since the replay, such as Pub/Sub messages.
     pub unread: BytesMut,
-    /// The commands of [`Part::Settings`], to notice when the client changes them.
+    /// The commands that were replayed for [`Part::Settings`], kept to detect later changes by the client.
     settings: Vec<u8>,
 }
 
-/// Everything that is needed to open a standby.
+/// The parameters for opening a standby connection.
 pub struct Target<'a> {
     pub context: &'a RelayContext,
     pub link: config::Link,
     pub stranger: Option<Stranger>,
-    /// Present if the standby is opened ahead of time, and has to leave room for the clients that are being served.
+    /// Set if the standby is opened ahead of the switchover, in which case it must not crowd out active clients.
     pub permit: Option<LinkPermit<'a>>,
 }
 
@@ -54,17 +54,17 @@ enum State<'a> {
     Failed(String),
 }
 
-/// A standby in any stage.
+/// A standby connection that is being set up, is ready, or has failed.
 pub struct Slot<'a> {
     pub node: PeerName,
     state: State<'a>,
-    /// Cancels the subscriptions that were made before the pause.
+    /// The commands that cancel any subscriptions made before the write pause.
     withdrawal: Option<Replay>,
     _permit: Option<LinkPermit<'a>>,
 }
 
 impl<'a> Slot<'a> {
-    /// Begins to connect to a node, and to restore the session's settings there.
+    /// Starts connecting to `node` and replaying the session's settings there.
     pub fn open(node: PeerName, target: Target<'a>, carrier: &dyn Carrier) -> Self {
         let Target { context, link, stranger, permit } = target;
         let (replay, is_paced) = (carrier.replay(Part::Settings), permit.is_some());
@@ -82,19 +82,19 @@ impl<'a> Slot<'a> {
         Self { node, state: State::Working(Box::pin(open)), withdrawal: None, _permit: permit }
     }
 
-    /// Begins to restore the subscriptions of a standby that is ready.
+    /// Starts replaying the session's subscriptions, if the standby is ready.
     pub fn subscribe(self, carrier: &dyn Carrier) -> Self {
         let State::Ready(standby) = self.state else { return self };
         let subscribe = standby.replay(Part::Subscriptions, carrier.replay(Part::Subscriptions));
         Self { state: State::Working(Box::pin(subscribe)), ..self }
     }
 
-    /// Same as [`Self::subscribe`], but [`Self::withdraw`] can undo it.
+    /// Like [`Self::subscribe`], but can be undone with [`Self::withdraw`].
     pub fn subscribe_early(self, carrier: &dyn Carrier) -> Self {
         Self { withdrawal: carrier.withdrawal(), ..self.subscribe(carrier) }
     }
 
-    /// Begins to cancel early subscriptions, if there are any, and drops their messages.
+    /// Starts cancelling any early subscriptions, discarding the messages that they received.
     pub fn withdraw(mut self) -> Self {
         let Some(withdrawal) = self.withdrawal.take() else { return self };
         let state = self.state;
@@ -109,7 +109,7 @@ impl<'a> Slot<'a> {
         Self { state: State::Working(Box::pin(withdraw)), ..self }
     }
 
-    /// Continues the work on the standby, and returns it once there is none left.
+    /// Drives any pending setup, and returns the standby once it is ready.
     pub fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Result<&mut Standby, &str>> {
         if let State::Working(work) = &mut self.state {
             self.state = match ready!(work.as_mut().poll(cx)) {
@@ -124,7 +124,7 @@ impl<'a> Slot<'a> {
         }
     }
 
-    /// Continues the work on the standby, and then does [`Standby::has_news`].
+    /// Drives any pending setup, then calls [`Standby::has_news`] if the standby is ready.
     pub fn has_news(&mut self, cx: &mut Context<'_>) -> bool {
         matches!(self.poll(cx).map_ok(|standby| standby.has_news(cx)), Poll::Ready(Ok(true)))
     }
@@ -142,12 +142,12 @@ impl<'a> Slot<'a> {
 }
 
 impl Standby {
-    /// Returns whether the session still has the settings that were restored.
+    /// Returns whether the session's settings still match those that were replayed on this standby.
     pub fn matches(&self, carrier: &dyn Carrier) -> bool {
         carrier.replay(Part::Settings).is_none_or(|replay| replay.commands == self.settings)
     }
 
-    /// Returns whether the server has sent anything or closed the connection. Otherwise arranges a wake-up for that.
+    /// Returns whether the server has sent anything or closed the connection. If not, registers the waker for when it does.
     pub fn has_news(&mut self, cx: &mut Context<'_>) -> bool {
         !self.unread.is_empty() || self.poll_read(cx).is_ready()
     }

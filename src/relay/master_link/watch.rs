@@ -1,4 +1,4 @@
-//! Watches the master's role: follows its planned switchovers, and disconnects the clients after any other change.
+//! Monitors the master: carries clients across its planned switchovers, and disconnects them after any other change of master.
 
 use std::{sync::Arc, time::Duration};
 
@@ -9,13 +9,13 @@ use tokio::time::{Instant, sleep, sleep_until};
 use super::{close, node_of};
 use crate::{context::RelayContext, link::Link};
 
-/// Time between two checks of the master's role while clients send commands.
+/// Interval between checks of the master's role while clients are sending commands.
 const CHECK_PERIOD: Duration = Duration::from_millis(100);
-/// The same while they don't.
+/// Interval between checks of the master's role while clients are idle.
 const IDLE_CHECK_PERIOD: Duration = Duration::from_millis(500);
-/// Pause before a master that answers is asked again for its switchovers, after it has refused.
+/// Delay before retrying when a reachable master has refused the request to follow its switchovers.
 const REFUSED_PAUSE: Duration = Duration::from_secs(30);
-/// Longest time for which a new script exists only in memory.
+/// How often new scripts are saved to disk.
 const SAVE_PERIOD: Duration = Duration::from_secs(5);
 
 pub async fn watch(context: Arc<RelayContext>) {
@@ -33,7 +33,7 @@ pub async fn watch(context: Arc<RelayContext>) {
     context.stop.run_until_cancelled(async { tokio::join!(save_scripts, watch_masters) }).await;
 }
 
-/// Finds the master, and returns when it may have changed.
+/// Finds the current master and monitors it, returning once it may have changed.
 async fn watch_master(context: &RelayContext) {
     let has_links = !links(context).is_empty();
     let searched_at = Instant::now();
@@ -60,7 +60,7 @@ fn carries(context: &RelayContext) -> bool {
     accepts_clients || context.carried.roster.len() > 0
 }
 
-/// Waits for a switchover of this master, and follows it.
+/// Waits for this master to start a switchover, and carries the clients through it.
 async fn follow(context: &RelayContext, master: &PeerName) {
     if !carries(context) {
         return sleep(IDLE_CHECK_PERIOD).await;
@@ -79,7 +79,7 @@ async fn follow(context: &RelayContext, master: &PeerName) {
     }
 }
 
-/// Returns once this node is no longer master, unless a switchover is being followed.
+/// Waits until `master` loses its role outside of a switchover that is being followed.
 async fn await_change(context: &RelayContext, master: &PeerName) {
     let (mut bytes, mut checked) = (0, Instant::now());
     loop {
@@ -99,7 +99,8 @@ async fn await_change(context: &RelayContext, master: &PeerName) {
     }
 }
 
-/// Ends the links that lead to another node than the master. A newer link may know better.
+/// Closes the links that are connected to a node other than `master`. Links accepted after `searched_at` are spared, because they
+/// may have found a newer master.
 fn disconnect_strays(context: &RelayContext, master: &PeerName, searched_at: Instant) {
     for link in links(context) {
         if node_of(context, &link) != *master && link.accepted() <= searched_at.into_std() {

@@ -1,4 +1,4 @@
-//! The addresses of host names, cached so that polls and new links rarely wait for a resolver.
+//! A cache of resolved host names, so that polls and new links rarely have to wait for DNS.
 
 use std::{
     collections::HashMap,
@@ -9,11 +9,11 @@ use std::{
 use parking_lot::Mutex;
 use tokio::{net::lookup_host, task::JoinSet, time::timeout};
 
-/// Time for which a lookup counts.
+/// How long a lookup result is cached.
 const AGE_MAX: Duration = Duration::from_secs(10);
-/// Time limit of a lookup, well below that of a poll. After a failure, the previous addresses stay.
+/// Timeout for a DNS lookup, well below the timeout of a poll. If a lookup fails, the previous addresses are kept.
 const LOOKUP_TIME_MAX: Duration = Duration::from_millis(300);
-/// Number of names at which the cache starts over.
+/// Maximum number of cached names. When it is reached, the cache is cleared.
 const NAMES_MAX: usize = 4096;
 
 #[derive(Default)]
@@ -43,7 +43,7 @@ impl Hosts {
         }
     }
 
-    /// Returns the addresses of an IP address or of a name that was resolved.
+    /// Returns the cached addresses for a host name, or the address itself if `host` is an IP address.
     pub fn addresses(&self, host: &str) -> Vec<IpAddr> {
         match host.parse::<IpAddr>() {
             Ok(ip) => vec![ip.to_canonical()],
