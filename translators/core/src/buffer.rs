@@ -1,25 +1,27 @@
-//! The memory of buffers that are used again.
+//! Helpers that limit how much memory reusable buffers retain.
 
 use bytes::{Bytes, BytesMut};
 
-/// Largest buffer that is kept for the next message. A larger one was needed for a single message.
+/// Maximum capacity of a buffer that is reused for the next message. Larger buffers come from one-off large messages and are
+/// released.
 const KEPT_BYTES_MAX: usize = 64 << 10;
-/// A large buffer grows by at least its size divided by this.
+/// A large buffer grows by at least `len / GROWTH_DIVISOR` bytes at a time.
 const GROWTH_DIVISOR: usize = 8;
 
-/// Returns the memory that a buffer counts for: all of a large one, which may be mostly empty, and the content of a small one.
+/// Returns the memory usage to charge for a buffer: the full capacity if it is large (even when mostly empty), otherwise just its
+/// length.
 #[must_use]
 pub fn used_bytes(buffer: &BytesMut) -> usize {
     if buffer.capacity() > KEPT_BYTES_MAX { buffer.capacity() } else { buffer.len() }
 }
 
-/// Takes the content of a buffer. A small buffer can be used again. The memory of a large one is free once the content is
-/// dropped.
+/// Takes the contents of a buffer. A small buffer keeps its allocation for reuse; a large one gives it up, so the memory is freed
+/// when the returned bytes are dropped.
 pub fn take(buffer: &mut BytesMut) -> BytesMut {
     if buffer.capacity() > KEPT_BYTES_MAX { std::mem::take(buffer) } else { buffer.split() }
 }
 
-/// Makes room for `bytes` more. A large buffer grows by an eighth, where [`BytesMut::reserve`] would double it.
+/// Reserves space for `bytes` more bytes. A large buffer grows by an eighth, whereas [`BytesMut::reserve`] would double it.
 pub fn reserve_sparingly(buffer: &mut BytesMut, bytes: usize) {
     if !buffer.try_reclaim(bytes) {
         let mut grown = Vec::from(std::mem::take(buffer));

@@ -1,36 +1,37 @@
-//! Capabilities that a server has because of its configuration, whatever its release is.
+//! Server capabilities that depend on configuration rather than on the release.
 //!
-//! A protocol lists its [`Capability`]s. The sidecar asks for each, keeps the [`Fact`]s with the server's release, and shows what
-//! one end of a link lacks.
+//! Each protocol lists its [`Capability`]s. The sidecar probes the server for them, stores the resulting [`Fact`]s alongside the
+//! server's release, and reports what one end of a link lacks compared with the other.
 
 use std::collections::BTreeMap;
 
-/// A thing that a server can do or not, and how it is asked for it.
+/// An optional server feature, and how to probe for it.
 #[derive(Debug)]
 pub struct Capability {
-    /// Name of the capability among the facts, and in the status.
+    /// Key of this capability in [`Capabilities`] and in the status output.
     pub name: &'static str,
-    /// Commands that ask for it. One that several capabilities have in common is sent once.
+    /// Commands that probe for this capability. A command shared by several capabilities is sent only once.
     pub questions: &'static [&'static [&'static str]],
-    /// Reads the answers, in the order of the questions. `None` stands for a refused one, or for one in another form.
+    /// Parses the replies, given in the same order as `questions`. A reply is `None` if the server rejected the command or
+    /// replied in an unexpected format.
     pub read: fn(&[Option<Reply>]) -> Option<Fact>,
     pub untold: Option<Untold>,
-    /// Describes for a person what the first server lacks and the second one has. Without it, the status does not show the
-    /// capability.
+    /// Lists, in human-readable form, what the first server lacks compared with the second. If `None`, the capability is not
+    /// shown in the status.
     pub lacking: Option<fn(&Fact, &Fact) -> Vec<String>>,
 }
 
-/// The fact that counts for a server that refuses the questions, or the way to find it.
+/// Fallback for determining a capability when the server rejects the regular probe commands.
 #[derive(Debug)]
 pub enum Untold {
-    /// The fact is a number, which is found by trial.
+    /// The fact is a number that can be found by trial and error.
     Counted {
-        /// Command that accepts every number below the one in question.
+        /// A command that succeeds for every argument below the number being determined.
         by: &'static str,
-        /// Decides if the server refuses that command too, by its other facts.
+        /// Derives the fact from the server's other capabilities if the server rejects the `by` command too.
         otherwise: fn(&Capabilities) -> Option<Fact>,
     },
-    /// Another question, which costs the server more.
+    /// Send an alternative probe command that is more expensive for the server.
     Asked { question: &'static [&'static str], read: fn(&Reply) -> Option<Fact> },
 }
 
@@ -41,7 +42,8 @@ pub enum Fact {
     Modules(Vec<Module>),
 }
 
-/// The facts that a server reported, by the names of the capabilities. Where one is missing, the server did not report it, or the answer is no.
+/// The facts a server reported, keyed by capability name. A missing entry means that the server either lacks the capability or
+/// did not report it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Capabilities(BTreeMap<&'static str, Fact>);
 
@@ -49,21 +51,21 @@ pub struct Capabilities(BTreeMap<&'static str, Fact>);
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Module {
     pub name: String,
-    /// The version as a number, which grows with each release of the module.
+    /// Numeric module version, which increases with each release of the module.
     pub version: u64,
 }
 
-/// A server's answer to a question.
+/// A server's reply to a probe command.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Reply {
     Text(String),
     Number(u64),
-    /// Names and values of a map follow each other.
+    /// An array, or a map flattened into alternating keys and values.
     List(Vec<Self>),
 }
 
 impl Capabilities {
-    /// Adds a fact, if there is one.
+    /// Adds `fact` under `name`, unless it is `None`.
     #[must_use]
     pub fn with(mut self, name: &'static str, fact: impl Into<Option<Fact>>) -> Self {
         self.0.extend(fact.into().map(|fact| (name, fact)));
@@ -91,14 +93,14 @@ impl Capabilities {
         })
     }
 
-    /// Lists what the server did not report, of all that the status shows.
+    /// Returns the names of the capabilities that appear in the status but that this server did not report.
     #[must_use]
     pub fn unknown(&self, all: &[&Capability]) -> Vec<&'static str> {
         let shown = all.iter().filter(|capability| capability.lacking.is_some());
         shown.map(|capability| capability.name).filter(|name| !self.has(name)).collect()
     }
 
-    /// Describes for a person what this server lacks and the other one has.
+    /// Lists, in human-readable form, what this server lacks compared with `other`.
     #[must_use]
     pub fn lacking(&self, other: &Self, all: &[&Capability]) -> Vec<String> {
         let compared = all.iter().filter_map(|capability| {
@@ -110,18 +112,18 @@ impl Capabilities {
 }
 
 impl Module {
-    /// Returns whether the list has this module, in this version or a newer one. Patches make no difference.
+    /// Returns whether `modules` contains this module at the same or a newer version, ignoring the patch level.
     #[must_use]
     pub fn is_in(&self, modules: &[Self]) -> bool {
         modules.iter().any(|other| other.name == self.name && includes(other.version, self.version))
     }
 }
 
-/// Returns whether a version of a module can be expected to have everything that another one has: it is as new, or
-/// older by its patch alone.
+/// Returns whether module version `version` can be expected to have all the features of `other`, meaning that it is at least as
+/// new or differs only in patch level.
 #[must_use]
 pub const fn includes(version: u64, other: u64) -> bool {
-    /// Numbers from here on have three parts, of which the last two have two digits each: 20804 stands for 2.8.4.
+    /// Smallest version number that encodes major, minor and patch, with two digits each for the last two: 20804 means 2.8.4.
     const THREE_PARTS_FIRST: u64 = 10_000;
     version >= other || other >= THREE_PARTS_FIRST && version / 100 == other / 100
 }
@@ -152,7 +154,7 @@ impl Reply {
         }
     }
 
-    /// Returns the value behind a name in a map.
+    /// Looks up the value for key `name` in a map reply.
     #[must_use]
     pub fn field(&self, name: &str) -> Option<&Self> {
         self.list()?.chunks_exact(2).find_map(|pair| match pair {

@@ -1,4 +1,4 @@
-//! Carries a client's connection from one master to the next.
+//! Migrates client connections from the old master to the new one during a switchover.
 
 use std::{sync::Arc, time::Duration};
 
@@ -6,12 +6,13 @@ use bytes::Bytes;
 
 use crate::{Release, Side};
 
-/// Follows the session of one client, so that it can continue on another server.
+/// Tracks one client's session state so that the session can be resumed on another server.
 ///
-/// Times are counted from any fixed moment. The same bytes give the same output, however they are cut into calls.
+/// Timestamps are relative to an arbitrary fixed point. The output depends only on the input bytes, not on how they are split
+/// across calls.
 pub trait Carrier: Send {
-    /// Consumes bytes from the front of `input`, and returns their number. The rest is offered again after any other call. The
-    /// client is the dialer.
+    /// Consumes bytes from the front of `input` and returns how many were consumed. The caller offers the remainder again after
+    /// any other call. The client is the dialer side.
     fn feed(&mut self, from: Side, input: &[u8], now: Duration, out: &mut Output) -> usize;
 
     /// Sets when commands are held back.
@@ -19,22 +20,23 @@ pub trait Carrier: Send {
 
     fn standing(&self) -> Standing;
 
-    /// Returns whether the client waits for messages or in a blocking command, so that it must reach a new master before any write.
+    /// Returns whether the client is waiting for messages or on a blocking command. Such a client must be attached to the new
+    /// master before any write reaches that master.
     fn is_listening(&self) -> bool;
 
-    /// Makes sure that the server has delivered every message before the standing is [`Standing::Idle`] again.
+    /// Drains pending messages from the server: the carrier does not return to [`Standing::Idle`] until all have been delivered.
     fn flush(&mut self, out: &mut Output);
 
-    /// Notes that a switchover has closed the server's connection.
+    /// Records that a switchover has closed the connection to the server.
     fn detach(&mut self);
 
-    /// Restores the session on a new connection, to a server of this release. The standing must be idle or detached.
+    /// Restores the session on a new connection to a server running `release`. The carrier must be idle or detached.
     fn attach(&mut self, release: Option<&Release>, now: Duration, out: &mut Output);
 
-    /// Returns the memory that is kept to restore the session.
+    /// Returns the number of bytes retained for restoring the session.
     fn held_bytes(&self) -> usize;
 
-    /// Gives the carrier access to what all connections of the sidecar share.
+    /// Gives the carrier access to the state shared by all of the sidecar's client connections.
     #[doc(hidden)]
     fn share(&mut self, _memory: Arc<dyn Memory>) {}
 
@@ -43,7 +45,7 @@ pub trait Carrier: Send {
         false
     }
 
-    /// Returns why the session can't move while it is busy or bound, as a clause about the connection.
+    /// Returns the reason why a busy or bound session can't be migrated, phrased as a clause that describes the connection.
     #[doc(hidden)]
     fn obstacle(&self) -> &'static str {
         "a command or reply is under way"
@@ -61,14 +63,15 @@ pub trait Carrier: Send {
         None
     }
 
-    /// Returns a number that changes with every message and with every change of the session. Returns `None` unless the client is
-    /// a subscriber to which a replica would send the same messages as its master.
+    /// Returns a counter that changes with every message and every change to the session state. Returns `None` unless the client
+    /// is a subscriber that would receive the same messages from a replica as from the master.
     #[doc(hidden)]
     fn quiet_mark(&self) -> Option<u64> {
         None
     }
 
-    /// Same as [`Self::attach`], for a connection that has already replayed the session up to and including this part.
+    /// Like [`Self::attach`], but for a standby connection on which the session has already been replayed up to and including the
+    /// given part.
     #[doc(hidden)]
     fn attach_standby(
         &mut self,
@@ -85,13 +88,13 @@ pub trait Carrier: Send {
 #[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Part {
-    /// The login and the settings. A replica accepts them, and sends nothing afterwards.
+    /// Authentication and connection settings. A replica accepts these, and they cause no further traffic.
     Settings,
-    /// Everything that makes a server send messages.
+    /// All session state that makes the server push messages to the client.
     Subscriptions,
 }
 
-/// Commands that the client has not sent, and the reader of their replies.
+/// Commands that the sidecar sends on the client's behalf, plus a checker for their replies.
 #[doc(hidden)]
 pub struct Replay {
     pub commands: Vec<u8>,
@@ -101,29 +104,30 @@ pub struct Replay {
 /// Checks the replies to a [`Replay`].
 #[doc(hidden)]
 pub trait Confirmations: Send {
-    /// Consumes bytes from the front of `input`, up to the end of the last reply, and returns their number.
+    /// Consumes bytes from the front of `input`, stopping after the last expected reply, and returns how many were consumed.
     ///
     /// # Errors
-    /// The server has refused a command. The text has no secret.
+    /// Fails if the server rejected a command. The error message contains no secrets.
     fn feed(&mut self, input: &[u8]) -> Result<usize, String>;
 
     fn is_complete(&self) -> bool;
 }
 
-/// State that belongs to a server and not to a connection, so a client may create it on one connection and use it on another.
+/// State scoped to a server rather than a connection: a client may create it on one connection and use it on another.
 #[doc(hidden)]
 pub trait Memory: Send + Sync {
-    /// Returns which master has issued a cursor that a client is about to use.
+    /// Returns which master issued the cursor that a client is about to use.
     fn origin(&self, cursor: &Cursor) -> Origin;
 
-    /// Records that the master has answered a step of a scan. The first step uses no cursor, and the last one issues none.
+    /// Records the master's reply to one step of a scan. `used` is `None` for the first step, and `issued` is `None` for the
+    /// last.
     fn record_scan(&self, used: Option<&Cursor>, issued: Option<&Cursor>);
 
     /// Records that a client has called a script by its digest.
     fn record_call(&self, digest: &[u8]);
 }
 
-/// A position in an iteration, which only the server that has issued it can interpret.
+/// A scan cursor. It is only meaningful to the server that issued it.
 #[doc(hidden)]
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Cursor {
@@ -140,37 +144,38 @@ pub enum Origin {
     Unknown,
 }
 
-/// When a carrier holds commands back.
+/// Controls when a carrier holds back client commands.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Pace {
-    /// A command may wait for earlier replies.
+    /// A command may be delayed until earlier replies have arrived.
     Normal,
-    /// No command may wait, because the client reads no replies or has closed its end.
+    /// Commands must not be delayed, because the client isn't reading replies or has closed its end of the connection.
     Urgent,
-    /// A switchover is under way, so every command waits that can.
+    /// A switchover is in progress, so commands are held back wherever possible.
     Held,
 }
 
 /// Whether a session can move to another server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Standing {
-    /// A command or reply is under way.
+    /// A command or reply is in flight.
     Busy,
-    /// Only a blocking command is unanswered. The session can move once the server has dropped that.
+    /// The only outstanding command is a blocking one. The session can move once the server has dropped that command.
     Blocked,
     /// The session can move.
     Idle,
-    /// The session can move, and has no server any more.
+    /// The session can move, and is no longer connected to a server.
     Detached,
-    /// The session can never move. Its bytes pass unchanged.
+    /// The session can never move to another server. Its traffic is forwarded unchanged.
     Bound,
-    /// The client is a replica or a tool that needs translation. The unconsumed input is for a [`Session`](crate::Session).
+    /// The client is a replica or a tool that needs translation. The unconsumed input must be handed to a
+    /// [`Session`](crate::Session).
     Foreign,
-    /// The connection has to be closed, for this reason.
+    /// The connection must be closed for the given reason.
     Broken(&'static str),
 }
 
-/// Results of a carrier's calls.
+/// Output accumulated by calls to a [`Carrier`].
 #[derive(Debug, Default)]
 pub struct Output {
     pub to_client: Vec<u8>,
@@ -178,11 +183,11 @@ pub struct Output {
     pub scripts: Vec<Script>,
 }
 
-/// A change of the scripts that a server keeps for all its clients.
+/// A change to the server's script cache, which is shared by all clients.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Script {
     Loaded(Bytes),
-    /// The script was only cached because it ran.
+    /// The script was cached only as a side effect of being run.
     Evaluated(Bytes),
     Flushed,
 }

@@ -1,23 +1,23 @@
 use crate::Grade;
 
-/// A form that one release sends and another does not understand, described for a person.
+/// A human-readable description of something that one release sends and another doesn't understand.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Change {
     pub part: Part,
-    /// Form that may be sent, written as in the server's documentation.
+    /// What the sender may emit, in the notation of the server's documentation.
     pub form: String,
-    /// Form that is sent in its place.
+    /// What the translator sends instead.
     pub instead: String,
-    /// Losses that this can cause. Whether it does depends on the content.
+    /// Losses that this rewrite can cause, depending on the data.
     pub losses: Vec<LossKind>,
 }
 
 /// A part of the traffic on a link.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Part {
-    /// The whole data set at once.
+    /// The snapshot of the full data set.
     Snapshot,
-    /// The changes that follow it.
+    /// The stream of changes that follows the snapshot.
     Stream,
 }
 

@@ -6,119 +6,119 @@ use crate::{
     Capabilities, FaultKind, Loss, PeerSettings, Refusal, Release, Side, TappedMessage, Verdict, buffer,
 };
 
-/// A request of a session to the relay. Requests are carried out in their order.
+/// An action that a session asks the relay to perform. The relay executes effects in order.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Effect {
-    /// Sends these bytes to this side.
+    /// Sends the bytes to the given side.
     Send(Side, Bytes),
-    /// Sends a message to this side, in order with those of the same sender on its other links to that server.
+    /// Sends a role message to the given side, ordered relative to the same sender's messages on its other links to that server.
     SendRole(Side, RoleMessage),
-    /// Asks for an [`Answer`]. The session waits for it.
+    /// Asks the relay a question. The session pauses until the [`Answer`] arrives.
     Ask(Question),
-    /// Lets another connection from this dialer to this listener join this one by this key, and gives it
-    /// these bytes. Replaces any earlier offer.
+    /// Allows another connection between the same dialer and listener to pair with this one by presenting the key. The joining
+    /// connection receives the given bytes. Replaces any earlier offer.
     OfferPairing(String, Bytes),
-    /// Sends these bytes to the connection that this one joined.
+    /// Sends the bytes to the paired connection, whose offer this connection joined.
     SendToPaired(Bytes),
-    /// Saves this state of a stream in place of any earlier one, before anything that follows is sent. It
-    /// must survive a crash of the host.
+    /// Persists a stream's state, replacing any earlier state, before any later bytes are sent. The write must survive a host
+    /// crash.
     Save(StreamKey, Bytes),
-    /// Appends this to the stream's saved state, before anything that follows is sent. It must survive a
-    /// crash of the process.
+    /// Appends to a stream's saved state before any later bytes are sent. The write must survive a process crash.
     Append(StreamKey, Bytes),
-    /// Deletes the saved state of this stream, which is outdated.
+    /// Deletes a stream's saved state because it is outdated.
     Forget(StreamKey),
-    /// Copies the bytes of both sides unchanged from here on, for the rest of the link.
+    /// Switches to forwarding both directions unchanged for the remaining lifetime of the link.
     Splice,
-    /// Ends the link once everything sent is on its way. Not a fault: the dialer is expected to reconnect.
+    /// Closes the link after flushing pending output. This is not a fault: the dialer is expected to reconnect.
     Close,
 }
 
-/// A message of the bus in which a server reports its role.
+/// A cluster bus message in which a server announces its role.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RoleMessage {
     pub bytes: Bytes,
-    /// The bytes that identify the sender.
+    /// Byte range that identifies the sender.
     pub sender: Range<usize>,
-    /// The bytes that tell the role. In a message that a promotion has overtaken, they are replaced by those of the promotion.
+    /// Byte range that encodes the sender's role. If a promotion has overtaken this message, the range is overwritten with the
+    /// corresponding bytes of the promotion message.
     pub role: Range<usize>,
     pub is_master: bool,
-    /// The epoch of the sender's master, or its own if it is one. A promotion raises it.
+    /// The epoch of the sender's master, or the sender's own epoch if it is a master. A promotion increases it.
     pub epoch: u64,
 }
 
-/// A report of a session for the status, the metrics and the log. Notes keep their order among themselves,
-/// but not relative to the effects, because nothing waits for them.
+/// An event that a session reports for the status, metrics and log. Notes are ordered relative to each other but not relative to
+/// effects, because nothing waits on them.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Note {
-    /// The wire revealed a side's release.
+    /// One side's release was detected from its traffic.
     Learned(Side, Release),
-    /// The verdict on this link, and the release whose form the receiving server gets.
+    /// The verdict for this link, and the release whose format is sent to the receiving server.
     Decided { verdict: Verdict, target: Option<Release> },
     /// A message was rewritten by this rule.
     Translated(&'static str),
     /// A message before and after its translation. Only reported while [`Effects::is_tapped`].
     Tapped(Box<TappedMessage>),
-    /// The replica has been sent a whole rewritten snapshot: nothing in it was refused.
+    /// A complete rewritten snapshot has been sent to the replica without anything in it being refused.
     SnapshotAccepted,
-    /// The dialer is a tool that reads the listener's data, and no server. It gets them unchanged.
+    /// The dialer is not a server but a tool that reads the listener's data. It receives the data unchanged.
     PlainReader,
     /// Content was omitted.
     Lost(Loss),
     /// The receiving server's stream position is ahead of the sender's by this many bytes.
     Shift(i64),
-    /// The receiving server replicates under a replication ID of its own, because its position may differ.
+    /// The receiving server was given a separate replication ID, because its offsets may differ from the master's.
     OwnOffsets,
     /// A request was withheld from the other side. The link stays up.
     Refused(Refusal),
-    /// The receiving server has the snapshot that came on another connection.
+    /// The receiving server has received the snapshot, which was transferred on a separate connection.
     Synced,
-    /// A translation that nobody receives would have had this effect; see [`Mode::Shadow`](crate::Mode::Shadow).
+    /// An outcome of shadow translation, whose output is discarded; see [`Mode::Shadow`](crate::Mode::Shadow).
     Shadowed(Shadowed),
 }
 
-/// Effects of a translation that nobody receives.
+/// What a shadow translation would have done if its output were actually sent.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Shadowed {
     /// A message would have been rewritten by this rule.
     Translated(&'static str),
     /// Content would have been omitted.
     Lost(Loss),
-    /// The translation would have ended the link for this reason. It goes on without a shadow.
+    /// The translation would have closed the link for this reason. The link stays up, but shadowing stops.
     Ended(FaultKind),
 }
 
-/// A question to the relay, about what a session cannot know by itself.
+/// A request to the relay for information that a session can't obtain by itself.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Question {
-    /// Asks which servers are at the two ends. The port and address that the dialer announced can help to find
-    /// out. `is_accepted` is false until the listener has accepted the dialer: until then, nobody may be asked at
-    /// an address that only the dialer names. `joins` is the key of the offer that this connection belongs to.
+    /// Asks the relay to identify the servers at both ends, using the port and address that the dialer announced as hints.
+    /// `is_accepted` is false until the listener has accepted the dialer; until then, the relay must not probe an address that it
+    /// has only from the dialer. `joins` is the key of the pairing offer that this connection belongs to.
     Ends { listening_port: Option<u16>, address: Option<String>, is_accepted: bool, joins: Option<String> },
-    /// Asks what the connection that joined this one sent. The answer may take a while.
+    /// Waits for data from the connection that paired with this one. The answer may be delayed.
     AwaitPaired,
-    /// Asks which servers this link of the bus connects. The port and address are the dialer's, as for
-    /// [`Self::Ends`].
+    /// Asks the relay to identify the servers at both ends of a cluster bus link. The port and address are those announced by the
+    /// dialer, as in [`Self::Ends`].
     Bus { listening_port: Option<u16>, address: Option<String> },
-    /// Asks which servers are at the two ends of a client connection, and whether the dialer is one at all.
+    /// Asks the relay to identify the servers at both ends of a client connection, including whether the dialer is a server at
+    /// all.
     Client,
-    /// Asks for the saved state of this stream, for the server at each end.
+    /// Requests this stream's saved state for the server at each end.
     Stream(String),
-    /// Asks whether the dialer's server, which is to take over from the listener's, can learn when it has
-    /// everything from it.
+    /// Asks whether the dialer's server, which is about to take over from the listener's server, can detect when it has fully
+    /// caught up.
     CanHandOver,
-    /// Asks which offset the other server reports once it has everything from its master, the server at this
-    /// side, up to this offset of the master's. A stream that is on its way there may delay the answer by some
-    /// milliseconds.
+    /// Asks which offset the replica will report once it has applied its master's stream up to `offset`. `master` is the side the
+    /// master is on. If stream data is still in flight, the answer may be delayed by a few milliseconds.
     ReplicaOffset { master: Side, offset: u64 },
-    /// Asks both servers which commands have these names, because a server can rename its commands. The names may be none: the
-    /// answer also indicates whether the dialer's server refuses scripts.
+    /// Resolves these command names on both servers, since commands can be renamed. An empty list is still useful, because the
+    /// answer also indicates whether the dialer's server rejects scripts.
     CommandNames(Vec<Bytes>),
-    /// Checks with the listener's server whether it still has this content, for which the dialer was refused.
+    /// Checks whether the listener's server still holds the content that caused the dialer to be refused.
     Content(Content),
 }
 
-/// Content of a server, as a [`Loss`](crate::Loss) names it.
+/// Identifies the data on a server that a [`Loss`](crate::Loss) refers to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Content {
     Key {
@@ -133,10 +133,13 @@ pub enum Content {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Answer {
-    /// Answers [`Question::Ends`]. A release that can't be determined is `None`. Names are always known, and
-    /// stable over reconnects. `refuse_early` is a refusal of this dialer that is too recent for a new
-    /// attempt. `refused_before` is an older one, after which the dialer has not been linked yet. `joined`
-    /// holds the bytes that the other connection offered, if it is there. `settings` are those for this peer, if it has its own.
+    /// Answers [`Question::Ends`]. A release is `None` if it can't be determined; names are always known and are stable across
+    /// reconnects.
+    ///
+    /// * `refuse_early`: a refusal of this dialer that is too recent to allow a retry.
+    /// * `refused_before`: an older refusal, if the dialer has not linked successfully since.
+    /// * `joined`: the bytes offered by the paired connection, if there is one.
+    /// * `settings`: the settings specific to this peer, if any.
     Ends {
         dialer: End,
         listener: End,
@@ -145,26 +148,25 @@ pub enum Answer {
         joined: Option<Bytes>,
         settings: Option<Box<PeerSettings>>,
     },
-    /// Answers [`Question::AwaitPaired`]; `None` if nothing came in time.
+    /// Answers [`Question::AwaitPaired`]; `None` on timeout.
     Paired(Option<Bytes>),
-    /// Answers [`Question::Bus`] and [`Question::Client`]. A release that can't be determined is `None`; that
-    /// of a client may be outdated, as well as its capabilities. `hidden` is the dialer's address where the listener
-    /// sees another one.
+    /// Answers [`Question::Bus`] and [`Question::Client`]. A release is `None` if it can't be determined. A client's release and
+    /// capabilities may be stale. `hidden` is the dialer's real address if the listener sees a different one.
     Stores {
         dialer: Option<Release>,
         listener: Option<Release>,
-        /// The capabilities of the dialer, and those of the listener.
+        /// The dialer's capabilities, followed by the listener's.
         capabilities: [Capabilities; 2],
         hidden: Option<String>,
     },
-    /// Answers [`Question::Client`] where the dialer is not a server.
+    /// Answers [`Question::Client`] when the dialer is not a server.
     NoStore,
     Stream {
         dialer: Option<Bytes>,
         listener: Option<Bytes>,
     },
     CanHandOver(bool),
-    /// Answers [`Question::ReplicaOffset`]. The offset is `None` if it is not certain.
+    /// Answers [`Question::ReplicaOffset`]. The offset is `None` if it can't be determined with certainty.
     ReplicaOffset {
         master: Side,
         offset: Option<u64>,
@@ -172,7 +174,7 @@ pub enum Answer {
     CommandNames {
         dialer: CommandNames,
         listener: CommandNames,
-        /// The reason why the dialer's server refuses the writes of scripts at the moment, even those of its master.
+        /// Why the dialer's server currently rejects writes from scripts, including scripts replicated from its master.
         script_refusal: Option<String>,
     },
     Content(Held),
@@ -182,16 +184,16 @@ pub enum Answer {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Held {
     No,
-    /// The value of a key, in the form in which the server hands it over to another one.
+    /// The key's value, in the serialized format that servers use to transfer keys to each other.
     Yes(Bytes),
-    /// The server's name for the type of a key whose value is too large to be asked for.
+    /// The key exists, but its value is too large to fetch. Holds the type name that the server reported.
     Large(String),
-    /// The server did not report it.
+    /// The server did not report whether it has the content.
     Unknown,
 }
 
-/// A server's answer to [`Question::CommandNames`]: for each name the original name of its command, or `None` if the
-/// server has no such command. An error says which server can't be asked, why, and the remedy.
+/// A server's answer to [`Question::CommandNames`]. Each entry is the command's original name, or `None` if the server has no
+/// such command. The error message states which server couldn't be queried, why, and how to fix it.
 pub type CommandNames = Result<Vec<Option<String>>, String>;
 
 /// The server at one end of a link.
@@ -199,22 +201,22 @@ pub type CommandNames = Result<Vec<Option<String>>, String>;
 pub struct End {
     pub name: PeerName,
     pub release: Option<Release>,
-    /// The operator has set the release, so it counts before what the server announces.
+    /// Whether the operator configured the release, in which case it overrides the release that the server announces.
     pub is_fixed: bool,
     pub capabilities: Capabilities,
 }
 
-/// The configured name of a node, or else its address.
+/// A node's configured name, or its address if it has no name.
 pub type PeerName = Arc<str>;
 
-/// The key of a saved stream state: the stream, and the server that receives it.
+/// Identifies a saved stream state by the stream and the server that receives it.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct StreamKey {
     pub stream: String,
     pub follower: String,
 }
 
-/// The effects and notes of one call. Small sends to the same side are joined.
+/// Collects the effects and notes of one session call. Consecutive small sends to the same side are coalesced.
 #[derive(Debug, Default)]
 pub struct Effects {
     list: Vec<Effect>,
@@ -224,7 +226,7 @@ pub struct Effects {
     is_tapped: bool,
 }
 
-/// Smaller sends are copied together; larger ones keep their own buffer.
+/// Sends up to this size are copied into a shared buffer; larger sends keep their own buffer.
 const JOIN_BYTES_MAX: usize = 4 << 10;
 
 impl Effects {
@@ -233,7 +235,7 @@ impl Effects {
         Self::default()
     }
 
-    /// Returns whether an operator watches what is translated, so that the session reports [`Note::Tapped`].
+    /// Returns whether an operator is tapping the link, in which case the session should report [`Note::Tapped`].
     #[must_use]
     pub const fn is_tapped(&self) -> bool {
         self.is_tapped
@@ -266,7 +268,7 @@ impl Effects {
         }
     }
 
-    /// Returns the open buffer towards a side. Appended bytes are sent at this place in the order.
+    /// Returns the pending output buffer for side `to`. Bytes appended to it are sent after all effects pushed so far.
     pub fn buffer(&mut self, to: Side) -> &mut BytesMut {
         if self.tail_side != Some(to) {
             self.close_tail();
@@ -275,7 +277,7 @@ impl Effects {
         &mut self.tail
     }
 
-    /// Moves everything from `other` behind the content of `self`.
+    /// Moves all effects and notes from `other` to the end of `self`.
     pub fn append(&mut self, other: &mut Self) {
         for effect in other.drain() {
             match effect {
@@ -308,7 +310,7 @@ impl Effects {
 mod tests {
     use super::*;
 
-    /// The next small message would otherwise go into the rest of the large one's memory, and keep all of it.
+    /// If the buffer were reused, the next small message would land in the large message's allocation and keep all of it alive.
     #[test]
     fn a_large_message_leaves_no_memory_behind() {
         let mut effects = Effects::new();

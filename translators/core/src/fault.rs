@@ -1,32 +1,32 @@
 use crate::{Loss, Release, Side};
 
-/// The reason why a session ended a link, with the side that sent the bytes and the place in its stream.
+/// The error that made a session close its link, including the side that sent the offending bytes and their stream position.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{kind} ({side}, byte {position})")]
 pub struct Fault {
     pub kind: FaultKind,
-    /// The side whose bytes were at fault.
+    /// The side that sent the offending bytes.
     pub side: Side,
-    /// Bytes of that side that had been consumed.
+    /// Number of bytes consumed from that side before the fault.
     pub position: u64,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum FaultKind {
-    /// Segue refuses the link; the bytes are in order.
+    /// The input is well-formed, but Segue refuses the link.
     #[error("refused: {0}")]
     Refused(Refusal),
-    /// The release that an upgrade pins the link to can't hold this content, and the receiver's own can. The next link
-    /// of these servers must use the receiver's own release.
+    /// The content can't be represented in the release that an upgrade has pinned the link to, although the receiver's actual
+    /// release supports it. The next link between these servers must target the receiver's actual release.
     #[error("beyond the release that the link is pinned to: {0}")]
     ExceedsPin(Box<Loss>),
-    /// The bytes are damaged, or of another protocol.
+    /// The input is corrupt or belongs to a different protocol.
     #[error("malformed {what}: {detail}")]
     Malformed { what: &'static str, detail: String },
-    /// A unit is larger than a limit allows.
+    /// A protocol unit, such as a command or value, exceeds a size limit.
     #[error("{what} is larger than {limit} = {max} bytes")]
     TooLarge { what: &'static str, limit: &'static str, max: usize },
-    /// The stream ended inside a unit.
+    /// The stream ended in the middle of a protocol unit.
     #[error("the stream ended inside {what}")]
     Truncated { what: &'static str },
     /// The checksum in the snapshot does not match its content.
@@ -86,13 +86,13 @@ pub enum Refusal {
     Undescribed {
         to: Release,
         what: String,
-        /// Says what to write into the description of the protocol.
+        /// A hint that explains what to add to the protocol description.
         mend: &'static str,
     },
 }
 
 impl Refusal {
-    /// All labels, in the order of the variants. [`Self::label`] takes its labels from here, so the list is complete.
+    /// All labels, in variant order. [`Self::label`] reads from this array, which guarantees that it is complete.
     pub const LABELS: [&str; 10] = [
         "unknown-release",
         "unsupported-pair",

@@ -1,4 +1,4 @@
-//! Names from earlier releases of the Rust API.
+//! Deprecated aliases for names used in earlier releases of the Rust API.
 
 #![allow(non_snake_case, non_upper_case_globals, reason = "the names are those of a release")]
 

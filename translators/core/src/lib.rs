@@ -1,23 +1,23 @@
 //! The interface between the relay and the translators.
 //!
-//! A translator is sans-IO: it takes bytes and returns [`Effect`]s. It has no clock, no randomness and no
-//! environment, so that the same input always gives the same output.
+//! A translator is sans-IO: it takes bytes and returns [`Effect`]s. It has no access to a clock, randomness or the environment,
+//! so the same input always produces the same output.
 //!
 //! # Layout
 //!
-//! | module | holds |
+//! | module | contents |
 //! |---|---|
 //! | [`protocol`] | [`Protocol`] and [`Session`], the two traits that a translator implements |
-//! | [`effect`] | [`Effect`], [`Note`], [`Effects`]: what a session requests from the relay, and what it reports |
-//! | [`capabilities`] | [`Capability`]: what a server can do because of its configuration |
-//! | [`carry`] | [`Carrier`](carry::Carrier): follows a client's session, so that it survives a switchover |
-//! | [`change`] | [`Change`]: a difference between two releases, described for a person |
-//! | [`release`] | [`Release`], [`Verdict`]: the name of a release, and how a pair of them is linked |
+//! | [`effect`] | [`Effect`], [`Note`], [`Effects`]: a session's requests and reports to the relay |
+//! | [`capabilities`] | [`Capability`]: a server feature that depends on configuration |
+//! | [`carry`] | [`Carrier`](carry::Carrier): tracks a client's session so that it survives a switchover |
+//! | [`change`] | [`Change`]: a human-readable description of a difference between two releases |
+//! | [`release`] | [`Release`], [`Verdict`]: release names, and how a link between two releases is handled |
 //! | [`loss`] | [`Loss`]: content that the older release cannot represent |
-//! | [`fault`] | [`Fault`], [`Refusal`]: why a link ends |
-//! | [`limits`] | [`Limits`]: every limit that a session keeps, with its unit |
-//! | [`tap`] | [`TappedMessage`]: a message before and after its translation |
-//! | [`buffer`] | the memory of buffers that are used again |
+//! | [`fault`] | [`Fault`], [`Refusal`]: reasons for closing a link |
+//! | [`limits`] | [`Limits`]: the resource limits that a session enforces |
+//! | [`tap`] | [`TappedMessage`]: a message before and after translation |
+//! | [`buffer`] | memory management for reusable buffers |
 
 #![cfg_attr(
     not(test),
@@ -51,12 +51,12 @@ pub use protocol::{
 pub use release::{ParseReleaseError, Release, Verdict};
 pub use tap::{TappedMessage, TappedWord};
 
-/// An end of a link.
+/// One end of a link.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum Side {
     /// The end that opened the TCP connection.
     Dialer,
-    /// The end that accepted it.
+    /// The end that accepted the TCP connection.
     Listener,
 }
 

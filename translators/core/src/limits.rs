@@ -1,13 +1,13 @@
-/// The limits that a session keeps, whatever the peer sends.
+/// Resource limits that a session enforces regardless of what the peer sends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Limits {
-    /// Most bytes of one unit that a session holds back: a command that must be rewritten, or a packed value
-    /// of a snapshot. A larger unit is a [`crate::FaultKind::TooLarge`].
+    /// Maximum number of bytes that a session buffers for one unit: a command that must be rewritten, or a packed value in a
+    /// snapshot. A larger unit causes [`crate::FaultKind::TooLarge`].
     pub held_bytes_max: usize,
-    /// Most bytes of one handshake line or handshake command.
+    /// Maximum size of a single handshake line or command, in bytes.
     pub handshake_bytes_max: usize,
-    /// Most marks that an offset map keeps. Beyond that, the oldest are merged: acknowledgements stay correct
-    /// because they round down, but a partial resync from inside the merged part is denied.
+    /// Maximum number of marks in an offset map. Past this limit the oldest marks are merged: acknowledgements stay correct
+    /// because they round down, but a partial resync from within the merged range is denied.
     pub offset_marks_max: usize,
 }
 

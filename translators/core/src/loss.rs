@@ -2,31 +2,32 @@ use bytes::Bytes;
 
 use crate::Content;
 
-/// Content that the older release cannot represent. Each loss is named and counted.
+/// Content that the older release cannot represent. Every loss is classified and counted.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Loss {
     /// Stable name, used as a metric label: `hash-field-ttl`, `function-library`, …
     pub kind: &'static str,
     pub grade: Grade,
-    /// Lost content, described for a person: `field TTLs of a hash`, `library mylib`.
+    /// Human-readable description of the lost content: `field TTLs of a hash`, `library mylib`.
     pub what: String,
-    /// The key concerned, if there is one, cut to [`Loss::KEY_BYTES_MAX`] bytes.
+    /// The affected key, if any, truncated to [`Loss::KEY_BYTES_MAX`] bytes.
     pub key: Option<Vec<u8>>,
     /// The database that holds the key.
     pub db: u64,
 }
 
 impl Loss {
-    /// Most bytes of a key that a loss keeps.
+    /// Maximum number of key bytes stored in a loss.
     pub const KEY_BYTES_MAX: usize = 256;
 
-    /// Returns the key as text for a person: printable ASCII unchanged, other bytes as `\xNN`.
+    /// Formats the key for display: printable ASCII unchanged, other bytes as `\xNN`.
     #[must_use]
     pub fn key_text(&self) -> Option<String> {
         self.key.as_ref().map(|key| key.escape_ascii().to_string())
     }
 
-    /// Returns the key as content that its server can be asked for; `None` if the loss names no whole key.
+    /// Returns the affected key as a [`Content`] to look up on the server, or `None` if there is no key or it may have been
+    /// truncated.
     #[must_use]
     pub fn content(&self) -> Option<Content> {
         // A longer key has been cut.
@@ -45,13 +46,13 @@ impl std::fmt::Display for Loss {
     }
 }
 
-/// The weight of a loss.
+/// The severity of a loss.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Grade {
-    /// Content that a user of the older release would miss. Refused unless the policy is `degrade`.
+    /// Content that is visible to users. Such a loss is refused unless the policy is `degrade`.
     Data,
-    /// Internal counters that no command of the older release shows, such as a stream's entries-added. Always
-    /// allowed, always counted.
+    /// Internal counters that no command of the older release exposes, such as a stream's entries-added. Such a loss is always
+    /// allowed, but still counted.
     Bookkeeping,
 }
 
@@ -65,7 +66,7 @@ impl Grade {
     }
 }
 
-/// The action to take where content of [`Grade::Data`] cannot be represented.
+/// What to do when content of [`Grade::Data`] cannot be represented.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum LossPolicy {
     /// Close the link before the peer has received anything incomplete.

@@ -4,35 +4,34 @@ use crate::{
     Answer, Capability, Change, Effects, Fault, Limits, LossPolicy, Release, Side, Verdict, carry::Carrier,
 };
 
-/// The protocol between the nodes of a server, in all its releases.
+/// A server's node-to-node protocol, across all of its releases.
 pub trait Protocol: Send + Sync {
     fn name(&self) -> &'static str;
 
-    /// Returns every release known by name. Empty where releases make no difference; stores are then not
-    /// asked for theirs.
+    /// Returns all known releases. Empty if the protocol doesn't distinguish releases, in which case servers are not queried for
+    /// their version.
     fn releases(&self) -> &[Release];
 
-    /// Returns the release of a running server from its own version text (`8.0.6`). A release that is
-    /// well-formed but unknown is returned too; [`Self::stand_in`] indicates how it is treated.
+    /// Maps a running server's version string (`8.0.6`) to a release. Well-formed but unknown releases are returned too;
+    /// [`Self::stand_in`] determines how they are treated.
     fn recognize(&self, store: &str, version: &str) -> Option<Release>;
 
-    /// Returns the known release whose form a server of an unknown one gets; `None` if the release is known, or
-    /// nothing is known that it could read.
+    /// Returns the known release whose format is sent to a server running an unknown release. Returns `None` if the release is
+    /// known, or if no known format is suitable for it.
     fn stand_in(&self, _release: &Release) -> Option<Release> {
         None
     }
 
-    /// Returns the verdict on a link whose master has the release `from` and whose replica has the release
-    /// `to`.
+    /// Returns the verdict for a link from a master running `from` to a replica running `to`.
     fn verdict(&self, from: &Release, to: &Release) -> Verdict;
 
-    /// Describes for a person what a session between two releases changes. Empty where nothing is rewritten,
-    /// or the link is refused.
+    /// Returns human-readable descriptions of what a session rewrites between two releases. Empty if nothing is rewritten or the
+    /// link is refused.
     fn changes(&self, _from: &Release, _to: &Release) -> Vec<Change> {
         Vec::new()
     }
 
-    /// Returns the release whose form servers of `before` and of `to` can both read; `None` if there is none.
+    /// Returns the release whose format both `before` and `to` can read, or `None` if there is none.
     fn common_release(&self, before: &Release, to: &Release) -> Option<Release> {
         #[expect(deprecated, reason = "a protocol may still implement the former name")]
         self.held_to(before, to)
@@ -44,18 +43,18 @@ pub trait Protocol: Send + Sync {
         None
     }
 
-    /// Returns the first line of a server's configuration file that a release is known not to read. A server that finds
-    /// such a line doesn't start.
+    /// Returns the first line of a server's config file that the given release is known not to support. Such a line prevents the
+    /// server from starting.
     fn unknown_setting(&self, _settings: &str, _release: &Release) -> Option<UnknownSetting> {
         None
     }
 
-    /// Returns what the sidecar queries a server for in addition to its release.
+    /// Returns the capabilities that the sidecar probes a server for, in addition to its release.
     fn capabilities(&self) -> Vec<&'static Capability> {
         Vec::new()
     }
 
-    /// Returns whether servers of a release have this module without being told to load it.
+    /// Returns whether the given release bundles this module and loads it by default.
     fn brings_module(&self, _module: &str, _release: &Release) -> bool {
         false
     }
@@ -68,8 +67,8 @@ pub trait Protocol: Send + Sync {
         None
     }
 
-    /// Returns whether the relay waits for a listener that is not there yet, up to its limit for dialing. A server may dial
-    /// another one again only if it was refused, and draw other conclusions from a connection that ends at once.
+    /// Returns whether the relay should wait, up to its dial timeout, for a listener that isn't up yet. Some servers redial only
+    /// after a refused connection, and misinterpret one that is accepted and immediately closed.
     fn waits_for_listener(&self) -> bool {
         false
     }
@@ -79,18 +78,17 @@ pub trait Protocol: Send + Sync {
         Vec::new()
     }
 
-    /// Returns whether `to` may get something that it can't read if this rule is switched off.
+    /// Returns whether disabling this rule could send `to` something that it can't read.
     fn needs_rule(&self, _rule: &str, _from: &Release, _to: &Release) -> bool {
         false
     }
 
-    /// Returns the distance from a server's port to the port of its bus, unless the server is configured
-    /// otherwise. `None` where servers of this protocol have no bus.
+    /// Returns the default offset from a server's port to its cluster bus port, or `None` if this protocol has no bus.
     fn bus_port_offset(&self) -> Option<u16> {
         None
     }
 
-    /// Opens a session for one connection of the bus; `None` where there is no bus.
+    /// Opens a session for one cluster bus connection, or returns `None` if this protocol has no bus.
     fn open_bus(&self, _hints: Hints, _limits: Limits) -> Option<Box<dyn Session>> {
         None
     }
@@ -99,68 +97,68 @@ pub trait Protocol: Send + Sync {
 /// A line of a configuration file that a release can't read.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct UnknownSetting {
-    /// Number of the line, from 1.
+    /// Line number, starting at 1.
     pub line: usize,
-    /// The option, or the part of it, that the release doesn't know.
+    /// The option, or the part of it, that the release doesn't recognize.
     pub name: String,
 }
 
-/// The translation of one connection. One session serves both directions, because acknowledgements and
-/// handshakes couple them.
+/// Translates one connection. A single session handles both directions, because handshakes and acknowledgements couple them.
 ///
-/// A session guarantees:
-/// * the same bytes give the same effects, however they are cut into calls;
-/// * it holds at most what [`Limits`] allows, whatever the peer sends;
-/// * it is finished after a [`Fault`]: the relay does not call it again;
-/// * an [`crate::Effect::Ask`] is the last effect of its call, and [`Session::feed`] consumes nothing until
-///   the answer comes.
+/// Guarantees:
+/// * the effects depend only on the input bytes, not on how they are split across calls;
+/// * the session never buffers more than [`Limits`] allows, regardless of what the peer sends;
+/// * a [`Fault`] is terminal: the relay does not call the session again;
+/// * an [`crate::Effect::Ask`] is always the last effect of a call, and [`Session::feed`] consumes nothing until the answer
+///   arrives.
 pub trait Session: Send {
-    /// Consumes what it can from the front of `input`, which came from `from`.
+    /// Consumes as much as possible from the front of `input`, which was received from side `from`.
     fn feed(&mut self, from: Side, input: &mut BytesMut, out: &mut Effects) -> Result<Flow, Fault>;
 
-    /// Takes the answer to the last [`crate::Effect::Ask`].
+    /// Delivers the answer to the most recent [`crate::Effect::Ask`].
     fn answer(&mut self, answer: Answer, out: &mut Effects) -> Result<(), Fault>;
 
-    /// Saves what the next link needs. Called when the link has ended, on either side and for any reason.
+    /// Saves the state that the next link needs. Called after the link has closed, from either side and for any reason.
     fn finish(&mut self, out: &mut Effects);
 
-    /// Returns the number of bytes that were taken and neither sent nor dropped yet.
+    /// Returns the number of bytes that have been consumed but not yet forwarded or dropped.
     fn held_bytes(&self) -> usize;
 
-    /// Returns the memory of bytes that were sent on already and are still examined. No message waits for them.
+    /// Returns the memory used by bytes that have already been forwarded but are still being inspected. These bytes don't delay
+    /// any message.
     fn examined_bytes(&self) -> usize {
         0
     }
 
-    /// Returns how far a stream has come that this session rewrites.
+    /// Returns the current position in the stream, if this session is rewriting one.
     fn position(&self) -> Option<StreamPosition> {
         None
     }
 }
 
-/// A place in a rewritten stream, as both ends count it.
+/// A position in a rewritten stream, as both the master's and the replica's offset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct StreamPosition {
     /// The master's offset.
     pub master: u64,
-    /// The offset that the replica reports once it has applied everything up to this place.
+    /// The offset that the replica reports once it has applied the stream up to this position.
     pub replica: u64,
 }
 
-/// The answer to whether more bytes of a side are useful.
+/// Tells the relay whether to keep reading from a side.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Flow {
-    /// Read on.
+    /// Keep reading.
     More,
     /// Stop reading this side until the other side has sent something.
     Hold,
 }
 
-/// The facts known before the first byte. What the wire reveals takes precedence, because an upgrade changes
-/// the server at an address.
+/// What is known about a connection before its first byte arrives. Information from the traffic itself takes precedence, because
+/// an upgrade replaces the server behind an address.
 #[derive(Clone, Debug)]
 pub struct Hints {
-    /// The end where the sidecar's own server is.
+    /// The side that the sidecar's local server is on.
     pub near: Side,
     pub mode: Mode,
     pub on_loss: LossPolicy,
@@ -169,20 +167,19 @@ pub struct Hints {
     pub nonce: [u8; 20],
 }
 
-/// An operator's settings for one peer, in place of those in [`Hints`].
+/// Per-peer settings from the operator, which override those in [`Hints`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PeerSettings {
     pub mode: Mode,
     pub on_loss: LossPolicy,
-    /// Rules that are switched off: what they would rewrite passes unchanged.
+    /// Disabled rules. Messages that they would rewrite are forwarded unchanged.
     pub without_rules: Vec<String>,
 }
 
-/// The treatment of a server's offer to take its snapshot over a second connection, on links that are
-/// rewritten.
+/// How a rewritten link handles a replica's offer to receive the snapshot over a second connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SecondConnection {
-    /// Remove the offer: the snapshot comes over the one connection.
+    /// Strip the offer, so that the snapshot is sent over the main connection.
     Strip,
     /// Accept the offer: both connections are rewritten.
     Translate,
@@ -206,31 +203,30 @@ impl SecondConnection {
     }
 }
 
-/// Stands before the release of [`Mode::Shadow`].
+/// Prefix of the release name in the text form of [`Mode::Shadow`].
 const SHADOW: &str = "shadow:";
 
-/// The way in which the sidecar translates.
+/// The sidecar's translation mode.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Mode {
     /// Send each peer what its release understands.
     Auto,
     /// Pass all bytes unchanged.
     Off,
-    /// Send what this release understands, or the peer's own release where that is older.
+    /// Translate to this release, or to the peer's own release if that is older.
     Pin(Release),
-    /// Act as [`Mode::Auto`]. Where bytes pass unchanged, also translate them for this release, and only report what that
-    /// would change and lose.
+    /// Like [`Mode::Auto`], but traffic that is forwarded unchanged is also translated for this release as a dry run, to report
+    /// what would be rewritten or lost.
     Shadow(Release),
-    /// An upgrade from this release is under way. Acts as [`Mode::Pin`] towards peers for which
-    /// [`Protocol::common_release`] returns a release, as [`Mode::Auto`] towards the others. Not selectable
-    /// by an operator.
+    /// An upgrade from this release is in progress. Behaves like [`Mode::Pin`] for peers where [`Protocol::common_release`]
+    /// returns a release, and like [`Mode::Auto`] for the rest. Operators can't select this mode.
     Upgrade(Release),
 }
 
 impl std::str::FromStr for Mode {
     type Err = crate::ParseReleaseError;
 
-    /// Parses the text that an operator's [`Mode`] is displayed as.
+    /// Parses the `Display` form of an operator-selectable [`Mode`].
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         match text {
             "auto" => Ok(Self::Auto),

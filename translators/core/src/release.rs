@@ -4,9 +4,9 @@ use crate::Refusal;
 
 /// A named protocol release of a server: `redis-6.2`, `valkey-9.1`, `redis-8.0.6`.
 ///
-/// A release is an identity, not an ordered number: two forks may use the same format number, incompatibly.
-/// `patch` is set only where a patch release changed the wire. Without it, the name stands for the most
-/// conservative patch release.
+/// A release is an identifier, not an ordered version number: two forks may use the same format number for incompatible formats.
+/// `patch` is set only if a patch release changed the wire format. Without it, the name refers to the most conservative patch
+/// release.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct Release {
     store: String,
@@ -47,7 +47,7 @@ impl Release {
         Self { patch: None, ..self.clone() }
     }
 
-    /// Returns whether this is `other`, or one of its patch levels.
+    /// Returns whether this release is `other` or one of its patch releases.
     #[doc(hidden)]
     #[must_use]
     pub fn belongs_to(&self, other: &Self) -> bool {
@@ -103,14 +103,14 @@ pub struct ParseReleaseError {
     text: String,
 }
 
-/// The treatment of a link, for an ordered pair of releases: the sender's, then the receiver's.
+/// How a link is handled for a given pair of sender and receiver releases.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Verdict {
     /// Pass all bytes unchanged.
     Same,
     /// Rewrite what the receiver does not understand.
     Rewrite,
-    /// Refuse the link, for this reason.
+    /// Refuse the link for the given reason.
     Refuse(Refusal),
 }
 

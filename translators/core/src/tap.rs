@@ -1,32 +1,33 @@
-//! Messages before and after their translation, for an operator who watches a link.
+//! Captures messages before and after translation for an operator who is tapping a link.
 
 use crate::Loss;
 
 /// A message that a session has rewritten or omitted.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TappedMessage {
-    /// Names of the rules that applied, in their order.
+    /// Names of the rules that were applied, in order.
     pub rules: Vec<&'static str>,
     pub original: Vec<TappedWord>,
-    /// The messages that were sent in its place.
+    /// The messages sent instead of the original.
     pub sent: Vec<Vec<TappedWord>>,
     pub losses: Vec<Loss>,
 }
 
-/// A word of a message, by what it may reveal. It is a copy, so that it keeps no buffer of the link in memory.
+/// One word of a tapped message, classified by sensitivity. The bytes are copied so that they don't keep the link's buffers
+/// alive.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum TappedWord {
     /// A name, a key or an option.
     Plain(Excerpt),
-    /// Data of users.
+    /// User data.
     Value(Excerpt),
-    /// A password, which is shown to nobody and therefore not kept.
+    /// A password. It is never displayed, so its bytes are not stored.
     Secret,
-    /// Further words, by their number.
+    /// Placeholder for this many omitted words.
     Omitted(usize),
 }
 
-/// The beginning of a text, and the length of the whole.
+/// A truncated copy of a byte string, along with its full length.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Excerpt {
     start: Vec<u8>,
@@ -34,7 +35,7 @@ pub struct Excerpt {
 }
 
 impl Excerpt {
-    /// Most bytes that are kept of a word.
+    /// Maximum number of bytes kept per word.
     pub const BYTES_MAX: usize = 256;
 
     #[must_use]
@@ -53,10 +54,11 @@ impl Excerpt {
 }
 
 impl TappedWord {
-    /// Most words that are kept of a message. A further one indicates how many were omitted.
+    /// Maximum number of words kept per message. An extra [`Self::Omitted`] entry counts the rest.
     pub const COUNT_MAX: usize = 32;
 
-    /// Returns the word as an operator may see it.
+    /// Formats the word for display to an operator. Secrets are always redacted, and values are redacted unless `shows_values` is
+    /// set.
     #[must_use]
     pub fn text(&self, shows_values: bool) -> String {
         match self {

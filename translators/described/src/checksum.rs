@@ -6,7 +6,7 @@ use crc_fast::{CrcAlgorithm, Digest};
 
 use crate::model::ChecksumAlgorithm;
 
-/// Returns the checksum of these parts of the bytes, one behind the other.
+/// Returns the checksum over the concatenation of the given ranges of `bytes`.
 pub fn checksum_of(
     algorithm: ChecksumAlgorithm,
     bytes: &[u8],
@@ -42,7 +42,7 @@ pub fn checksum(algorithm: ChecksumAlgorithm, bytes: &[u8]) -> u64 {
     }
 }
 
-/// Returns a digest for bytes that do not stand in one buffer.
+/// Returns an incremental digest, for input that isn't contiguous in memory.
 pub fn digest_of(algorithm: ChecksumAlgorithm) -> Digest {
     Digest::new(algorithm_of(algorithm))
 }

@@ -1,8 +1,8 @@
-//! Bytes that every message has: Kaitai's `contents`.
+//! Checks the fixed bytes that every message must contain (Kaitai's `contents`).
 
 use crate::value::Value;
 
-/// The constants of a message whose places are always the same.
+/// The constant byte strings that appear at fixed offsets in a message.
 #[derive(Clone, Debug, Default)]
 pub struct Constants(Vec<(usize, Box<[u8]>)>);
 
@@ -11,7 +11,7 @@ impl Constants {
         Self(found)
     }
 
-    /// Returns whether all constants have arrived and are right.
+    /// Returns whether all constants are present in `input` and match.
     #[inline]
     pub fn hold(&self, input: &[u8]) -> bool {
         self.0
@@ -19,15 +19,15 @@ impl Constants {
             .all(|(offset, expected)| input.get(*offset..).is_some_and(|sent| sent.starts_with(expected)))
     }
 
-    /// Returns whether these bytes at this place are one of the constants.
+    /// Returns whether `bytes` at `offset` is one of the constants.
     pub fn contains(&self, offset: usize, bytes: &[u8]) -> bool {
         self.0.iter().any(|(known, expected)| *known == offset && **expected == *bytes)
     }
 
-    /// Checks what has arrived of a message.
+    /// Checks the constants against a possibly incomplete message.
     ///
     /// # Errors
-    /// Says which bytes are others.
+    /// Describes the first mismatch.
     #[inline]
     pub fn check(&self, input: &[u8]) -> Result<(), String> {
         self.0.iter().try_for_each(|(offset, expected)| {
@@ -38,8 +38,10 @@ impl Constants {
     }
 }
 
+/// Compares the bytes received at `offset` with the expected constant.
+///
 /// # Errors
-/// Says which bytes are others.
+/// Describes the mismatch.
 pub fn compare(offset: usize, expected: &[u8], sent: &[u8]) -> Result<(), String> {
     if expected == sent {
         return Ok(());

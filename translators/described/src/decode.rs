@@ -1,4 +1,4 @@
-//! Splits captured streams into messages, for people and programs.
+//! Decodes captured streams into messages, for display or further processing.
 
 use bytes::{Buf, BytesMut};
 use segue_core::{Limits, LossPolicy, Release, Side, TappedWord, tap::Excerpt};
@@ -16,40 +16,40 @@ use crate::{
     value::Value,
 };
 
-/// Largest message that is decoded, in bytes.
+/// Maximum size of a decoded message, in bytes.
 const MESSAGE_BYTES_MAX: usize = 1 << 30;
-/// Number of plausible messages in a row that confirm where messages start.
+/// Number of consecutive plausible messages needed to confirm a message boundary.
 const CONFIRMING_MESSAGES: usize = 8;
-/// Most messages that are read to confirm one possible start.
+/// Maximum number of messages read to confirm one candidate boundary.
 const TRIED_MESSAGES_MAX: usize = 1024;
 
-/// A message of a captured stream, or a value behind one.
+/// A message from a captured stream, or an unframed value that follows a message.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Decoded {
-    /// The end that sent it.
+    /// The side that sent the message.
     pub from: Side,
-    /// Place of the message in the stream from that end.
+    /// Byte offset of the message in the sender's stream.
     pub position: u64,
-    /// Number of bytes.
+    /// Size of the message in bytes.
     pub bytes: usize,
-    /// The release in whose form it was read.
+    /// The release whose format was used to decode the message.
     pub release: Release,
-    /// The number of that release in the description.
+    /// The number that the description assigns to `release`.
     pub release_number: i128,
     /// Value of the parameter `request`.
     pub request: i128,
     /// The kind of the message.
     pub name: &'static str,
-    /// The type of a value that follows a message without a frame; `None` for a message.
+    /// The type name if this is an unframed value; `None` for a message.
     pub part: Option<String>,
     pub value: Value,
-    /// Facts that the value does not show.
+    /// Decoder findings that aren't visible in `value`, such as a wrong checksum.
     pub remarks: Vec<Remark>,
     /// The bytes as they were sent.
     pub raw: Vec<u8>,
 }
 
-/// Reads the two streams of a connection.
+/// Decodes both directions of a connection.
 pub struct Decoder<'a> {
     description: &'a Description,
     releases: [usize; 2],
@@ -57,10 +57,10 @@ pub struct Decoder<'a> {
     hides_secrets: bool,
 }
 
-/// A message that may or may not have been sent.
+/// A candidate message, parsed speculatively while searching for a message boundary.
 struct Tried {
     bytes: usize,
-    /// An enum has a name for its kind. `None` if the protocol has no kinds.
+    /// Whether the message's kind is a known enum value. `None` if the protocol has no message kinds.
     is_named: Option<bool>,
 }
 
@@ -68,7 +68,7 @@ struct Tried {
 struct Stream {
     input: BytesMut,
     taken: u64,
-    /// The next message is not complete before this many bytes are there.
+    /// Minimum number of buffered bytes before the next message can be complete.
     needed: usize,
     unframed: Option<Unframed>,
     memories: Memories,
@@ -77,8 +77,8 @@ struct Stream {
 }
 
 impl<'a> Decoder<'a> {
-    /// Prepares to read what a dialer and a listener have sent. Releases that the streams tell need not be given. Otherwise, one
-    /// that is not given counts as the newest.
+    /// Creates a decoder, given the dialer's and the listener's releases. A release that is announced in the stream can be left
+    /// out; otherwise a missing release defaults to the newest.
     #[must_use]
     pub fn new(protocol: &'a Described, releases: [Option<&Release>; 2]) -> Self {
         let description = &*protocol.0;
@@ -88,19 +88,19 @@ impl<'a> Decoder<'a> {
         Self { description, releases, streams: [Stream::default(), Stream::default()], hides_secrets: false }
     }
 
-    /// Returns the same decoder, whose messages hide what has the key `-segue-secret`.
+    /// Makes the decoder redact fields marked with `-segue-secret`.
     #[must_use]
     pub fn hiding_secrets(mut self) -> Self {
         self.hides_secrets = true;
         self
     }
 
-    /// Adds captured bytes of one end, and returns the messages that they complete.
+    /// Feeds captured bytes from one side, and returns the messages that are now complete.
     ///
     /// # Errors
     ///
-    /// Says why the stream can't be read further. Later bytes of this end are ignored. If messages stand before the mistake,
-    /// this call returns them, and the next one the error. It need not add any bytes.
+    /// Fails if the stream can't be decoded any further; later bytes from that side are ignored. If valid messages precede the
+    /// error, this call returns them and the next call returns the error, even if it supplies no new bytes.
     pub fn feed(&mut self, from: Side, bytes: &[u8]) -> Result<Vec<Decoded>, String> {
         let at = usize::from(from == Side::Listener);
         let mut found = Vec::new();
@@ -121,17 +121,18 @@ impl<'a> Decoder<'a> {
         Ok(found)
     }
 
-    /// Returns the number of bytes at the end of what this side has sent that are no complete message.
+    /// Returns the number of trailing bytes from this side that don't form a complete message.
     #[must_use]
     pub fn rest(&self, from: Side) -> usize {
         let stream = &self.streams[usize::from(from == Side::Listener)];
         if stream.is_broken { 0 } else { stream.input.len() }
     }
 
-    /// Finds a message boundary in the bytes of a stream whose start was not captured. `ends` are the offsets, in ascending order,
-    /// at which its TCP segments end.
+    /// Finds a message boundary in a stream whose start was not captured. `ends` lists the end offsets of the TCP segments, in
+    /// ascending order.
     ///
-    /// A boundary is the start of a segment from which several plausible messages follow, or as many as there are.
+    /// The start of a segment is accepted as a boundary if several plausible messages follow it, or if all remaining messages are
+    /// plausible.
     #[must_use]
     pub fn first_boundary(&self, from: Side, bytes: &[u8], ends: &[usize]) -> Option<usize> {
         let is_segment_end = |at: &usize| ends.binary_search(at).is_ok();
@@ -185,7 +186,8 @@ impl<'a> Decoder<'a> {
         Ok(Some(Tried { bytes: message.len(), is_named: piece.kind.map(|_| value.has_name()) }))
     }
 
-    /// Returns the next message, `Some(None)` for bytes that are none, or `None` if more bytes are needed.
+    /// Returns the next message, `Some(None)` after a step that produced no message (such as skipping unframed bytes), or `None`
+    /// if more input is needed.
     #[allow(clippy::option_option, reason = "the two say different things")]
     fn next(&mut self, from: Side) -> Result<Option<Option<Decoded>>, String> {
         let description = self.description;
@@ -278,7 +280,7 @@ impl<'a> Decoder<'a> {
     }
 }
 
-/// Returns what a message holds, for an operator who watches the link.
+/// Decodes a message into words for an operator who is tapping the link.
 pub fn tapped_words(
     description: &Description,
     piece: &Piece,

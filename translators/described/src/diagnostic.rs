@@ -1,31 +1,31 @@
-//! Mistakes in a description, and how to fix them.
+//! Errors in a protocol description, with suggested fixes.
 
 use std::fmt;
 
-/// A place in a text. Lines and columns count from 1.
+/// A source location. Lines and columns start at 1.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Place {
     pub line: usize,
     pub column: usize,
 }
 
-/// A mistake in a description.
+/// An error in a protocol description.
 ///
-/// Displayed as several lines: the message behind its place, the line of the file with a mark below it, and the remedy.
+/// Displayed on several lines: the location and message, the source line with a caret under the error, and the suggested fix.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Diagnostic {
     pub place: Place,
-    /// Says what is wrong, and names it.
+    /// Describes the error and identifies the offending item.
     pub message: String,
-    /// Says what to write in its place.
+    /// The suggested fix.
     pub mend: String,
-    /// The name of the file, as the caller gave it.
+    /// The file name, as supplied by the caller.
     pub file: String,
-    /// The line of the file.
+    /// The text of the offending source line.
     pub source: String,
 }
 
-/// Most diagnostics of one file. Further ones are mostly caused by the first.
+/// Maximum number of diagnostics per file. Any beyond that are usually follow-on errors.
 pub const DIAGNOSTICS_MAX: usize = 50;
 
 /// Collects the diagnostics of one file.
@@ -42,7 +42,7 @@ struct Found {
 }
 
 impl Diagnostics {
-    /// Adds a diagnostic, unless the same one is there already.
+    /// Adds a diagnostic, ignoring duplicates.
     pub fn add(&mut self, place: Place, message: impl Into<String>, mend: impl Into<String>) {
         let found = Found { place, message: message.into(), mend: mend.into() };
         if self.found.len() < DIAGNOSTICS_MAX && !self.found.contains(&found) {
@@ -54,7 +54,7 @@ impl Diagnostics {
         self.found.is_empty()
     }
 
-    /// Returns the diagnostics in the order of the file.
+    /// Returns the diagnostics in source order.
     pub fn finish(mut self, file: &str, text: &str) -> Vec<Diagnostic> {
         self.found.sort();
         let source =

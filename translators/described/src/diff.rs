@@ -1,4 +1,4 @@
-//! Compares two versions of a description: may the new one take the place of the old one?
+//! Compares two versions of a description to check whether the new one can safely replace the old one.
 
 use std::{collections::BTreeMap, fmt};
 
@@ -15,9 +15,9 @@ use crate::{
 pub enum Difference {
     /// The new description lacks a release.
     Missing(Release),
-    /// A release has another form. What its nodes send would be read wrongly.
+    /// A release's wire format has changed, so messages from its nodes would be misread.
     Form { release: Release, what: String },
-    /// A message is translated otherwise between two releases.
+    /// A message is now translated differently between two releases.
     Translation { from: Release, to: Release, message: String, before: String, now: String },
 }
 
@@ -33,8 +33,8 @@ impl fmt::Display for Difference {
     }
 }
 
-/// Returns what a new description says otherwise of the releases that the old one knows. New releases, and messages that
-/// only the new one describes, are no differences. Empty if the new file can take the place of the old one.
+/// Returns how the new description differs from the old one for the releases that the old one covers. Added releases and added
+/// messages are not reported. An empty result means that the new file can replace the old one.
 #[must_use]
 pub fn diff(old: &Described, new: &Described) -> Vec<Difference> {
     let (before, now) = (&*old.0, &*new.0);
@@ -76,7 +76,8 @@ pub fn diff(old: &Described, new: &Described) -> Vec<Difference> {
     found
 }
 
-/// Compares a form by names and by positions: another name for a field changes nothing, but another place for a name does.
+/// Finds the first difference between two layouts, comparing both by name and by position: renaming a field is not a difference,
+/// but moving one is.
 fn first_difference(old: &[Form; 2], new: &[Form; 2]) -> Option<String> {
     let [before, now] = [old, new].map(|[named, _]| &named.fields);
     let differs = |at: &usize| {

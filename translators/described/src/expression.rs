@@ -1,11 +1,11 @@
-//! Parses the expressions of Kaitai Struct.
+//! Parser for Kaitai Struct expressions.
 
 use crate::diagnostic::Place;
 
-/// Deepest nesting of parentheses and operators.
+/// Maximum nesting depth of parentheses and operators.
 const DEPTH_MAX: usize = 64;
 
-/// An expression, or a part of one, with its place in the file.
+/// An expression or subexpression, with its source location.
 #[derive(Clone, Debug)]
 pub struct Expression {
     pub place: Place,
@@ -17,11 +17,11 @@ pub enum Term {
     Number(i128),
     Bool(bool),
     Text(String),
-    /// Names joined by points: `_root.release`.
+    /// A dotted path, such as `_root.release`.
     Path(Vec<String>),
-    /// Names joined by `::`, of which the last is a value: `kinds::write`.
+    /// An enum value, such as `kinds::write`.
     EnumValue(Vec<String>),
-    /// A property of something that is no path: `kinds::write.to_i`.
+    /// A property access on something other than a path, such as `kinds::write.to_i`.
     Property(Box<Expression>, String),
     Unary(Unary, Box<Expression>),
     Binary(Operator, Box<Expression>, Box<Expression>),
@@ -65,7 +65,7 @@ impl Operator {
     }
 }
 
-/// The operators by their binding strength, from the weakest. `not` binds between `and` and the comparisons.
+/// Binary operators from lowest to highest precedence. `not` binds between `and` and the comparisons.
 const LEVELS: [&[(&str, Operator)]; 9] = [
     &[("or", Operator::Or)],
     &[("and", Operator::And)],
@@ -87,14 +87,14 @@ const LEVELS: [&[(&str, Operator)]; 9] = [
 /// The level of the comparisons in [`LEVELS`].
 const COMPARISONS: usize = 2;
 
-/// The reason why a text is no expression, and the place of the mistake.
+/// A syntax error in an expression, with its source location.
 #[derive(Debug)]
 pub struct ExpressionError {
     pub place: Place,
     pub message: String,
 }
 
-/// Parses an expression whose first character has this place.
+/// Parses an expression. `place` is the source location of its first character.
 pub fn parse(text: &str, place: Place) -> Result<Expression, ExpressionError> {
     let tokens = tokens(text, place)?;
     let mut parser = Parser { tokens, next: 0, depth: 0, end: column(place, text.chars().count()) };
@@ -130,7 +130,7 @@ impl Token {
     }
 }
 
-/// The longer symbols come first.
+/// Punctuation tokens, longest first so that the tokenizer finds the longest match.
 const SYMBOLS: [&str; 25] = [
     "::", "==", "!=", "<=", ">=", "<<", ">>", "<", ">", "|", "^", "&", "+", "-", "*", "/", "%", "~", "(",
     ")", "?", ":", ".", "[", "]",
@@ -169,7 +169,7 @@ fn tokens(text: &str, place: Place) -> Result<Vec<(Place, Token)>, ExpressionErr
     }
 }
 
-/// Parses a number as Kaitai and YAML write it: `16`, `0x10`, `0b1_0000`, `0o20`, with an optional sign.
+/// Parses an integer literal in Kaitai or YAML syntax (`16`, `0x10`, `0b1_0000`, `0o20`), with an optional minus sign.
 pub fn number(text: &str) -> Option<i128> {
     let (sign, digits) = match text.strip_prefix('-') {
         Some(rest) => (-1, rest),

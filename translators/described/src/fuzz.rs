@@ -15,12 +15,14 @@ const SHIPPED: [(&str, &str); 3] = [
     ("zookeeper.ksy", include_str!("../zookeeper.ksy")),
 ];
 
-/// Small, so that inputs reach them.
+/// Kept small so that fuzz inputs can reach the limit.
 const HELD_BYTES_MAX: usize = 4096;
 
-/// Fuzzes the reader of descriptions if the first byte is even, and else a session between the oldest and the newest release of a
-/// shipped description, which the upper bits of that byte select. There each piece follows a byte with its side in the lowest bit
-/// and its length in the others.
+/// Fuzzes the description parser if the first byte is even, and a session otherwise.
+///
+/// The session runs between the oldest and newest release of a bundled description, selected by the upper bits of the first byte.
+/// The remaining input is a series of chunks, each preceded by a byte that holds the sending side in its lowest bit and the chunk
+/// length in the other bits.
 pub fn fuzz(data: &[u8]) {
     let Some((&kind, mut rest)) = data.split_first() else { return };
     if kind & 1 == 0 {
@@ -55,7 +57,7 @@ pub fn fuzz(data: &[u8]) {
     session.finish(&mut Effects::new());
 }
 
-/// Feeds what has arrived until nothing more is taken. Returns false once the session is over.
+/// Feeds the buffered input until the session stops consuming it. Returns false once the session has finished.
 fn feed(session: &mut dyn Session, input: &mut [BytesMut; 2], releases: [&Release; 2]) -> bool {
     let mut out = Effects::new();
     loop {

@@ -6,12 +6,12 @@ use crate::{
     plan::{Back, Op, Outcome, ValueMap, is_same},
 };
 
-/// Returns whether the output can have another size than the input.
+/// Returns whether the output size can differ from the input size.
 pub fn resizes(ops: &[Op]) -> bool {
     growth(ops) != Some(0)
 }
 
-/// Returns the number of bits by which the output is longer than the input, if that is always the same.
+/// Returns how many bits longer the output is than the input, if that amount is constant.
 pub fn growth(ops: &[Op]) -> Option<i128> {
     if is_same(ops) { Some(0) } else { ops.iter().map(growth_of).sum() }
 }
@@ -44,7 +44,7 @@ fn growth_of(op: &Op) -> Option<i128> {
     }
 }
 
-/// Returns the number of bits that operations read, if that is always the same.
+/// Returns the number of bits that the operations read, if it is constant.
 fn size(ops: &[Op]) -> Option<i128> {
     let size_of = |op: &Op| match op {
         Op::Keep(bytes) => Some(8 * *bytes as i128),

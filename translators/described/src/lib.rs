@@ -1,24 +1,24 @@
-//! Translates protocols that a Kaitai Struct file describes.
+//! Translates protocols that are described by a Kaitai Struct file.
 //!
-//! The language is explained in `docs/described.md`.
+//! The language is documented in `docs/described.md`.
 //!
 //! # Layout
 //!
-//! | module | holds |
+//! | module | contents |
 //! |---|---|
-//! | `yaml`, `expression` | the two notations of a file, with the place of each part |
-//! | `read`, `model` | the description, and how it is read |
-//! | `diagnostic` | mistakes in a description, with their place and their remedy |
-//! | `compile`, `plan` | the operations for a pair of releases, and how they follow from the description |
-//! | `growth` | how operations change the size of what they translate |
-//! | `translate`, `message`, `number`, `checksum` | runs them on a message |
-//! | `stop` | why a message was not translated |
-//! | `constants` | bytes that every message has |
-//! | `shortcut`, `recipe`, `steps`, `template` | the same for messages that begin with their kind and length |
-//! | `session`, `questions`, `unframed` | one connection |
-//! | `protocol` | the description as a [`segue_core::Protocol`] |
-//! | `decode`, `reader`, `remark` | the messages of captures, for people |
-//! | `show` | what a pair of releases does to each message |
+//! | `yaml`, `expression` | parsers for YAML and for expressions, with source locations |
+//! | `read`, `model` | the description's data model and its loader |
+//! | `diagnostic` | errors in a description, with locations and suggested fixes |
+//! | `compile`, `plan` | the operations for a pair of releases, and the compiler that generates them |
+//! | `growth` | how operations change the size of a message |
+//! | `translate`, `message`, `number`, `checksum` | the interpreter that runs the operations on a message |
+//! | `stop` | reasons why a message was not translated |
+//! | `constants` | fixed bytes that every message must contain |
+//! | `shortcut`, `recipe`, `steps`, `template` | fast paths for messages that start with their kind and length |
+//! | `session`, `questions`, `unframed` | per-connection state |
+//! | `protocol` | the [`segue_core::Protocol`] implementation |
+//! | `decode`, `reader`, `remark` | decoding of captured traffic for display |
+//! | `show` | a summary of how each message changes between two releases |
 
 #![cfg_attr(
     not(test),

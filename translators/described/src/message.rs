@@ -1,4 +1,4 @@
-//! Judges one message: whether it passes as it is, or what is sent in its place.
+//! Decides whether a message passes through unchanged, and translates it if not.
 
 use bytes::BytesMut;
 use segue_core::{Limits, Loss, LossPolicy};
@@ -10,22 +10,22 @@ use crate::{
     translate::{Memory, Run},
 };
 
-/// Bytes of a message that can tell that it passes unchanged. If they don't, the whole message must be there. The number is
-/// fixed, so that it makes no difference how the bytes arrive.
+/// Size of the message prefix inspected to decide that a message passes through unchanged. If the prefix is inconclusive, the
+/// whole message is buffered. The size is fixed so that the result doesn't depend on how the input is split.
 pub const LOOK_BYTES: usize = 4 << 10;
 
-/// The plan, the limits and the policy by which a message is judged.
+/// The context for processing a message: the plan, limits and loss policy.
 pub struct Scene<'a> {
     pub plan: &'a Plan,
-    /// The translation of the message, or of the value behind one that is judged in its place.
+    /// The compiled translation for the item being processed, which is either a message or an unframed value.
     pub piece: &'a Piece,
     pub limits: &'a Limits,
     pub on_loss: LossPolicy,
-    /// The operator has set the sender's release, so a release that a message announces does not count.
+    /// Whether the operator configured the sender's release, in which case any release announced in a message is ignored.
     pub is_fixed: bool,
 }
 
-/// The values of the message that was judged last.
+/// Field values from the most recently processed message.
 #[derive(Debug, Default)]
 pub struct Memories {
     measure: Memory,
@@ -36,23 +36,23 @@ pub struct Memories {
 pub struct Judged {
     pub outcome: Outcome,
     pub losses: Vec<Loss>,
-    /// The release that the message tells of its sender.
+    /// The sender's release, if the message announces one.
     pub announced: Option<usize>,
-    /// The part without frames that follows the message.
+    /// Index of the unframed section that follows the message, if any.
     pub follows: Option<usize>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Outcome {
-    /// Number of bytes that must be there first.
+    /// More input is needed: at least this many bytes in total.
     Wait(usize),
-    /// Size of a message that passes unchanged. Some of its bytes may still be missing.
+    /// The message, of this size, passes through unchanged. It may not have fully arrived yet.
     Same(usize),
-    /// Size of a message that the output has in the receiver's form.
+    /// The message, of this input size, was translated into the output buffer.
     Rewritten(usize),
-    /// Size of a message for which the receiver has no form. Some of its bytes may still be missing.
+    /// The message, of this size, is dropped because the receiver has no equivalent. It may not have fully arrived yet.
     LeftOut(usize),
-    /// The sender has another release than the plan is for.
+    /// The message shows that the sender runs this release, rather than the one the plan was compiled for.
     Learned(usize),
 }
 
@@ -62,8 +62,8 @@ impl From<Outcome> for Judged {
     }
 }
 
-/// Judges the message at the beginning of the input. `own` are the questions of its sender, `asked` those of the other side.
-/// Only [`Outcome::Rewritten`] leaves anything of use in the output.
+/// Processes the message at the start of `input`. `own` holds the sender's outstanding requests, and `asked` holds the other
+/// side's. The bytes written to `out` are only meaningful for [`Outcome::Rewritten`].
 pub fn judge(
     scene: &Scene<'_>,
     memories: &mut Memories,
@@ -142,12 +142,12 @@ pub fn judge(
     Ok(Judged { outcome, losses, announced, follows })
 }
 
-/// Returns the length of the message, if enough of it is there.
+/// Returns the length of the message, or `None` if more input is needed to determine it.
 pub fn length(scene: &Scene<'_>, memories: &mut Memories, input: &[u8]) -> Result<Option<usize>, Failure> {
     Ok(find_end(scene, &mut memories.measure, input)?.ok())
 }
 
-/// Returns the length of the message, or how many bytes must be there to know it.
+/// Returns the length of the message or, as the inner `Err`, the number of bytes needed to determine it.
 fn find_end(scene: &Scene<'_>, memory: &mut Memory, input: &[u8]) -> Result<Result<usize, usize>, Failure> {
     let found = search_end(scene, memory, input);
     if !matches!(found, Ok(Err(_))) {

@@ -1,4 +1,4 @@
-//! A description, as read from its file. Names of types and enums are resolved; expressions are not yet.
+//! The data model of a parsed description. Type and enum names are resolved, but expressions are not compiled yet.
 
 use segue_core::{Release, Side};
 
@@ -9,7 +9,7 @@ pub struct Model {
     pub id: String,
     /// Sorted from the oldest to the newest.
     pub releases: Vec<ReleaseEntry>,
-    /// The first one is the message.
+    /// All types. The first is the top-level message type.
     pub types: Vec<Type>,
     pub enums: Vec<Enumeration>,
     pub answers: Option<Answers>,
@@ -18,14 +18,14 @@ pub struct Model {
     pub has_request: bool,
 }
 
-/// The type of a message in [`Model::types`].
+/// Index of the top-level message type in [`Model::types`].
 pub const MESSAGE: usize = 0;
 
 #[derive(Debug)]
 pub struct ReleaseEntry {
     pub release: Release,
     pub number: i128,
-    /// The name in the enum.
+    /// The release's identifier in the `releases` enum.
     pub id: String,
 }
 
@@ -33,7 +33,7 @@ pub struct ReleaseEntry {
 pub struct Type {
     pub name: String,
     pub place: Place,
-    /// The type that this one is defined in.
+    /// Index of the enclosing type in which this type is defined.
     pub scope: Option<usize>,
     pub fields: Vec<Field>,
     pub instances: Vec<(String, Expression)>,
@@ -49,7 +49,7 @@ pub struct Field {
     pub content: Content,
     /// Set by `pad-right`, and by `strz` with a `size`.
     pub fill: Option<Fill>,
-    /// The enum in [`Model::enums`] that names the values.
+    /// Index in [`Model::enums`] of the enum for this field's values.
     pub values: Option<usize>,
     pub rules: Rules,
 }
@@ -58,14 +58,14 @@ pub struct Field {
 pub enum Repeat {
     Once,
     Count(Expression),
-    /// The condition holds for the last element, which it calls `_`.
+    /// Repeats until the condition holds. The condition refers to the current element as `_`.
     Until(Expression),
     ToEnd,
 }
 
 #[derive(Debug)]
 pub enum Size {
-    /// The content indicates where it ends.
+    /// No explicit size: the content is self-delimiting.
     Own,
     Of(Expression),
     ToEnd,
@@ -76,16 +76,16 @@ pub enum Content {
     Number(NumberType),
     Bytes,
     Text,
-    /// A text that ends with a zero byte.
+    /// A NUL-terminated string.
     TerminatedText,
     Constant(Vec<u8>),
-    /// A type in [`Model::types`].
+    /// A nested type, given by its index in [`Model::types`].
     Part(usize),
     Switch(Box<Switch>),
 }
 
 impl Content {
-    /// Returns the content, or every case of a switch.
+    /// Returns every case of a switch, or just this content if it isn't a switch.
     pub fn cases(&self) -> Vec<&Self> {
         match self {
             Self::Switch(switch) => switch
@@ -116,16 +116,16 @@ pub struct Switch {
     pub default: Option<Content>,
 }
 
-/// The filler that brings a text or bytes to their size.
+/// The padding that extends a text or byte field to its declared size.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Fill {
     pub byte: u8,
-    /// The first such byte ends the content, whatever follows it.
+    /// Whether the first occurrence of `byte` terminates the content, regardless of what follows.
     pub is_terminator: bool,
 }
 
 impl Fill {
-    /// Returns the bytes without the filler.
+    /// Returns the bytes with the padding stripped.
     pub fn content(self, bytes: &[u8]) -> &[u8] {
         let end = match self.is_terminator {
             true => bytes.iter().position(|byte| *byte == self.byte).unwrap_or(bytes.len()),
@@ -140,14 +140,14 @@ impl Fill {
 pub struct Rules {
     pub default: Option<DefaultValue>,
     pub loss: LossRule,
-    /// Values that the enum lacks pass unchanged.
+    /// Whether values missing from the enum pass through unchanged.
     pub passes_unknown: bool,
-    /// Numbers that only some releases know.
+    /// Value ranges that exist only in some releases.
     pub ranges: Vec<ValueRange>,
     /// Values that announce the sender's release.
     pub announced: Vec<Announced>,
     pub checksum: Option<Checksum>,
-    /// The value is never shown.
+    /// Whether the value must be redacted from all output shown to operators.
     pub is_secret: bool,
 }
 
@@ -158,7 +158,7 @@ pub enum DefaultValue {
     Bytes(Vec<u8>),
 }
 
-/// The treatment of content that the receiver can't hold.
+/// How to handle content that the receiver can't represent.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum LossRule {
     /// The link is refused.
@@ -172,20 +172,20 @@ pub enum LossRule {
     Silent,
 }
 
-/// The values by which the release `release` is announced.
+/// The range of field values with which a node announces that it runs `release`.
 #[derive(Clone, Copy, Debug)]
 pub struct Announced {
     pub release: usize,
     pub min: i128,
     pub max: i128,
-    /// The value that announces it to others.
+    /// The value to write when announcing this release.
     pub write: i128,
 }
 
 #[derive(Debug)]
 pub struct Checksum {
     pub algorithm: ChecksumAlgorithm,
-    /// The covered fields of the same type, by their position.
+    /// Indices of the covered fields, which belong to the same type as the checksum.
     pub over: Vec<usize>,
 }
 
@@ -211,7 +211,7 @@ impl ChecksumAlgorithm {
         }
     }
 
-    /// Returns the checksum in a field, which may have a signed type.
+    /// Converts a checksum field's value, which may be signed, to the unsigned checksum.
     pub const fn unsigned(self, value: i128) -> u64 {
         value as u64 & u64::MAX >> (64 - 8 * self.bytes())
     }
@@ -230,25 +230,25 @@ pub struct EnumValue {
     pub number: i128,
     /// Name of the value. Static, because it is also the label of a metric.
     pub id: &'static str,
-    /// The first release that has the value, by its position in [`Model::releases`].
+    /// Index in [`Model::releases`] of the release that introduced the value.
     pub since: Option<usize>,
-    /// The first release that has it no more.
+    /// Index of the release that removed the value.
     pub before: Option<usize>,
-    /// The number that stands for it where it doesn't exist.
+    /// The substitute for releases in which this value doesn't exist.
     pub instead: Option<i128>,
     pub loss: LossRule,
-    /// The only end that sends it.
+    /// If set, only this side of a connection sends the value.
     pub from: Option<Side>,
 }
 
-/// Numbers of a field that only some releases know.
+/// A range of field values that exists only in some releases.
 #[derive(Clone, Copy, Debug)]
 pub struct ValueRange {
     pub min: i128,
     pub max: i128,
     pub since: Option<usize>,
     pub before: Option<usize>,
-    /// The number that stands for them elsewhere.
+    /// The substitute for releases in which these values don't exist.
     pub write: Option<i128>,
     pub loss: LossRule,
 }
@@ -275,7 +275,7 @@ impl Enumeration {
     }
 }
 
-/// The rules by which answers find their questions.
+/// Rules for matching replies to their requests (`-segue-answers`).
 #[derive(Debug)]
 pub struct Answers {
     pub question: Option<Expression>,
@@ -284,18 +284,18 @@ pub struct Answers {
     pub kind: Expression,
 }
 
-/// A part of the stream that consists of no messages.
+/// A section of the stream that isn't framed as messages (`-segue-unframed`).
 #[derive(Debug)]
 pub struct Unframed {
     pub after: Expression,
-    /// The type of the first value in it.
+    /// The type of the section's first value.
     pub first: Option<usize>,
-    /// The type of all further values. Without it, the bytes say nothing.
+    /// The type of all subsequent values. If `None`, the section is treated as opaque bytes.
     pub each: Option<usize>,
     pub until: Vec<u8>,
 }
 
-/// A field or an instance that an expression uses, with the type that it belongs to.
+/// A field or instance that an expression refers to, along with the type that it belongs to.
 pub enum Referent<'a> {
     Field(usize, usize),
     Instance(usize, &'a Expression),
@@ -306,7 +306,7 @@ impl Model {
         self.types.iter().flat_map(|kind| &kind.fields).any(|field| field.rules.is_secret)
     }
 
-    /// Finds what a path in an expression of this type can refer to. Through a switch or `_parent`, there can be several.
+    /// Resolves a path used in an expression of type `from`. A path through a switch or `_parent` can have several referents.
     pub fn resolve(&self, from: usize, names: &[String]) -> Vec<Referent<'_>> {
         let parts = |field: &Field| -> Vec<usize> {
             let part = |case: &Content| if let Content::Part(kind) = case { Some(*kind) } else { None };
@@ -338,7 +338,7 @@ impl Model {
         found
     }
 
-    /// Finds an enum by its name, from the type where it is used outwards.
+    /// Looks up an enum by name, searching outward from the scope of type `from`.
     pub fn find_enum(&self, from: usize, names: &[String]) -> Option<usize> {
         let (last, types) = names.split_last()?;
         let scope = if types.is_empty() { None } else { Some(self.find_type(from, types)?) };
@@ -349,7 +349,7 @@ impl Model {
         }
     }
 
-    /// Finds a type by its name, from the type where it is used outwards.
+    /// Looks up a type by name, searching outward from the scope of type `from`.
     pub fn find_type(&self, from: usize, names: &[String]) -> Option<usize> {
         let (first, rest) = names.split_first()?;
         let inside = |scope, name: &String| {

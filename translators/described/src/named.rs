@@ -1,11 +1,11 @@
-//! Adjusts a description that was just read.
+//! Builder-style adjustments to a freshly loaded description.
 
 use std::sync::Arc;
 
 use crate::{protocol::Described, read::intern};
 
 impl Described {
-    /// Returns the protocol under this name, by which a config refers to its file.
+    /// Renames the protocol to the name that the config uses for its description file.
     #[must_use]
     pub fn named(mut self, name: &str) -> Self {
         // Nobody else has a protocol that was just read.
@@ -15,7 +15,7 @@ impl Described {
         self
     }
 
-    /// Returns the protocol with only the interpreter, for tests and benchmarks of the fast paths.
+    /// Disables the fast paths, leaving only the interpreter, as a baseline for tests and benchmarks.
     #[doc(hidden)]
     #[must_use]
     pub fn without_fast_paths(mut self) -> Self {

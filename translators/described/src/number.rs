@@ -1,8 +1,8 @@
-//! The encodings of numbers: whole bytes, bit fields and varints.
+//! Number encodings: fixed-width values, bit fields and varints.
 
 use std::{fmt, ops::RangeInclusive};
 
-/// Size of the longest varint, which holds 64 bits.
+/// Maximum size of a varint, which is enough for 64 bits.
 pub const VARINT_BYTES_MAX: usize = 10;
 
 /// The encoding of a number on the wire.
@@ -11,7 +11,7 @@ pub struct NumberType {
     /// 1 to 8 for [`Packing::Bytes`], otherwise 0.
     pub bytes: u8,
     pub is_signed: bool,
-    /// The least significant byte, bit or group of bits comes first.
+    /// Whether the least significant byte, bit or 7-bit group comes first.
     pub is_little: bool,
     pub is_float: bool,
     pub packing: Packing,
@@ -40,7 +40,7 @@ impl NumberType {
         self.packing == Packing::Varint
     }
 
-    /// Returns the number of bits that a value can have.
+    /// Returns the width of the value in bits.
     pub fn bits(self) -> u32 {
         match self.packing {
             Packing::Bytes => 8 * u32::from(self.bytes),
@@ -54,7 +54,7 @@ impl NumberType {
         if self.is_signed { -values / 2..=values / 2 - 1 } else { 0..=values - 1 }
     }
 
-    /// Returns whether every value of the other type fits.
+    /// Returns whether this type can represent every value of `other`.
     pub fn holds(self, other: Self) -> bool {
         self.range().contains(other.range().start()) && self.range().contains(other.range().end())
     }
@@ -64,7 +64,7 @@ impl NumberType {
         if self.bytes == 4 { (value as f32).to_bits().into() } else { value.to_bits().into() }
     }
 
-    /// Encodes a number of whole bytes, followed by zeros. Returns `None` if it does not fit.
+    /// Encodes a fixed-width number into the start of a zero-padded array. Returns `None` if the value is out of range.
     pub fn encode(self, value: i128) -> Option<[u8; 8]> {
         let unused = u64::BITS - self.bits();
         let high = (value as u64) << unused;
@@ -72,7 +72,7 @@ impl NumberType {
         self.range().contains(&value).then_some(bytes)
     }
 
-    /// Encodes a varint, and returns its bytes and their number.
+    /// Encodes a varint, returning the buffer and the encoded length.
     pub fn encode_varint(self, value: u64) -> ([u8; VARINT_BYTES_MAX], usize) {
         let length = (u64::BITS - value.leading_zeros()).div_ceil(7).max(1) as usize;
         let mut bytes = [0; VARINT_BYTES_MAX];
@@ -83,7 +83,7 @@ impl NumberType {
         (bytes, length)
     }
 
-    /// Decodes a number of whole bytes from exactly that many bytes.
+    /// Decodes a fixed-width number from a slice of exactly that width.
     #[inline]
     pub fn decode(self, bytes: &[u8]) -> i128 {
         let unsigned = self.load(bytes, 0).unwrap_or_default();
@@ -95,8 +95,8 @@ impl NumberType {
         }
     }
 
-    /// Decodes a number that starts `offset` bits into `bytes`. Returns it with the offset of its end, or `None` if it does not
-    /// end there.
+    /// Decodes a number that starts `offset` bits into `bytes`. Returns the value and the bit offset of its end, or `None` if the
+    /// number is incomplete.
     pub fn read(self, bytes: &[u8], offset: usize) -> Option<(i128, usize)> {
         let mut value = 0;
         match self.packing {
@@ -124,12 +124,12 @@ impl NumberType {
         }
     }
 
-    /// Returns the significance, within its byte, of the bit at this offset of the stream.
+    /// Maps a bit offset in the stream to the bit's index within its byte, where 0 is the least significant bit.
     pub fn bit_in_byte(self, offset: usize) -> usize {
         if self.is_little { offset % 8 } else { 7 - offset % 8 }
     }
 
-    /// Returns the unsigned number of whole bytes at this offset, or `None` if the input is too short.
+    /// Reads an unsigned fixed-width number at offset `from`, or returns `None` if the input is too short.
     #[inline(always)]
     pub fn load(self, input: &[u8], from: usize) -> Option<u64> {
         match input.get(from..).and_then(<[u8]>::first_chunk) {
@@ -138,7 +138,7 @@ impl NumberType {
         }
     }
 
-    /// Does the same where less than a word is left.
+    /// Slow path of [`Self::load`], for when fewer than 8 bytes of input remain.
     #[cold]
     fn load_last(self, input: &[u8], from: usize) -> Option<u64> {
         let mut word = [0; 8];
@@ -147,7 +147,7 @@ impl NumberType {
         Some(self.of_word(word))
     }
 
-    /// Returns the unsigned number that a word starts with.
+    /// Decodes the unsigned number at the start of an 8-byte word.
     #[inline(always)]
     pub fn of_word(self, word: [u8; 8]) -> u64 {
         let surplus = 64 - 8 * u32::from(self.bytes);
@@ -157,7 +157,7 @@ impl NumberType {
         }
     }
 
-    /// Returns a word that starts with an unsigned number, or `None` if it does not fit.
+    /// Encodes an unsigned number at the start of an 8-byte word. Returns `None` if the value is out of range.
     #[inline(always)]
     pub fn store(self, value: u64) -> Option<[u8; 8]> {
         let surplus = 64 - 8 * u32::from(self.bytes);
@@ -168,7 +168,7 @@ impl NumberType {
     }
 }
 
-/// Writes the name of the type in Kaitai Struct.
+/// Formats the type as its Kaitai Struct name, such as `u4le`.
 impl fmt::Display for NumberType {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let order = if self.is_little { "le" } else { "be" };

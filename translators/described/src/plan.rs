@@ -1,5 +1,5 @@
-//! The translation of messages between two releases: a list of operations that reads the sender's form and writes the
-//! receiver's.
+//! The compiled translation between two releases: a list of operations that read a message in the sender's layout and write it in
+//! the receiver's.
 
 use crate::{
     constants::Constants,
@@ -9,46 +9,46 @@ use crate::{
     shortcut::{Length, Shortcuts},
 };
 
-/// The translation of what one end sends, between two releases.
+/// The compiled translation for one direction of a link between two releases.
 #[derive(Debug)]
 pub struct Plan {
     pub message: Piece,
-    /// The fields at the beginning of a message that the parts below need.
+    /// The fixed-offset header fields that `answers` and `unframed` depend on.
     pub head: Vec<HeadField>,
     pub answers: Option<AnswerPlan>,
-    /// The parts without frames, in the order of the description.
+    /// Plans for the unframed sections, in the order in which the description lists them.
     pub unframed: Vec<UnframedPlan>,
 }
 
-/// The translation of a message, or of a value behind one.
+/// The compiled translation of a message, or of a value in an unframed section.
 #[derive(Debug)]
 pub struct Piece {
-    /// Position of the type in the description.
+    /// Index of the type in the description.
     pub of: usize,
-    /// Its name in reports, if it has no kind.
+    /// The name used in reports when the message has no known kind.
     pub name: &'static str,
-    /// Finds its end. It changes nothing.
+    /// Operations that find the end of the message without modifying it.
     pub measure: Vec<Op>,
-    /// Does the same without operations, where that is possible.
+    /// Fast path for `measure`, available if the length can be read from a field at a fixed offset.
     pub frame: Option<Length>,
-    /// Constants for which each message is checked, also if it passes unchanged.
+    /// Constants that are verified in every message, even one that passes through unchanged.
     pub constants: Constants,
-    /// Messages that need no operations, or few.
+    /// Fast paths for message kinds that need little or no translation.
     pub shortcuts: Option<Shortcuts>,
-    /// Translates it once its end is known.
+    /// Operations that translate the message once its length is known.
     pub body: Vec<Op>,
     /// Number of slots that the operations use.
     pub slots: usize,
     /// Number of marks that the operations use.
     pub marks: usize,
-    /// The slot that holds its kind, and the enum that names it.
+    /// The slot that holds the message kind, and the index of the enum that lists the kinds.
     pub kind: Option<(Slot, usize)>,
-    /// The names of the kinds, sorted by their numbers.
+    /// Names of the message kinds, sorted by numeric value.
     pub names: Vec<(i128, &'static str)>,
 }
 
 impl Piece {
-    /// Names the kind of what was read last, whose values these slots hold.
+    /// Returns the name of a message's kind, given the slot values from reading that message.
     pub fn kind_name(&self, slots: &[i128]) -> &'static str {
         let value = self.kind.and_then(|(slot, _)| slots.get(usize::from(slot)));
         let found =
@@ -59,22 +59,22 @@ impl Piece {
 
 #[derive(Debug)]
 pub struct UnframedPlan {
-    /// True if the part follows the message. The expression uses the [`Plan::head`].
+    /// Condition, evaluated on the [`Plan::head`] fields, that is true if this unframed section follows the message.
     pub after: Expr,
     pub first: Option<Piece>,
     pub each: Option<Piece>,
 }
 
-/// A place for a value that other operations need.
+/// Index of a variable in which one operation stores a value for later operations.
 pub type Slot = u16;
 
-/// The slots of the parameter `request`: for the sender's form, and for the receiver's.
+/// The slots for the `request` parameter, in the sender's and the receiver's numbering.
 pub const REQUEST: [Slot; 2] = [0, 1];
-/// The slot of numbers that nothing needs.
+/// Scratch slot for values that are never read.
 pub const UNUSED: Slot = 2;
-/// The slot of the size or count that was written, in the expressions of [`Back::Solve`].
+/// The slot from which [`Back::Solve`] expressions read the size or count that was actually written.
 pub const RESULT: Slot = 3;
-/// The first slot that a field can have.
+/// The first slot available for fields; lower slots are reserved.
 pub const SLOT_FIRST: usize = 4;
 
 #[derive(Debug)]
@@ -84,15 +84,15 @@ pub struct HeadField {
     pub slot: Slot,
 }
 
-/// The rules by which the answers of a direction find their questions. The expressions use the [`Plan::head`].
+/// Rules for matching replies to requests in one direction. The expressions are evaluated on the [`Plan::head`] fields.
 #[derive(Debug)]
 pub struct AnswerPlan {
     pub is_question: Expr,
     pub is_answer: Expr,
-    /// `None` if answers come in the order of their questions.
+    /// The correlation ID shared by a request and its reply. `None` if replies arrive in request order.
     pub by: Option<Expr>,
     pub kind: Expr,
-    /// The kind as the receiver numbers it, once the message is translated.
+    /// The message kind after translation, in the receiver's numbering.
     pub kind_there: Expr,
 }
 
@@ -100,43 +100,43 @@ pub struct AnswerPlan {
 pub enum Op {
     /// Keeps this many bytes.
     Keep(usize),
-    /// Keeps these bytes. A message with others is malformed.
+    /// Verifies and keeps these exact bytes. Any mismatch makes the message malformed.
     Constant(Box<[u8]>),
     /// Keeps everything up to the end of the part.
     KeepRest,
     KeepSized(Expr),
-    /// Keeps this many elements of this size.
+    /// Keeps a list of fixed-size elements, given the element count and the element size.
     KeepList(Expr, usize),
-    /// Keeps a text and the zero byte behind it.
+    /// Keeps a NUL-terminated string, including the terminator.
     KeepText,
-    /// Keeps a number whose value is needed.
+    /// Keeps a number and stores its value in a slot for later operations.
     Load(Load),
-    /// Bit fields that share their bytes, and whether all of them stay the same.
+    /// A group of bit fields packed into shared bytes. The flag is true if none of them can change.
     Bits(Vec<Op>, bool),
-    /// Remembers where a text of this size begins. It is kept or omitted by the next operation.
+    /// Records the position and size of a text field in a slot. The next operation keeps or drops the text.
     Locate(Slot, Option<Expr>),
     Number(Box<Number>),
-    /// Writes bytes that the sender doesn't have. The name says of which fields.
+    /// Inserts bytes that the sender's layout lacks. The name identifies the inserted fields in reports.
     Insert(Box<[u8]>, Name),
     InsertNumber(Box<InsertNumber>),
-    /// Gives the size or the count of a field without content this value: 0 for empty, or the sender's value for null.
+    /// Sets the size or count of a field that has no content: 0 for empty, or the sender's value for null.
     SetLength(Back, Expr, Name),
-    /// Refuses a message whose new length requires this field, for which there is no value.
+    /// Refuses the message because its new length requires this field, which has no value to write.
     Unfounded(Name),
-    /// Replaces these bytes by others, which mean the same.
+    /// Replaces the sender's constant with the receiver's equivalent constant.
     Replace(Box<[u8]>, Box<[u8]>),
-    /// Reads content that the receiver doesn't have.
+    /// Consumes content that doesn't exist in the receiver's layout.
     Drop(Box<Dropped>),
-    /// Inside [`Self::Drop`]: a number, and its slot.
+    /// Inside [`Self::Drop`]: consumes a number and stores it in the slot.
     PassNumber(NumberType, Slot, Harmless),
-    /// Inside [`Self::Drop`]: everything up to the end of the part. These bytes can be omitted without a loss.
+    /// Inside [`Self::Drop`]: consumes the rest of the part. Content equal to the given default is dropped without a loss.
     PassRest(Box<[u8]>, Option<Fill>),
-    /// Inside [`Self::Drop`]: a text with a zero byte.
+    /// Inside [`Self::Drop`]: consumes a NUL-terminated string. A string equal to the given default is dropped without a loss.
     PassText(Box<[u8]>),
     If(Expr, Vec<Op>),
     Presence(Box<Presence>),
     Switch(Box<Cases>),
-    /// Refuses a message that answers no known question, because this field depends on the question.
+    /// Refuses the message unless it replies to a known request, because this field's type depends on the request.
     NeedQuestion(Name),
     Sized(Box<Sized>),
     Repeat(Box<Repeat>),
@@ -149,7 +149,7 @@ pub enum Op {
 pub enum Harmless {
     All,
     Only(i128),
-    /// Any value in the bits of `length`, and in all other bits those of `rest`.
+    /// The `length` bits may have any value; all other bits must match `rest`.
     Masked {
         length: i128,
         rest: i128,
@@ -161,11 +161,11 @@ pub enum Harmless {
 pub struct Load {
     pub number: NumberType,
     pub slot: Slot,
-    /// Something behind its own part needs the value.
+    /// Whether the value is referenced from outside its own part.
     pub is_exported: bool,
 }
 
-/// A number that both releases have, and that can change.
+/// A numeric field that exists in both releases but whose value or encoding may change.
 #[derive(Debug, PartialEq)]
 pub struct Number {
     pub read: NumberType,
@@ -177,13 +177,13 @@ pub struct Number {
     /// Written in place of a value that the receiver can't hold.
     pub default: Option<i128>,
     pub loss: LossRule,
-    /// The number is a length that [`Back::Solve`] determines.
+    /// Whether this is a length that [`Back::Solve`] computes over several passes.
     pub is_settled: bool,
     pub name: Name,
 }
 
 impl Number {
-    /// Returns whether the receiver can get another value than was sent, apart from a length.
+    /// Returns whether translation can change the value, other than by recomputing a length.
     pub fn alters(&self) -> bool {
         self.values.iter().flat_map(ValueMap::outcomes).any(|outcome| matches!(outcome, Outcome::Becomes(..)))
             || self.announced.as_ref().is_some_and(|announced| announced.write.is_some())
@@ -191,15 +191,15 @@ impl Number {
     }
 }
 
-/// Names a field in messages.
+/// A field's name as shown in errors and reports.
 pub type Name = Box<str>;
 
-/// The translation of the values of a number.
+/// Maps the sender's values of a numeric field to the receiver's.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct ValueMap {
     /// Sorted by number.
     pub values: Vec<(i128, Outcome)>,
-    /// The first and the last number of each range, and the outcome.
+    /// Inclusive value ranges, as `(min, max, outcome)`.
     pub ranges: Vec<(i128, i128, Outcome)>,
     pub passes_unknown: bool,
 }
@@ -208,12 +208,12 @@ pub struct ValueMap {
 pub enum Outcome {
     Same,
     Becomes(i128, LossRule, Name),
-    /// The receiver has nothing that stands for it.
+    /// The receiver has no equivalent for the value.
     Gone(LossRule, Name),
 }
 
 impl ValueMap {
-    /// Returns `None` for a value that nothing is said of.
+    /// Returns the outcome for `number`, or `None` if the map doesn't cover it.
     pub fn get(&self, number: i128) -> Option<&Outcome> {
         match self.values.binary_search_by_key(&number, |(number, _)| *number) {
             Ok(at) => self.values.get(at).map(|(_, outcome)| outcome),
@@ -238,11 +238,11 @@ impl ValueMap {
 /// A number that announces the sender's release.
 #[derive(Debug, PartialEq)]
 pub struct Announcement {
-    /// The first value of each release, with the release; sorted.
+    /// The lowest value that announces each release, paired with the release's index and sorted by value.
     pub releases: Vec<(i128, usize)>,
-    /// The release that the plan is for.
+    /// The sender release that the plan was compiled for.
     pub sender: usize,
-    /// The value for a receiver of another release.
+    /// The value to write instead, if the receiver runs a different release.
     pub write: Option<i128>,
 }
 
@@ -251,23 +251,24 @@ pub struct InsertNumber {
     pub write: NumberType,
     pub value: Expr,
     pub slot: Slot,
-    /// The number is a length that [`Back::Solve`] determines.
+    /// Whether this is a length that [`Back::Solve`] computes over several passes.
     pub is_settled: bool,
     pub name: Name,
 }
 
-/// The way to make the receiver's size or count of a field agree with the content that was written.
+/// Strategy for keeping a field's size or count in the receiver's layout consistent with the content actually written.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Back {
-    /// They always agree.
+    /// No fix-up is needed, because the size always matches the content.
     Free,
-    /// Patches the number of this slot, which nothing else depends on. The size is the number times `times`, plus `plus`.
+    /// Patches the length field in `slot` in place, which is safe because nothing else depends on it. The content size is
+    /// computed from the field as `value * times + plus`.
     Length { slot: Slot, number: NumberType, times: i128, plus: i128 },
-    /// Gives these slots new values, computed from [`RESULT`], unless the expression already equals the size.
+    /// Recomputes the listed slots from [`RESULT`], unless the expression already equals the size written.
     Solve(Expr, Vec<(Slot, Expr)>),
     /// Pads or trims the content.
     Fit(Box<Fit>),
-    /// Checks that this condition holds for the last element of the list, and for no other.
+    /// Checks that this condition holds for the last list element and no other.
     Last(Expr),
 }
 
@@ -276,7 +277,7 @@ pub struct Fit {
     pub size: Expr,
     pub fill: Fill,
     pub is_text: bool,
-    /// The rule for trimming bytes that are not filler.
+    /// The loss rule that applies if trimming removes more than padding.
     pub loss: LossRule,
 }
 
@@ -287,27 +288,28 @@ pub struct Dropped {
     pub name: Name,
 }
 
-/// A field that one release may have while the other has not.
+/// A conditional field that may be present for one release and absent for the other.
 #[derive(Debug, PartialEq)]
 pub struct Presence {
     pub source: Expr,
     pub target: Expr,
     pub both: Vec<Op>,
     pub dropped: Vec<Op>,
-    /// Operations for a field that was not sent: if the receiver expects it, or in any case for [`Cause::OwnLength`].
+    /// Operations to run if the field was not sent but the receiver expects it. With [`Cause::OwnLength`], they run whenever the
+    /// field was not sent.
     pub inserted: Vec<Op>,
     pub cause: Cause,
     pub name: Name,
 }
 
-/// The reason why the conditions of a field can differ between the sender and the receiver.
+/// Why a field's `if` condition can evaluate differently for the sender and the receiver.
 #[derive(Debug, PartialEq)]
 pub enum Cause {
     Content,
-    /// The receiver's condition reads a settled length.
+    /// The receiver's condition reads a length that is recomputed over several passes.
     Length,
-    /// The condition reads the field's own size or count. The field is written if it was sent; otherwise, the receiver may expect
-    /// it only if this expression is 0.
+    /// The condition reads the field's own size or count. The field is written if it was sent. If it wasn't, the receiver may
+    /// expect it only when this expression is 0.
     OwnLength(Expr),
 }
 
@@ -330,10 +332,10 @@ impl Cases {
 
 #[derive(Debug, PartialEq)]
 pub struct Sized {
-    /// `None` for a part that goes to the end of the one around it.
+    /// `None` if the part extends to the end of the enclosing part.
     pub size: Option<Expr>,
     pub back: Back,
-    /// The two releases express the size differently, so the message changes even if the content does not.
+    /// Whether the two releases express the size differently, so that the message changes even if the content does not.
     pub differs: bool,
     pub content: Vec<Op>,
     pub name: Name,
@@ -341,15 +343,15 @@ pub struct Sized {
 
 #[derive(Debug, PartialEq)]
 pub struct Repeat {
-    /// Without this and `until`, the list goes to the end of its part.
+    /// The element count. If both this and `until` are `None`, the list extends to the end of the enclosing part.
     pub count: Option<Expr>,
-    /// The condition that holds for the last element.
+    /// The condition that marks the last element.
     pub until: Option<Expr>,
     pub back: Back,
-    /// The two releases express the count differently.
+    /// Whether the two releases express the count differently.
     pub differs: bool,
     pub element: Vec<Op>,
-    /// Reads an element without a trace, for one that the receiver has nothing for.
+    /// Operations that consume an element without writing anything, used when the receiver has no equivalent for it.
     pub skip: Vec<Op>,
     pub is_dropped: bool,
     pub name: Name,
@@ -358,33 +360,33 @@ pub struct Repeat {
 #[derive(Debug, PartialEq)]
 pub struct Checksum {
     pub algorithm: ChecksumAlgorithm,
-    /// Pairs of marks, around each covered field.
+    /// The start and end marks of each covered field.
     pub over: Vec<(usize, usize)>,
     /// The slot of the checksum that was sent.
     pub source: Option<Slot>,
-    /// The slot of the checksum to write, with its form.
+    /// The slot and encoding of the checksum to write.
     pub target: Option<(Slot, NumberType)>,
 }
 
 impl Checksum {
-    /// Returns whether both releases have the checksum, so that it stays right as long as nothing changes.
+    /// Returns whether both releases have this checksum, in which case it stays valid as long as the covered bytes are unchanged.
     pub fn is_kept(&self) -> bool {
         self.source.is_some() && self.target.is_some()
     }
 }
 
-/// An expression whose fields are slots.
+/// A compiled expression, with field references resolved to slots.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Expr {
     Constant(i128),
     Slot(Slot),
-    /// `_io.eof`, of the sender's bytes.
+    /// `_io.eof`, evaluated on the input.
     AtEnd,
-    /// `_io.pos`, in the sender's bytes.
+    /// `_io.pos`, evaluated on the input.
     Read,
-    /// `_io.pos`, in the receiver's bytes.
+    /// `_io.pos`, evaluated on the output.
     Written,
-    /// The position of a text in this list, or -1.
+    /// The index of the slot's text in this list, or -1 if it isn't listed.
     TextOf(Slot, Box<[Box<[u8]>]>),
     Unary(Unary, Box<Self>),
     Binary(Operator, Box<(Self, Self)>),
@@ -400,7 +402,7 @@ impl Expr {
         if let Self::Constant(value) = self { Some(*value) } else { None }
     }
 
-    /// Returns the expression with each of its operands replaced.
+    /// Returns a copy of the expression with `operand` applied to every leaf.
     pub fn map(&self, operand: &mut impl FnMut(&Self) -> Self) -> Self {
         match self {
             Self::Unary(operator, inner) => Self::Unary(*operator, Box::new(inner.map(operand))),
@@ -431,7 +433,7 @@ impl Expr {
         slots
     }
 
-    /// Returns the slot, the factor and the addend of an expression that has at most one operator.
+    /// Matches an expression of the form `slot * factor + addend` that has at most one operator, and returns those three parts.
     pub fn linear(&self) -> Option<(Slot, i128, i128)> {
         let Self::Binary(operator, sides) = self else {
             return if let Self::Slot(slot) = self { Some((*slot, 1, 0)) } else { None };
@@ -451,13 +453,13 @@ impl Expr {
 }
 
 impl Op {
-    /// Returns whether this is padding that depends only on its position. It changes only if something before it does.
+    /// Returns whether this is alignment padding, which depends only on its position and so changes only if earlier bytes do.
     pub fn is_alignment(&self) -> bool {
         matches!(self, Self::Sized(sized) if matches!(&sized.back, Back::Fit(fit)
             if !sized.differs && fit.size.slots().is_empty() && fit.size.has(&mut |operand| *operand == Expr::Written)))
     }
 
-    /// Returns whether the operation leaves every message as it is.
+    /// Returns whether the operation leaves every message unchanged.
     pub fn is_same(&self) -> bool {
         match self {
             Self::Keep(_)
@@ -483,7 +485,7 @@ impl Op {
         }
     }
 
-    /// Returns whether this is true of the operation, or of any inside it.
+    /// Returns whether the predicate holds for this operation or any nested operation.
     pub fn has(&self, is: fn(&Self) -> bool) -> bool {
         let any = |ops: &[Self]| ops.iter().any(|op| op.has(is));
         is(self)
@@ -500,7 +502,7 @@ impl Op {
             }
     }
 
-    /// Returns whether something behind the operation's own part needs its values.
+    /// Returns whether a value read by this operation is referenced from outside its own part.
     fn is_exported(&self) -> bool {
         let any = |ops: &[Self]| ops.iter().any(Self::is_exported);
         match self {
@@ -513,7 +515,7 @@ impl Op {
         }
     }
 
-    /// Returns whether the bytes can be kept without a look at them, once their end is known.
+    /// Returns whether the operation's bytes can be copied without parsing them, once their end is known.
     pub fn is_opaque(&self) -> bool {
         self.is_same() && !self.is_exported() && !self.has(Self::is_alignment)
     }
@@ -523,7 +525,7 @@ pub fn is_same(ops: &[Op]) -> bool {
     ops.iter().all(Op::is_same)
 }
 
-/// Joins neighbouring operations, and removes empty ones.
+/// Merges adjacent operations and removes no-ops.
 pub fn tidy(ops: Vec<Op>) -> Vec<Op> {
     let mut tidied: Vec<Op> = Vec::new();
     for op in ops {
@@ -542,7 +544,7 @@ pub fn tidy(ops: Vec<Op>) -> Vec<Op> {
     tidied
 }
 
-/// Tidies the operations of a part whose end is known. What is the same up to the end is kept without a look at it.
+/// Like [`tidy`], for a part whose end is known: trailing operations that change nothing are collapsed into one unparsed copy.
 pub fn tidy_to_end(ops: Vec<Op>) -> Vec<Op> {
     let mut ops = tidy(ops);
     let mut kept = ops.iter().rposition(|op| !op.is_opaque()).map_or(0, |last| last + 1);

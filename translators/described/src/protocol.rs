@@ -1,4 +1,4 @@
-//! A description as a protocol: its releases, and the plans between them.
+//! Implements `Protocol` for a description, holding its releases and the plans between them.
 
 use std::sync::Arc;
 
@@ -14,29 +14,29 @@ use crate::{
     show,
 };
 
-/// Most releases of a description. There is a plan for each pair of them.
+/// Maximum number of releases in a description. A plan is compiled for every pair of releases.
 const RELEASES_MAX: usize = 32;
 
-/// A protocol that a file describes.
+/// A protocol defined by a Kaitai Struct description file.
 #[derive(Clone, Debug)]
 pub struct Described(pub(crate) Arc<Description>);
 
-/// A checked description with its plans.
+/// A validated description and its compiled plans.
 #[derive(Debug)]
 pub struct Description {
     pub name: &'static str,
     pub model: Model,
     releases: Vec<Release>,
-    /// Sorted by the sender's release, then the receiver's, then the side that sends.
+    /// Ordered by sender release, then receiver release, then sending side.
     pub plans: Vec<Plan>,
 }
 
 impl Described {
-    /// Reads a description. `file` names it in the diagnostics.
+    /// Parses and compiles a description. `file` is the file name to show in diagnostics.
     ///
     /// # Errors
     ///
-    /// Returns every mistake that was found, in the order of the file.
+    /// Returns all errors found, in source order.
     pub fn read(file: &str, text: &str) -> Result<Self, Vec<Diagnostic>> {
         let mut diagnostics = Diagnostics::default();
         let description =
@@ -99,7 +99,7 @@ impl Description {
         &self.releases
     }
 
-    /// Returns the position of a release, or of the one that stands in for it.
+    /// Returns the index of a release or, for an unlisted release, of the closest older one.
     pub fn position(&self, release: &Release) -> Option<usize> {
         let number =
             |release: &Release| (release.major(), release.minor(), release.patch().unwrap_or_default());
@@ -112,13 +112,13 @@ impl Description {
         })
     }
 
-    /// Returns whether messages of this side can tell its release.
+    /// Returns whether messages from this side can announce the sender's release.
     pub fn announces(&self, side: Side) -> bool {
         let announces = |op: &Op| matches!(op, Op::Number(number) if number.announced.is_some());
         self.plan(0, 0, side).message.body.iter().any(|op| op.has(announces))
     }
 
-    /// Returns whether nothing differs between two releases, in both directions.
+    /// Returns whether traffic between two releases needs no translation in either direction.
     pub fn is_same(&self, one: usize, other: usize) -> bool {
         one == other
             || Side::BOTH.into_iter().all(|side| {
@@ -128,7 +128,7 @@ impl Description {
     }
 }
 
-/// Returns whether the operations read up to the end of a part, which a message doesn't have.
+/// Returns whether the operations read to the end of the enclosing part, which is undefined for a top-level message.
 fn has_no_end(ops: &[Op]) -> bool {
     ops.iter().any(|op| match op {
         Op::KeepRest | Op::PassRest(..) | Op::Locate(_, None) => true,
@@ -194,7 +194,7 @@ impl Protocol for Described {
             .collect()
     }
 
-    /// Servers of unknown kinds may need to be refused to try again.
+    /// Always waits, because an arbitrary server may retry only after its connection is refused.
     fn waits_for_listener(&self) -> bool {
         true
     }

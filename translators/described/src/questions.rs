@@ -1,35 +1,35 @@
-//! Questions that wait for their answers.
+//! Tracks outstanding requests ("questions") so that replies can be matched to them.
 
 use std::{
     collections::{HashMap, VecDeque},
     hash::{BuildHasher, Hasher},
 };
 
-/// Most questions of one side that wait for their answers.
+/// Maximum number of outstanding requests per side.
 pub const QUESTIONS_MAX: usize = 64 << 10;
-/// Places of answered questions that may stay between the others, in addition to as many as there are others.
+/// Slack before the queue is compacted: answered entries may outnumber the outstanding ones by this many.
 const GAPS_MAX: usize = 64;
 
-/// The kind of a question: its number in the release of the end that asks, and in that of the other end.
+/// The kind of a request, as numbered by the requester's release (`asked`) and by the responder's (`received`).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Question {
     pub asked: i128,
     pub received: i128,
 }
 
-/// The questions of one side.
+/// One side's outstanding requests.
 #[derive(Debug, Default)]
 pub struct Questions {
-    /// Questions whose answers come in the same order.
+    /// Requests whose replies arrive in request order.
     in_order: VecDeque<Question>,
-    /// Questions whose answers name them, from the oldest on.
+    /// Requests whose replies carry a correlation key, oldest first.
     named: VecDeque<Named>,
-    /// Number of those that wait.
+    /// Number of entries in `named` that are still unanswered.
     waiting: usize,
-    /// The number of the first of them.
+    /// Sequence number of the first entry in `named`.
     first: u64,
-    /// Numbers of these questions, by their keys. Most stores count their questions, so that the keys ascend and are found without
-    /// this table. Then it is empty.
+    /// Maps correlation keys to sequence numbers. Most servers use increasing keys, which can be looked up directly in `named`;
+    /// the map then stays empty.
     numbers: HashMap<u64, u64, Seed>,
     is_unsorted: bool,
 }
@@ -41,24 +41,24 @@ struct Named {
     question: Question,
 }
 
-/// Keys are fields, so that this many bits tell them apart.
+/// Truncates a correlation key to 64 bits, which is lossless because no field is wider than that.
 const fn bits(key: i128) -> u64 {
     key as u64
 }
 
 impl Questions {
-    /// The seed must be unknown to the servers, so that none can choose keys that take long to find.
+    /// Creates an empty set. The hash seed must be unknown to the servers, so that they can't choose colliding keys.
     pub fn new(seed: u64) -> Self {
         Self { numbers: HashMap::with_hasher(Seed(seed)), ..Self::default() }
     }
 
-    /// Returns whether [`Self::add`] takes a question.
+    /// Returns whether [`Self::add`] would accept a request with this key.
     #[inline]
     pub fn has_room(&self, key: Option<i128>) -> bool {
         key.is_some() || self.in_order.len() < QUESTIONS_MAX
     }
 
-    /// Adds a question. Returns false if answers come in order and too many are missing.
+    /// Records a request. Returns false if replies are matched by order and too many are outstanding.
     #[inline(always)]
     pub fn add(&mut self, key: Option<i128>, question: Question) -> bool {
         if !self.has_room(key) {
@@ -79,13 +79,13 @@ impl Questions {
         true
     }
 
-    /// Returns the question that an answer belongs to.
+    /// Returns the request that a reply with this key belongs to.
     #[inline]
     pub fn get(&self, key: Option<i128>) -> Option<Question> {
         self.locate(key).map(|(_, question)| *question)
     }
 
-    /// Returns the question that an answer belongs to, and its position for [`Self::take_at`].
+    /// Returns the request that a reply with this key belongs to, along with its index for [`Self::take_at`].
     #[inline(always)]
     pub fn locate(&self, key: Option<i128>) -> Option<(usize, &Question)> {
         let Some(key) = key.map(bits) else { return self.in_order.front().map(|question| (0, question)) };
@@ -98,7 +98,7 @@ impl Questions {
         self.named.get(at).map(|named| (at, &named.question))
     }
 
-    /// Removes a question that was answered.
+    /// Removes an answered request.
     #[inline]
     pub fn take(&mut self, key: Option<i128>) {
         if let Some((at, _)) = self.locate(key) {
@@ -106,7 +106,7 @@ impl Questions {
         }
     }
 
-    /// Removes a question that was answered and [located](Self::locate).
+    /// Removes an answered request, given the index returned by [`Self::locate`].
     #[inline]
     pub fn take_at(&mut self, key: Option<i128>, at: usize) {
         let Some(key) = key.map(bits) else {
@@ -119,7 +119,7 @@ impl Questions {
         self.leave(at);
     }
 
-    /// Returns the position of the question that waits with this key.
+    /// Returns the index of the outstanding request with this key.
     fn find(&self, key: u64) -> Option<usize> {
         if self.is_unsorted {
             return self.numbers.get(&key).map(|number| (number - self.first) as usize);
@@ -132,7 +132,7 @@ impl Questions {
         self.named.get(at).filter(|named| !named.is_answered).map(|_| at)
     }
 
-    /// Leaves the place of a question empty. The first place never is.
+    /// Marks the request at index `at` as answered, then pops answered entries so that the front entry is always outstanding.
     #[inline]
     fn leave(&mut self, at: usize) {
         if at == 0
@@ -154,7 +154,7 @@ impl Questions {
         self.is_unsorted &= !self.named.is_empty();
     }
 
-    /// Prepares for a question whose key is not higher than all others.
+    /// Indexes a request whose key is out of order, switching to hash lookups and replacing any request with the same key.
     fn add_unsorted(&mut self, key: u64) {
         if !self.is_unsorted {
             self.is_unsorted = true;
@@ -168,7 +168,7 @@ impl Questions {
         }
     }
 
-    /// Writes the table anew.
+    /// Rebuilds the `numbers` map from the outstanding requests.
     fn number(&mut self) {
         self.numbers.clear();
         let waiting = (self.first..).zip(&self.named).filter(|(_, named)| !named.is_answered);
@@ -192,10 +192,10 @@ impl Questions {
     }
 }
 
-/// Number of keys in a block, as a power of two.
+/// Base-2 logarithm of the number of consecutive keys that hash to one block.
 const BLOCK_BITS: u32 = 12;
 
-/// Makes hashes of keys, which are numbers.
+/// A seeded `BuildHasher` for integer keys.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Seed(pub u64);
 
@@ -223,8 +223,8 @@ impl Hasher for KeyHasher {
         bytes.iter().for_each(|byte| self.write_u64(u64::from(*byte)));
     }
 
-    /// Keys mostly follow each other. Neighbours get neighbouring places, so that few of them have to be fetched from memory. Where
-    /// each block of neighbours stands depends on the seed.
+    /// Keys are mostly sequential, so adjacent keys hash to adjacent buckets to reduce cache misses. The seed determines where
+    /// each block of adjacent keys lands.
     #[inline]
     fn write_u64(&mut self, key: u64) {
         let mixed = (key >> BLOCK_BITS) ^ self.hash ^ self.seed;
@@ -258,7 +258,7 @@ mod tests {
         assert!(!questions.add(None, question(7)));
     }
 
-    /// A question can wait while many others are answered.
+    /// One request can stay outstanding while many later ones are answered.
     #[test]
     fn answered_questions_take_no_room() {
         let mut questions = Questions::new(7);

@@ -1,4 +1,5 @@
-//! Reads the values of a message from the description itself, not by the operations that translate. Tests compare the two.
+//! Decodes a message by interpreting the description directly, independently of the compiled plan. Tests check the two
+//! implementations against each other.
 
 use segue_core::Side;
 
@@ -13,7 +14,7 @@ use crate::{
     value::Value,
 };
 
-/// The parameters of a message.
+/// Values for the description's top-level `params`.
 #[derive(Clone, Copy)]
 pub struct Parameters {
     /// The number of the release in the description.
@@ -22,7 +23,7 @@ pub struct Parameters {
     pub request: i128,
 }
 
-/// Reads a message, or a value of another type that stands alone in the stream.
+/// Decodes a message, or a top-level value from an unframed section.
 pub fn read_value(
     model: &Model,
     kind: usize,
@@ -41,7 +42,7 @@ struct Reader<'a> {
     data: &'a [u8],
     parameters: Parameters,
     hides_secrets: bool,
-    /// The parts around the present place, from the message inwards.
+    /// Stack of the enclosing parts, outermost first.
     scopes: Vec<Scope>,
     remarks: Vec<Remark>,
 }
@@ -51,13 +52,13 @@ struct Scope {
     fields: Vec<(String, Value)>,
 }
 
-/// The bytes that are left of a part.
+/// The unread bytes of a part.
 #[derive(Clone, Copy)]
 struct Range {
     /// The start of the part.
     first: usize,
     begin: usize,
-    /// Bits of the byte at `begin` that were read.
+    /// Number of bits already read from the byte at `begin`.
     bits: usize,
     end: usize,
 }
@@ -141,7 +142,7 @@ impl<'a> Reader<'a> {
         Ok(Some(Value::List(values)))
     }
 
-    /// Returns `None` if the `type` has no case for what is there.
+    /// Reads one element of a field. Returns `None` if the field is unsized and no case of its switched `type` matches.
     fn element(&mut self, field: &'a Field, range: &mut Range) -> Read<Option<Value>> {
         let mut content = &field.content;
         while let Content::Switch(switch) = content {
@@ -237,7 +238,7 @@ impl<'a> Reader<'a> {
         self.value_in(expression, self.scopes.len().saturating_sub(1), range)
     }
 
-    /// Returns the value of an expression as the part at this depth sees it.
+    /// Evaluates an expression in the scope of the part at `depth`.
     fn value_in(&self, expression: &Expression, depth: usize, range: Range) -> Read<Value> {
         let number = |part: &Expression| match self.value_in(part, depth, range)? {
             Value::Number(number) | Value::Named(number, _) => Ok(number),
@@ -318,7 +319,7 @@ impl<'a> Reader<'a> {
     }
 }
 
-/// Compares two values as Kaitai does: a value of an enum by its number.
+/// Compares two values using Kaitai's semantics, where enum values compare by number.
 fn same(one: &Value, other: &Value) -> bool {
     match (one, other) {
         (Value::Number(one) | Value::Named(one, _), Value::Number(other) | Value::Named(other, _)) => {

@@ -1,7 +1,8 @@
-//! Translates messages whose kind tells all differences.
+//! A fast path for messages whose translation is fully determined by their kind.
 //!
-//! Most do: a field has become wider, or there is a new one, or another number stands for a kind. For such a kind of message,
-//! the operations of a plan become a short list of steps. Whatever the steps can't decide is left to the operations.
+//! This covers most messages: typically a field has been widened or added, or the kind has been renumbered. For each such kind,
+//! the plan's operations are specialized into a short list of steps. Anything that the steps can't handle falls back to the plan
+//! interpreter.
 
 use bytes::BytesMut;
 
@@ -16,22 +17,22 @@ use crate::{
     template::Template,
 };
 
-/// The translation of one kind of message.
+/// The specialized translation for one message kind.
 #[derive(Debug)]
 pub struct Recipe {
-    /// Names the kind in reports.
+    /// The name of the message kind, for reports.
     pub name: &'static str,
     steps: Vec<Step>,
     template: Option<Template>,
-    /// Number of bytes by which a message usually grows.
+    /// Typical number of bytes by which translation grows a message.
     growth: usize,
 }
 
-/// Known values of a message, by their slots.
+/// Field values that are known in advance, as `(slot, value)` pairs.
 pub type Known = [(Slot, i128)];
 
 impl Recipe {
-    /// Returns the recipe for messages that hold these values, if there can be one.
+    /// Builds the recipe for messages with the `known` values, or returns `None` if the operations can't be specialized.
     pub fn of(frame: shortcut::Length, body: &[Op], known: &Known, name: &'static str) -> Option<Self> {
         let mut writer =
             Writer { known, needed: Vec::new(), aliases: Vec::new(), joined: Vec::new(), covered: None };
@@ -55,7 +56,7 @@ impl Recipe {
         Some(Self { name, template: Template::of(&steps, frame), steps, growth })
     }
 
-    /// Writes a whole message as [`steps::write`] does.
+    /// Translates a complete message; see [`steps::write`].
     #[inline(always)]
     pub fn write(
         &self,
@@ -76,7 +77,7 @@ impl Recipe {
     }
 }
 
-/// Returns the value of an expression that these values decide.
+/// Evaluates an expression, if the `known` values are enough to determine its result.
 pub fn constant(expression: &Expr, known: &Known) -> Option<i128> {
     match expression {
         Expr::Constant(value) => Some(*value),
@@ -95,7 +96,7 @@ pub fn constant(expression: &Expr, known: &Known) -> Option<i128> {
     }
 }
 
-/// Returns the values below 64 that stay as they are, as bits.
+/// Returns a bitmask of the values from 0 to 63 that the map leaves unchanged.
 pub fn unchanged_values(values: &ValueMap) -> u64 {
     let is_same = |value: &u32| match values.get(i128::from(*value)) {
         Some(outcome) => *outcome == Outcome::Same,
@@ -104,21 +105,21 @@ pub fn unchanged_values(values: &ValueMap) -> u64 {
     (0..u64::BITS).filter(is_same).fold(0, |bits, value| bits | 1 << value)
 }
 
-/// Follows the operations for messages that hold the known values.
+/// Lowers a plan's operations to steps, for messages with the `known` values.
 struct Writer<'a> {
     known: &'a Known,
-    /// The numbers that sizes, counts and checksums need. Their positions are the registers.
+    /// Slots needed for sizes, counts and checksums. A slot's index in this list is its register.
     needed: Vec<Slot>,
-    /// Slots of the receiver's numbers, each with that of the sender's, which has the same value.
+    /// Pairs of a receiver slot and the sender slot that holds the same value.
     aliases: Vec<(Slot, Slot)>,
-    /// Marks with nothing between them.
+    /// Pairs of adjacent marks, with no bytes between them.
     joined: Vec<(usize, usize)>,
-    /// The marks around what the checksum covers.
+    /// The start and end marks of the checksummed range.
     covered: Option<(usize, usize)>,
 }
 
 impl Writer<'_> {
-    /// Finds the numbers that other operations need.
+    /// Collects the slots whose values are read by other operations.
     fn find_needed(&mut self, ops: &[Op]) {
         for op in ops {
             match op {
@@ -159,12 +160,12 @@ impl Writer<'_> {
         }
     }
 
-    /// Returns the slot of the sender's number whose value this slot has.
+    /// Returns the sender slot that `slot` aliases, or `slot` itself.
     fn sender_of(&self, slot: Slot) -> Slot {
         self.aliases.iter().find(|(target, _)| *target == slot).map_or(slot, |(_, source)| *source)
     }
 
-    /// Returns the register of a number that something needs.
+    /// Returns the register assigned to a slot, if its value is needed.
     fn register(&self, slot: Slot) -> Option<Register> {
         let slot = self.sender_of(slot);
         self.needed.iter().position(|needed| *needed == slot).filter(|at| *at < REGISTERS_MAX)
@@ -175,7 +176,7 @@ impl Writer<'_> {
         Some(Length { register: self.register(slot)?, plus: i64::try_from(plus).ok()? })
     }
 
-    /// Adds the steps for a number that stays as it is.
+    /// Emits the steps for a number that is copied unchanged.
     fn load(&self, number: NumberType, slot: Slot, steps: &mut Vec<Step>) -> Option<()> {
         match self.register(slot) {
             None => {}
@@ -186,7 +187,7 @@ impl Writer<'_> {
         Some(())
     }
 
-    /// Follows the operations. Returns `None` at one that the steps have no word for.
+    /// Lowers operations to steps. Returns `None` if an operation has no equivalent step.
     fn follow(&mut self, ops: &[Op], steps: &mut Vec<Step>) -> Option<()> {
         let mut mark_before = None;
         for op in ops {
@@ -343,7 +344,7 @@ impl Writer<'_> {
         Some(())
     }
 
-    /// Joins neighbouring copies, and removes marks that no checksum needs.
+    /// Merges adjacent copies and removes marks that no checksum uses.
     fn tidy(&self, steps: Vec<Step>) -> Vec<Step> {
         let mut tidied: Vec<Step> = Vec::new();
         for step in steps {
@@ -388,7 +389,7 @@ impl Writer<'_> {
     }
 }
 
-/// Replaces steps that often follow each other by a single one.
+/// Fuses common sequences of steps into single steps.
 fn join(steps: Vec<Step>) -> Vec<Step> {
     let mut joined = Vec::new();
     for step in steps {
@@ -422,7 +423,7 @@ fn write(bytes: &[u8], steps: &mut Vec<Step>) {
     steps.extend(bytes.chunks(WORD_BYTES).map(|part| Step::Write(steps::word(part, 0), part.len())));
 }
 
-/// Adds steps that compare the next bytes with a constant. Other bytes are left to the operations, which report them.
+/// Emits steps that compare the next bytes with a constant. A mismatch falls back to the plan interpreter, which reports it.
 fn demand(constant: &[u8], steps: &mut Vec<Step>) {
     for (word, part) in constant.chunks(WORD_BYTES).enumerate() {
         let number = NumberType::unsigned(part.len() as u8, true);
@@ -431,7 +432,7 @@ fn demand(constant: &[u8], steps: &mut Vec<Step>) {
     }
 }
 
-/// Returns whether a step always reads something.
+/// Returns whether a step always consumes input.
 fn reads(step: &Step) -> bool {
     match step {
         Step::Copy(bytes) | Step::Skip(bytes) => *bytes > 0,

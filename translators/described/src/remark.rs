@@ -4,12 +4,12 @@ use std::fmt;
 
 use crate::{checksum::digest_of, model::Field, value::Value};
 
-/// A fact about a message that its values do not show.
+/// A finding about a decoded message that isn't visible in its field values.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Remark {
-    /// The field holds another checksum than the content has.
+    /// The checksum in this field doesn't match the content.
     WrongChecksum { field: String, sent: u64, computed: u64 },
-    /// The part in this field has bytes behind those that its type describes.
+    /// This field has trailing bytes that its type doesn't describe.
     Undescribed { field: String, bytes: Vec<u8> },
 }
 

@@ -1,8 +1,9 @@
 //! Translates the messages of one connection.
 //!
-//! A message goes through three steps. The plan of the sender's own release finds its end. The plan for the pair then looks at
-//! what has arrived. If that indicates that the message stays as it is, it passes, however much of it is still to come. Otherwise
-//! the session waits for the whole message and writes it in the receiver's form.
+//! Each message is handled in three steps. First, the sender's own layout is used to find the message's length. Next, the plan
+//! for the release pair inspects the bytes received so far; if they show that the message needs no changes, it is streamed
+//! through without waiting for the rest. Otherwise, the session buffers the whole message and rewrites it in the receiver's
+//! layout.
 
 use std::sync::Arc;
 
@@ -23,14 +24,14 @@ use crate::{
     unframed::Unframed,
 };
 
-/// Unchanged bytes up to this number are copied to what else is sent. More keep their own buffer.
+/// Unchanged data up to this size is copied into the shared output buffer. Anything larger is forwarded in its own buffer.
 const COPIED_BYTES_MAX: usize = 4 << 10;
 
 pub struct DescribedSession {
     description: Arc<Description>,
     hints: Hints,
     limits: Limits,
-    /// Messages that an operator lets pass unchanged.
+    /// Message kinds for which the operator has disabled translation.
     without_rules: Vec<String>,
     state: State,
     refuse_early: Option<Box<Refusal>>,
@@ -42,43 +43,43 @@ pub struct DescribedSession {
 enum State {
     /// Nothing has been sent yet.
     New,
-    /// The relay has been asked for the servers at the two ends.
+    /// Waiting for the relay to identify the servers at both ends.
     Asked,
     Translating,
     Spliced,
 }
 
-/// Knowledge about the server at one end.
+/// What is known about the server at one end of the link.
 #[derive(Clone, Copy, Default)]
 struct End {
-    /// Position of the server's release in the description.
+    /// Index of the server's release in the description.
     release: Option<usize>,
-    /// The operator has set the release.
+    /// Whether the operator configured the release.
     is_fixed: bool,
-    /// The wire has reported the release.
+    /// Whether the server has announced its release on this link.
     is_learned: bool,
 }
 
-/// The stream from one side.
+/// State for one direction of the connection.
 #[derive(Default)]
 struct Direction {
-    /// Bytes that were taken.
+    /// Total number of bytes consumed.
     taken: u64,
-    /// The next message can't be judged before this many bytes are there.
+    /// Minimum number of buffered bytes before the next message can be processed.
     needed: usize,
-    /// The rest of an unchanged message.
+    /// Remaining bytes of a message that is being forwarded unchanged.
     passing: usize,
-    /// The rest of a message that is omitted.
+    /// Remaining bytes of a message that is being dropped.
     leaving_out: usize,
-    /// A part without frames, which begins behind that.
+    /// The unframed section that follows the current message, if any.
     unframed: Option<Unframed>,
-    /// Apart from the other fields, which are needed for each message and so stand close together.
+    /// Boxed so that the other fields, which are accessed for every message, stay close together in memory.
     memories: Box<Memories>,
     questions: Questions,
 }
 
 impl Direction {
-    /// Returns the translation of what comes next.
+    /// Returns the compiled translation for the next item in the stream: a message or an unframed value.
     fn piece<'a>(&self, plan: &'a Plan) -> &'a Piece {
         let part = match &self.unframed {
             Some(Unframed::Values { at, is_first: true }) => plan.unframed[*at].first.as_ref(),
@@ -182,7 +183,8 @@ impl DescribedSession {
         Ok(Flow::More)
     }
 
-    /// Passes the rest of an unchanged message, or a part without frames. Returns false if there is none.
+    /// Forwards or drops the rest of the current message, or forwards opaque unframed bytes. Returns false if there is nothing of
+    /// the kind to do.
     fn pass_rest(&mut self, from: Side, input: &mut BytesMut, out: &mut Effects) -> bool {
         let direction = &mut self.directions[index(from)];
         if direction.leaving_out > 0 {
@@ -208,8 +210,8 @@ impl DescribedSession {
         true
     }
 
-    /// Takes the next messages whose beginnings tell what becomes of them, together with the rest of an unchanged one before them.
-    /// Returns false if there is none.
+    /// Fast path: forwards the rest of the current unchanged message, then handles as many following messages as can be decided
+    /// from their headers. Returns false if it made no progress.
     fn take_shortcuts(&mut self, from: Side, input: &mut BytesMut, out: &mut Effects) -> bool {
         let Some([sender, receiver]) = self.pair(from) else { return false };
         let Some(shortcuts) = &self.description.plan(sender, receiver, from).message.shortcuts else {
@@ -285,7 +287,7 @@ impl DescribedSession {
         true
     }
 
-    /// Takes the next message. Returns false if more of it must be there.
+    /// Processes the next message. Returns false if more input is needed.
     fn take_message(
         &mut self,
         from: Side,
@@ -417,8 +419,8 @@ impl DescribedSession {
         Ok(judged)
     }
 
-    /// Judges a message while a release is unknown. It may tell its sender's, or be the same for all releases that the
-    /// servers can have.
+    /// Processes a message while the release at either end is still unknown. This succeeds only if the message announces its
+    /// sender's release, or is unchanged for every possible pair of releases.
     fn judge_undecided(&mut self, from: Side, input: &[u8]) -> Result<Judged, FaultKind> {
         let description = &self.description;
         let all = 0..description.releases().len();
@@ -484,12 +486,12 @@ impl DescribedSession {
 // === the releases of the two ends ===
 
 impl DescribedSession {
-    /// Returns the sender's release and that whose form the receiver gets, if both are known.
+    /// Returns the sender's release and the receiver's target release, if both are known.
     fn pair(&self, from: Side) -> Option<[usize; 2]> {
         Some([self.ends[index(from)].release?, self.target(from.other())?])
     }
 
-    /// Returns the release whose form this side gets.
+    /// Returns the release whose format is sent to this side.
     fn target(&self, side: Side) -> Option<usize> {
         let own = self.ends[index(side)].release?;
         match &self.hints.mode {
@@ -498,7 +500,7 @@ impl DescribedSession {
         }
     }
 
-    /// Decides on the link, if both releases are known.
+    /// Reports the verdict for the link once both releases are known.
     fn decide(&mut self, out: &mut Effects) {
         if self.hints.mode == Mode::Off {
             out.note(Note::Decided { verdict: Verdict::Same, target: None });
@@ -512,7 +514,7 @@ impl DescribedSession {
         self.splice_if_same(out);
     }
 
-    /// Returns whether nothing can differ on the link, if both releases are known.
+    /// Returns whether the link needs no translation in either direction, or `None` if a release is still unknown.
     fn is_same(&self) -> Option<bool> {
         let mut is_same = true;
         for side in Side::BOTH {
@@ -522,8 +524,8 @@ impl DescribedSession {
         Some(is_same)
     }
 
-    /// Lets the link pass without the session if nothing can differ. A server that has not announced its release yet may have
-    /// another one than was known.
+    /// Splices the link if it needs no translation. Waits for any server that has yet to announce its release, since it may
+    /// differ from the expected one.
     fn splice_if_same(&mut self, out: &mut Effects) {
         let is_certain = Side::BOTH.into_iter().all(|side| {
             let end = self.ends[index(side)];
@@ -539,7 +541,7 @@ impl DescribedSession {
         out.push(Effect::Splice);
     }
 
-    /// Notes what a server has reported of its release.
+    /// Records the release that a server has announced.
     fn learn(&mut self, side: Side, release: usize, out: &mut Effects) {
         let end = &mut self.ends[index(side)];
         if !end.is_learned && !end.is_fixed {
@@ -549,7 +551,7 @@ impl DescribedSession {
     }
 }
 
-/// Sends the next bytes of the input on as they are.
+/// Forwards the next `bytes` bytes of input unchanged.
 fn pass(from: Side, bytes: usize, input: &mut BytesMut, out: &mut Effects) {
     if bytes <= COPIED_BYTES_MAX {
         out.send_slice(from.other(), &input[..bytes]);

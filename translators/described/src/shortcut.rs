@@ -1,7 +1,7 @@
-//! Finds the end and the kind of a message by numbers at fixed places.
+//! A fast path that reads a message's kind and length from fixed offsets.
 //!
-//! Most protocols begin each message with its kind and its length. Where that is so, no operation has to be carried out for a
-//! message that no difference touches, and few for one whose differences have fixed places, too.
+//! Most protocols start every message with its kind and length. For those, a message that is the same in both releases bypasses
+//! the plan interpreter entirely, and one whose differences are at fixed offsets needs only a few steps.
 
 use crate::{
     constants::Constants,
@@ -13,22 +13,22 @@ use crate::{
     recipe::{Known, Recipe, constant, unchanged_values},
 };
 
-/// Largest kind that has an entry in a table.
+/// Highest message kind that gets an entry in the lookup table.
 const KINDS_MAX: usize = 4 << 10;
-/// Most numbers on which it may depend that a message stays as it is.
+/// Maximum number of fields that the fast path checks to confirm that a message is unchanged.
 const GUARDS_MAX: usize = 2;
 
-/// A message whose length follows from a number in it.
+/// Describes how to compute a message's length from a length field at a fixed offset.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Length {
-    /// Place of the number in the message.
+    /// Offset of the length field in the message.
     offset: usize,
     number: NumberType,
-    /// Bytes of the message that the number does not count.
+    /// Number of message bytes that the length field doesn't include.
     plus: usize,
-    /// Beginning of the part whose size the number tells.
+    /// Offset of the part that the length field measures.
     begin: usize,
-    /// Number of bytes behind this part.
+    /// Number of bytes that follow the measured part.
     behind: usize,
 }
 
@@ -37,7 +37,7 @@ impl Length {
         Self { offset, number, plus, begin, behind }
     }
 
-    /// Returns the frame of a message, from the operations that find its end.
+    /// Derives the framing from the operations that measure a message, if they are simple enough.
     pub fn of(measure: &[Op]) -> Option<Self> {
         let mut bytes = 0;
         let mut loads: Vec<(Slot, usize, NumberType)> = Vec::new();
@@ -63,7 +63,7 @@ impl Length {
         Some(Self::new(offset, number, plus + bytes, begin, bytes - begin))
     }
 
-    /// Returns the length of the message, or how many bytes must be there to know it.
+    /// Returns the length of the message or, as `Err`, the number of bytes needed to determine it.
     #[inline]
     pub fn read(&self, input: &[u8]) -> Result<usize, usize> {
         let end = self.offset + usize::from(self.number.bytes);
@@ -72,19 +72,19 @@ impl Length {
     }
 }
 
-/// The shortcuts for messages, by their kinds.
+/// A table of fast paths, indexed by message kind.
 #[derive(Debug)]
 pub struct Shortcuts {
     length: Length,
-    /// Constants of every message.
+    /// Constants that every message must contain.
     constants: Constants,
     kind: At,
-    /// The number that an answer has in common with its question.
+    /// The correlation key shared by a request and its reply.
     key: Option<At>,
     kinds: Vec<Kind>,
 }
 
-/// A number at a fixed place.
+/// A numeric field at a fixed offset.
 #[derive(Clone, Copy, Debug)]
 struct At {
     offset: usize,
@@ -101,17 +101,18 @@ impl At {
 #[derive(Debug, Default)]
 pub struct Kind {
     pub is_answer: bool,
-    /// The operations may refuse an answer without a question, and so must look at it.
+    /// Whether a reply with no matching request must go to the plan interpreter, which may refuse it.
     needs_question: bool,
-    /// The values that the session remembers if a message of this kind is a question.
+    /// The entry to record for reply matching, if messages of this kind are requests.
     pub question: Option<Question>,
     /// The slot of the parameter `request` that the translation depends on.
     request: Slot,
-    /// The values of this slot that have shortcuts of their own. They stand apart, so that few bytes have to be read to find one.
+    /// Values of the `request` slot that have their own shortcut. They are stored separately from the shortcuts so that a lookup
+    /// touches little memory.
     requests: Vec<i128>,
-    /// These shortcuts, in the same order.
+    /// The shortcut for each entry of `requests`.
     of_requests: Vec<Shortcut>,
-    /// The shortcut for all other values.
+    /// The shortcut for any value not listed in `requests`.
     other: Shortcut,
 }
 
@@ -119,30 +120,30 @@ pub struct Kind {
 // A tag of its own is faster to read than one that is hidden in a field.
 #[repr(u8)]
 pub enum Shortcut {
-    /// The operations of the plan must look at the message.
+    /// No fast path applies, so the plan interpreter must process the message.
     #[default]
     None,
-    /// The message stays as it is if all these numbers do, and if its constants are right.
+    /// The message passes through unchanged, provided that the guards hold.
     Unchanged(Guards),
     Recipe(Recipe),
 }
 
 #[derive(Debug)]
 pub struct Guards {
-    /// Stored in place and not on the heap, because memory that is seldom read is slow.
+    /// Stored inline rather than on the heap, to avoid a cache miss.
     numbers: [Option<Guard>; GUARDS_MAX],
-    /// Constants that only these messages have.
+    /// Constants specific to this message kind.
     constants: Constants,
 }
 
 #[derive(Debug)]
 pub struct Guard {
     at: At,
-    /// The values that stay as they are. The bits are for the values from 0 to 63.
+    /// Bitmask of the values from 0 to 63 that need no translation.
     values: u64,
 }
 
-/// The beginning of a message.
+/// The header information of a message: its kind, correlation key and length.
 pub struct Head<'a> {
     pub kind: &'a Kind,
     pub key: Option<i128>,
@@ -150,7 +151,7 @@ pub struct Head<'a> {
 }
 
 impl Shortcuts {
-    /// Returns the shortcuts through the operations of a plan. `head` are the numbers with fixed places.
+    /// Derives the fast paths from a plan's operations. `head` lists the numeric fields at fixed offsets.
     pub fn of(
         length: Length,
         constants: &Constants,
@@ -194,8 +195,8 @@ impl Shortcuts {
         Some(Self { length, constants: constants.clone(), kind: at, key, kinds })
     }
 
-    /// Returns what is known of a message by its beginning, if there is a shortcut. Wrong constants are left to the operations,
-    /// which report them.
+    /// Reads the message header, or returns `None` if no fast path applies. A constant mismatch is left to the plan interpreter,
+    /// which reports it.
     #[inline]
     pub fn get(&self, input: &[u8]) -> Option<Head<'_>> {
         if !self.constants.hold(input) {
@@ -209,7 +210,7 @@ impl Shortcuts {
         Some(Head { kind, key, length: self.length.read(input).ok()? })
     }
 
-    /// Returns whether these numbers of a message stay as they are, and its constants are right.
+    /// Returns whether the guarded fields of a message need no translation and its constants match.
     #[inline]
     pub fn passes(&self, guards: &Guards, input: &[u8], length: usize) -> bool {
         let end = length - self.length.behind;
@@ -260,7 +261,7 @@ impl Kind {
         Some(found)
     }
 
-    /// Returns the shortcut for a message that answers this question.
+    /// Returns the shortcut for this kind of message, given the request that it replies to, if any.
     #[inline]
     pub fn shortcut(&self, question: Option<&Question>) -> &Shortcut {
         if self.needs_question && question.is_none() {
@@ -279,7 +280,8 @@ impl Kind {
     }
 }
 
-/// Finds the place of the kind. Returns with it the receiver's slot, and how the values change, if they can.
+/// Locates the field that holds the message kind. If kinds can be remapped, also returns the receiver's slot and the value
+/// mapping.
 fn find_kind(body: &[Op], kind: Slot) -> Option<(At, Option<(Slot, &ValueMap)>)> {
     let mut offset = 0;
     for op in body {
@@ -308,7 +310,7 @@ fn find_kind(body: &[Op], kind: Slot) -> Option<(At, Option<(Slot, &ValueMap)>)>
     None
 }
 
-/// Returns whether messages with these values can be refused because they answer no question.
+/// Returns whether a message with the `known` values can be refused for not matching any request.
 fn needs_question(ops: &[Op], known: &Known) -> bool {
     ops.iter().any(|op| {
         let chosen = match op {
@@ -323,7 +325,7 @@ fn needs_question(ops: &[Op], known: &Known) -> bool {
     })
 }
 
-/// Finds the values of the parameter `request` that the operations tell apart.
+/// Collects the values of the `request` parameter that the operations switch on.
 fn find_requests(ops: &[Op], known: &Known, found: &mut Vec<(Slot, i128)>) {
     for op in ops {
         match op {
@@ -341,20 +343,21 @@ fn find_requests(ops: &[Op], known: &Known, found: &mut Vec<(Slot, i128)>) {
     }
 }
 
-/// Looks for the numbers on which it depends that a message stays as it is.
+/// Finds the fields whose values determine whether a message passes through unchanged.
 struct GuardFinder<'a> {
     known: &'a Known,
     length: Length,
-    /// Constants for which every message is checked already.
+    /// Constants that are already checked for every message.
     constants: &'a Constants,
-    /// Place where the next operation reads, as long as it is the same in all messages.
+    /// Offset at which the next operation reads, or `None` once the offset varies between messages.
     offset: Option<usize>,
     guards: Vec<Guard>,
     own_constants: Vec<(usize, Box<[u8]>)>,
 }
 
 impl GuardFinder<'_> {
-    /// Returns `None` if messages with these values can change in another way.
+    /// Returns the guards for messages with the `known` values, or `None` if such messages can change in ways that guards can't
+    /// detect.
     fn find((length, constants): (Length, &Constants), body: &[Op], known: &Known) -> Option<Guards> {
         let (guards, own_constants) = (Vec::new(), Vec::new());
         let mut found = GuardFinder { known, length, constants, offset: Some(0), guards, own_constants };

@@ -1,4 +1,4 @@
-//! Describes for a person what a pair of releases does to each message.
+//! Produces a human-readable summary of how each message is translated between two releases.
 
 use std::fmt;
 
@@ -11,12 +11,12 @@ use crate::{
     protocol::{Described, Description},
 };
 
-/// A kind of message, and what becomes of it between two releases.
+/// A message kind and how it is translated between two releases.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ShownMessage {
-    /// The value of the enum that tells the kinds apart, or the name of the protocol if there is none.
+    /// The enum name of the message kind, or the protocol's name if it has no kinds.
     pub name: String,
-    /// The ends whose messages are treated so.
+    /// The sending sides to which these changes apply.
     pub from: Vec<Side>,
     /// Empty for a message that passes unchanged.
     pub changes: Vec<ShownChange>,
@@ -27,9 +27,9 @@ pub struct ShownMessage {
 pub struct ShownChange {
     /// Describes the difference: "adds `priority` of `write`".
     pub what: String,
-    /// The possible loss, and whether an operator must allow it.
+    /// The kind of loss that the change can cause, and its grade, which determines whether the operator must allow it.
     pub loss: Option<(&'static str, Grade)>,
-    /// The link is refused if the message has such content.
+    /// Whether the link is refused if a message contains the affected content.
     pub is_refused: bool,
 }
 
@@ -44,8 +44,8 @@ impl fmt::Display for ShownChange {
     }
 }
 
-/// Describes what becomes of each kind of message that a node of `from` sends to a node of `to`. `None` if the description
-/// knows nothing of one of the releases.
+/// Describes how each kind of message is translated from release `from` to release `to`. Returns `None` if the description
+/// doesn't cover one of the releases.
 #[must_use]
 pub fn show(protocol: &Described, from: &Release, to: &Release) -> Option<Vec<ShownMessage>> {
     let description = &*protocol.0;
@@ -93,10 +93,10 @@ fn kinds(
 /// Collects the changes to one kind of message.
 struct Walk<'a> {
     description: &'a Description,
-    /// The slot of the kind, and its value.
+    /// The slot that holds the message kind, and the kind being described.
     kind: Option<(Slot, i128)>,
     changes: Vec<ShownChange>,
-    /// The message is omitted.
+    /// Set once the whole message is known to be dropped, which stops the walk.
     is_over: bool,
     /// Number of operations so far that can change the size of the message.
     resizes: usize,
@@ -263,7 +263,7 @@ impl Walk<'_> {
         }
     }
 
-    /// Names another value of the enum that this one belongs to.
+    /// Returns the display name of `value` in the enum that the qualified name `from` belongs to.
     fn value_name(&self, from: &str, value: i128) -> String {
         let owner = from.trim_matches('`').split("::").next().unwrap_or_default();
         let named = self.description.model.enums.iter().find(|known| known.name == owner);

@@ -1,29 +1,30 @@
-//! Carries out the steps of a recipe.
+//! Executes the steps of a recipe.
 //!
-//! Numbers and short copies are moved as words and blocks of a fixed size, because most of them take less time than the way to a
-//! routine that copies any number of bytes.
+//! Numbers and short byte ranges are copied as fixed-size words and blocks, which is usually faster than calling a
+//! variable-length `memcpy`.
 
 use bytes::BytesMut;
 
 use crate::{checksum::checksum, model::ChecksumAlgorithm, number::NumberType};
 
-/// Size of a word. What it has too much is written over by what follows.
+/// Size of a word. Whole words are always written; any excess bytes are overwritten by the next write.
 pub const WORD_BYTES: usize = 8;
-/// Most numbers that other steps need.
+/// Maximum number of values that steps can store for later steps.
 pub const REGISTERS_MAX: usize = 8;
-/// Short copies are made as blocks of these sizes. What a block has too much is written over, too.
+/// Block size for short copies. As with words, any excess bytes are overwritten by the next write.
 const SHORT_BYTES: usize = 32;
 const LONGER_BYTES: usize = 64;
-/// Room in the output for words and blocks.
+/// Spare bytes kept at the end of the output so that whole words and blocks can be written.
 const ROOM_BYTES: usize = 128;
-/// Most room that is made at once for short messages.
+/// Maximum number of output bytes zero-filled at once for short messages.
 const ROOM_BYTES_MAX: usize = 4 << 10;
-/// Size beyond which a message is long.
+/// Messages above this size count as long: they skip the template and are appended to the output instead of written into
+/// pre-filled space.
 pub const LONG_BYTES: usize = 512;
-/// Most memory that is reserved for messages behind the present one.
+/// Maximum output capacity reserved in advance for subsequent messages.
 const RESERVED_BYTES_MAX: usize = 64 << 10;
 
-/// The place of a number that other steps need.
+/// Index of a variable in which one step stores a number for later steps.
 pub type Register = usize;
 
 #[derive(Debug, PartialEq)]
@@ -31,60 +32,64 @@ pub enum Step {
     /// Copies this many bytes.
     Copy(usize),
     CopySized(Length),
-    /// Copies as many elements of this size as the number says.
+    /// Copies a list of elements of the given size, taking the element count from the register.
     CopyList(Register, u64),
     /// Copies everything up to the end of the part.
     CopyRest,
-    /// Writes the first bytes of a word.
+    /// Writes the given number of bytes from the start of the word.
     Write([u8; WORD_BYTES], usize),
-    /// Writes these first bytes of a word in place of as many others.
+    /// Replaces the given number of input bytes with as many bytes from the start of the word.
     Replace([u8; WORD_BYTES], usize),
     Skip(usize),
-    /// Omits a number, which must have this value: nothing else can be omitted without a loss.
+    /// Drops a number, which must have the given value because dropping any other would be a loss.
     Expect(NumberType, u64),
-    /// Looks at a number that stands so many bytes further on. Its value must be one of these. The bits are for the values from 0
-    /// to 63.
+    /// Checks that the number at the given offset ahead has an allowed value. The last field is a bitmask of the allowed values
+    /// from 0 to 63.
     Check(usize, NumberType, u64),
-    /// Compares the bytes that stand so many further on with a constant. Both are taken as a number.
+    /// Checks that the bytes at the given offset ahead, read as a number, equal a constant.
     Demand(usize, NumberType, u64),
-    /// Reads a number that other steps need, and that stands so many bytes further on. A later step copies it.
+    /// Loads the number at the given offset ahead into a register without consuming it. A later step copies it.
     Read(usize, NumberType, Register),
-    /// Does the same with a number that comes next, and copies it.
+    /// Loads the next number into a register and copies it to the output.
     Load(NumberType, Register),
-    /// Reads a number, and copies as many bytes as it says, and some more. The number itself is the first of them.
+    /// Copies a length-prefixed field: loads the prefix into a register, then copies `prefix + addend` bytes, starting with the
+    /// prefix itself.
     CopyCounted(NumberType, Register, i64),
-    /// Writes a number in another form.
+    /// Converts a number from the first encoding to the second.
     Number(NumberType, NumberType, Option<Register>),
-    /// Carries out the steps this many times, or up to the end of the part.
+    /// Repeats the steps as many times as the register specifies or, without a register, until the end of the part.
     List(Option<Register>, Vec<Step>),
     Part(Box<Part>),
-    /// Remembers where the content of the checksum begins (0) or ends (1): so many bytes further on.
+    /// Records a boundary of the checksummed range at the given offset ahead. The second field is 0 for the start and 1 for the
+    /// end.
     Mark(usize, usize),
     Checksum(ChecksumAlgorithm, Option<Register>, Option<(Register, NumberType)>),
-    /// The checksum comes next. Its content ends before it.
+    /// Verifies and recomputes a checksum that immediately follows the bytes it covers.
     Sum(ChecksumAlgorithm, NumberType),
 }
 
-/// A part that has a size.
+/// A size-delimited part of a message.
 #[derive(Debug, PartialEq)]
 pub struct Part {
-    /// `None` for a part that goes to the end of the one around it.
+    /// `None` if the part extends to the end of the enclosing part.
     pub length: Option<Length>,
     pub steps: Vec<Step>,
-    /// The number that holds the size, and what the size has in addition.
+    /// The length field to patch: its register, its encoding, and the number of bytes in the part that it doesn't count.
     pub back: Option<(Register, NumberType, i64)>,
 }
 
-/// A number of bytes that follows from a number in the message.
+/// A byte count computed as a register's value plus a constant.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Length {
     pub register: Register,
     pub plus: i64,
 }
 
-/// Writes a whole message, which the input begins with, to this place in the output. Behind the place, the output has nothing of
-/// use, before or afterwards. Returns the end of what was written, or `None` if the operations of the plan must do it. That is
-/// the case for a message that stays as it is, too.
+/// Translates the complete message at the start of `input`, writing it to `out` at offset `begin`. Anything in `out` past the
+/// written bytes is scratch space.
+///
+/// Returns the end offset of the output, or `None` if the plan interpreter must handle the message, which includes the case that
+/// it is unchanged.
 pub fn write(
     steps: &[Step],
     input: &[u8],
@@ -106,8 +111,8 @@ pub fn write(
     (end.at == bytes && run.is_changed && end.to <= output_bytes_max).then_some(end.to)
 }
 
-/// Makes room behind `begin` for a message of `bytes`, with which an input of `input_bytes` begins. `growth` is what such a message
-/// usually grows by.
+/// Ensures that `out` has space after `begin` for a message of `bytes` bytes. `input_bytes` is the total buffered input,
+/// including that message, and `growth` is how much such a message typically grows.
 #[inline(always)]
 pub fn make_room(out: &mut BytesMut, begin: usize, input_bytes: usize, bytes: usize, growth: usize) {
     if out.len() < begin + bytes.min(LONG_BYTES) + ROOM_BYTES {
@@ -132,44 +137,45 @@ fn extend(out: &mut BytesMut, input_bytes: usize, bytes: usize, growth: usize) {
 }
 
 struct Run<'a> {
-    /// The message, and perhaps later ones.
+    /// The current message, possibly followed by later ones.
     input: &'a [u8],
-    /// The output, and room behind it.
+    /// The output, followed by scratch space.
     out: &'a mut BytesMut,
-    /// Most bytes that the output may grow to.
+    /// Maximum size of the output, in bytes.
     output_bytes_max: usize,
     values: [u64; REGISTERS_MAX],
-    /// Places of the numbers in the output.
+    /// Output offset of each register's number.
     spots: [usize; REGISTERS_MAX],
-    /// Places in the input and in the output.
+    /// Start and end of the checksummed range, each as an input offset and an output offset.
     marks: [(usize, usize); 2],
     is_changed: bool,
 }
 
-/// The progress of the steps. [`Run`] does not contain it, so that it stays in the processor's registers.
+/// The current input and output positions. They are kept outside [`Run`] so that they can stay in CPU registers.
 #[derive(Clone, Copy)]
 struct Place {
-    /// The next byte of the input.
+    /// Offset of the next input byte.
     at: usize,
-    /// The end of the present part.
+    /// Input offset at which the current part ends.
     end: usize,
-    /// The place in the output that the next byte gets.
+    /// Offset of the next output byte.
     to: usize,
 }
 
 impl Place {
-    /// Returns whether the part has this many bytes more.
+    /// Returns `Some` if at least `bytes` bytes remain in the current part.
     #[inline(always)]
     fn has(&self, bytes: usize) -> Option<()> {
         (bytes <= self.end - self.at).then_some(())
     }
 }
 
-/// Result of [`Run::follow_inner`] if a step can't be carried out.
+/// Sentinel value that [`Run::follow_inner`] returns when a step fails.
 const FAILED: usize = usize::MAX;
 
 impl Run<'_> {
-    /// Follows the steps of a part or an element. Returns [`Place::at`] and [`Place::to`]: more would not fit into registers.
+    /// Runs the steps of a part or list element. Returns only [`Place::at`] and [`Place::to`], so that the result fits in CPU
+    /// registers.
     #[inline(never)]
     fn follow_inner(&mut self, steps: &[Step], at: usize, end: usize, to: usize) -> (usize, usize) {
         self.follow(steps, Place { at, end, to }).map_or((FAILED, 0), |place| (place.at, place.to))
@@ -331,7 +337,7 @@ impl Run<'_> {
         usize::try_from(self.value(length.register).checked_add_signed(length.plus)?).ok()
     }
 
-    /// Returns the number that stands so many bytes further on.
+    /// Reads the number `offset` bytes ahead of the current position, without consuming it.
     #[inline(always)]
     fn read(&self, place: &Place, offset: usize, number: NumberType) -> Option<u64> {
         place.has(offset + usize::from(number.bytes))?;
@@ -397,7 +403,7 @@ impl Run<'_> {
         self.make_room(to + bytes)
     }
 
-    /// Writes the first bytes of a word, which the sender did not send there.
+    /// Writes the first `bytes` bytes of `word` and marks the message as changed.
     #[inline(always)]
     fn put(&mut self, place: &mut Place, word: [u8; WORD_BYTES], bytes: usize) -> Option<()> {
         self.is_changed = true;
@@ -423,7 +429,7 @@ impl Run<'_> {
         Some(())
     }
 
-    /// Writes another value in place of a number that is in the output already.
+    /// Overwrites a number that has already been written to the output.
     #[inline(always)]
     fn patch(&mut self, register: Register, number: NumberType, value: u64) -> Option<()> {
         let spot = self.spots[register % REGISTERS_MAX];
@@ -444,7 +450,7 @@ pub fn can_change(steps: &[Step]) -> bool {
     })
 }
 
-/// Returns what a message grows by if each of its lists has one element.
+/// Returns how many bytes a message grows by, assuming one element per list.
 pub fn growth(steps: &[Step]) -> i64 {
     let of = |step: &Step| match step {
         Step::Write(_, bytes) => *bytes as i64,
@@ -458,7 +464,7 @@ pub fn growth(steps: &[Step]) -> i64 {
     steps.iter().map(of).sum()
 }
 
-/// Returns the bytes from this place on. Behind the end of the input stand zeros.
+/// Returns the word at offset `from`, zero-padded if it extends past the end of the input.
 #[inline(always)]
 pub fn word(input: &[u8], from: usize) -> [u8; WORD_BYTES] {
     let mut word = [0; WORD_BYTES];

@@ -1,15 +1,15 @@
-//! Reasons for which a message is not translated.
+//! Reasons why translation of a message can stop early.
 
 use segue_core::Loss;
 
 /// The reason why a message was not translated.
 #[derive(Debug, PartialEq)]
 pub enum Stop {
-    /// The message must be there up to this byte.
+    /// More input is needed, up to this offset in the message.
     Incomplete(usize),
-    /// The receiver has nothing that stands for this element or message. The loss is noted.
+    /// The receiver has no equivalent for this element or message. The loss has already been recorded.
     Gone,
-    /// The sender has this release.
+    /// The sender announced this release, which differs from the one the plan was compiled for.
     Learned(usize),
     Failed(Box<Failure>),
 }
@@ -17,12 +17,12 @@ pub enum Stop {
 #[derive(Debug, PartialEq)]
 pub enum Failure {
     Malformed(String),
-    /// The receiver can't hold this, and the description does not say what to do. The remedy completes it.
+    /// The receiver can't represent `what`, and the description has no rule for it. `mend` suggests how to add one.
     Refused {
         what: String,
         mend: &'static str,
     },
-    /// The receiver can't hold this, and the operator allows no loss.
+    /// The receiver can't represent the content, and the operator's policy forbids losses.
     Loss(Loss),
     TooLarge {
         what: &'static str,
@@ -48,7 +48,7 @@ pub fn refused<T>(what: impl Into<String>, mend: &'static str) -> Result<T, Stop
     Err(refusal(what, mend))
 }
 
-/// Advice for a description that does not mention content that the receiver can't hold.
+/// Suggested fixes for a description that has no rule for content that the receiver can't represent.
 pub mod mend {
     pub const LEAVE_OUT: &str = "if it may be omitted, add `-segue-loss` or `-segue-omit` there; a value of an enum can also have `-segue-as`";
     pub const UNKNOWN: &str = "add the value to the enum, or `-segue-unknown: pass` to the field";

@@ -1,8 +1,9 @@
-//! Translates short messages of the most common build without following steps.
+//! The fastest path, which translates short messages of the most common shape without interpreting steps.
 //!
-//! Such a message begins with fields at fixed places, one of which is its length. A list of data with their sizes may follow, and
-//! a checksum may end it. Choosing each next step would take longer than all that these steps do, so the fields are moved as a
-//! few words, and the rest has an order of its own. Whatever a template can't do is left to the steps.
+//! Such a message starts with fixed-offset fields, including its length, optionally followed by a list of length-prefixed items
+//! and a trailing checksum. For these messages, dispatching the steps costs more than executing them, so a template moves the
+//! fixed fields as a few words and handles the rest in a hard-coded order. Anything that a template can't handle falls back to
+//! the steps.
 
 use crate::{
     checksum::checksum,
@@ -12,41 +13,41 @@ use crate::{
     steps::{Part, Register, Step, WORD_BYTES, word},
 };
 
-/// Most bytes of the fields at fixed places, for the sender and for the receiver.
+/// Maximum total size of the fixed-offset fields, in both the input and the output.
 const FIXED_BYTES_MAX: usize = 32;
-/// These fields, with room for a word that begins at any place among them.
+/// The fixed-offset fields, plus enough slack to access a whole word starting at any of their bytes.
 type Window = [u8; FIXED_BYTES_MAX + WORD_BYTES];
-/// Data up to this size are copied as a block. What it has too much is written over by what follows.
+/// Data up to this size is copied as one fixed-size block. Any excess bytes are overwritten by the next write.
 const BLOCK_BYTES: usize = 64;
 
 #[derive(Debug)]
 pub struct Template {
     fields: Fields,
     list: Option<List>,
-    /// The length in the output, and the number of bytes before the end of its part that it does not count.
+    /// The length field in the output, and how many bytes before the end of its part it doesn't count.
     length: (Field, i64),
-    /// The checksum at the end, which covers all before it.
+    /// The trailing checksum, which covers everything before it.
     sum: Option<(ChecksumAlgorithm, NumberType)>,
 }
 
-/// The fields at fixed places.
+/// The fixed-offset fields at the start of a message.
 #[derive(Debug, Default)]
 struct Fields {
-    /// Their size in the input and in the output.
+    /// Total size of the fields in the input; `written` is their size in the output.
     read: usize,
     written: usize,
-    /// Words of the input that must have their constants.
+    /// Input words that must match their constants.
     demands: Vec<Word>,
-    /// Numbers of the input, each with the values that it may have, as in [`Step::Check`].
+    /// Input fields to validate, each with a bitmask of allowed values as in [`Step::Check`].
     checks: Vec<(Field, u64)>,
-    /// Words for places in the output, in ascending order. Each is written over the rest of the one before.
+    /// Words to write, by ascending output offset. Each word overwrites the excess bytes of the previous one.
     moves: Vec<(usize, Word)>,
-    /// Numbers that other steps need, with their places in the input and in the output.
+    /// Numbers needed by later steps, with their input field and output offset.
     registers: Vec<(Register, Field, usize)>,
     is_changed: bool,
 }
 
-/// Some bytes of a word in the input, and a constant.
+/// A masked word of the input, paired with a constant to compare it with or merge into it.
 #[derive(Clone, Copy, Debug)]
 struct Word {
     at: usize,
@@ -60,20 +61,20 @@ struct Field {
     number: NumberType,
 }
 
-/// A list whose elements are data with their size, and behind them a field that only one release has.
+/// A list whose elements consist of length-prefixed data followed by a field that only one release has.
 #[derive(Debug)]
 struct List {
-    /// `None` for a list that goes to the end of the part.
+    /// The element count, or `None` if the list extends to the end of the part.
     count: Option<Field>,
     size: NumberType,
-    /// Bytes of an element that its size does not count.
+    /// Number of bytes to copy per element in addition to the value of its length prefix.
     plus: u64,
     skipped: usize,
     added: ([u8; WORD_BYTES], usize),
 }
 
 impl Template {
-    /// Returns the template that does the same as these steps, for messages with this frame.
+    /// Builds a template equivalent to `steps` for messages with this framing, if the steps have a supported shape.
     pub fn of(steps: &[Step], frame: Length) -> Option<Self> {
         let mut fields = Fields::default();
         let (part, sum) = match fields.follow(steps)? {
@@ -101,8 +102,8 @@ impl Template {
         (fields.read.max(fields.written) <= FIXED_BYTES_MAX).then_some(Self { fields, list, length, sum })
     }
 
-    /// Writes the message of `bytes` that the input begins with, and returns its size in the output. Returns `None` if the steps
-    /// must do it, such as near the end of the input or of the output.
+    /// Translates the message of `bytes` bytes at the start of `input`, and returns its output size. Returns `None` to fall back
+    /// to the steps, for example near the end of the input or output buffer.
     #[inline(always)]
     pub fn write(&self, input: &[u8], bytes: usize, out: &mut [u8]) -> Option<usize> {
         let window: &Window = input.first_chunk()?;
@@ -131,7 +132,7 @@ impl Template {
 }
 
 impl Fields {
-    /// Takes the first steps, as long as they have fixed places. Returns the others.
+    /// Absorbs the leading steps that operate at fixed offsets, and returns the remaining steps.
     fn follow<'a>(&mut self, mut steps: &'a [Step]) -> Option<&'a [Step]> {
         while let [step, rest @ ..] = steps {
             match *step {
@@ -205,7 +206,7 @@ impl Fields {
         self.demands.push(Word { at: self.read + offset, mask, constant: u64::from_le_bytes(word) & mask });
     }
 
-    /// Gives a number another size. The bytes that only one of the two forms has are zeros.
+    /// Widens or narrows a number. Added bytes are zero, and removed bytes must be zero.
     fn resize(&mut self, read: NumberType, write: NumberType) {
         let common = read.bytes.min(write.bytes);
         let (surplus, missing) = (usize::from(read.bytes - common), usize::from(write.bytes - common));
@@ -226,7 +227,7 @@ impl Fields {
         self.registers.push((register, Field { at: self.read + offset, number }, self.written + offset));
     }
 
-    /// Returns a number in the input, and its place in the output.
+    /// Returns the input field and the output offset of a register's number.
     fn register(&self, wanted: Register) -> Option<(Field, usize)> {
         let found = self.registers.iter().rfind(|(register, ..)| *register == wanted);
         found.map(|(_, field, spot)| (*field, *spot))
@@ -255,7 +256,7 @@ impl Field {
         self.number.of_word(word_at(input, self.at))
     }
 
-    /// Writes the number between bytes that stay. Returns `None` if the value does not fit.
+    /// Writes the number without touching the surrounding bytes. Returns `None` if the value does not fit.
     #[inline(always)]
     fn write(self, value: u64, out: &mut Window) -> Option<()> {
         let word = self.number.store(value)?;
@@ -285,7 +286,8 @@ impl List {
         Some(Self { count, size, plus: plus.try_into().ok()?, skipped, added })
     }
 
-    /// Writes the elements, from these places in the input and in the output on. Returns the places behind them.
+    /// Translates the list elements, starting at input offset `at` and output offset `to`. Returns both offsets after the last
+    /// element.
     #[inline(always)]
     fn write(
         &self,
@@ -307,7 +309,7 @@ impl List {
     }
 }
 
-/// Copies bytes of the input, and returns the place behind them in the output.
+/// Copies `bytes` bytes from the input to the output, and returns the new output offset.
 #[inline(always)]
 fn copy(input: &[u8], at: usize, bytes: usize, out: &mut [u8], to: usize) -> Option<usize> {
     let (from, place) = (input.get(at..)?, out.get_mut(to..)?);
@@ -318,7 +320,7 @@ fn copy(input: &[u8], at: usize, bytes: usize, out: &mut [u8], to: usize) -> Opt
     Some(to + bytes)
 }
 
-/// Returns the mask of the first bytes of a word, of which there is at least one.
+/// Returns a mask for the first `bytes` bytes of a word. `bytes` must be at least 1.
 fn mask_of(bytes: usize) -> u64 {
     u64::MAX >> (8 * (WORD_BYTES - bytes))
 }
@@ -355,7 +357,7 @@ mod tests {
         number.store(value as u64).unwrap()[..number.bytes.into()].to_vec()
     }
 
-    /// Steps, and bytes that they take.
+    /// A sequence of steps and matching input bytes.
     type Piece = (Vec<Step>, Vec<u8>);
 
     fn field() -> impl Strategy<Value = Piece> {
@@ -384,7 +386,7 @@ mod tests {
         })
     }
 
-    /// Returns what follows the fields: data alone, or a list with or without a count.
+    /// Generates the part after the fixed fields: plain data, or a list with or without a count.
     fn tail() -> impl Strategy<Value = Piece> {
         (vec(vec(any::<u8>(), 0..80), 0..3), 0..3, any::<bool>()).prop_map(|(all, kind, adds)| {
             let (size, skipped) = (number(2, true), if adds { 0 } else { 3 });

@@ -1,15 +1,15 @@
-//! Parts of a stream that consist of no messages.
+//! Handles sections of a stream that aren't framed as messages.
 
 use crate::model::Model;
 
-/// A part without frames that has begun.
+/// State of an unframed section that is in progress.
 #[derive(Debug)]
 pub enum Unframed {
-    /// Bytes that pass unchanged up to a mark.
+    /// Opaque bytes, forwarded unchanged until the end marker.
     Bytes(Search),
-    /// Typed values. The mark stands where the next one would begin.
+    /// A sequence of typed values, terminated by an end marker in place of the next value.
     Values {
-        /// The position of the part in the description.
+        /// Index of the unframed section in the description.
         at: usize,
         is_first: bool,
     },
@@ -25,18 +25,18 @@ impl Unframed {
     }
 }
 
-/// Looks for a mark in a stream that comes in pieces.
+/// Searches for an end marker in a stream that arrives in chunks.
 #[derive(Debug)]
 pub struct Search {
     mark: Vec<u8>,
-    /// Distance that a window can move on, by its last byte.
+    /// Boyer-Moore-Horspool shift table, indexed by the last byte of the search window.
     skips: Box<[usize; 256]>,
-    /// The last bytes that were seen, which can be the beginning of the mark.
+    /// Trailing bytes of the previous input, which may be the start of the marker.
     tail: Vec<u8>,
 }
 
 impl Search {
-    /// The mark must not be empty.
+    /// Starts a search for `mark`, which must not be empty.
     pub fn new(mark: &[u8]) -> Self {
         let mut skips = Box::new([mark.len().max(1); 256]);
         for (at, byte) in mark.iter().enumerate().take(mark.len().saturating_sub(1)) {
@@ -45,7 +45,7 @@ impl Search {
         Self { mark: mark.to_vec(), skips, tail: Vec::new() }
     }
 
-    /// Returns the number of bytes up to the end of the mark, or `None` if all of them belong to the part.
+    /// Searches the next chunk. Returns the offset just past the marker, or `None` if the marker doesn't end in this chunk.
     pub fn end(&mut self, bytes: &[u8]) -> Option<usize> {
         let kept = self.mark.len().saturating_sub(1);
         // The mark can have begun in an earlier piece.

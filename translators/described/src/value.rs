@@ -1,28 +1,28 @@
-//! Values of messages, for people and programs.
+//! Decoded message values, with text and JSON output.
 
 use std::fmt::{self, Write as _};
 
-/// A value of a message.
+/// A decoded message, or one of its fields.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Value {
     Number(i128),
-    /// A number with the name that its enum has for it.
+    /// An enum value: the number and its name.
     Named(i128, &'static str),
     Fraction(f64),
     Text(String),
     Bytes(Vec<u8>),
     List(Vec<Self>),
-    /// A value that nobody may see. Neither the text nor the JSON shows it.
+    /// A secret value, redacted in both text and JSON output.
     Secret(Box<Self>),
-    /// Fields in their order.
+    /// The named fields of a nested type, in wire order.
     Part(Vec<(String, Self)>),
 }
 
-/// Most bytes of a value that are shown to a person.
+/// Maximum number of bytes of a value shown in text output.
 const SHOWN_BYTES_MAX: usize = 32;
 
 impl Value {
-    /// Returns the field of a part.
+    /// Returns the named field, if this value is a [`Self::Part`].
     #[must_use]
     pub fn get(&self, field: &str) -> Option<&Self> {
         match self {
@@ -31,7 +31,7 @@ impl Value {
         }
     }
 
-    /// Returns whether the value, or one inside it, is named by an enum.
+    /// Returns whether this value, or any nested field, is a known enum value.
     pub(crate) fn has_name(&self) -> bool {
         match self {
             Self::Part(fields) => fields.iter().any(|(_, value)| value.has_name()),
@@ -39,7 +39,7 @@ impl Value {
         }
     }
 
-    /// Returns the value to compute with, also of a secret.
+    /// Unwraps a secret so that expressions can use its value. Other values are returned as is.
     pub(crate) fn revealed(&self) -> &Self {
         match self {
             Self::Secret(value) => value,
@@ -47,7 +47,7 @@ impl Value {
         }
     }
 
-    /// Returns the value as JSON. Bytes are written as hexadecimal digits, and values of enums by their names.
+    /// Serializes the value as JSON, with bytes as hex strings and enum values as their names.
     #[must_use]
     pub fn to_json(&self) -> String {
         let mut json = String::new();
@@ -106,7 +106,7 @@ fn write_text(json: &mut String, text: &str) {
     json.push('"');
 }
 
-/// Shows the value in one line, with long bytes and texts cut.
+/// Formats the value on one line, truncating long byte strings and text.
 impl fmt::Display for Value {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let cut = |bytes: usize| {

@@ -1,12 +1,13 @@
-//! Reads YAML into a tree whose nodes know their place in the file.
+//! Parses YAML into a tree of nodes annotated with source locations.
 //!
-//! Scalars keep the text that the file has, because `0x10` and `16` mean the same to Kaitai, and `"16"` does not.
+//! Scalars keep their source text and quoting, because Kaitai treats `0x10` and `16` as the same value but `"16"` as a different
+//! one.
 
 use saphyr_parser::{Event, Parser, ScalarStyle, Span};
 
 use crate::diagnostic::{Diagnostics, Place};
 
-/// Deepest nesting of lists and maps in a file.
+/// Maximum nesting depth of lists and maps in a file.
 const DEPTH_MAX: usize = 64;
 
 #[derive(Clone, Debug)]
@@ -19,7 +20,7 @@ pub struct Node {
 pub enum Value {
     Scalar {
         text: String,
-        /// True for a text in quotes, which is never a number.
+        /// Whether the scalar was quoted. A quoted scalar is never a number.
         is_quoted: bool,
     },
     List(Vec<Node>),
@@ -60,7 +61,7 @@ impl Node {
     }
 }
 
-/// A list or map that is not complete yet.
+/// A list or map that is still being parsed.
 enum Open {
     List(Place, Vec<Node>),
     Map(Place, Vec<Entry>, Option<(String, Place)>),
@@ -137,7 +138,7 @@ pub fn read(text: &str, diagnostics: &mut Diagnostics) -> Option<Node> {
     root
 }
 
-/// Takes a key, or the value of the last key.
+/// Adds a node to a map under construction, either as the next key or as the value of the pending key.
 fn add_to_map(
     entries: &mut Vec<Entry>,
     key: &mut Option<(String, Place)>,

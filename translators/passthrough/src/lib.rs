@@ -1,6 +1,6 @@
-//! The protocol `passthrough`, for any TCP protocol whose releases understand each other, such as etcd's.
+//! The `passthrough` protocol, for any TCP protocol whose releases are wire-compatible, such as etcd's.
 //!
-//! Passthrough never inspects a byte, not even the first one, so that either end may send first.
+//! It never inspects the traffic, not even the first byte, so either end may send first.
 
 #![cfg_attr(
     not(test),

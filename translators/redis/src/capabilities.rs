@@ -1,4 +1,4 @@
-//! What a server of Redis's kind can do because of its configuration, and what a replica loses that can't.
+//! Configuration-dependent capabilities of Redis-compatible servers, and the losses that occur when a replica lacks them.
 
 use segue_core::{Capability, Fact, Loss, Module, Reply, Untold};
 
@@ -10,17 +10,17 @@ pub const MODULES: &str = "modules";
 
 const ASK_CLUSTER: &[&str] = &["INFO", "cluster"];
 
-/// A capability, and what its absence means.
+/// A capability, and the consequences of a replica lacking it.
 pub struct Entry {
     pub asked: Capability,
-    /// Tells whether a replica is known to lack something that its master has. Their link is then rewritten, even between equal
-    /// releases.
+    /// Returns whether the replica is known to lack something that its master has. If so, their link is rewritten even if both
+    /// run the same release.
     is_missing: fn(&Configuration) -> bool,
-    /// Losses that this causes, which no release of the replica would prevent.
+    /// Kinds of loss caused by lacking the capability, regardless of the replica's release.
     losses: &'static [&'static str],
 }
 
-/// All capabilities. One that only forbids some forms of commands is a condition of their rules:
+/// All capabilities. If a capability only rules out certain command forms, the rules for those commands check it with
 /// `configuration.replica.has(NAME)`.
 pub static CAPABILITIES: [Entry; 3] = [
     Entry {
@@ -66,7 +66,7 @@ pub static CAPABILITIES: [Entry; 3] = [
     },
 ];
 
-/// Returns what a server is asked for.
+/// Returns the capabilities that the sidecar probes servers for.
 pub fn asked() -> Vec<&'static Capability> {
     CAPABILITIES.iter().map(|entry| &entry.asked).collect()
 }
@@ -76,12 +76,12 @@ pub fn lacks_anything(configuration: &Configuration) -> bool {
     CAPABILITIES.iter().any(|entry| (entry.is_missing)(configuration))
 }
 
-/// Returns whether a receiver's configuration causes this loss, so that no release would hold the content.
+/// Returns whether this loss is caused by the receiver's configuration, so that a different release wouldn't avoid it.
 pub fn causes(configuration: &Configuration, loss: &Loss) -> bool {
     CAPABILITIES.iter().any(|entry| entry.losses.contains(&loss.kind) && (entry.is_missing)(configuration))
 }
 
-/// Returns what a server reports that has this many databases, or these modules.
+/// Builds the capabilities of a server with the given number of databases and modules.
 #[cfg(test)]
 pub fn told(databases: impl Into<Option<u64>>, modules: Option<&[(&str, u64)]>) -> segue_core::Capabilities {
     let module = |&(name, version): &(&str, u64)| Module { name: name.to_owned(), version };
@@ -96,7 +96,7 @@ fn is_in_cluster(answers: &[Option<Reply>]) -> Option<Fact> {
 }
 
 fn databases(answers: &[Option<Reply>]) -> Option<Fact> {
-    /// The value of a setting. The inner one is `None` if the server has no such setting.
+    /// Parses a `CONFIG GET` reply. Returns `Some(None)` if the server has no such setting.
     fn setting(answer: Option<&Option<Reply>>) -> Option<Option<u64>> {
         match answer?.as_ref()?.list()? {
             [_, value, ..] => value.number().map(Some),
@@ -127,7 +127,7 @@ fn modules(answers: &[Option<Reply>]) -> Option<Fact> {
     answers.first()?.as_ref()?.list()?.iter().map(module).collect::<Option<_>>().map(Fact::Modules)
 }
 
-/// Reads the answer to `INFO modules`. Before Redis 6.0, it is empty.
+/// Parses the reply to `INFO modules`, which is empty before Redis 6.0.
 fn modules_in_info(answer: &Reply) -> Option<Fact> {
     let info = answer.text()?;
     if !info.lines().any(|line| line.trim_end() == "# Modules") {

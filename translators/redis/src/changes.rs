@@ -1,4 +1,4 @@
-//! The differences between two releases, described for a person, from the same tables that the rewriters use.
+//! Generates a human-readable list of the differences between two releases, from the same tables that the rewriters use.
 
 use segue_core::{Change, Grade, LossKind, Part, Release, Verdict};
 
@@ -8,7 +8,7 @@ use crate::{
     rules::{MISSING_KEY, Rule, are_scripts_sent, commands, names},
 };
 
-/// Kinds of losses that no command of the receiving release can show.
+/// Kinds of loss that aren't visible through any command of the receiving release.
 const BOOKKEEPING: &[&str] =
     &["shard-message", "stream-counters", "stream-consumer-active-time", "stream-idempotence"];
 

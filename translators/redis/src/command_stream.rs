@@ -22,9 +22,9 @@ use crate::{
 const REPLICA: Side = Side::Dialer;
 const PING: &[u8] = b"*1\r\n$4\r\nPING\r\n";
 
-/// Rewrites the stream and maps the offsets of both ends.
+/// Rewrites the command stream and maps between master and replica offsets.
 ///
-/// Padding stands before the command that it pads, because a replica counts blank lines only when the next
+/// Padding is written before the command that it pads, because a replica counts blank lines toward its offset only when the next
 /// command runs.
 pub struct CommandStream {
     rules: Rules,
@@ -33,55 +33,55 @@ pub struct CommandStream {
     policy: LossPolicy,
     identity: ReplicationIdentity,
     map: OffsetMap,
-    /// The replica's offset behind the last command. It does not count the blank lines that follow until another
-    /// command runs.
+    /// The replica's offset after the last command. It excludes trailing blank lines, which count only once another command runs.
     applied: u64,
     reader: CommandReader,
     in_transaction: bool,
-    /// The database that was selected on this link.
+    /// The database currently selected on this link.
     db: Option<u64>,
-    /// The next command would make the offsets differ, and the replica still replicates under the master's
-    /// replication ID.
+    /// Whether the next command would make the offsets diverge while the replica still uses the master's replication ID.
     diverging: bool,
-    /// Content of this stream was omitted.
+    /// Whether any data has been dropped from this stream.
     lost: bool,
-    /// The first loss has not been saved yet.
+    /// Whether the first data loss still has to be recorded in the saved state.
     loss_unsaved: bool,
-    /// The replica lacks keys that it could have. As long as this is saved, its next link begins with a full sync.
+    /// Whether the replica is missing keys that it could hold. While the saved state says so, its next link starts with a full
+    /// sync.
     lacks_keys: bool,
-    /// Bytes appended since the whole map was saved.
+    /// Number of bytes appended to the journal since the whole offset map was last saved.
     journal_bytes: usize,
-    /// The stream continues that of an earlier link, which has judged the scripts that the master sends by their hashes.
+    /// Whether this stream resumes an earlier link. The master may then refer by hash to scripts that only the earlier link has
+    /// checked.
     is_resumed: bool,
-    /// The next command runs such a script.
+    /// Whether the next command calls, by hash, a script that this link hasn't checked.
     needs_script: bool,
-    /// The output of one call, kept back until the state that it relies on is saved.
+    /// The output of one call, held back until the state that it depends on has been saved.
     output: Effects,
 }
 
-/// The replication ID that the replica uses.
+/// The replication ID under which the replica receives the stream.
 ///
-/// Equal offsets of one ID mean equal data to everyone who compares them: the master, a sub-replica, a server
-/// without a sidecar. So a replica replicates under the master's ID only as long as its offset has never differed.
-/// Before it first does, the stream gets an ID of its own.
+/// The master, sub-replicas and servers without a sidecar all assume that equal offsets under the same ID mean equal data. A
+/// replica may therefore use the master's ID only as long as its offset has never diverged from the master's. Before the first
+/// divergence, the stream is given a separate ID.
 #[derive(Debug)]
 pub struct ReplicationIdentity {
     /// The replication ID of the master.
     pub master_replid: String,
     pub follower: String,
-    /// The replication ID that only this replica uses.
+    /// A separate replication ID used only by this replica, if it has one.
     pub own_replid: Option<String>,
-    /// The replica's previous own stream, until the replica has acknowledged something of this one.
+    /// The key of the replica's previous private stream, kept until the replica acknowledges an offset in this one.
     pub earlier: Option<StreamKey>,
-    /// Content that the policy allows to omit is missing on the replica.
+    /// Whether the replica is missing content that the loss policy allowed to be dropped.
     pub incomplete: bool,
-    /// The receiver is no replica and can't continue after a disconnect, so nothing is saved for it.
+    /// Whether the receiver is a tool rather than a replica. It can't resume after a disconnect, so no state is saved for it.
     pub is_reader: bool,
 }
 
 impl ReplicationIdentity {
-    /// Returns the key of a replica's own stream. It names no follower, because no other server receives that
-    /// ID.
+    /// Returns the state key for a stream with a replica-specific ID. The key has no follower, because only one server ever
+    /// receives that ID.
     pub const fn own_key(id: String) -> StreamKey {
         StreamKey { stream: id, follower: String::new() }
     }
@@ -91,8 +91,8 @@ impl ReplicationIdentity {
     }
 }
 
-/// Returns whether the offsets would differ soon anyway, because a write with a time to live gets longer. A
-/// large part of all writes has one.
+/// Returns whether the offsets are bound to diverge soon, because translation makes a `SET` with a TTL longer and such writes are
+/// very common.
 pub fn diverges_soon(mut rules: Rules, limits: &Limits) -> bool {
     // An older master sends the command as its client did, in a form that every replica understands.
     if !SENDS_TIMED_SET.has(rules.pair().from) {
@@ -103,23 +103,22 @@ pub fn diverges_soon(mut rules: Rules, limits: &Limits) -> bool {
     rules.rewrite(timed.into(), limits).commands.len() > 1
 }
 
-/// Masters that send `SET` with a time to live.
+/// Releases that replicate `SET` with an absolute expiry time (`PXAT`).
 const SENDS_TIMED_SET: Since = since::common(6, 2);
 
-/// The size of the journal beyond which the whole map is saved again.
+/// Journal size above which the whole offset map is saved again.
 const JOURNAL_BYTES_MAX: usize = 1 << 20;
 
 /// The result of feeding the stream.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Fed {
     Continues,
-    /// The next command needs a replication ID of the replica's own, which a master can announce only when
-    /// the replica connects.
+    /// The next command requires a replica-specific replication ID, which can only be assigned when the replica reconnects.
     NeedsOwnReplid,
-    /// The next command has a name that the tables lack. The servers have to be asked for these names.
+    /// The next command can't be translated until these command names have been resolved by querying the servers.
     NeedsNames(Vec<Bytes>),
-    /// The next command runs a script by its hash that an earlier link has judged. After a full sync, the master
-    /// sends the script whole again.
+    /// The next command calls, by hash, a script that only an earlier link has checked. A full sync makes the master resend the
+    /// script body.
     NeedsFullSync,
 }
 
@@ -160,7 +159,7 @@ impl CommandStream {
         stream
     }
 
-    /// Records the values that the snapshot before this stream has lost, and that its commands can change.
+    /// Records the values dropped from the preceding snapshot, since later commands in the stream may refer to them.
     pub fn lost_in_snapshot(&mut self, losses: &[Loss], out: &mut Effects) {
         losses.iter().for_each(|loss| self.rules.lost_in_snapshot(loss));
         if !self.rules.missing_keys().is_empty() {
@@ -170,7 +169,7 @@ impl CommandStream {
         }
     }
 
-    /// Records that the stream continues an earlier one, whose scripts are unknown here.
+    /// Marks this stream as resuming an earlier link, whose scripts it hasn't seen.
     pub const fn resumed(&mut self) {
         self.is_resumed = true;
     }
@@ -183,7 +182,7 @@ impl CommandStream {
         StreamPosition { master: self.map.master(), replica: self.applied }
     }
 
-    /// Saves what is known of the replica in its master's own stream.
+    /// Saves the replica's state under the master's replication ID.
     pub fn save_master_state(&self, out: &mut Effects) {
         if self.identity.is_reader {
             return;
@@ -201,8 +200,8 @@ impl CommandStream {
         });
     }
 
-    /// Records that the replica has the snapshot that this stream continues. `left_out` indicates whether content
-    /// of the snapshot was lost.
+    /// Records that the replica has loaded the snapshot that precedes this stream. `left_out` is true if content was dropped from
+    /// the snapshot.
     pub fn snapshot_loaded(&mut self, left_out: bool, out: &mut Effects) {
         self.identity.incomplete = left_out || self.lost;
         if !self.diverging {
@@ -234,8 +233,8 @@ impl CommandStream {
         Ok(if self.diverging { Fed::NeedsOwnReplid } else { fed })
     }
 
-    /// Takes the answers to [`Fed::NeedsNames`]. Returns true if the replica has refused a script that was sent to it, and needs a
-    /// full sync.
+    /// Applies the servers' answers to [`Fed::NeedsNames`]. Returns true if the replica has rejected a script that was sent to it
+    /// and needs a full sync.
     pub fn learn_names(
         &mut self,
         replica: CommandNames,
@@ -246,7 +245,7 @@ impl CommandStream {
         self.names.learn_script_refusal(script_refusal)
     }
 
-    /// Hides the commands for scripts that a replica without Lua has, because they only return errors there.
+    /// Treats the scripting commands as missing on a replica without Lua, where they exist but only return errors.
     fn without_scripts(&self, replica: CommandNames) -> CommandNames {
         let is_script = |name: &String| SCRIPTS.iter().any(|script| name.eq_ignore_ascii_case(script));
         if !self.rules.pair().rdb.lacks_lua {
@@ -313,7 +312,8 @@ impl CommandStream {
         Ok(Fed::Continues)
     }
 
-    /// Returns whether a command passes unchanged, whatever follows in it; `None` if more of it is needed to tell.
+    /// Returns whether a command can pass through regardless of its remaining arguments, or `None` if more input is needed to
+    /// decide.
     fn passes(&self, name: &[u8], argc: u64, command: &[u8]) -> Result<Option<bool>, FaultKind> {
         let original = self.names.original(name);
         let passes = !is_special(original)
@@ -410,8 +410,7 @@ impl CommandStream {
         self.rules.missing_keys().check(&self.limits)
     }
 
-    /// Replaces the selection of a database that the replica lacks. The commands behind it are omitted, and
-    /// counted one by one.
+    /// Handles a `SELECT` of a database that the replica lacks. The commands that follow are dropped and counted individually.
     fn leave_database(&mut self, taken: usize, db: Option<u64>, out: &mut Effects) -> Result<(), FaultKind> {
         let db = db.unwrap_or(0);
         let what = format!("database {db}, which the replica lacks");
@@ -441,7 +440,7 @@ impl CommandStream {
         out.send(REPLICA, raw);
     }
 
-    /// Sends `older` in place of `taken` bytes, padded to the same length, minus the current shift.
+    /// Sends `older` in place of `taken` input bytes, padded to that length less the current offset shift.
     fn emit(&mut self, taken: usize, older: &[u8], out: &mut Effects) {
         let shift = self.map.shift();
         let room = usize::try_from(shift).unwrap_or(0);
@@ -461,8 +460,8 @@ impl CommandStream {
         }
     }
 
-    /// Sends blank lines in place of `taken` bytes that have no effect: at least `least`, and otherwise only
-    /// as many as the shift does not absorb.
+    /// Replaces `taken` bytes that have no effect with fewer blank lines, to reduce the offset shift. At least `least` blank
+    /// lines are sent.
     fn absorb_shift(&mut self, taken: usize, least: usize, rule: &'static str, out: &mut Effects) {
         let room = usize::try_from(self.map.shift()).unwrap_or(0);
         let blank_lines = taken.saturating_sub(room).max(least);
@@ -475,7 +474,7 @@ impl CommandStream {
         out.note(Note::Shift(self.map.shift()));
     }
 
-    /// Saves the steps since the last call, before their output is sent.
+    /// Persists the offset map changes made since the last call. This must happen before the corresponding output is sent.
     fn journal(&mut self, out: &mut Effects) {
         let loses = std::mem::take(&mut self.loss_unsaved);
         self.identity.incomplete |= loses;
@@ -508,7 +507,7 @@ impl CommandStream {
         }
     }
 
-    /// Saves the whole map. A replica that replicates under the master's ID needs none.
+    /// Saves the whole offset map. Does nothing for a replica that uses the master's replication ID, which needs no map.
     pub fn save_whole(&mut self, out: &mut Effects) {
         let ReplicationIdentity {
             master_replid,
@@ -535,7 +534,7 @@ impl CommandStream {
         self.save_whole(out);
     }
 
-    /// Makes the next sync of this replica a full one.
+    /// Forces a full sync the next time this replica connects.
     pub fn force_full_sync(self, out: &mut Effects) {
         if self.identity.is_reader {
             return;
@@ -546,7 +545,7 @@ impl CommandStream {
     }
 }
 
-/// Returns whether a command changes the state of the stream itself.
+/// Returns whether a command controls the stream (transactions, database selection, keepalive) rather than writing data.
 fn is_special(name: &[u8]) -> bool {
     ["MULTI", "EXEC", "SELECT", "PING"].iter().any(|special| name.eq_ignore_ascii_case(special.as_bytes()))
 }

@@ -1,5 +1,5 @@
-//! Decides what a server lacks, or has in addition to its release, because of its configuration. Stores on a link tell it
-//! themselves; for a server that will load a file, a person does.
+//! Determines how a server's configuration adds to or restricts what its release supports. On a link, the servers report their
+//! configuration; for a file conversion, the operator supplies it.
 
 use segue_core::{Capabilities, Loss};
 
@@ -10,19 +10,20 @@ use crate::{
     releases::StoreVersion,
 };
 
-/// What the configuration of a receiving server changes.
+/// The aspects of a receiving server's configuration that affect translation.
 #[derive(Clone, Debug, Default)]
 pub struct Configuration {
-    /// The number of databases, where the sender has more.
+    /// The receiver's number of databases, if the sender has more.
     pub databases: Option<u64>,
-    /// The modules of both servers, in addition to those that ship with the release.
+    /// The modules loaded on the two servers, beyond those bundled with their releases.
     pub modules: MasterModules,
-    /// All that the receiver reported.
+    /// All capabilities that the receiver reported.
     pub replica: Capabilities,
 }
 
 impl Configuration {
-    /// Compares what a master and its replica report. `is_same` indicates whether their releases make no difference.
+    /// Compares the capabilities of a master and its replica. `is_same` is true if their releases alone would need no
+    /// translation.
     pub fn compare(
         (from, master): (StoreVersion, &Capabilities),
         (to, replica): (StoreVersion, &Capabilities),
@@ -46,28 +47,28 @@ impl Configuration {
         self.databases.is_some_and(|databases| db >= databases)
     }
 
-    /// Returns whether the configuration causes this loss, so that no release would hold the content.
+    /// Returns whether this loss is caused by the configuration, so that a different release wouldn't avoid it.
     pub fn causes(&self, loss: &Loss) -> bool {
         capabilities::causes(self, loss)
     }
 }
 
-/// The configuration of the server that will load a file. The default says nothing about it.
+/// The configuration of the server that will load a converted file. The default makes no assumptions about that server.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TargetStore {
     pub modules: SharedModules,
-    /// The number of its databases.
+    /// The server's number of databases, if known.
     pub databases: Option<u64>,
-    /// Commands that it has renamed like the server that wrote the file: the original name and the new one.
+    /// Commands renamed in the same way on this server and on the one that wrote the file, as `(original, new)` names.
     pub renamed: Vec<(String, String)>,
 }
 
-/// The modules that a server shares with the one that wrote a file.
+/// The modules loaded on both the target server and the server that wrote the file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SharedModules {
-    /// All that the file has content of.
+    /// Every module that has content in the file.
     All,
-    /// These, by the names in `MODULE LIST`.
+    /// Only these modules, named as in `MODULE LIST`.
     Named(Vec<String>),
 }
 
@@ -78,7 +79,7 @@ impl Default for SharedModules {
 }
 
 impl TargetStore {
-    /// Adds what a person tells about the server to what is known of its release.
+    /// Applies this operator-supplied configuration to the release-derived `target`.
     pub fn add_to(&self, target: &mut rdb::Target) {
         target.configuration = Configuration {
             databases: self.databases,

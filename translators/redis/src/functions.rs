@@ -1,13 +1,12 @@
-//! Tells which function libraries a server runs, and makes them run on servers that lack the name by which they call their
-//! server.
+//! Determines which function libraries a server can run, and adds shims for libraries that use a fork-specific API name.
 //!
-//! A library names its engine in its first line: `#!lua name=mylib`. Modules of Valkey can add engines, and from 9.1 on,
-//! Lua comes as a module too.
+//! A library declares its engine on its first line: `#!lua name=mylib`. Valkey modules can add engines, and since Valkey 9.1, Lua
+//! itself is a module.
 //!
-//! Every server offers its functions to Lua as `redis`. Forks add a name of their own.
+//! Every server exposes its API to Lua as `redis`. Forks add their own alias, such as `server`.
 //!
-//! A server that lacks the engine or the name refuses the library in the command stream, and its process exits if the
-//! library is in a snapshot.
+//! A server that lacks the engine or the alias rejects the library in the command stream, and exits if the library is in a
+//! snapshot.
 
 use segue_core::{Capabilities, Release};
 
@@ -16,22 +15,22 @@ use crate::releases::{
     since::{never, valkey},
 };
 
-/// The loss of a library.
+/// The loss kind for a dropped function library.
 pub const LIBRARY: &str = "function-library";
 
-/// The engine of every server but a Valkey without the module of this name.
+/// The name of the Lua engine, which every server has except a Valkey without the module of the same name.
 pub const LUA: &str = "lua";
-/// Releases that list Lua among their modules. It can be missing there.
+/// Releases in which Lua is a module, and so may not be loaded.
 const LUA_IS_MODULE: Since = valkey(9, 1);
 
 pub const SERVER: Since = valkey(8, 0);
 pub const REDICT: Since = never().redict(7, 3);
 
-/// The names of the forks, with the first releases that know each.
+/// Fork-specific aliases for the `redis` table, with the releases that introduced them.
 const NAMES: [(&str, Since); 2] = [("server", SERVER), ("redict", REDICT)];
 
-/// Members that forks add to all names, and their values on servers that lack them. A library takes such a server for one of
-/// before the fork's first release.
+/// Fields that forks add to the API table, with fallback values for servers that lack them. To a library, the fallbacks make such
+/// a server look older than the fork's first release.
 const MEMBERS: [(&str, Since, &str); 5] = [
     ("SERVER_NAME", SERVER, "'redis'"),
     ("VALKEY_VERSION", SERVER, "''"),
@@ -40,7 +39,7 @@ const MEMBERS: [(&str, Since, &str); 5] = [
     ("REDICT_VERSION_NUM", REDICT, "0"),
 ];
 
-/// Returns whether a server is known to run no Lua. It has `EVAL` all the same, and answers with an error.
+/// Returns whether a server is known to have no Lua engine. Such a server still has `EVAL`, but it returns an error.
 pub fn lacks_lua(release: &Release, store: &Capabilities) -> bool {
     let is_module = releases::level(release).is_some_and(|level| LUA_IS_MODULE.has(level));
     is_module && store.modules().is_some_and(|modules| modules.iter().all(|module| module.name != LUA))
@@ -51,7 +50,7 @@ pub fn engine(code: &[u8]) -> Option<&[u8]> {
     code.strip_prefix(b"#!")?.split(u8::is_ascii_whitespace).next()
 }
 
-/// Names a library for a person.
+/// Returns a human-readable description of a library.
 pub fn describe(code: &[u8]) -> String {
     match library_name(code) {
         Some(name) => format!("library {name}"),
@@ -59,7 +58,7 @@ pub fn describe(code: &[u8]) -> String {
     }
 }
 
-/// Names a library whose engine the replica lacks.
+/// Returns a human-readable description of a library whose engine the replica lacks.
 pub fn describe_without_engine(code: &[u8]) -> String {
     let engine = engine(code).unwrap_or_default().escape_ascii();
     format!("{} for the engine {engine}, which the replica lacks", describe(code))
@@ -73,22 +72,23 @@ fn library_name(code: &[u8]) -> Option<String> {
     Some(name.trim_matches(['"', '\'', '\\']).to_owned()).filter(|name| !name.is_empty())
 }
 
-/// Returns whether a library is for Lua. One without an engine counts as such, and is left to the server.
+/// Returns whether a library uses the Lua engine. A library that declares no engine is treated as Lua and left for the server to
+/// handle.
 pub fn is_lua(code: &[u8]) -> bool {
     engine(code).is_none_or(|engine| engine.eq_ignore_ascii_case(LUA.as_bytes()))
 }
 
-/// The names and members that libraries of a sender can use and a receiver lacks.
+/// The API aliases and fields that a sender's libraries may use but that the receiver lacks.
 #[derive(Clone, Debug, Default)]
 pub struct Missing {
     names: Vec<&'static str>,
     members: Vec<&'static str>,
-    /// Lua fields with the members that any of the two has.
+    /// Lua source for the table entries of all fields that either the sender or the receiver has.
     fields: String,
 }
 
 impl Missing {
-    /// `None` stands for any sender.
+    /// Determines what `to` lacks compared with `from`, or with every release if `from` is `None`.
     pub fn new(from: Option<StoreVersion>, to: StoreVersion) -> Self {
         let is_sent = |since: Since| from.is_none_or(|from| since.has(from));
         let is_missing = |since: Since| is_sent(since) && !since.has(to);
@@ -112,7 +112,8 @@ impl Missing {
         self.names.is_empty() && self.members.is_empty()
     }
 
-    /// Returns the code of a library with definitions of what it uses; `None` if it needs none. The lines keep their numbers.
+    /// Returns the library's code with shims added for the missing names that it uses, or `None` if it needs none. Line numbers
+    /// are preserved.
     #[must_use]
     pub fn define(&self, code: &[u8]) -> Option<Vec<u8>> {
         if !is_lua(code) {
@@ -134,8 +135,8 @@ impl Missing {
     }
 }
 
-/// Begins the definition of a name at the top of a library. Most functions of `redis` exist only once a library has been
-/// loaded, and `ipairs` and `setmetatable` not before, so each function looks up its own when it is called.
+/// The start of the shim that defines a missing name at the top of a library. Most `redis` functions, as well as `ipairs` and
+/// `setmetatable`, aren't available while a library is loading, so each wrapper looks up its function at call time.
 const DEFINITION_START: &str =
     "local NAME=(function() local function of(name) return function(...) return redis[name](...) end end ";
 const DEFINITION_REST: &str = "return {register_function=redis.register_function,call=of'call',pcall=of'pcall',log=of'log',\
@@ -148,7 +149,7 @@ fn contains(code: &[u8], text: &[u8]) -> bool {
     code.windows(text.len()).any(|part| part == text)
 }
 
-/// Returns whether a name occurs as a word of its own.
+/// Returns whether `name` occurs in `code` as a whole identifier.
 fn uses(code: &[u8], name: &str) -> bool {
     let is_part = |byte: Option<&u8>| byte.is_some_and(|byte| byte.is_ascii_alphanumeric() || *byte == b'_');
     code.windows(name.len()).enumerate().any(|(at, word)| {

@@ -10,8 +10,8 @@ use crate::{Redis, capabilities::DATABASES, offsets::OffsetMap, resume_state};
 
 const LIMITS: Limits = Limits { held_bytes_max: 4096, handshake_bytes_max: 512, offset_marks_max: 8 };
 
-/// Fuzzes a replication session. The first byte selects the settings, and whether a handshake up to the
-/// command stream comes first. The rest is read as pieces: one byte for side and length, then the bytes.
+/// Fuzzes a replication session. The first byte selects the settings and whether to begin with a canned handshake. The rest is a
+/// series of chunks, each preceded by one byte that encodes its side and length.
 pub fn fuzz(data: &[u8]) {
     let Some((&setting, rest)) = data.split_first() else { return };
     let on_loss = if setting & 1 == 0 { LossPolicy::Degrade } else { LossPolicy::Refuse };
@@ -41,7 +41,7 @@ pub fn fuzz(data: &[u8]) {
     session.finish(&mut Effects::new());
 }
 
-/// Fuzzes a bus session: a ping with a header of zeros, then `data` in pieces as for [`fuzz`].
+/// Fuzzes a bus session with a zero-filled ping, followed by `data` split into chunks as in [`fuzz`].
 pub fn fuzz_bus(data: &[u8]) {
     let hints = Hints {
         near: Side::Listener,
@@ -77,7 +77,7 @@ const PRELUDE: &[(Side, &[u8])] = &[
     (Side::Listener, b"+CONTINUE\r\n"),
 ];
 
-/// Feeds the session; returns false once it is over.
+/// Feeds bytes to the session. Returns false once the session has finished.
 fn feed(session: &mut dyn segue_core::Session, input: &mut [BytesMut; 2], from: Side, bytes: &[u8]) -> bool {
     let mut out = Effects::new();
     let [dialer, listener] = input;

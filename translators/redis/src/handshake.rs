@@ -1,16 +1,15 @@
-//! Reads the commands that a replica sends before its `PSYNC`, and decides how the link is treated.
+//! Parses the commands that a replica sends before its `PSYNC`, and decides how the link is handled.
 //!
-//! In all releases, the replica sends `PING`, [`AUTH …`], `REPLCONF listening-port P`, [`REPLCONF ip-address A`],
-//! `REPLCONF capa eof capa psync2 …`, [`REPLCONF version V`] and `PSYNC id off`; those in brackets are optional.
-//! The master answers each with one line.
+//! In all releases, the replica sends `PING`, [`AUTH …`], `REPLCONF listening-port P`, [`REPLCONF ip-address A`], `REPLCONF capa
+//! eof capa psync2 …`, [`REPLCONF version V`] and `PSYNC id off`; those in brackets are optional. The master answers each with
+//! one line.
 //!
-//! Newer releases negotiate more, such as a compressed stream. Both ends must also work with an older partner,
-//! which answers an option that it does not know with an error, and ignores unknown capabilities. On a rewritten
-//! link, Segue lets only what is in [`OPTIONS`] and [`CAPABILITIES`] reach the master, and each end behaves as
-//! with such a partner.
+//! Newer releases negotiate more features, such as stream compression, but must still work with an older peer that rejects
+//! unknown options and ignores unknown capabilities. On a rewritten link, Segue forwards only the entries of [`OPTIONS`] and
+//! [`CAPABILITIES`] to the master, so both ends behave as they would with such a peer.
 //!
-//! Add a new option to those lists only if it leaves the rest of the stream in a form that Segue reads. What a server can do
-//! because of its configuration is not announced here, and belongs in [`crate::capabilities`].
+//! Add an option to those lists only if Segue can still parse the rest of the stream when it is in effect.
+//! Configuration-dependent features aren't announced in the handshake and belong in [`crate::capabilities`].
 
 use bytes::{Bytes, BytesMut};
 use segue_core::{End, Hints, Mode, Refusal, Release, SecondConnection, Side, Verdict};
@@ -32,7 +31,7 @@ pub enum CommandKind {
     Psync,
     /// `SYNC`, the predecessor of `PSYNC`.
     Sync,
-    /// A client of the server, not a replica.
+    /// Any other command, which shows that the dialer is a regular client rather than a replica.
     Client,
 }
 
@@ -46,25 +45,25 @@ pub fn kind(name: &[u8]) -> CommandKind {
     }
 }
 
-/// The facts that a replica announced about itself.
+/// What a replica has announced about itself during the handshake.
 #[derive(Debug, Default)]
 pub struct Announced {
     pub listening_port: Option<u16>,
     pub address: Option<String>,
-    /// The replica accepts a snapshot of unknown length.
+    /// Whether the replica accepts an EOF-delimited snapshot of unknown length.
     pub eof: bool,
-    /// The capabilities `eof` and `psync2` came in one command, as from every server. Tools that read the data of a
-    /// master announce none, or one after the other.
+    /// Whether `eof` and `psync2` were announced in a single command, as every real server does. Tools that read a master's data
+    /// announce them separately or not at all.
     pub is_store: bool,
-    /// Valkey announces its version, Redis does not.
+    /// The replica's version. Valkey announces it; Redis doesn't.
     pub version: Option<String>,
-    /// The connection is for the snapshot alone; the command stream comes on another one.
+    /// Whether this connection carries only the snapshot, with the command stream on a separate main connection.
     pub snapshot_only: bool,
-    /// The master's client ID for that other connection. Valkey does not announce it.
+    /// The master's client ID for the main connection. Valkey doesn't announce it.
     pub main_client: Option<u64>,
 }
 
-/// Sent by a sidecar at the replica's end, to ask whether one at the master's end translates the link.
+/// Sent by the replica's sidecar to find out whether a sidecar at the master's end is already translating the link.
 pub const PEER_QUESTION: &[u8] = b"*3\r\n$8\r\nREPLCONF\r\n$5\r\nsegue\r\n$1\r\n1\r\n";
 pub const PEER_YES: &[u8] = b"+SEGUE 1\r\n";
 pub const PEER_NO: &[u8] = b"-ERR this link passes unchanged\r\n";
@@ -104,7 +103,7 @@ impl Announced {
         releases::recognize("valkey", self.version.as_deref()?)
     }
 
-    /// Returns the key by which a connection for the snapshot alone joins the other one.
+    /// Returns the key that pairs a snapshot-only connection with its main connection.
     pub fn joins(&self) -> Option<String> {
         self.snapshot_only.then(|| match self.main_client {
             Some(client) => joined_by_client(client),
@@ -121,7 +120,7 @@ pub fn joined_by_client(client: u64) -> String {
     format!("client {client}")
 }
 
-/// The options of `REPLCONF` that leave the bytes behind the handshake as Segue reads them.
+/// `REPLCONF` options that keep the traffic after the handshake in a format that Segue can parse.
 ///
 /// Source: `replconfCommand` in `replication.c` of Redis 5.0 to 8.12 and Valkey 7.2 to 9.2. Deliberately absent:
 /// `compression` (Redis 8.10), after which the master compresses its stream.
@@ -144,18 +143,18 @@ const OPTIONS: &[&str] = &[
     "segue",
 ];
 
-/// The capabilities that leave the bytes behind the handshake as Segue reads them. Those in
-/// [`SECOND_CONNECTIONS`] are decided for each link.
+/// Replica capabilities that keep the traffic after the handshake in a format that Segue can parse. Those in
+/// [`SECOND_CONNECTIONS`] are decided per link.
 ///
-/// Deliberately absent: `lz4` and `zstd` (Valkey 9.2), after which the master compresses the snapshot and the
-/// stream, and `inband-repl`, after which the snapshot contains commands and the master names no offset.
+/// Deliberately absent: `lz4` and `zstd` (Valkey 9.2), which make the master compress the snapshot and the stream, and
+/// `inband-repl`, which makes it interleave commands with the snapshot and omit the offset.
 const CAPABILITIES: &[&str] = &["eof", "psync2", "skip-rdb-checksum"];
 
-/// Precedes the name of a withheld option. The master knows no such option, so it answers with an error in its
-/// turn, as an older one would.
+/// Prefix added to the name of a withheld option. The master doesn't recognize the result, so it replies with an error in the
+/// right sequence, just as an older master would.
 const WITHHELD: &str = "withheld-";
 
-/// Returns whether the treatment of the link must be known before the master gets this command.
+/// Returns whether the link's verdict must be known before this command is forwarded to the master.
 pub fn needs_decision(replconf: &Command) -> bool {
     options(replconf).any(|(option, _)| option.eq_ignore_ascii_case(b"capa") || !is_in(OPTIONS, option))
 }
@@ -164,17 +163,16 @@ fn is_in(names: &[&str], name: &[u8]) -> bool {
     names.iter().any(|known| name.eq_ignore_ascii_case(known.as_bytes()))
 }
 
-/// Masters that write an older snapshot for a replica that announces no version. Such a snapshot breaks off
-/// where the content has no older form, on every attempt. Segue asks for the master's own form and rewrites
-/// that.
+/// Masters that write an older snapshot format for a replica that announces no version. That transfer aborts on every attempt if
+/// some content has no older encoding, so Segue requests the master's native format and rewrites it instead.
 const ANNOUNCE_VERSION: Since = since::valkey(8, 0);
 const NEWEST_VERSION: &[u8] = b"255.255.255";
 
-/// Returns the command in the form that a rewritten link needs; `None` if it need not change. Options and
-/// capabilities that could change the bytes on the link are withheld. The newest version is announced, so that
-/// the master writes its own form.
+/// Adapts a `REPLCONF` command for a rewritten link, or returns `None` if it needs no changes. Options and capabilities that
+/// could change the wire format are withheld, and the highest possible version is announced so that the master uses its native
+/// format.
 ///
-/// Without a `pair`, it is still unknown how the link is treated.
+/// `pair` is `None` while the link's verdict is still unknown.
 pub fn for_rewriting(replconf: &Command, pair: Option<&Pair>, second: SecondConnection) -> Option<Bytes> {
     // The master refuses an option without a value, whatever it is.
     if replconf.len() < 3 || replconf.len().is_multiple_of(2) {
@@ -235,9 +233,9 @@ fn options(replconf: &Command) -> impl Iterator<Item = (&Bytes, &Bytes)> {
 /// `PSYNC ? -1` or `PSYNC <replid> <offset>`, with an optional `FAILOVER`.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Psync {
-    /// The stream that the replica receives, and the offset of the last byte it has of it.
+    /// The replication ID to resume, and the offset of the last byte that the replica has received.
     pub resume: Option<(String, u64)>,
-    /// The dialer, a master, hands over to the listener.
+    /// Whether the dialer is a master handing its role over to the listener.
     pub failover: bool,
 }
 
@@ -271,16 +269,16 @@ impl Psync {
     }
 }
 
-/// The treatment of a link, and the release whose form the replica gets.
+/// The verdict for a link, and the release whose format is sent to the replica.
 #[derive(Debug)]
 pub struct Decision {
     pub verdict: Verdict,
     pub target: Option<Release>,
-    /// Set where the verdict is to rewrite.
+    /// The release pair to translate between. Set only if the verdict is to rewrite.
     pub pair: Option<Pair>,
 }
 
-/// Decides between the master, which is the `listener`, and the replica, which is the `dialer`.
+/// Decides how to handle the link between a master (`listener`) and a replica (`dialer`).
 pub fn decide(hints: &Hints, dialer: &End, listener: &End) -> Decision {
     let refuse = |refusal| Decision { verdict: Verdict::Refuse(refusal), target: None, pair: None };
     if hints.mode == Mode::Off {

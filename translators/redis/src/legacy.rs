@@ -1,4 +1,4 @@
-//! Names from earlier releases of the Rust API.
+//! Deprecated aliases for names used in earlier releases of the Rust API.
 
 use bytes::Bytes;
 
@@ -7,7 +7,7 @@ use crate::{
     rules::{Rewriting, Rule, Spec, commands::FAMILIES},
 };
 
-/// Concatenates a list that each command has, at compile time.
+/// Builds one list at compile time by concatenating a per-command list across all commands.
 macro_rules! of_all_commands {
     ($item:ty, |$spec:ident| $list:expr) => {{
         const fn walk(mut found: &mut [Option<$item>]) -> usize {
@@ -43,7 +43,7 @@ macro_rules! of_all_commands {
     }};
 }
 
-/// Returns the entry of a command, at compile time.
+/// Looks up a command's [`Spec`] at compile time.
 const fn spec(name: &str) -> &'static Spec {
     let mut families = FAMILIES;
     while let [family, more @ ..] = families {

@@ -2,29 +2,29 @@
 //!
 //! # Layout
 //!
-//! | module | holds |
+//! | module | contents |
 //! |---|---|
-//! | [`releases`] | the releases by name, their features, the verdict on a pair |
-//! | `session` | one link, from its handshake to its command stream |
+//! | [`releases`] | known releases, their features, and the verdict for each pair |
+//! | `session` | one link, from the handshake to the command stream |
 //! | `handshake` | the commands before a replica's `PSYNC`, and the decision based on them |
-//! | `snapshot` | the frame of the snapshot on the wire |
-//! | [`aof`] | append-only files, rewritten as a stream |
-//! | [`rdb`] | the snapshot itself, rewritten as a stream |
-//! | `command_stream` | the command stream: rewritten, padded, with its offsets |
+//! | `snapshot` | wire framing of the snapshot |
+//! | [`aof`] | streaming rewriter for append-only files |
+//! | [`rdb`] | streaming rewriter for snapshots |
+//! | `command_stream` | rewriting, padding and offset tracking for the command stream |
 //! | [`rules`] | command forms that an older release lacks, and their replacements |
-//! | `changes` | the tables of [`rdb`] and [`rules`] for two releases, described for a person |
+//! | `changes` | a human-readable summary of the [`rdb`] and [`rules`] tables for two releases |
 //! | `modules` | the modules that a master and its replica share |
-//! | [`capabilities`] | what a server can do because of its configuration |
-//! | `configuration` | what a receiving server lacks, on a link or as the one that will load a file |
-//! | `functions` | function libraries that use a fork's name for their server |
+//! | [`capabilities`] | server features that depend on configuration |
+//! | `configuration` | what a receiving server lacks, on a link or when loading a file |
+//! | `functions` | function libraries that use a fork-specific API name |
 //! | `offsets` | the map between replica offsets and master offsets |
-//! | `resume_state` | the state of a stream that is saved between two links |
-//! | `resp` | commands on the wire |
-//! | [`carry`] | the sessions of clients, across a switchover |
+//! | `resume_state` | stream state that is persisted across reconnects |
+//! | `resp` | RESP parsing and encoding |
+//! | [`carry`] | moving client sessions during a switchover |
 //! | `bus` | the cluster bus |
 //!
-//! Sources: the Redis serialization protocol, `replication.c` and `rdb.c` of the releases from Redis 5.0 on,
-//! and the observed traffic of their servers.
+//! Sources: the Redis serialization protocol, `replication.c` and `rdb.c` in Redis 5.0 and later, and traffic observed from those
+//! servers.
 
 #![cfg_attr(
     not(test),
@@ -62,7 +62,7 @@ use segue_core::{
     Capability, Change, Hints, Limits, Protocol, Release, Session, UnknownSetting, Verdict, carry::Carrier,
 };
 
-/// The protocol `redis`.
+/// The `redis` protocol, which also covers Valkey and Redict.
 #[derive(Debug, Default)]
 pub struct Redis;
 

@@ -1,10 +1,10 @@
-//! Decides which values and commands of modules a replica understands.
+//! Determines which module values and module commands a replica understands.
 //!
-//! A server reports the names and versions of its modules, but not which types and commands each has. The tables
-//! list those of widespread modules. All others could belong to any module that the tables lack.
+//! A server reports the names and versions of its modules, but not which types and commands each one provides. The tables here
+//! list those for widely used modules. Any other type or command could belong to any module that isn't in the tables.
 //!
-//! Each value names its type and the version of its encoding. A module that doesn't know this version reports an
-//! error, after which the server exits. A newer module often writes the same encoding as before.
+//! Each module value is tagged with its type and encoding version. A module that doesn't recognize the version reports an error,
+//! and the server then exits. A newer module version often still writes the same encoding.
 
 use segue_core::{Capabilities, Module, capabilities::includes};
 
@@ -14,12 +14,12 @@ use crate::{
     releases::{StoreKind, StoreVersion},
 };
 
-/// The types and commands of a module.
+/// The data types and commands of a widely used module.
 struct Widespread {
-    /// The names that it has in the different servers.
+    /// The names under which Redis and Valkey list the module.
     names: &'static [&'static str],
     types: &'static [&'static str],
-    /// The beginnings of its commands.
+    /// The name prefixes of the module's commands, such as `JSON.`.
     commands: &'static [&'static str],
 }
 
@@ -38,15 +38,16 @@ const WIDESPREAD: &[Widespread] = &[
     Widespread { names: &["timeseries"], types: &["TSDB-TYPE"], commands: &["TS."] },
 ];
 
-/// The encodings that a module reads and writes of one of its types.
+/// The encoding versions that a module supports for one of its data types.
 struct Encodings {
     module: &'static str,
     type_name: &'static str,
-    /// The newest encoding, from each of these versions of the module on; `None` if it lacks the type.
+    /// Pairs of a module version and the newest encoding supported from that version on. `None` means that those versions lack
+    /// the type.
     newest: &'static [(u64, Option<u64>)],
 }
 
-/// Source: the calls of `RedisModule_CreateDataType` in each tagged version of the modules.
+/// Encoding versions by module and type, taken from the `RedisModule_CreateDataType` calls in each tagged module release.
 const ENCODINGS: &[Encodings] = &[
     encodings(
         "ReJSON",
@@ -98,7 +99,7 @@ const ENCODINGS: &[Encodings] = &[
     ),
 ];
 
-/// Returns the number by which a module reports its version.
+/// Encodes a version as the single number that `MODULE LIST` reports.
 const fn version(major: u64, minor: u64, patch: u64) -> u64 {
     major * 10_000 + minor * 100 + patch
 }
@@ -111,8 +112,8 @@ const fn encodings(
     Encodings { module, type_name, newest }
 }
 
-/// The versions in which a module got another command that writes, or another option of one. Source: its
-/// `commands.json`. In a module that is absent here, every minor version may have.
+/// For each module, the versions that added a write command or an option to one, according to its `commands.json`. For an
+/// unlisted module, every minor version is assumed to have done so.
 const GRAMMARS: &[(&str, &[u64])] = &[
     ("ReJSON", &[version(2, 0, 0), version(2, 6, 0), version(2, 6, 1), version(8, 7, 80)]),
     ("bf", &[version(2, 0, 0), version(2, 4, 0), version(2, 4, 1)]),
@@ -129,25 +130,26 @@ const GRAMMARS: &[(&str, &[u64])] = &[
     ),
 ];
 
-/// Modules of Redis and of Valkey that have the same name and nothing else in common.
+/// Module names that Redis and Valkey both use for unrelated modules.
 const NAMESAKES: &[&str] = &["bf", "search"];
-/// The end of the versions that those of Valkey have. Those of Redis had long passed it by then.
+/// Distinguishes same-named modules by version: Valkey's are below this, and Redis's had long since passed it when Valkey's
+/// appeared.
 const VALKEYS_END: u64 = version(2, 0, 0);
 
-/// A module of another server that reads the same values under another name.
+/// An equivalent module on the other server, which reads the same values but has a different name.
 #[derive(Debug, PartialEq, Eq)]
 struct Counterpart {
     master: &'static str,
     replica: &'static str,
-    /// The versions of the master's module whose commands were compared.
+    /// The command sets have been compared only for versions of the master's module below this one.
     compared_below: u64,
-    /// The first version of the replica's module that has the commands of the master's.
+    /// The first version of the replica's module that supports the master module's commands, except those in `lacking`.
     complete_from: u64,
-    /// Commands that write and that no version of the replica's module has.
+    /// Write commands that no version of the replica's module supports.
     lacking: &'static [&'static str],
 }
 
-/// Source: `COMMAND LIST FILTERBY MODULE` of both modules.
+/// Known equivalent modules, compared by running `COMMAND LIST FILTERBY MODULE` on both.
 const COUNTERPARTS: &[Counterpart] = &[
     Counterpart {
         master: "ReJSON",
@@ -165,12 +167,12 @@ const COUNTERPARTS: &[Counterpart] = &[
     },
 ];
 
-/// Returns whether a command is of a module in the table. Such a command writes only keys of the module's own types.
+/// Returns whether a command belongs to one of the widely used modules. Such commands only write keys of that module's own types.
 pub fn is_widespread(command: &[u8]) -> bool {
     WIDESPREAD.iter().any(|module| module.owns_command(command))
 }
 
-/// Returns the types of the modules in the table.
+/// Returns the data type names of the widely used modules.
 pub fn widespread_types() -> impl Iterator<Item = &'static str> {
     WIDESPREAD.iter().flat_map(|module| module.types).copied()
 }
@@ -185,25 +187,26 @@ impl Widespread {
 }
 
 impl Encodings {
-    /// Returns the newest encoding that this version of the module reads. The inner value is `None` if it lacks the
-    /// type, the outer one if the table lacks the version.
+    /// Returns the newest encoding that this module version can read. Returns `Some(None)` if that version lacks the type, and
+    /// `None` if the table doesn't cover the version.
     fn newest_of(&self, version: u64) -> Option<Option<u64>> {
         self.newest.iter().rev().find(|(since, _)| version >= *since).map(|(_, newest)| *newest)
     }
 }
 
-/// A module of the master.
+/// A module loaded on the master, and its match on the replica.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Loaded {
     name: String,
-    /// Its version, and the one that the replica has. `None` if a person has said that the replica understands it.
+    /// The module's version on the master and, if loaded, on the replica. `None` if the operator has declared that the replica
+    /// supports the module.
     versions: Option<(u64, Option<u64>)>,
-    /// Set if the replica has another server's module in its place.
+    /// Set if the replica has an equivalent module with a different name instead.
     counterpart: Option<&'static Counterpart>,
 }
 
 impl Loaded {
-    /// Compares a module of a master with those of its replica.
+    /// Matches one of the master's modules against the replica's modules.
     fn new(module: &Module, replicas: &[Module], is_same: impl Fn(&Module) -> bool) -> Self {
         let version_of = |other: &Module| (module.version, Some(other.version));
         let loaded = |versions, counterpart| Self { name: module.name.clone(), versions, counterpart };
@@ -220,7 +223,7 @@ impl Loaded {
         }
     }
 
-    /// Returns the name by which the replica has the module.
+    /// Returns the module's name on the replica.
     fn replica_name(&self) -> &str {
         self.counterpart.map_or(&self.name, |known| known.replica)
     }
@@ -238,7 +241,7 @@ impl Loaded {
         reads_all && self.has_all_commands()
     }
 
-    /// Returns whether the replica's module has this command of the master's.
+    /// Returns whether the replica's module supports this command of the master's module.
     fn has_command(&self, name: &[u8]) -> bool {
         let is_lacking = |known: &Counterpart| {
             known.lacking.iter().any(|lacking| name.eq_ignore_ascii_case(lacking.as_bytes()))
@@ -282,36 +285,36 @@ impl Loaded {
     }
 }
 
-/// Returns whether these versions are of two modules that share only their name.
+/// Returns whether the two versions belong to unrelated modules that merely share a name.
 fn is_namesake(name: &str, one: u64, other: u64) -> bool {
     NAMESAKES.contains(&name) && (one < VALKEYS_END) != (other < VALKEYS_END)
 }
 
-/// The support of a replica for a module's value or command.
+/// Whether a replica supports a module value or command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Support {
     Understood,
     /// The replica lacks the module, or has an older version of it.
     Missing,
-    /// A server did not list its modules, or none of them seems to have this value or command.
+    /// A server didn't list its modules, or the value or command doesn't appear to belong to any of them.
     Unknown,
 }
 
-/// The modules of a master, as far as they matter to its replica.
+/// A master's modules, and how well its replica supports each of them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct MasterModules {
-    /// `None` if a server did not report it.
+    /// The master's modules, or `None` if either server didn't list its modules.
     listed: Option<Vec<Loaded>>,
-    /// The releases make no difference, so that everything unknown passes.
+    /// Whether unrecognized values and commands are passed through, which is the case when the two releases are compatible.
     passes_unknown: bool,
-    /// The master can have modules that are not listed.
+    /// Whether the master may have additional modules that aren't in `listed`.
     is_partial: bool,
-    /// Types that the replica is known to lack, whatever is listed.
+    /// Types that the replica is known to lack, regardless of its module list.
     lacking_types: Vec<String>,
 }
 
 impl MasterModules {
-    /// Compares the modules of two servers. `is_same` indicates whether their releases make no difference.
+    /// Compares the modules of a master and a replica. `is_same` is true if their releases alone would need no translation.
     pub fn new(
         (from, master): (StoreVersion, &Capabilities),
         (to, replica): (StoreVersion, &Capabilities),
@@ -333,8 +336,8 @@ impl MasterModules {
         Self { listed, passes_unknown: is_same, ..Self::default() }
     }
 
-    /// Creates the modules of a server that hands values over to another one, from those of the latter alone. Only
-    /// values of widespread modules can then be judged.
+    /// Builds the comparison from the receiver's modules alone, for a value transfer whose sender's modules are unknown. Only
+    /// values of widely used modules can then be checked.
     pub fn of_receiver(receiver: &Capabilities, passes_unknown: bool) -> Self {
         let is_widespread =
             |module: &&Module| WIDESPREAD.iter().any(|other| other.names.contains(&&*module.name));
@@ -350,7 +353,8 @@ impl MasterModules {
         Self { listed, passes_unknown, is_partial: true, ..Self::default() }
     }
 
-    /// Creates the modules of a server that wrote a file, from those that it shares with the one that will load it.
+    /// Builds the comparison for a file conversion, from the modules that the operator declares as shared by the writer and the
+    /// loader.
     pub fn told(shared: &SharedModules) -> Self {
         match shared {
             SharedModules::All => Self { passes_unknown: true, ..Self::default() },
@@ -362,7 +366,8 @@ impl MasterModules {
         }
     }
 
-    /// Records types that the replica lacks. It also lacks the commands of a module if it lacks all of its types.
+    /// Records types that the replica lacks. If it lacks all of a module's types, it is assumed to lack the module's commands
+    /// too.
     pub(crate) fn exclude(&mut self, types: &[String]) {
         self.lacking_types = types.to_vec();
     }
@@ -376,7 +381,7 @@ impl MasterModules {
         self.listed.is_some()
     }
 
-    /// Returns whether the replica is known to lack a module, or something in it.
+    /// Returns whether the replica is known to lack one of the master's modules, or any feature of one.
     pub fn any_missing(&self) -> bool {
         self.listed.iter().flatten().any(|module| !module.is_understood())
     }
@@ -386,7 +391,7 @@ impl MasterModules {
         !self.is_partial && self.listed.as_ref().map_or(self.passes_unknown, |_| !self.any_missing())
     }
 
-    /// Returns whether a value that nobody has inspected does the receiver no harm.
+    /// Returns whether a module value can safely be forwarded to the receiver without inspecting it.
     pub fn pass_unseen(&self) -> bool {
         self.passes_unknown || self.all_understood()
     }
@@ -408,12 +413,14 @@ impl MasterModules {
         self.support(|module| module.owns_command(name), |module| module.has_command(name))
     }
 
-    /// Returns whether the replica has an engine that a module adds. A server does not report which of its modules does.
+    /// Returns whether the replica has a scripting engine provided by a module. Servers don't report which module provides an
+    /// engine, so all unrecognized modules must match.
     pub fn of_engine(&self) -> Support {
         self.support(|_| false, Loaded::is_understood)
     }
 
-    /// `is_understood` judges a module that the table names as the owner.
+    /// Determines the replica's support for a value or command. `is_owner` identifies the widely used module that provides it,
+    /// and `is_understood` checks that module on the replica. Without an owner, all unrecognized modules must be supported.
     fn support(
         &self,
         is_owner: impl Fn(&Widespread) -> bool,
@@ -538,7 +545,7 @@ mod tests {
         assert!(all.of_command(b"BF.ADD") == Support::Understood && all.all_understood());
     }
 
-    /// The two modules have different names and numbers, and read each other's values.
+    /// The two JSON modules have different names and version numbers, but can read each other's values.
     #[test]
     fn json_passes_between_redis_and_valkey() {
         let (redis, valkey) = (store(&[("ReJSON", 20_803)]), store(&[("json", 10_002)]));

@@ -1,37 +1,38 @@
 //! Maps replication offsets between the two sides of a translation.
 //!
-//! A replica counts the bytes that it receives, its master the bytes that it sends. While no translation is
-//! longer than its original, blank lines keep the two equal: a replica counts and ignores them. Where one is
-//! longer, the replica's offset runs ahead by the *shift*, and this map gives the master's offset for an
-//! offset that the replica acknowledged.
+//! A replica counts the bytes that it receives, while its master counts the bytes that it sends. As long as no translated command
+//! is longer than the original, padding with blank lines keeps the two equal, because a replica counts blank lines but otherwise
+//! ignores them. When a translation is longer, the replica's offset runs ahead by the *shift*, and this map converts the offsets
+//! that the replica acknowledges back to the master's.
 
 use std::collections::VecDeque;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
-/// A place where the relation of the two offsets changes.
+/// A point in the stream where the relationship between the two offsets changes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Mark {
     replica: u64,
     master: u64,
     run: Run,
-    /// The commands from here on are omitted, because the replica lacks the selected database.
+    /// Whether commands after this mark are dropped because the replica lacks the selected database.
     left_out: bool,
 }
 
-/// The way in which the offsets advance from a mark to the next one.
+/// How the offsets advance between one mark and the next.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Run {
-    /// Byte by byte, in both.
+    /// Both offsets advance together, byte for byte.
     Verbatim,
-    /// The master's offset stays, because a replica never stops inside a translated command.
+    /// Every replica offset maps to the mark's master offset, because a replica never stops in the middle of a translated
+    /// command.
     Still,
 }
 
-/// The position of a replica, as an offset of its own and of its master.
+/// Maps a replica's replication offsets to its master's.
 ///
-/// Invariants: there is at least one mark, and at most `marks_max`. Marks ascend in both offsets. The first
-/// one is at or before the last acknowledged offset.
+/// Invariants: there are between one and `marks_max` marks, ascending in both offsets, and the first is at or before the last
+/// acknowledged offset.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OffsetMap {
     marks: VecDeque<Mark>,
@@ -39,11 +40,11 @@ pub struct OffsetMap {
     replica: u64,
     master: u64,
     acknowledged: u64,
-    /// The changes since the map was last written.
+    /// Changes made since the map was last saved.
     unwritten: Unwritten,
 }
 
-/// Steps that are not in the journal yet, and the offsets that the journal has reached.
+/// Steps not yet written to the journal, and the offsets reached by the last recorded step.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Unwritten {
     steps: BytesMut,
@@ -52,7 +53,7 @@ struct Unwritten {
 }
 
 impl OffsetMap {
-    /// The smallest useful limit: a start, a translated command and what follows it.
+    /// The smallest usable mark limit: enough for a start, one translated command, and the data after it.
     const MARKS_MIN: usize = 4;
 
     pub fn new(replica: u64, master: u64, marks_max: usize) -> Self {
@@ -72,7 +73,7 @@ impl OffsetMap {
         self.replica.wrapping_sub(self.master).cast_signed()
     }
 
-    /// Records bytes that passed unchanged.
+    /// Records bytes that were forwarded unchanged.
     pub fn passed(&mut self, bytes: u64) {
         self.replica += bytes;
         self.master += bytes;
@@ -89,8 +90,8 @@ impl OffsetMap {
         self.unwritten.reach(STEP_TRANSLATED, self.replica, self.master);
     }
 
-    /// Records whether the commands from here on are omitted, because the replica lacks the selected
-    /// database. A master does not repeat the selection in a partial resync.
+    /// Records whether subsequent commands are dropped because the replica lacks the selected database. This must be remembered
+    /// because a master doesn't repeat the `SELECT` after a partial resync.
     pub fn leave_out(&mut self, left_out: bool) {
         if left_out != self.leaves_out() {
             self.unwritten.reach(STEP_PASSED, self.replica, self.master);
@@ -99,7 +100,7 @@ impl OffsetMap {
         }
     }
 
-    /// Returns whether the next command is omitted, unless it selects another database.
+    /// Returns whether commands are currently being dropped because the replica lacks the selected database.
     pub fn leaves_out(&self) -> bool {
         self.marks.back().is_some_and(|last| last.left_out)
     }
@@ -133,8 +134,8 @@ impl OffsetMap {
         }
     }
 
-    /// Returns the master's offset for an offset that the replica acknowledged. It is exact or rounded down,
-    /// never less than an earlier one, and never more than was sent.
+    /// Records an offset acknowledged by the replica and returns the corresponding master offset. The result is exact or rounded
+    /// down; it never decreases and never exceeds what the master has sent.
     pub fn acknowledge(&mut self, replica: u64) -> u64 {
         self.acknowledged = self.acknowledged.max(self.floor(replica));
         while self.marks.get(1).is_some_and(|next| next.replica <= replica) {
@@ -143,7 +144,7 @@ impl OffsetMap {
         self.acknowledged
     }
 
-    /// Returns the same without recording the acknowledgement.
+    /// Converts a replica offset to a master offset like [`Self::acknowledge`], but without recording it.
     pub fn floor(&self, replica: u64) -> u64 {
         let Some(mark) = self.mark_at(replica) else { return self.acknowledged };
         match mark.run {
@@ -152,8 +153,8 @@ impl OffsetMap {
         }
     }
 
-    /// Returns the map for a replica that continues from `replica`; `None` unless that offset is a known
-    /// place between two commands.
+    /// Returns a new map for a replica that resumes from offset `replica`, or `None` if that offset isn't a known command
+    /// boundary.
     pub fn resume(&self, replica: u64) -> Option<Self> {
         if replica > self.replica {
             return None;
@@ -177,15 +178,14 @@ impl OffsetMap {
         self.master
     }
 
-    /// Returns the last mark at or before `replica`. Several marks can have that offset; the last one is the
-    /// most exact.
+    /// Returns the last mark at or before `replica`. If several marks share that offset, the last is the most accurate.
     fn mark_at(&self, replica: u64) -> Option<Mark> {
         let after = self.marks.partition_point(|mark| mark.replica <= replica);
         self.marks.get(after.checked_sub(1)?).copied()
     }
 
-    /// Halves the number of marks. Between two remaining marks, offsets round down and can't be resumed from.
-    /// The newest mark stays exact.
+    /// Halves the number of marks. Offsets between the remaining marks then round down and can't be resumed from. The newest mark
+    /// stays exact.
     fn merge(&mut self) {
         let last = self.marks.len() - 1;
         let mut index = 0;
@@ -215,7 +215,7 @@ const STEP_PASSED: u8 = 1;
 const STEP_TRANSLATED: u8 = 2;
 const STEP_LEFT_OUT: u8 = 3;
 const STEP_KEPT: u8 = 4;
-/// The bit of a mark's run that says that commands are omitted.
+/// Flag in a saved mark's run byte, set if commands are being dropped.
 const LEFT_OUT: u8 = 2;
 
 impl OffsetMap {
@@ -237,14 +237,15 @@ impl OffsetMap {
         out.freeze()
     }
 
-    /// Encodes the steps since the map or its steps were last written, if there are any.
+    /// Returns the encoded journal steps recorded since the last save, if there are any.
     pub fn take_steps(&mut self) -> Option<Bytes> {
         self.unwritten.reach(STEP_PASSED, self.replica, self.master);
         let steps = self.unwritten.steps.split().freeze();
         (!steps.is_empty()).then_some(steps)
     }
 
-    /// Decodes a map and its journal; `None` for input that `encode` and `take_steps` can't have written.
+    /// Decodes a saved map and replays its journal. Returns `None` for input that `encode` and `take_steps` could not have
+    /// produced.
     pub fn decode(mut saved: &[u8], marks_max: usize) -> Option<Self> {
         if saved.len() < HEAD_BYTES || saved.get_u8() != SAVED_VERSION {
             return None;
@@ -285,7 +286,7 @@ impl OffsetMap {
         Some(map)
     }
 
-    /// Repeats one step from the journal.
+    /// Replays one step from the journal.
     fn repeat(&mut self, saved: &mut &[u8]) -> Option<()> {
         if saved.len() < STEP_BYTES {
             return None;
@@ -311,7 +312,7 @@ impl Unwritten {
         Self { steps: BytesMut::new(), replica, master }
     }
 
-    /// Adds a step that ends at these offsets.
+    /// Appends a step that ends at these offsets, unless they are unchanged.
     fn reach(&mut self, kind: u8, replica: u64, master: u64) {
         if (self.replica, self.master) != (replica, master) {
             (self.replica, self.master) = (replica, master);
@@ -319,7 +320,7 @@ impl Unwritten {
         }
     }
 
-    /// Adds a step that ends at the offsets reached so far.
+    /// Appends a step that ends at the current offsets.
     fn put(&mut self, kind: u8) {
         self.steps.put_u8(kind);
         self.steps.put_u64(self.replica);

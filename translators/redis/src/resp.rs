@@ -1,8 +1,10 @@
-//! Commands on the wire: RESP arrays of bulk strings, `*<argc>\r\n` followed by argc times
-//! `$<len>\r\n<len bytes>\r\n`. Between them may stand blank lines (`\n`, `\r\n`) and empty arrays (`*0\r\n`,
-//! `*-1\r\n`), which every release accepts and counts.
+//! Parses and writes RESP commands.
 //!
-//! All readers are incremental: they take a slice that starts at the unit, and return how far they read.
+//! A command is an array of bulk strings: `*<argc>\r\n` followed by `argc` times `$<len>\r\n<len bytes>\r\n`. Blank lines (`\n`,
+//! `\r\n`) and empty arrays (`*0\r\n`, `*-1\r\n`) may appear between commands; every release ignores them but counts them toward
+//! the replication offset.
+//!
+//! All parsers are incremental: they take a slice that starts at the unit to parse, and return how far they read.
 
 use std::ops::Range;
 
@@ -15,21 +17,21 @@ pub type Command = Vec<Bytes>;
 const MULTI: &[u8] = b"*1\r\n$5\r\nMULTI\r\n";
 const EXEC: &[u8] = b"*1\r\n$4\r\nEXEC\r\n";
 
-/// Long enough for `*` or `$`, a sign, 19 digits and `\r\n`.
+/// Maximum length of a length line, enough for `*` or `$`, a sign, 19 digits and `\r\n`.
 const LINE_BYTES_MAX: usize = 32;
-/// Longer than the name of any command, even where an operator has renamed it to a long random one.
+/// Maximum length of a command name, with room for commands that an operator has renamed to long random strings.
 const NAME_BYTES_MAX: usize = 256;
-/// The limit of Redis itself for one command (`proto-max-bulk-len` bounds each argument).
+/// Redis's own limit on the number of arguments in a command. The size of each argument is limited by `proto-max-bulk-len`.
 const ARGUMENTS_MAX: i64 = 1 << 31;
 
-/// The first unit in a stream of commands.
+/// What a command stream starts with.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Head<'a> {
-    /// Too few bytes to decide.
+    /// More input is needed to decide.
     Incomplete,
-    /// Bytes that the servers count and ignore.
+    /// This many bytes of blank line or empty array, which servers count toward the offset but otherwise ignore.
     Blank(usize),
-    /// A command with this many arguments, its name, and the place behind the name's `\r\n`.
+    /// The start of a command: its argument count, its name, and the offset just past the name's `\r\n`.
     Command { argc: u64, name: &'a [u8], end: usize },
     /// Bytes that are not a RESP array: an inline command, TLS, or an unknown protocol.
     Foreign,
@@ -61,7 +63,7 @@ pub fn head(input: &[u8]) -> Result<Head<'_>, FaultKind> {
     Ok(Head::Command { argc: argc.unsigned_abs(), name, end: argc_end + start + len + 2 })
 }
 
-/// Splits the first argument off the rest of a command; `None` unless it is complete and well-formed.
+/// Splits the next argument off the rest of a command. Returns `None` if the argument is incomplete or malformed.
 #[inline]
 pub fn split_argument(input: &[u8]) -> Option<(&[u8], &[u8])> {
     let (len, start) = bulk_length(input).ok()??;
@@ -69,18 +71,18 @@ pub fn split_argument(input: &[u8]) -> Option<(&[u8], &[u8])> {
     Some((argument, rest.strip_prefix(b"\r\n")?))
 }
 
-/// Returns the first byte of an argument of the first command; `None` if the input ends before it.
+/// Returns the first byte of the given argument of the first command, or `None` if that byte hasn't arrived.
 pub fn first_byte(input: &[u8], argument: usize) -> Result<Option<u8>, FaultKind> {
     Ok(place_of(input, argument)?.and_then(|place| input.get(place.start).copied()))
 }
 
-/// Returns an argument of the first command; `None` if the input ends before the argument does.
+/// Returns the given argument of the first command, or `None` if it hasn't fully arrived.
 pub fn argument(input: &[u8], argument: usize) -> Result<Option<&[u8]>, FaultKind> {
     Ok(place_of(input, argument)?.and_then(|place| input.get(place)))
 }
 
-/// Returns the place of an argument of the first command, which may continue behind the input; `None` if the input
-/// ends before its length does.
+/// Returns the byte range of the given argument of the first command, which may extend past the end of `input`. Returns `None` if
+/// the argument's length line hasn't arrived.
 fn place_of(input: &[u8], argument: usize) -> Result<Option<Range<usize>>, FaultKind> {
     let Some((_, mut at)) = number(input, b'*')? else { return Ok(None) };
     for place in 0.. {
@@ -94,11 +96,11 @@ fn place_of(input: &[u8], argument: usize) -> Result<Option<Range<usize>>, Fault
     Ok(None)
 }
 
-/// Follows the rest of a command that passes unchanged. Nothing is held, however long the command is.
+/// Finds the end of a command that is being forwarded unchanged, without buffering any of it.
 #[derive(Debug)]
 pub struct Pass {
     arguments_left: u64,
-    /// Bytes left of the current argument, its `\r\n` included.
+    /// Remaining bytes of the current argument, including its `\r\n`.
     bulk_left: u64,
 }
 
@@ -111,7 +113,7 @@ impl Pass {
         self.arguments_left == 0 && self.bulk_left == 0
     }
 
-    /// Returns how many bytes at the front of `input` belong to the command and can pass.
+    /// Returns how many bytes at the front of `input` belong to the command and can be forwarded.
     pub fn advance(&mut self, input: &[u8]) -> Result<usize, FaultKind> {
         let mut at = 0;
         loop {
@@ -132,19 +134,19 @@ impl Pass {
     }
 }
 
-/// Counts the replies of a server, of any form and in any version of the protocol. Nothing is held.
+/// Finds reply boundaries in a server's RESP2 or RESP3 output, without buffering any of it.
 #[derive(Debug, Default)]
 pub struct Replies {
-    /// Elements that the reply under way still needs; 0 between two replies.
+    /// Number of elements remaining in the current reply; 0 between replies.
     elements_left: u64,
-    /// Bytes left of the current string, its `\r\n` included.
+    /// Remaining bytes of the current string, including its `\r\n`.
     bulk_left: u64,
     line: Option<ReplyLine>,
-    /// The reply under way is a message that no command asked for.
+    /// Whether the current reply is an unsolicited push message.
     is_push: bool,
 }
 
-/// A line of a reply, as far as it was read.
+/// Parser state for a partially read reply line.
 #[derive(Debug)]
 struct ReplyLine {
     kind: u8,
@@ -153,18 +155,18 @@ struct ReplyLine {
 }
 
 impl Replies {
-    /// Begins in the middle of a reply that has one line.
+    /// Creates a parser that starts in the middle of a single-line reply.
     pub const fn in_line() -> Self {
         let line = ReplyLine { kind: b'+', number: 0, is_negative: false };
         Self { elements_left: 1, bulk_left: 0, line: Some(line), is_push: false }
     }
 
-    /// Returns whether no reply is under way.
+    /// Returns whether the parser is between replies.
     pub const fn is_idle(&self) -> bool {
         self.elements_left == 0
     }
 
-    /// Returns how many replies end in these bytes, apart from pushed messages.
+    /// Consumes `bytes` and returns how many replies they complete, not counting push messages.
     pub fn count(&mut self, mut bytes: &[u8]) -> u64 {
         let mut ended = 0;
         while let Some((first, rest)) = bytes.split_first() {
@@ -179,7 +181,7 @@ impl Replies {
         ended
     }
 
-    /// Returns how many bytes at the front belong to the reply that is under way, or else to the next one.
+    /// Consumes bytes up to the end of the current reply (or the next one, if idle), and returns how many were consumed.
     pub fn advance(&mut self, bytes: &[u8]) -> usize {
         let mut at = 0;
         while let Some(rest @ [first, ..]) = bytes.get(at..) {
@@ -223,7 +225,7 @@ impl Replies {
 }
 
 impl ReplyLine {
-    /// Returns the length of the rest of the line, if it ends in these bytes.
+    /// Consumes the rest of the line and returns its length, or `None` if the line continues past `bytes`.
     fn read(&mut self, bytes: &[u8]) -> Option<usize> {
         for (index, byte) in bytes.iter().enumerate() {
             match byte {
@@ -239,8 +241,8 @@ impl ReplyLine {
     }
 }
 
-/// Returns the first element of an array or push, or an empty word unless that is a short string. Returns `None` if the input ends
-/// before it.
+/// Returns the first element of an array or push message, or an empty slice if that element isn't a short bulk string. Returns
+/// `None` if more input is needed.
 pub fn first_word(input: &[u8]) -> Option<&[u8]> {
     let Ok(line) = number(input, *input.first()?) else { return Some(b"") };
     let (1.., end) = line? else { return Some(b"") };
@@ -252,7 +254,7 @@ pub fn first_word(input: &[u8]) -> Option<&[u8]> {
     }
 }
 
-/// Returns the complete arguments at the start of a command, and whether those are all.
+/// Parses a possibly truncated command. Returns its complete arguments, and whether all of them are present.
 pub fn words(raw: Bytes) -> (Command, bool) {
     let mut words = Vec::new();
     let Ok(Some((argc, mut at))) = number(&raw, b'*') else { return (words, false) };
@@ -266,11 +268,11 @@ pub fn words(raw: Bytes) -> (Command, bool) {
     (words, is_whole)
 }
 
-/// Collects a whole command, up to a limit. Remembers where the last call stopped.
+/// Incrementally parses a complete command up to a size limit, resuming where the previous call stopped.
 #[derive(Debug, Default)]
 pub struct Collect {
     argc: Option<u64>,
-    /// Start and end of each argument, from the start of the command.
+    /// Start and end offsets of each argument, relative to the start of the command.
     arguments: Vec<(usize, usize)>,
     at: usize,
 }
@@ -318,23 +320,23 @@ impl Collect {
     }
 }
 
-/// Reads one command after the other. The caller decides for each whether it passes or is collected.
+/// Reads a sequence of commands. For each command, the caller chooses whether to stream it through or collect it.
 #[derive(Debug, Default)]
 pub struct CommandReader {
     unit: Unit,
 }
 
-/// The unit at the front of the input.
+/// How the command at the front of the input is being read.
 #[derive(Debug, Default)]
 enum Unit {
-    /// The start of the unit, to be read with [`head`].
+    /// No command is in progress. The caller must inspect the next one with [`head`].
     #[default]
     Unknown,
     Passing(Pass),
     Collecting(Collect),
 }
 
-/// The end of a command.
+/// A command that has been read to its end, either streamed through or collected.
 #[derive(Debug)]
 pub enum CommandEnd {
     Passed,
@@ -342,24 +344,24 @@ pub enum CommandEnd {
 }
 
 impl CommandReader {
-    /// Returns whether no command is under way, so that the caller has to begin the next one.
+    /// Returns whether the reader is between commands, so that the caller must start the next one.
     pub const fn is_idle(&self) -> bool {
         matches!(self.unit, Unit::Unknown)
     }
 
-    /// Begins a command of `argc` arguments that passes, behind its name.
+    /// Starts streaming a command with `argc` arguments, whose name has already been read.
     pub fn pass(&mut self, argc: u64) {
         self.unit = Unit::Passing(Pass::new(argc.saturating_sub(1)));
     }
 
-    /// Begins a command that is needed whole. It must stand at the front of the input.
+    /// Starts collecting a whole command, which must be at the front of the input.
     pub fn collect(&mut self) {
         self.unit = Unit::Collecting(Collect::default());
     }
 
-    /// Continues the current command, and returns its end; `None` while that has not come. `passed` counts the
-    /// bytes at the front of `input` that pass, and grows with them. A collected command can have at most
-    /// `held_bytes_max` bytes.
+    /// Continues reading the current command, returning `None` until it is complete. `passed` is the number of bytes at the front
+    /// of `input` that can be forwarded, and is advanced as more are read. A collected command is limited to `held_bytes_max`
+    /// bytes.
     pub fn read(
         &mut self,
         input: &mut BytesMut,
@@ -383,7 +385,7 @@ impl CommandReader {
     }
 }
 
-/// Appends a command.
+/// Appends a RESP-encoded command to `out`.
 pub fn write<A: AsRef<[u8]>>(out: &mut BytesMut, command: &[A]) {
     out.reserve(command.iter().map(|argument| argument.as_ref().len() + LINE_BYTES_MAX).sum());
     write_number(out, b'*', command.len());
@@ -395,8 +397,8 @@ pub fn write<A: AsRef<[u8]>>(out: &mut BytesMut, command: &[A]) {
     }
 }
 
-/// Appends the replacements of one command. Several are wrapped in a transaction, so that other clients see
-/// all or none of them, and a replica that stops in between has all or none.
+/// Appends the commands that replace a single command. Multiple commands are wrapped in a transaction, so that they are atomic
+/// both for other clients and for a replica that stops partway.
 pub fn write_together(out: &mut BytesMut, commands: &[Command], in_transaction: bool) {
     let wrap = commands.len() > 1 && !in_transaction;
     if wrap {

@@ -1,46 +1,49 @@
-//! Encodes the state of a stream that is saved between two links, so that a replica can continue where it
-//! stopped.
+//! Encodes the stream state that is persisted between links, so that a replica can resume with a partial resync.
 //!
-//! A replica whose offset equals its master's needs no state. A replica whose offset may differ follows a
-//! replication ID of its own. Its state is saved under that ID, and the fact that it has one under the
-//! master's ID. The latter also records that content is missing on the replica.
+//! A replica whose offset equals its master's needs no state. A replica whose offset may differ is given a separate replication
+//! ID. Its state is saved under that ID, and a marker is saved under the master's ID. The marker also records whether the replica
+//! is missing content.
 //!
-//! Format: u8 kind: 0 unknown; 1 own ID: u8 length and the master's ID, u8 length and the follower's name, an
-//! [`OffsetMap`] and its steps; 2 forked to an ID of its own; 3 the master's own stream. Kinds from 1 on have
-//! the highest bit set if the follower is incomplete.
+//! The format starts with a kind byte, whose highest bit is set for kinds 1 to 3 if the replica is missing content:
+//!
+//! * 0: unknown position.
+//! * 1: a separate ID. Followed by the master's ID and the replica's name, each with a u8 length prefix, then an [`OffsetMap`]
+//!   and its journal steps.
+//! * 2: the replica has switched to a separate ID.
+//! * 3: the replica uses the master's ID.
 
 use bytes::{BufMut, Bytes, BytesMut};
 
 use crate::offsets::OffsetMap;
 
-/// The saved state of a follower.
+/// The saved replication state of a replica.
 #[derive(Debug, PartialEq, Eq)]
 pub struct ResumeState {
     pub position: Position,
-    /// Content is missing on the follower.
+    /// Whether the replica is missing content.
     pub incomplete: bool,
 }
 
-/// The position of a follower, relative to one replication ID.
+/// A replica's position relative to one replication ID.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Position {
     /// Unknown position: the next sync must be a full one.
     Unknown,
-    /// The follower's offset equals its master's.
+    /// The replica's offset equals its master's.
     MasterReplid,
-    /// The follower continues this stream under a replication ID of its own.
+    /// The replica has switched from this replication ID to a separate one.
     Forked,
-    /// The ID is the follower's own.
+    /// This replication ID is specific to the replica.
     OwnReplid(OwnStream),
 }
 
-/// A stream that only one follower gets, with offsets of its own.
+/// A stream that only one replica receives, with its own replication ID and offsets.
 #[derive(Debug, PartialEq, Eq)]
 pub struct OwnStream {
     /// The master's replication ID.
     pub master_replid: String,
     pub follower: String,
-    /// The position of the follower, or its last one when its link or its sidecar ended.
+    /// The replica's offset map, as last saved before the link closed or the sidecar exited.
     pub map: OffsetMap,
 }
 
@@ -58,13 +61,13 @@ pub const fn forked(incomplete: bool) -> Bytes {
     Bytes::from_static(if incomplete { &[FORKED | INCOMPLETE] } else { &[FORKED] })
 }
 
-/// Encodes that content is missing on a follower in its master's own stream. A complete follower needs no
+/// Encodes the state of a replica that uses the master's replication ID but is missing content. A complete replica needs no
 /// state.
 pub const fn incomplete() -> Bytes {
     Bytes::from_static(&[MASTER_REPLID | INCOMPLETE])
 }
 
-/// Encodes the state of a follower's own stream. The steps of the map can be appended.
+/// Encodes the state of a stream with a replica-specific ID. Journal steps from the map can be appended to the result.
 pub fn own_replid(master_replid: &str, follower: &str, incomplete: bool, map: &mut OffsetMap) -> Bytes {
     let map = map.encode();
     let mut out = BytesMut::with_capacity(map.len() + master_replid.len() + follower.len() + 3);
@@ -80,7 +83,7 @@ pub fn own_replid(master_replid: &str, follower: &str, incomplete: bool, map: &m
 }
 
 impl ResumeState {
-    /// Decodes a state. Unreadable input counts as unknown.
+    /// Decodes a saved state. Invalid input yields [`Position::Unknown`].
     pub fn decode(saved: &[u8], marks_max: usize) -> Self {
         let (kind, rest) = saved.split_first().map_or((UNKNOWN, saved), |(kind, rest)| (*kind, rest));
         let position = match (kind & !INCOMPLETE, rest) {
@@ -92,7 +95,7 @@ impl ResumeState {
         Self { position: position.unwrap_or(Position::Unknown), incomplete: kind & INCOMPLETE != 0 }
     }
 
-    /// Returns whether the follower's offset may differ from its master's.
+    /// Returns whether the replica's offset may differ from its master's.
     pub fn is_shifted(&self) -> bool {
         self.position != Position::MasterReplid
     }
@@ -155,7 +158,7 @@ mod tests {
         assert_eq!(ResumeState::decode(&bytes, 8), saved(moved, false));
     }
 
-    /// The bytes are a file of `tests/compat`.
+    /// The test data is a copy of a saved state file in `tests/compat`.
     #[test]
     fn a_stream_of_format_1_is_read() {
         let hex = "812836386331616361343339626661326564353862616462333862393937646566616162363936613364026e31010000 \

@@ -1,7 +1,8 @@
-//! Rewrites the snapshot with its frame: `$<len>\r\n` and that many bytes, or `$EOF:<mark>\r\n`, the bytes, and
-//! the 40-byte mark again. A rewritten snapshot always has the second form, because its length is known only
-//! at its end. A reader that does not know this form gets the first one: the snapshot is held until its length
-//! is known.
+//! Rewrites a snapshot along with its replication framing.
+//!
+//! A snapshot is framed either as `$<len>\r\n` followed by that many bytes, or as `$EOF:<mark>\r\n` followed by the bytes and the
+//! 40-byte mark. A rewritten snapshot normally uses the EOF framing, because its length isn't known in advance. For a tool that
+//! doesn't support that, the snapshot is buffered and then sent with a length.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use segue_core::{Effects, FaultKind, Grade, Limits, Loss, LossPolicy, Note, Refusal, Side, buffer};
@@ -16,37 +17,37 @@ use crate::{
 const REPLICA: Side = Side::Dialer;
 pub const MARK_BYTES: usize = 40;
 
-/// The refusal of a snapshot that is too large to be held.
+/// The refusal for a snapshot that is too large to buffer for a reader without EOF framing support.
 const NEEDS_MARK: Refusal = Refusal::MissingCapability { capability: "eof" };
 
-/// A snapshot on its way to the replica.
+/// A snapshot that is being rewritten and streamed to the replica.
 pub struct Snapshot {
     rewriter: Rewriter,
     end: End,
     mark: Bytes,
     rewritten: bool,
     left_out: bool,
-    /// The lost values that later commands can change, and the memory that they take.
+    /// Dropped values that later commands could modify. `changeable_bytes` tracks their memory use.
     changeable: Vec<Loss>,
     changeable_bytes: usize,
-    /// The rewritten snapshot, if it is held until its length is known.
+    /// Buffer for the rewritten snapshot, if it must be sent with a length prefix.
     held: Option<BytesMut>,
     held_bytes_max: usize,
-    /// Takes the rewriter's output if the replica gets the original bytes.
+    /// Scratch buffer for the rewriter's output, if the replica receives the original bytes instead.
     discarded: Option<BytesMut>,
 }
 
-/// The end of the snapshot, as the master marks it.
+/// How the master delimits the end of the snapshot.
 enum End {
     /// A length in bytes.
     Length(u64),
-    /// The mark from the header.
+    /// The EOF mark announced in the header.
     Mark,
 }
 
 impl Snapshot {
-    /// Creates a snapshot from its header, a line without its end. `nonce` becomes the mark if the master gave
-    /// none.
+    /// Starts a snapshot from its header line, without the line terminator. If the master didn't send an EOF mark, one is derived
+    /// from `nonce`.
     pub fn new(
         header: &[u8],
         pair: &Pair,
@@ -82,13 +83,14 @@ impl Snapshot {
         })
     }
 
-    /// Sends the snapshot unchanged, to a replica that reads it, and only checks that the older release could hold its content.
+    /// Forwards the snapshot unchanged to a replica that can load it, and only checks that the pinned older release could
+    /// represent its content.
     pub fn keep_original(&mut self) {
         self.rewriter.check_only();
         self.discarded = Some(BytesMut::new());
     }
 
-    /// Announces a snapshot of unknown length.
+    /// Sends the `$EOF:<mark>` header that announces a snapshot of unknown length.
     pub fn begin(&self, out: &mut Effects) {
         let buffer = out.buffer(REPLICA);
         buffer.put_slice(b"$EOF:");
@@ -96,7 +98,7 @@ impl Snapshot {
         buffer.put_slice(b"\r\n");
     }
 
-    /// Holds the snapshot until its length is known, instead of [`Self::begin`].
+    /// Buffers the snapshot so that it can be sent with a length prefix. Use this instead of [`Self::begin`].
     pub fn hold(&mut self) -> Result<(), Refusal> {
         self.held = Some(BytesMut::new());
         match self.end {
@@ -113,17 +115,17 @@ impl Snapshot {
         self.rewriter.held_bytes() + self.held.as_ref().map_or(0, buffer::used_bytes)
     }
 
-    /// Returns whether content is missing on the replica.
+    /// Returns whether any data has been dropped from the snapshot.
     pub const fn left_out(&self) -> bool {
         self.left_out
     }
 
-    /// Takes the lost values that later commands can change.
+    /// Takes the list of dropped values that later commands could modify.
     pub fn take_changeable(&mut self) -> Vec<Loss> {
         std::mem::take(&mut self.changeable)
     }
 
-    /// Rewrites the input. Returns true once only [`Self::end`] is missing.
+    /// Rewrites the next part of the snapshot. Returns true once it is complete and only [`Self::end`] remains to be called.
     pub fn feed(&mut self, input: &mut BytesMut, out: &mut Effects) -> Result<bool, FaultKind> {
         if !self.rewritten {
             let mut losses = Vec::new();
@@ -184,8 +186,7 @@ impl Snapshot {
         Ok(true)
     }
 
-    /// Sends the end mark, by which the replica knows that it has the whole snapshot, or the snapshot if it was
-    /// held.
+    /// Finishes the transfer by sending the EOF mark or, if the snapshot was buffered, its length and contents.
     pub fn end(self, out: &mut Effects) {
         match self.held {
             Some(held) => {

@@ -1,6 +1,6 @@
-//! Decides what an operator who watches a link may see of a command.
+//! Decides which parts of a command an operator who is tapping a link may see.
 //!
-//! Whatever the tables do not know for a name, a key or an option counts as a value.
+//! Any argument that the tables don't identify as a name, key or option is treated as a value.
 
 use segue_core::tap::{Excerpt, TappedWord};
 
@@ -9,14 +9,14 @@ use crate::{
     rules::{commands, key_uses, names::Names, options},
 };
 
-/// Commands whose first argument names a part of them or a database.
+/// Commands whose first argument is a subcommand or a database number, and so is safe to show.
 const WITH_PLAIN_ARGUMENT: &[&str] = &["ACL", "CONFIG", "FUNCTION", "SCRIPT", "SELECT", "XGROUP"];
-/// Parts of the names of settings that hold a password.
+/// Substrings that identify config options whose values are passwords.
 const SECRET_SETTINGS: [&str; 2] = ["PASS", "AUTH"];
-/// Words whose arguments are a user and a password, or only a password.
+/// Keywords that are followed by a password, optionally preceded by a username.
 const LOGINS: [&str; 2] = ["AUTH", "AUTH2"];
 
-/// Returns the words of a command, each with what it reveals.
+/// Returns the arguments of a command, each classified as plain, a value or a secret.
 pub fn words(command: &Command, names: &Names) -> Vec<TappedWord> {
     let Some(name) = command.first() else { return Vec::new() };
     let original = names.original(name).to_ascii_uppercase();
@@ -40,7 +40,7 @@ pub fn words(command: &Command, names: &Names) -> Vec<TappedWord> {
     words
 }
 
-/// Returns for each word whether it is a name, a key or an option.
+/// Returns a flag for each argument, set if it is a command name, key or option.
 fn plain_words(name: &[u8], command: &Command) -> Vec<bool> {
     let mut is_plain = vec![false; command.len()];
     let mut set = |at: usize| is_plain.get_mut(at).into_iter().for_each(|is_plain| *is_plain = true);
@@ -68,7 +68,7 @@ fn plain_words(name: &[u8], command: &Command) -> Vec<bool> {
     is_plain
 }
 
-/// Returns for each word whether it can be a password.
+/// Returns a flag for each argument, set if it could be a password.
 fn secret_words(name: &[u8], command: &Command) -> Vec<bool> {
     let word = |at: usize| command.get(at).map(|word| word.to_ascii_uppercase()).unwrap_or_default();
     let is_secret = |at: usize| match name {

@@ -8,12 +8,12 @@ use crate::{
     plan::{Op, is_same},
 };
 
-/// Consecutive bit fields that have not reached a byte boundary in both forms yet.
+/// A run of consecutive bit fields that hasn't yet reached a byte boundary in both the sender's and the receiver's layout.
 #[derive(Default)]
 pub(super) struct BitGroup {
-    /// The position of the first operation, and the place of the last field. `None` outside a group.
+    /// Index of the group's first operation, and the source location of its last field. `None` if no group is open.
     open: Option<(usize, Place)>,
-    /// For each form, the bits that are taken of the last byte, and their order.
+    /// For the sender and the receiver: how many bits of the last byte are used, and whether the bit order is little-endian.
     used: [(u32, bool); 2],
 }
 
@@ -22,7 +22,7 @@ impl BitGroup {
         self.open.is_some()
     }
 
-    /// Wraps the operations of the group once it is complete.
+    /// Once the group ends on a byte boundary, wraps its operations in a single `Op::Bits`.
     pub fn close(&mut self, ops: &mut Vec<Op>) {
         if let Some((first, _)) = self.open.take_if(|_| self.used.iter().all(|(bits, _)| *bits == 0)) {
             let inner = ops.split_off(first);
@@ -33,7 +33,7 @@ impl BitGroup {
 }
 
 impl Compiler<'_, '_> {
-    /// Accounts for a field whose operations will start at `first`.
+    /// Adds a field to the bit group, if it belongs in one. `first` is the index at which the field's operations will start.
     pub(super) fn add_bits(&mut self, group: &mut BitGroup, pair: [Option<At>; 2], first: usize) {
         for (view, at) in VIEWS.into_iter().zip(pair) {
             let Some(at) = at else { continue };
@@ -65,7 +65,7 @@ impl Compiler<'_, '_> {
         }
     }
 
-    /// Reports a group that has not reached a byte boundary.
+    /// Closes the group, reporting an error if it doesn't end on a byte boundary.
     pub(super) fn end_bits(&mut self, group: &mut BitGroup) {
         let BitGroup { open: Some((_, place)), used } = std::mem::take(group) else { return };
         if let Some(view) = VIEWS.into_iter().find(|view| used[*view as usize].0 != 0) {

@@ -7,10 +7,10 @@ use crate::{
     plan::{Checksum, Op, Slot},
 };
 
-/// The covered fields of a part, by name, each with the mark at its start. The next mark is at its end.
+/// The checksummed fields of a part: each field's name and the index of its start mark. The following mark is the field's end.
 pub(super) type Marks<'a> = Vec<(&'a str, usize)>;
 
-/// A checksum in one form of a part.
+/// A checksum field in the sender's or the receiver's layout of a part.
 struct Sum<'a> {
     field: &'a Field,
     rule: &'a model::Checksum,
@@ -20,7 +20,7 @@ struct Sum<'a> {
 }
 
 impl<'a> Compiler<'a, '_> {
-    /// Returns the names of the fields that a checksum covers in either form of a part that is written.
+    /// Returns the names of the fields covered by a checksum in either layout of a part. Empty if the part isn't written.
     pub(super) fn covered(&self, frames: [Option<FrameAt>; 2]) -> Vec<&'a str> {
         let mut covered = Vec::new();
         for (view, frame) in VIEWS.into_iter().zip(frames).filter(|_| !self.is_measure && frames[1].is_some())
@@ -34,7 +34,7 @@ impl<'a> Compiler<'a, '_> {
         covered
     }
 
-    /// Returns the operations for the checksums of a part. A checksum comes after those that it covers.
+    /// Returns the checksum operations for a part, ordered so that each checksum comes after any checksums it covers.
     pub(super) fn checksums(&mut self, frames: [Option<FrameAt>; 2], marks: &Marks<'_>) -> Vec<Op> {
         let [mut sent, mut pending] = VIEWS.map(|view| self.sums(view, frames[view as usize]));
         let op = |sum: &Sum<'_>, source, target| {
@@ -65,7 +65,7 @@ impl<'a> Compiler<'a, '_> {
         sent.iter().map(|sum| op(sum, Some(sum.slot), None)).chain(ops).collect()
     }
 
-    /// Returns the checksums that this form of a part has.
+    /// Returns the checksum fields in the given view of a part.
     fn sums(&mut self, view: View, frame: Option<FrameAt>) -> Vec<Sum<'a>> {
         let Some(frame) = frame else { return Vec::new() };
         let kind = self.frame(view, frame).kind;

@@ -1,4 +1,4 @@
-//! Constants whose places are the same in every message.
+//! Finds constants that are at the same offset in every message.
 
 use super::{Compiler, View};
 use crate::{
@@ -10,7 +10,7 @@ use crate::{
 type Found = Vec<(usize, Box<[u8]>)>;
 
 impl Compiler<'_, '_> {
-    /// Returns the constants at the beginning of this type, in the sender's form.
+    /// Returns the fixed-offset constants at the start of this type, in the sender's layout.
     pub(super) fn constants(&self, kind: usize) -> Constants {
         let mut found = Found::new();
         // A type that contains itself has been reported, and would have no end here.
@@ -22,7 +22,7 @@ impl Compiler<'_, '_> {
         Constants::new(found)
     }
 
-    /// Adds the constants of a part. Returns false at the first field whose end can differ.
+    /// Adds a part's constants to `found`. Stops and returns false at the first field of variable length.
     fn add_constants(&self, kind: usize, offset: &mut usize, found: &mut Found) -> bool {
         for field in &self.model.types[kind].fields {
             match field.condition.as_ref().map(|condition| self.known(View::Source, kind, condition)) {

@@ -1,4 +1,4 @@
-//! Contents of fields: parts with a size, and types that switch.
+//! Compiles field contents, including sized parts and switched types.
 
 use std::collections::BTreeMap;
 
@@ -15,24 +15,24 @@ use crate::{
     plan::{self, Back, Cases, Expr, Op, Outcome, REQUEST, Slot, is_same, tidy, tidy_to_end},
 };
 
-/// Content of a field with a size if no case of its `type` applies.
+/// Fallback content for a sized field when no case of its `type` matches.
 static BYTES: Content = Content::Bytes;
-/// Content of a field without a size if no case of its `type` applies.
+/// Fallback content for an unsized field when no case of its `type` matches.
 static NOTHING: Content = Content::Constant(Vec::new());
-/// Largest default that a plan stores with its padding. Larger ones are padded for each message.
+/// Maximum size of a default value that is stored pre-padded in the plan. Larger defaults are padded per message.
 const PADDED_DEFAULT_BYTES_MAX: usize = 4096;
 
-/// The values that the switches of both forms see, by the value of an expression.
+/// Maps each value of a selector expression to the values seen by the sender's and the receiver's switch.
 type Pairs = BTreeMap<i128, (i128, i128)>;
 
-/// A field with what it holds.
+/// A field and its content type.
 #[derive(Clone, Copy)]
 pub(super) struct Held<'a> {
     pub at: At,
     pub content: &'a Content,
 }
 
-/// A type that switches, ready for a pair of releases.
+/// A switched type whose selector and cases have been compiled for a specific pair of releases.
 struct ReadySwitch<'a> {
     on: Expr,
     cases: Vec<(i128, &'a Content)>,
@@ -46,7 +46,7 @@ impl<'a> ReadySwitch<'a> {
 }
 
 impl<'a> Compiler<'a, '_> {
-    /// Returns the operations for one element, which can have a size.
+    /// Compiles one element of a field, honoring the field's `size` if it has one.
     pub(super) fn sized(&mut self, source: Option<At>, target: Option<At>) -> Vec<Op> {
         let pair = [(View::Source, source), (View::Target, target)];
         let fields = pair.map(|(view, at)| at.map(|at| self.field(view, at)));
@@ -128,7 +128,7 @@ impl<'a> Compiler<'a, '_> {
         Some(size)
     }
 
-    /// Returns the way to keep the receiver's size true for this content.
+    /// Determines how to keep the receiver's size field consistent with the translated content.
     fn size_back(&mut self, size: Option<&Expr>, extent: Extent, content: &[Op], at: At) -> Back {
         let added =
             size.and_then(Expr::constant).zip(extent.target.constant()).map(|(old, new)| 8 * (new - old));
@@ -142,7 +142,7 @@ impl<'a> Compiler<'a, '_> {
         back
     }
 
-    /// Remembers where a text stands that an expression compares.
+    /// Returns an operation that records the position of a text field, if an expression compares that text.
     fn locate(&mut self, source: Option<At>, target: Option<At>, size: &Option<Expr>) -> Option<Op> {
         let at = source?;
         let field = self.field(View::Source, at);
@@ -211,7 +211,8 @@ impl<'a> Compiler<'a, '_> {
         ops
     }
 
-    /// Returns what tells the contents of both forms: an expression, and by its value those that both switches see.
+    /// Returns a single selector expression for both switches, and a map from its values to the values that the sender's and the
+    /// receiver's switch see.
     fn pair_values(&self, own: &ReadySwitch<'_>, other: &ReadySwitch<'_>) -> Option<(Expr, Pairs)> {
         let all = own.cases.iter().chain(&other.cases).map(|(value, _)| *value);
         let is_translated = matches!(&own.on, Expr::Slot(slot) if self.translated.contains_key(slot));
@@ -255,7 +256,7 @@ impl<'a> Compiler<'a, '_> {
         Some((own.on.clone(), pairs.collect()))
     }
 
-    /// Returns a field with the content that it has in this release, if that is known.
+    /// Resolves a switched field to its concrete content if the release alone determines the case.
     pub(super) fn settle(&self, view: View, held: Held<'a>) -> Held<'a> {
         let Content::Switch(switch) = held.content else { return held };
         let kind = self.frame(view, held.at.frame).kind;
@@ -302,7 +303,8 @@ impl<'a> Compiler<'a, '_> {
         ReadySwitch { on, cases, default }
     }
 
-    /// Returns the operation that selects one of several contents. `contents` returns those of a value, or of any other one.
+    /// Compiles a switch over several contents. `contents` returns the sender's and receiver's content for a case value, or for
+    /// the default case when given `None`.
     fn cases(
         &mut self,
         on: Expr,
@@ -403,8 +405,8 @@ impl<'a> Compiler<'a, '_> {
         }
     }
 
-    /// Returns the operation for bytes that are always the same. The search for the end of a message does not look at them,
-    /// because they need not have arrived.
+    /// Returns the operation for a constant byte string. Measuring a message's length skips these bytes without checking them,
+    /// because they may not have arrived yet.
     fn constant(&self, bytes: &[u8]) -> Op {
         if self.is_measure || bytes.is_empty() { Op::Keep(bytes.len()) } else { Op::Constant(bytes.into()) }
     }
@@ -437,7 +439,7 @@ impl<'a> Compiler<'a, '_> {
         }
     }
 
-    /// Returns the default of a text. One of a constant size is padded to that size.
+    /// Returns the default value of a text field, padded to the field's size if that is constant.
     fn default_bytes(&mut self, view: View, at: At) -> Vec<u8> {
         let field = self.field(view, at);
         let mut bytes = match &field.rules.default {
@@ -493,7 +495,7 @@ impl<'a> Compiler<'a, '_> {
     }
 }
 
-/// Returns whether a type depends on the question, and says nothing of a message that answers none.
+/// Returns whether a switched type depends on the request and has no case for an unsolicited message.
 fn needs_question(switch: &ReadySwitch<'_>, content: &Content) -> bool {
     let is_request = matches!(&switch.on, Expr::Slot(slot) if REQUEST.contains(slot));
     let has_default = matches!(content, Content::Switch(switch) if switch.default.is_some());
@@ -504,7 +506,7 @@ fn fallback(field: &Field) -> &'static Content {
     if matches!(field.size, Size::Own) { &NOTHING } else { &BYTES }
 }
 
-/// Removes the operations that keep the rest of a part, so that it can be trimmed.
+/// Removes a trailing `KeepRest` operation, so that the rest of the part can be trimmed.
 fn without_rest(mut ops: Vec<Op>) -> Vec<Op> {
     let strip = |ops: &mut Vec<Op>| *ops = without_rest(std::mem::take(ops));
     match ops.last_mut() {

@@ -11,11 +11,11 @@ use crate::{
     read::nearest,
 };
 
-/// Most instances that use each other.
+/// Maximum depth to which Kaitai `instances` may refer to other instances.
 pub(super) const INSTANCES_MAX: usize = 8;
 
 impl<'a> Compiler<'a, '_> {
-    /// Returns the value of an expression that depends on nothing but the release and the direction.
+    /// Evaluates an expression at compile time, if it depends only on the release and the direction.
     pub(super) fn known(&self, view: View, kind: usize, expression: &Expression) -> Option<i128> {
         self.known_inside(view, kind, expression, 0)
     }
@@ -64,7 +64,7 @@ impl<'a> Compiler<'a, '_> {
         }
     }
 
-    /// Returns the value of a parameter that the plan fixes.
+    /// Returns the value of a parameter that is constant within a plan (`release` or `from_dialer`).
     fn parameter(&self, view: View, kind: usize, name: &str) -> Option<i128> {
         match name {
             "release" if kind == MESSAGE => Some(self.model.releases[self.releases[view as usize]].number),
@@ -82,14 +82,14 @@ impl<'a> Compiler<'a, '_> {
         Some((value.number, found))
     }
 
-    /// Returns the content that a switch selects if that depends on nothing but the release and the direction.
+    /// Returns the case that a switch selects, if the choice depends only on the release and the direction.
     pub(super) fn known_case<'s>(&self, view: View, kind: usize, switch: &'s Switch) -> Option<&'s Content> {
         let on = self.known(view, kind, &switch.on)?;
         let case = switch.cases.iter().find(|(value, _)| self.known(view, kind, value) == Some(on));
         case.map(|(_, content)| content).or(switch.default.as_ref())
     }
 
-    /// Compiles a condition.
+    /// Compiles an expression that must be boolean.
     pub(super) fn condition(&mut self, view: View, frame: FrameAt, expression: &Expression) -> Expr {
         let (condition, kind) = self.expression(view, frame, expression);
         self.expect_condition(expression.place, kind);
@@ -102,7 +102,7 @@ impl<'a> Compiler<'a, '_> {
         }
     }
 
-    /// Compiles an expression that gives a number.
+    /// Compiles an expression that must be numeric.
     pub(super) fn number(&mut self, view: View, frame: FrameAt, expression: &Expression) -> Expr {
         let (number, kind) = self.expression(view, frame, expression);
         if kind != Kind::Number {
@@ -266,7 +266,7 @@ impl<'a> Compiler<'a, '_> {
         }
     }
 
-    /// Returns the kind of an expression whose value is known.
+    /// Returns the type of a compile-time constant expression.
     fn kind_of(&self, kind: usize, expression: &Expression) -> Kind {
         match &expression.term {
             Term::Bool(_) | Term::Unary(Unary::Not, _) => Kind::Bool,
@@ -413,7 +413,7 @@ impl<'a> Compiler<'a, '_> {
         nothing
     }
 
-    /// Returns a value with what follows behind it in the path.
+    /// Applies the remaining path segments to a resolved value. Only `.to_i` is supported.
     fn last(&mut self, value: Expr, kind: Kind, rest: &[String], expression: &Expression) -> (Expr, Kind) {
         match rest {
             [] => (value, kind),
@@ -430,7 +430,7 @@ impl<'a> Compiler<'a, '_> {
     }
 }
 
-/// Computes an operator with one side. `None` if the result is too large.
+/// Applies a unary operator. Returns `None` on overflow.
 pub fn unary(operator: Unary, value: i128) -> Option<i128> {
     match operator {
         Unary::Not => Some(i128::from(value == 0)),
@@ -439,7 +439,7 @@ pub fn unary(operator: Unary, value: i128) -> Option<i128> {
     }
 }
 
-/// Computes an operator with two sides. `None` if the result is too large, or there is none.
+/// Applies a binary operator. Returns `None` on overflow or if the result is undefined, as in division by zero.
 pub fn binary(operator: Operator, left: i128, right: i128) -> Option<i128> {
     let shift = || u32::try_from(right).ok().filter(|bits| *bits < u64::BITS);
     let truth = |is: bool| Some(i128::from(is));

@@ -1,4 +1,4 @@
-//! Solves the expression of a size for the numbers in it.
+//! Inverts a size expression, solving for the length fields that it refers to.
 
 use crate::{
     expression::{
@@ -12,10 +12,10 @@ use crate::{
     recipe::constant,
 };
 
-/// New values for slots.
+/// The slots to update, each with an expression for its new value.
 pub type Solution = Vec<(Slot, Expr)>;
 
-/// Returns the values that make `size` equal `wanted`. `unknown` returns the type of each number that may be changed.
+/// Solves `size == wanted` for the slots in `size`. `unknown` returns a slot's number type if the slot may be modified.
 pub fn solve(size: &Expr, wanted: Expr, unknown: &impl Fn(Slot) -> Option<NumberType>) -> Option<Solution> {
     let (operator, left, right) = match size {
         Expr::Slot(slot) => return unknown(*slot).map(|_| vec![(*slot, wanted)]),
@@ -71,7 +71,7 @@ pub fn solve(size: &Expr, wanted: Expr, unknown: &impl Fn(Slot) -> Option<Number
     }
 }
 
-/// Solves the branch that applies. If one branch is constant, the other one is solved in any case.
+/// Solves a ternary expression for the branch that its condition selects. If one branch is constant, always solves the other.
 fn solve_choice(
     [condition, first, second]: &[Expr; 3],
     wanted: &Expr,
@@ -94,7 +94,8 @@ fn solve_choice(
     )
 }
 
-/// Returns the bits that can be set in a value that is assembled from unknown numbers without any overlap.
+/// Returns the mask of bits that `value` can have set, provided that it is assembled from non-overlapping bit ranges of the
+/// unknowns.
 fn digits(value: &Expr, unknown: &impl Fn(Slot) -> Option<NumberType>) -> Option<i128> {
     let Expr::Binary(operator, sides) = value else {
         let Expr::Slot(slot) = value else { return None };
@@ -112,7 +113,7 @@ fn digits(value: &Expr, unknown: &impl Fn(Slot) -> Option<NumberType>) -> Option
     }
 }
 
-/// Returns whether a size is that of padding, which shrinks as the lengths or the position before it grow.
+/// Returns whether a size expression describes padding, which shrinks as the preceding lengths or the current position grow.
 pub fn is_padding(size: &Expr) -> bool {
     let mut first = size;
     while let Expr::Binary(Add | Subtract, sides) = first {
@@ -128,7 +129,7 @@ pub fn is_padding(size: &Expr) -> bool {
     sizes[..3].iter().all(|size| *size >= Some(0)) && !sizes.is_sorted()
 }
 
-/// Returns whether a size is a constant, or one of several constants.
+/// Returns whether a size is a constant or a choice between constants.
 pub fn is_fixed(size: &Expr) -> bool {
     match size {
         Expr::Choice(parts) => parts[1..].iter().all(is_fixed),
@@ -136,7 +137,7 @@ pub fn is_fixed(size: &Expr) -> bool {
     }
 }
 
-/// Returns whether a condition is true whenever this length is above 0, as `len > 0` is.
+/// Returns whether `condition` holds for every positive `length`, as with `len > 0`.
 pub fn is_guard(condition: &Expr, length: &Expr) -> bool {
     let Expr::Binary(operator, sides) = condition else { return false };
     (sides.0 == *length || matches!(length.linear(), Some((slot, 1.., ..=0)) if sides.0 == Expr::Slot(slot)))

@@ -1,8 +1,9 @@
-//! Decides how each size and count of the receiver's form is kept true.
+//! Decides how to keep each size and count in the receiver's layout consistent with the translated content.
 //!
-//! The first field whose size a number gives *owns* that number, and the number follows the field's content. Later fields must
-//! agree with it. A number is patched in place if only its owner reads it; otherwise it is settled, as `translate` explains. Since
-//! a number is compiled before its readers, a plan is compiled again whenever more numbers turn out to need settling.
+//! The first field whose size is given by a length field *owns* that length, and the length is recomputed from the owner's
+//! content. Later fields must agree with it. A length that only its owner reads is patched in place; otherwise it is *settled*
+//! over several passes, as described in `translate`. A length is compiled before its readers, so the plan is recompiled whenever
+//! more lengths turn out to need settling.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,30 +20,30 @@ use crate::{
     recipe::constant,
 };
 
-/// The fields whose numbers are settled, by their place in the file.
+/// Source locations of the length fields that are settled over several passes rather than patched in place.
 pub(super) type Settled = BTreeSet<Place>;
 
-/// Knowledge about the numbers of the receiver's form.
+/// Tracks how the numeric fields in the receiver's layout are written and read.
 #[derive(Default)]
 pub(super) struct Lengths {
     written: BTreeMap<Slot, Written>,
     /// The slots in the order in which they were last written.
     pub order: Vec<Slot>,
-    /// Each use of a slot by an expression.
+    /// Every reference to a slot from an expression.
     pub reads: Vec<(Slot, FrameAt, Place)>,
-    /// The numbers that an earlier field owns, whatever the message holds.
+    /// Length slots that are unconditionally owned by an earlier field.
     pub owned: BTreeSet<Slot>,
-    /// The numbers that can get another value than the sender's.
+    /// Slots whose value can differ from the sender's.
     changing: BTreeSet<Slot>,
-    /// The numbers that are computed from what was written.
+    /// Slots whose value is computed from the translated output.
     computed: BTreeSet<Slot>,
-    /// The numbers that can't be patched.
+    /// Slots whose value can't be patched in place in the output.
     pub unpatchable: BTreeSet<Slot>,
-    /// The numbers that a finished checksum may cover.
+    /// Slots that may be covered by a checksum that has already been computed.
     pub sealed: BTreeSet<Slot>,
-    /// The length of the field whose content is being compiled, if it changes only with that content.
+    /// The length slot of the field being compiled, if only that field's content can change the length.
     pub enclosing: Option<Slot>,
-    /// Number of lists around the present field.
+    /// List nesting depth of the current field.
     pub lists: usize,
 }
 
@@ -50,18 +51,18 @@ struct Written {
     number: NumberType,
     fields: BTreeSet<Place>,
     lists: usize,
-    /// The slot of the sender's number, if the value is taken from it unchanged.
+    /// The sender's slot, if the value is copied from it unchanged.
     source: Option<Slot>,
-    /// The value is the field's `-segue-default`.
+    /// Whether the value comes from the field's `-segue-default`.
     is_preset: bool,
 }
 
-/// The size or the count of a field in the receiver's form.
+/// A field's size or count in the receiver's layout.
 pub(super) struct Extent {
     pub target: Expr,
-    /// The sender has the very same expression.
+    /// Whether the sender uses the identical expression.
     is_same: bool,
-    /// The sender's expression can have another value, even if no length changes.
+    /// Whether the sender's expression can evaluate differently even if no length changes.
     pub differs: bool,
     is_padding: bool,
     pub solution: Option<Solution>,
@@ -91,7 +92,7 @@ impl Lengths {
         }
     }
 
-    /// Forgets the uses of a slot from `first` on, because they don't depend on a change of it.
+    /// Discards the reads of `slot` recorded from index `first` onward, because they are unaffected by changes to its value.
     pub fn forget_reads(&mut self, first: usize, slot: Slot) {
         if !self.computed.contains(&slot) || self.enclosing != Some(slot) {
             let later = self.reads.split_off(first);
@@ -99,7 +100,7 @@ impl Lengths {
         }
     }
 
-    /// Returns an expression of the receiver in the terms of the sender, as far as values are taken over unchanged.
+    /// Rewrites one of the receiver's expressions in terms of the sender's slots, wherever a value is copied unchanged.
     pub fn as_sent(&self, value: &Expr) -> Expr {
         value.map(&mut |operand| match operand {
             Expr::Slot(slot) => Expr::Slot(self.written.get(slot).and_then(|it| it.source).unwrap_or(*slot)),
@@ -112,7 +113,7 @@ impl Lengths {
         self.written.get(&slot).is_some_and(|written| !written.fields.is_disjoint(settled))
     }
 
-    /// Returns the fields whose numbers must be settled.
+    /// Returns the computed length fields that can't be patched in place and must be settled over several passes.
     pub fn to_settle(&self) -> impl Iterator<Item = Place> {
         let mut readers = BTreeMap::new();
         let is_shared = |(slot, frame, place): &&(Slot, FrameAt, Place)| {
@@ -126,7 +127,7 @@ impl Lengths {
 }
 
 impl Compiler<'_, '_> {
-    /// Compares the receiver's size or count with the sender's. `is_raw` is true for the size of bytes or a text.
+    /// Compares the receiver's size or count expression with the sender's. `is_raw` is true if the field holds bytes or text.
     pub(super) fn extent(&self, source: Option<&Expr>, target: Expr, is_raw: bool) -> Extent {
         let lengths = &self.lengths;
         let unknown =
@@ -144,7 +145,7 @@ impl Compiler<'_, '_> {
         }
     }
 
-    /// Returns the way to keep a size or a count true. `varies` says whether the translation of the content can change it.
+    /// Chooses how to keep a size or count consistent with the output. `varies` is true if translating the content can change it.
     pub(super) fn back(&mut self, extent: Extent, varies: bool, at: At, is_count: bool) -> Back {
         let Extent { target, is_same, differs, is_padding, solution } = extent;
         let slots: Vec<Slot> = solution.iter().flatten().map(|(slot, _)| *slot).collect();
@@ -186,8 +187,8 @@ impl Compiler<'_, '_> {
         Back::Solve(target, Vec::new())
     }
 
-    /// Returns the operation that gives the length of an absent field the sender's value, which distinguishes empty from null. There is
-    /// none if the length has that value anyway, or if the description sets it.
+    /// Returns an operation that copies the sender's length for an absent field, preserving the distinction between empty and
+    /// null. Returns `None` if the length already has that value or the description sets it explicitly.
     pub(super) fn absent_length(&mut self, sent: Expr, length: Expr, at: At) -> Option<Op> {
         let written = |operand: &Expr| {
             if let Expr::Slot(slot) = operand { self.lengths.written.get(slot) } else { None }
@@ -242,7 +243,7 @@ impl Compiler<'_, '_> {
         self.error(field.place, why, mend);
     }
 
-    /// Returns whether filler at the end of a field leaves the meaning of its content unchanged.
+    /// Returns whether padding can be appended to a field without changing the meaning of its content.
     fn has_slack(&self, field: &Field) -> bool {
         let (mut open, mut seen) = (vec![field], BTreeSet::new());
         let (mut has_rest, mut has_checksum) = (false, false);

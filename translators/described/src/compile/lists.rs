@@ -1,4 +1,4 @@
-//! Lists.
+//! Compiles repeated fields.
 
 use super::{Bound, Compiler, VIEWS, View, parts::At};
 use crate::{
@@ -8,7 +8,7 @@ use crate::{
 };
 
 impl Compiler<'_, '_> {
-    /// Returns the operations for a field that can be a list.
+    /// Compiles a field that may have a `repeat` key.
     pub(super) fn repeated(&mut self, source: Option<At>, target: Option<At>) -> Vec<Op> {
         let pair = || VIEWS.into_iter().zip([source, target]).filter_map(|(view, at)| Some((view, at?)));
         let ends: Vec<&Repeat> = pair().map(|(view, at)| &self.field(view, at).repeat).collect();
@@ -38,7 +38,7 @@ impl Compiler<'_, '_> {
         ops
     }
 
-    /// Returns the operations for a list that the sender has.
+    /// Compiles a list that exists in the sender's layout.
     fn list(&mut self, source: At, target: Option<At>) -> Vec<Op> {
         let count = self.count(View::Source, source);
         let other = target.and_then(|at| self.count(View::Target, at));
@@ -68,7 +68,7 @@ impl Compiler<'_, '_> {
         }
     }
 
-    /// Returns the operations for a list that only the receiver has. It has as few elements as possible.
+    /// Compiles a list that exists only in the receiver's layout, generating as few elements as possible.
     fn new_list(&mut self, at: At) -> Vec<Op> {
         let field = self.field(View::Target, at);
         if let Repeat::Until(_) = field.repeat {
@@ -114,7 +114,7 @@ impl Compiler<'_, '_> {
         Some(self.number(view, at.frame, count))
     }
 
-    /// Returns the operations for an element, and for each form the condition that holds for the last one.
+    /// Compiles one list element. Also returns the sender's and the receiver's `repeat-until` conditions.
     fn element(&mut self, source: Option<At>, target: Option<At>) -> (Vec<Op>, [Option<Expr>; 2]) {
         // The list may be empty, so its elements own nothing for sure.
         let owned = self.lengths.owned.clone();

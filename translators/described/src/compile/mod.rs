@@ -1,19 +1,19 @@
-//! Makes the [`Plan`] for a pair of releases from a description.
+//! Compiles a description into the [`Plan`] for a pair of releases.
 //!
-//! Both forms of a message are followed at once. A [`Frame`] holds what is known of a part in one of them: which fields were
-//! read, and where their values are.
+//! The compiler walks the sender's and the receiver's message layouts in lockstep. A [`Frame`] tracks one part (a nested type) in
+//! one layout: which fields have been read, and where their values are stored.
 //!
-//! | module | holds |
+//! | module | contents |
 //! |---|---|
-//! | this one | the plan, the frames and the slots |
-//! | `uses` | the fields that expressions use |
-//! | `parts` | parts, and fields that only one release has |
-//! | `lists`, `contents` | what a field holds |
-//! | `values`, `bits` | numbers, the values of enums, and bit fields |
-//! | `lengths`, `inverse`, `checksums` | fields that follow from others |
-//! | `constants` | bytes that every message begins with |
+//! | `compile` | plans, frames and slots |
+//! | `uses` | which fields are referenced by expressions |
+//! | `parts` | parts, and fields that exist in only one release |
+//! | `lists`, `contents` | repeated fields and field contents |
+//! | `values`, `bits` | numbers, enum values and bit fields |
+//! | `lengths`, `inverse`, `checksums` | fields derived from other fields |
+//! | `constants` | constant bytes at the start of every message |
 //! | `expressions` | expressions |
-//! | `outline` | the form of one release as text |
+//! | `outline` | a text rendering of one release's layout |
 
 mod bits;
 mod checksums;
@@ -52,10 +52,10 @@ use crate::{
     shortcut::{Length, Shortcuts},
 };
 
-/// Most parts of a plan. A type that is used in several places is counted in each.
+/// Maximum number of parts in a plan. A type counts once for each place where it is used.
 const PARTS_MAX: usize = 20_000;
 
-/// A form of a message: the sender's or the receiver's.
+/// Selects the sender's (`Source`) or the receiver's (`Target`) layout of a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum View {
     Source,
@@ -64,29 +64,29 @@ enum View {
 
 const VIEWS: [View; 2] = [View::Source, View::Target];
 
-/// A part of a message, in one of its forms.
+/// Compile-time state for one part of a message, in either the sender's or the receiver's layout.
 struct Frame {
     kind: usize,
     parent: Option<FrameAt>,
-    /// Knowledge about each field, by its position in the type.
+    /// What is known about each field's value, indexed by the field's position in the type.
     bound: Vec<Bound>,
 }
 
 type FrameAt = usize;
 
-/// Knowledge about the value of a field.
+/// What the compiler knows about a field's value.
 #[derive(Clone, Debug, PartialEq)]
 enum Bound {
-    /// The field stands further behind.
+    /// The field comes later in the message and hasn't been read yet.
     Pending,
-    /// The release lacks the field.
+    /// The field doesn't exist in this release.
     Absent,
     Number(Slot, Kind),
-    /// The value is always this.
+    /// The value is a compile-time constant.
     Known(i128, Kind),
     Text(Slot),
     Part(FrameAt),
-    /// The field has no single value.
+    /// The field has no single value that an expression could use.
     Other,
 }
 
@@ -106,44 +106,44 @@ struct Compiler<'a, 'd> {
     /// The sender's release, then the receiver's.
     releases: [usize; 2],
     from: Side,
-    /// True for operations that only look for the end of a message.
+    /// Whether the operations being compiled only measure a message's length.
     is_measure: bool,
     /// Parts of the message in each [`View`].
     frames: [Vec<Frame>; 2],
     slots: BTreeMap<(View, FrameAt, usize), Slot>,
     slots_next: usize,
-    /// The frame of each part, so that all ways to reach a part share their slots.
+    /// The frame of each part, cached so that all paths to the same part share its slots.
     parts: BTreeMap<(View, FrameAt, usize, usize), FrameAt>,
-    /// The slot of the receiver's number and the translation of its values, by the slot of the sender's number.
+    /// Maps the sender's slot for a number to the receiver's slot and the mapping between their values.
     translated: BTreeMap<Slot, (Slot, std::rc::Rc<ValueMap>)>,
     lengths: Lengths,
     settled: Settled,
     /// The slots of the receiver's checksums.
     checksum_slots: BTreeSet<Slot>,
-    /// The last field of the present part that the receiver expects unless the part ends.
+    /// The most recent optional trailing field in the current part, which the receiver expects unless the part has ended.
     optional: Option<Optional<'a>>,
-    /// The list whose element `_` refers to.
+    /// The list whose current element `_` refers to.
     last_element: Option<At>,
-    /// The present expression may use `_io.pos`.
+    /// Whether the current expression may use `_io.pos`.
     allows_position: bool,
     marks: usize,
     kind: Option<(Slot, usize)>,
-    /// Types that contain the present one.
+    /// Stack of the types that enclose the current one.
     open: Vec<usize>,
-    /// The two forms of the present field can be there without each other, so they share no slots.
+    /// Whether the current field can be present on one side and absent on the other, so that the two sides can't share slots.
     is_separate: bool,
-    /// The present field is omitted, or is part of one that is.
+    /// Whether the current field, or a field that contains it, is being dropped.
     is_dropping: bool,
-    /// The present field is made up for the receiver, or is part of one that is.
+    /// Whether the current field, or a field that contains it, is being synthesized for the receiver.
     is_inserting: bool,
-    /// The value that has selected the present content.
+    /// The switch value that selected the content being compiled.
     selected: Option<i128>,
-    /// The sender's frame beside the part that is being written, if it has one.
+    /// The sender's frame that corresponds to the part being written, if any.
     beside: Option<FrameAt>,
     parts_seen: usize,
 }
 
-/// Makes plans for one description.
+/// Compiles plans for one description.
 pub struct Plans {
     uses: Uses,
 }
@@ -153,7 +153,7 @@ impl Plans {
         Self { uses: Uses::of(model) }
     }
 
-    /// Makes the plan for what this end sends.
+    /// Compiles the plan for messages sent by side `from`.
     pub fn plan(
         &self,
         model: &Model,
@@ -206,7 +206,7 @@ impl Plans {
         Plan { message, head, answers, unframed }
     }
 
-    /// Makes the translation of a type that stands alone in the stream.
+    /// Compiles a top-level type: a message, or a value in an unframed section of the stream.
     fn piece<'a, 'd>(
         &'a self,
         model: &'a Model,
@@ -265,13 +265,13 @@ impl Plans {
 }
 
 impl Plan {
-    /// Returns what is sent before the messages, in its order, and the message.
+    /// Returns the pieces for the unframed sections, in order, followed by the piece for messages.
     pub fn pieces(&self) -> impl Iterator<Item = &Piece> {
         let unframed = self.unframed.iter().flat_map(|unframed| [&unframed.first, &unframed.each]);
         unframed.flatten().chain([&self.message])
     }
 
-    /// Returns whether everything passes unchanged.
+    /// Returns whether the plan leaves all traffic unchanged.
     pub fn is_same(&self) -> bool {
         self.pieces().all(|piece| is_same(&piece.body))
     }
@@ -316,7 +316,7 @@ impl<'a, 'd> Compiler<'a, 'd> {
         }
     }
 
-    /// Returns the operations for a type that stands alone in the stream.
+    /// Returns the operations for a type that appears at the top level of the stream.
     fn alone(&mut self, kind: usize) -> Vec<Op> {
         let frames = VIEWS.map(|view| {
             let message = self.add_frame(view, MESSAGE, None);
@@ -332,7 +332,7 @@ impl<'a, 'd> Compiler<'a, 'd> {
         frames.len() - 1
     }
 
-    /// Returns the frame of the part that this field holds, with all its fields pending.
+    /// Returns the frame for the part nested in this field, with all of its fields reset to pending.
     fn frame_of(&mut self, view: View, parent: FrameAt, field: usize, kind: usize) -> FrameAt {
         let key = (view, parent, field, kind);
         if let Some(known) = self.parts.get(&key).copied() {
@@ -356,7 +356,7 @@ impl<'a, 'd> Compiler<'a, 'd> {
         self.frames[view as usize][frame].bound[field] = bound;
     }
 
-    /// Returns the slot of a field, which stays the same for the whole plan.
+    /// Returns a field's slot, allocating it on first use. The slot is stable for the whole plan.
     fn slot(&mut self, view: View, frame: FrameAt, field: usize) -> Slot {
         if let Some(slot) = self.slots.get(&(view, frame, field)) {
             return *slot;
@@ -388,7 +388,7 @@ impl<'a, 'd> Compiler<'a, 'd> {
         self.model.releases[self.releases[view as usize]].release.to_string()
     }
 
-    /// Returns the numbers at the beginning of a message whose place is the same in each.
+    /// Returns the leading numeric fields that are at the same offset in every message.
     fn head(&mut self) -> Vec<HeadField> {
         let mut found = Vec::new();
         if !self.model.unframed.is_empty() || self.model.answers.is_some() {
@@ -398,7 +398,7 @@ impl<'a, 'd> Compiler<'a, 'd> {
         found
     }
 
-    /// Adds the numbers of a part. Returns false at the first field whose end can differ.
+    /// Adds a part's numeric fields to `found`. Stops and returns false at the first field of variable length.
     fn add_head(&mut self, frame: FrameAt, offset: &mut usize, found: &mut Vec<HeadField>) -> bool {
         let kind = self.frame(View::Source, frame).kind;
         for (at, field) in self.model.types[kind].fields.iter().enumerate() {
@@ -437,7 +437,7 @@ impl<'a, 'd> Compiler<'a, 'd> {
         true
     }
 
-    /// Reports fields that are needed at the beginning of a message, and stand elsewhere.
+    /// Reports an error for each field in `used` that isn't at a fixed offset at the start of the message.
     fn check_head(&mut self, head: &[HeadField], used: &[(Vec<String>, Place)]) {
         for (names, place) in used {
             let expression = Expression { place: *place, term: crate::expression::Term::Path(names.clone()) };

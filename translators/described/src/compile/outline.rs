@@ -1,4 +1,4 @@
-//! The form that one release gives to messages, as text. Two descriptions are compared by it.
+//! Renders one release's message layout as text, so that two descriptions can be compared.
 
 use segue_core::Side;
 
@@ -9,16 +9,16 @@ use crate::{
     model::{Answers, Content, DefaultValue, Field, MESSAGE, Model, Referent, Repeat, Size},
 };
 
-/// The fields of a message or of one case in it.
+/// The fields of a message, or of one switch case within it.
 pub struct Form {
-    /// The cases that lead to the fields.
+    /// The path of switch cases that leads to these fields.
     pub place: String,
     /// The name and the encoding of each field.
     pub fields: Vec<(String, String)>,
 }
 
-/// Returns the forms of what this side sends in this release. Each comes twice: with the names of fields in places and encodings,
-/// and with their positions, which a renaming does not change.
+/// Returns the layouts of the messages that side `from` sends in this release. Each layout is rendered twice: once referring to
+/// fields by name, and once by position, which is unaffected by renames.
 pub fn outline(model: &Model, release: usize, from: Side) -> Vec<[Form; 2]> {
     let mut diagnostics = Diagnostics::default();
     let uses = Uses::default();
@@ -62,7 +62,7 @@ impl Outline<'_> {
         }
     }
 
-    /// Adds a form, and returns its position.
+    /// Adds a form and returns its index.
     fn add(&mut self, place: String, fields: impl Into<Vec<(String, String)>>) -> usize {
         self.forms.push(Form { place, fields: fields.into() });
         self.forms.len() - 1
@@ -72,7 +72,7 @@ impl Outline<'_> {
         self.compiler.known(View::Source, kind, expression)
     }
 
-    /// Returns how answers find their questions.
+    /// Describes how replies are matched to their requests.
     fn answers(&self, answers: &Answers) -> Vec<(String, String)> {
         let which = |condition: Option<&Expression>, side: Side| {
             let known = match condition {
@@ -117,7 +117,7 @@ impl Outline<'_> {
         }
     }
 
-    /// Describes whether a field is there, how often, and how long it is.
+    /// Describes a field's size, padding, repetition and presence condition.
     fn bounds(&self, kind: usize, field: &Field) -> String {
         let size = match &field.size {
             Size::Own => String::new(),
@@ -138,7 +138,7 @@ impl Outline<'_> {
         format!("{size}{}{repeat}{}", fill.unwrap_or_default(), condition.unwrap_or_default())
     }
 
-    /// Describes the `-segue` keys of a field whose effect `show` does not list in full.
+    /// Describes those `-segue` keys of a field whose effect isn't fully covered by `show`.
     fn rules(&self, kind: usize, field: &Field) -> String {
         let (rules, mut parts) = (&field.rules, vec![String::new()]);
         if let Some(checksum) = &rules.checksum {
@@ -159,7 +159,7 @@ impl Outline<'_> {
         parts.join(", ")
     }
 
-    /// Adds a field to a form. `name` is its path, and how expressions refer to it.
+    /// Adds a field to a form. `name` holds the field's full path and the name by which expressions refer to it.
     fn content(
         &mut self,
         kind: usize,
@@ -208,7 +208,7 @@ impl Outline<'_> {
         }
     }
 
-    /// Returns an expression with what is known of it put in.
+    /// Renders an expression as text, with compile-time constants folded in.
     fn text(&self, kind: usize, expression: &Expression) -> String {
         self.text_inside(kind, expression, 0)
     }

@@ -1,4 +1,4 @@
-//! Parts, and fields that only one of the two releases has.
+//! Compiles parts (nested types), including fields that exist in only one of the two releases.
 
 use super::{
     Bound, Compiler, FrameAt, PARTS_MAX, VIEWS, View,
@@ -12,23 +12,23 @@ use crate::{
     plan::{Cause, Dropped, Expr, Op, Presence},
 };
 
-/// A field in one of the two forms.
+/// Identifies a field in the sender's or the receiver's layout.
 #[derive(Clone, Copy)]
 pub(super) struct At {
     pub frame: FrameAt,
     pub field: usize,
 }
 
-/// A field that the receiver expects unless its part ends before it.
+/// An optional trailing field: the receiver expects it unless the enclosing part has already ended.
 #[derive(Clone, Copy)]
 pub(super) struct Optional<'a> {
     id: &'a str,
-    /// The sender can have it too.
+    /// Whether the field also exists in the sender's layout.
     is_sent: bool,
 }
 
 impl Optional<'_> {
-    /// Returns the one that more fields must not follow.
+    /// Returns the more restrictive of two optional fields, preferring one that the sender lacks.
     pub fn either(one: Option<Self>, other: Option<Self>) -> Option<Self> {
         one.into_iter().chain(other).min_by_key(|optional| optional.is_sent)
     }
@@ -40,7 +40,7 @@ impl<'a> Compiler<'a, '_> {
         &model.types[self.frame(view, at.frame).kind].fields[at.field]
     }
 
-    /// Returns the operations for a part that the sender, the receiver or both have.
+    /// Compiles a part that exists in the sender's layout, the receiver's, or both.
     pub(super) fn part(&mut self, source: Option<FrameAt>, target: Option<FrameAt>) -> Vec<Op> {
         let frames = [source, target];
         let kinds = [0, 1].map(|view| frames[view].map(|frame| self.frames[view][frame].kind));
@@ -96,7 +96,7 @@ impl<'a> Compiler<'a, '_> {
         ops
     }
 
-    /// Returns the fields that a release can have, and notes those that it lacks.
+    /// Returns the indices of the fields that can be present in this release, and marks the others as absent.
     fn present(&mut self, view: View, frame: Option<FrameAt>) -> Vec<usize> {
         let Some(frame) = frame else { return Vec::new() };
         let kind = self.frame(view, frame).kind;
@@ -112,8 +112,8 @@ impl<'a> Compiler<'a, '_> {
         present
     }
 
-    /// Pairs the fields of both forms by their names, in their order. Where both have fields of their own at the same place,
-    /// the sender's come first, so that the receiver's can be computed from them.
+    /// Pairs up the sender's and receiver's fields by name, preserving order. Where both sides have unmatched fields at the same
+    /// position, the sender's come first so that the receiver's can be computed from them.
     fn align(
         &mut self,
         fields: &[Vec<usize>; 2],
@@ -158,7 +158,7 @@ impl<'a> Compiler<'a, '_> {
         pairs
     }
 
-    /// Returns the operations for a field, with its conditions.
+    /// Compiles a field, including its `if` conditions.
     fn present_field(&mut self, source: Option<At>, target: Option<At>) -> Vec<Op> {
         let optional = target.and_then(|at| self.check_order(source.is_some(), at));
         // Within an optional field, all fields before it are there.
@@ -175,7 +175,8 @@ impl<'a> Compiler<'a, '_> {
         ops
     }
 
-    /// Reports a field that the receiver would take for an absent optional field before it. Returns it if it is optional itself.
+    /// Reports an error if the receiver could mistake this field for an earlier optional field that is absent. Returns the field
+    /// if it is itself optional.
     fn check_order(&mut self, is_sent: bool, at: At) -> Option<Optional<'a>> {
         let field = self.field(View::Target, at);
         let is_optional = field.condition.as_ref().is_some_and(Expression::tests_end);
@@ -261,7 +262,7 @@ impl<'a> Compiler<'a, '_> {
         ops
     }
 
-    /// Returns the count of a list or the size of another field, unless that is padding.
+    /// Returns the count expression of a list, or the size expression of any other field except padding.
     fn own_length(&mut self, view: View, at: At) -> Option<Expr> {
         let field = self.field(view, at);
         match field.repeat {
@@ -270,8 +271,8 @@ impl<'a> Compiler<'a, '_> {
         }
     }
 
-    /// Compiles a field whose conditions can differ between the two forms. `length` is its own in the receiver's form, and
-    /// `is_guarded` says that both conditions only test for content.
+    /// Compiles a field whose `if` condition can differ between sender and receiver. `length` is the field's own size or count in
+    /// the receiver's layout. `is_guarded` is true if both conditions only test that the field is non-empty.
     fn presence(
         &mut self,
         source: At,
@@ -335,19 +336,19 @@ impl<'a> Compiler<'a, '_> {
         vec![Op::Drop(Box::new(Dropped { content, loss, name }))]
     }
 
-    /// Returns whether the value of a field follows from other fields, at least in part.
+    /// Returns whether a field's value is at least partly derived from other fields.
     pub(super) fn is_computed(&self, field: &Field) -> bool {
         self.is_implied(field) || self.uses.lengths.contains_key(&field.place)
     }
 
-    /// Returns whether a field holds no information of its own.
+    /// Returns whether a field carries no information of its own, because it is a checksum, a constant or purely a length.
     pub(super) fn is_implied(&self, field: &Field) -> bool {
         field.rules.checksum.is_some()
             || matches!(field.content, Content::Constant(_))
             || self.uses.lengths.get(&field.place) == Some(&-1)
     }
 
-    /// Names a field in messages.
+    /// Returns a field's name for use in diagnostics and reports.
     pub(super) fn name(&self, view: View, at: At) -> Box<str> {
         let kind = self.frame(view, at.frame).kind;
         format!("`{}` of `{}`", self.field(view, at).id, self.model.types[kind].name).into()

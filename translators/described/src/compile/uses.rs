@@ -1,4 +1,4 @@
-//! Finds the fields that the expressions of a description use.
+//! Finds the fields that are referenced by a description's expressions.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,13 +11,13 @@ use crate::{
 
 #[derive(Default)]
 pub(super) struct Uses {
-    /// Names of the fields whose value something needs.
+    /// Names of the fields referenced by any expression.
     pub named: BTreeSet<String>,
-    /// Names of the fields whose value something needs outside their own part.
+    /// Names of the fields referenced from outside their own part.
     pub exported: BTreeSet<String>,
-    /// Names that occur in a size or a count.
+    /// Names referenced in a size or count expression.
     pub sizing: BTreeSet<String>,
-    /// The fields that are a size or a count, by their place in the file, with the bits that hold it.
+    /// Fields that hold a size or count, keyed by source location, with a mask of the bits that hold it.
     pub lengths: BTreeMap<Place, i128>,
 }
 
@@ -92,7 +92,7 @@ impl Uses {
         self.add_bits(model, kind, length, -1, 0);
     }
 
-    /// Notes that the bits of `mask` in this value are part of a length.
+    /// Records that the `mask` bits of `value` contribute to a length.
     fn add_bits(&mut self, model: &Model, kind: usize, value: &Expression, mask: i128, depth: usize) {
         let literal = |part: &Expression| match &part.term {
             Term::Number(number) => Some(*number),

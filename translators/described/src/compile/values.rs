@@ -1,4 +1,4 @@
-//! Numbers, and the values of enums.
+//! Compiles numeric fields and enum value mappings.
 
 use std::rc::Rc;
 
@@ -9,7 +9,7 @@ use crate::{
     plan::{Announcement, Expr, Harmless, InsertNumber, Load, Name, Number, Op, Outcome, UNUSED, ValueMap},
 };
 
-/// Most values that stand for each other in a row.
+/// Maximum length of a chain of `-segue-as` substitutions.
 const REPLACEMENTS_MAX: usize = 8;
 
 impl Compiler<'_, '_> {
@@ -18,7 +18,7 @@ impl Compiler<'_, '_> {
         field.values.map_or(if is_flag { Kind::Bool } else { Kind::Number }, Kind::Enum)
     }
 
-    /// Returns the operation for a number that both releases have.
+    /// Compiles a numeric field that exists in both releases.
     pub(super) fn number_of_both(
         &mut self,
         source: At,
@@ -95,7 +95,7 @@ impl Compiler<'_, '_> {
         vec![Op::Number(Box::new(number))]
     }
 
-    /// Returns the default of a number as it is written, if that depends on nothing but the release.
+    /// Returns the wire value of a numeric field's default, if it depends only on the release.
     fn constant_default(&self, view: View, at: At, number: NumberType) -> Option<i128> {
         match self.field(view, at).rules.default.as_ref()? {
             DefaultValue::Expression(value) => {
@@ -121,7 +121,7 @@ impl Compiler<'_, '_> {
         self.uses.named.contains(&field.id) || field.rules.checksum.is_some() && !self.is_measure
     }
 
-    /// Returns how the values of a field change, or `None` if they all pass.
+    /// Returns the mapping from a field's sent values to received values, or `None` if all values pass through unchanged.
     fn value_map(&self, at: At) -> Option<ValueMap> {
         let [sender, receiver] = self.releases;
         if self.is_measure || sender == receiver {
@@ -149,7 +149,7 @@ impl Compiler<'_, '_> {
         (!map.changes_nothing()).then_some(map)
     }
 
-    /// Returns the enum whose values the parameter `request` has.
+    /// Returns the enum that defines the values of the `request` parameter.
     pub(super) fn kinds_of_questions(&self) -> Option<&Enumeration> {
         let mut path = None;
         self.model.answers.as_ref()?.kind.visit_paths(&mut |names| path = Some(names.to_vec()));
@@ -165,7 +165,7 @@ impl Compiler<'_, '_> {
         None
     }
 
-    /// Returns the number that a question has for this receiver, if it gets it at all.
+    /// Returns the number under which `receiver` gets this kind of request, or `None` if the request is dropped.
     pub(super) fn outcome_for(&self, value: &EnumValue, receiver: usize) -> Option<i128> {
         match outcome(self.kinds_of_questions()?, value, receiver) {
             Outcome::Same => Some(value.number),
@@ -188,7 +188,7 @@ impl Compiler<'_, '_> {
         })
     }
 
-    /// Returns the operation for a number that only the sender has.
+    /// Compiles a numeric field that exists only in the sender's release.
     pub(super) fn number_of_sender(&mut self, at: At, number: NumberType) -> Vec<Op> {
         let field = self.field(View::Source, at);
         let slot = self.slot(View::Source, at.frame, at.field);
@@ -207,7 +207,7 @@ impl Compiler<'_, '_> {
         vec![Op::PassNumber(number, slot, harmless)]
     }
 
-    /// Returns the operation for a number that only the receiver has.
+    /// Compiles a numeric field that exists only in the receiver's release.
     pub(super) fn number_of_receiver(&mut self, at: At, write: NumberType) -> Vec<Op> {
         let field = self.field(View::Target, at);
         let kind = self.kind_of_field(field);
@@ -238,7 +238,8 @@ impl Compiler<'_, '_> {
         vec![Op::InsertNumber(Box::new(InsertNumber { write, value, slot, is_settled, name }))]
     }
 
-    /// Returns the value of a number that only the receiver has. For a length, it applies unless a field determines another one.
+    /// Returns the default for a numeric field that only the receiver has. For a length field, the value applies unless the
+    /// content it measures overrides it.
     fn default_number(&mut self, at: At, write: NumberType) -> Expr {
         let field = self.field(View::Target, at);
         let id = &field.id;
@@ -275,7 +276,7 @@ impl Compiler<'_, '_> {
     }
 }
 
-/// Returns what a receiver of this release gets in place of a value.
+/// Determines what the `receiver` release gets for an enum value: the same value, a substitute, or nothing.
 fn outcome(values: &Enumeration, value: &EnumValue, receiver: usize) -> Outcome {
     let mut found = value;
     let mut loss = LossRule::Silent;

@@ -1,4 +1,4 @@
-//! Reads the enums, and the releases among them.
+//! Parses the enums of a description, including the `releases` enum.
 
 use segue_core::{Release, Side};
 
@@ -148,7 +148,7 @@ fn values(reader: &mut Reader<'_, '_>, model: &Model, entry: &Entry, is_releases
 }
 
 impl Reader<'_, '_> {
-    /// Returns the first release that has a value, and the first that has it no more.
+    /// Returns the releases that introduced (`-segue-since`) and removed (`-segue-before`) a value.
     pub(super) fn life(&mut self, model: &Model, value: &Node) -> (Option<usize>, Option<usize>) {
         let mut release = |key| {
             let node = value.get(key)?;
@@ -164,7 +164,7 @@ impl Reader<'_, '_> {
     }
 }
 
-/// Returns whether an entry names releases, known or not.
+/// Returns whether an entry has `-segue-since` or `-segue-before`, even if it refers to an unknown release.
 pub(super) fn has_life(node: &Node) -> bool {
     node.get("-segue-since").or(node.get("-segue-before")).is_some()
 }

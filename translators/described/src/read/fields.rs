@@ -11,11 +11,11 @@ use crate::{
     yaml::{Node, Value},
 };
 
-/// Deepest nesting of types that switch.
+/// Maximum nesting depth of switched types.
 const SWITCHES_MAX: usize = 8;
 
 impl Reader<'_, '_> {
-    /// Reads the fields of the type at this position.
+    /// Parses the fields of the type with index `at`.
     pub(super) fn fields(&mut self, model: &Model, at: usize) -> Vec<Field> {
         let node = self.drafts[at].node;
         let Some(seq) = node.get("seq") else {
@@ -140,7 +140,7 @@ impl Reader<'_, '_> {
         self.expression(expression).map_or(Repeat::Once, end)
     }
 
-    /// Returns the filler of a field with a size.
+    /// Parses the padding of a sized field.
     fn fill(&mut self, node: &Node, size: &Size, content: &Content) -> Option<Fill> {
         let is_terminator = node.get("type").and_then(Node::text) == Some("strz") && content.is_raw();
         let Some(pad) = node.get("pad-right") else {
@@ -159,7 +159,7 @@ impl Reader<'_, '_> {
         byte.map(|byte| Fill { byte, is_terminator })
     }
 
-    /// Returns the content of a field, and checks it against the field's size.
+    /// Parses a field's content type and checks that it is compatible with the field's size.
     fn content_of(&mut self, model: &Model, at: usize, node: &Node, size: &Size) -> Option<Content> {
         let kind = node.get("type");
         if let Some(constant) = node.get("contents") {
@@ -484,7 +484,7 @@ impl Reader<'_, '_> {
     }
 }
 
-/// Splits the byte or bit order off the name of a type.
+/// Splits the `le` or `be` suffix off a type name.
 fn order_of(written: &str) -> (&str, Option<bool>) {
     match (written.strip_suffix("le"), written.strip_suffix("be")) {
         (Some(name), _) => (name, Some(true)),
@@ -493,14 +493,14 @@ fn order_of(written: &str) -> (&str, Option<bool>) {
     }
 }
 
-/// Returns the width of a type from `b1` to `b64`, and whether its least significant bit comes first.
+/// Parses a bit field type (`b1` to `b64`), returning its width and whether the least significant bit comes first.
 fn bit_type(written: &str, is_little: bool) -> Option<(Packing, bool)> {
     let (name, order) = order_of(written);
     let bits = name.strip_prefix('b')?.parse().ok().filter(|bits| (1..=64).contains(bits))?;
     Some((Packing::Bits(bits), order.unwrap_or(is_little)))
 }
 
-/// Returns the form of a number type; the inner `None` if its byte order is unknown, the outer one if it is no number.
+/// Parses a numeric type name. Returns `None` if it isn't a numeric type, and `Some(None)` if its byte order is unspecified.
 fn number_type(written: &str, is_little: Option<bool>) -> Option<Option<NumberType>> {
     let (name, order) = order_of(written);
     let mut letters = name.chars();

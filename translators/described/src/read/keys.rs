@@ -1,13 +1,13 @@
-//! The supported keys, and what to write in place of others.
+//! The keys supported in a description, and suggested alternatives for unsupported ones.
 
 use crate::{diagnostic::Diagnostics, yaml::Node};
 
-/// The keys of one kind of map.
+/// The keys allowed in one kind of YAML map.
 pub struct Keys {
-    /// Names the map in messages.
+    /// How diagnostics refer to this kind of map.
     pub of: &'static str,
     pub known: &'static [&'static str],
-    /// Keys of Kaitai that Segue does not support, with what to write in their place.
+    /// Kaitai keys that Segue doesn't support, each with a suggested alternative.
     pub unsupported: &'static [(&'static str, &'static str)],
 }
 
@@ -142,7 +142,7 @@ pub const CHECKSUM: Keys = Keys { of: "`-segue-checksum`", known: &["algorithm",
 pub const ANNOUNCED: Keys =
     Keys { of: "a value that announces a release", known: &["min", "max", "write"], unsupported: &[] };
 
-/// Reports the keys of a map that are not supported.
+/// Reports any unsupported keys in a map.
 pub fn check(diagnostics: &mut Diagnostics, keys: &Keys, node: &Node) {
     let of = keys.of;
     let Some(entries) = node.map() else {
@@ -174,7 +174,7 @@ pub fn list(names: &[&str]) -> String {
     names.iter().map(|name| format!("`{name}`")).collect::<Vec<_>>().join(", ")
 }
 
-/// Returns the name that is spelled most like this one, if any is near.
+/// Returns the known name closest in spelling to `name`, if any is close enough to suggest.
 pub fn nearest<'a>(name: &str, known: impl Iterator<Item = &'a str>) -> Option<&'a str> {
     let allowed = (name.chars().count() / 3).max(1);
     known
@@ -184,7 +184,7 @@ pub fn nearest<'a>(name: &str, known: impl Iterator<Item = &'a str>) -> Option<&
         .map(|(_, known)| known)
 }
 
-/// Counts the letters to insert, delete or replace.
+/// Returns the Levenshtein distance between two strings.
 fn distance(one: &str, other: &str) -> usize {
     let other: Vec<char> = other.chars().collect();
     let mut row: Vec<usize> = (0..=other.len()).collect();

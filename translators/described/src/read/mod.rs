@@ -1,11 +1,11 @@
-//! Reads a description into a [`Model`], and reports what is wrong in it.
+//! Parses a description into a [`Model`] and reports any errors in it.
 //!
-//! | module | holds |
+//! | module | contents |
 //! |---|---|
-//! | this one | the top level and the types |
+//! | `read` | top-level keys and types |
 //! | `fields` | the fields of a type |
-//! | `enums` | the enums, and the releases |
-//! | `keys` | which keys are supported, and what to write in place of the others |
+//! | `enums` | enums and releases |
+//! | `keys` | the supported keys, and suggested alternatives for unsupported ones |
 
 mod enums;
 mod fields;
@@ -23,15 +23,15 @@ use crate::{
 };
 pub use keys::nearest;
 
-/// Most types of a description.
+/// Maximum number of types in a description.
 const TYPES_MAX: usize = 10_000;
-/// Encodings whose texts are read right. Kaitai has many more.
+/// The supported text encodings, a small subset of Kaitai's.
 const ENCODINGS: [&str; 2] = ["UTF-8", "ASCII"];
 
-/// The types of Kaitai's format library that are built in.
+/// Types from Kaitai's format library that Segue implements natively.
 const VARINTS: [&str; 2] = ["vlq_base128_le", "vlq_base128_be"];
 
-/// Returns the model, or `None` if the file has mistakes.
+/// Parses a description. Returns `None` if it contains errors.
 pub fn read(text: &str, diagnostics: &mut Diagnostics) -> Option<Model> {
     let root = yaml::read(text, diagnostics)?;
     let mut reader = Reader { diagnostics, drafts: Vec::new(), imports: Vec::new() };
@@ -39,7 +39,7 @@ pub fn read(text: &str, diagnostics: &mut Diagnostics) -> Option<Model> {
     model.filter(|_| diagnostics.is_empty())
 }
 
-/// A type whose fields are not read yet.
+/// A type that has been declared but whose fields haven't been parsed yet.
 struct Draft<'a> {
     node: &'a Node,
     is_little: Option<bool>,
@@ -104,7 +104,7 @@ impl<'a> Reader<'a, '_> {
         }
     }
 
-    /// Adds a type and those inside it, without their fields.
+    /// Declares a type and its nested types, without parsing their fields.
     fn outline(&mut self, model: &mut Model, name: &str, place: Place, node: &'a Node, scope: Option<usize>) {
         if model.types.len() >= TYPES_MAX {
             self.error(
@@ -165,7 +165,7 @@ impl<'a> Reader<'a, '_> {
         }
     }
 
-    /// Returns whether an encoding is named. Reports one that is not supported.
+    /// Returns whether an encoding is specified, reporting an error if it is unsupported.
     fn has_encoding(&mut self, encoding: Option<&Node>) -> bool {
         let Some(node) = encoding else { return false };
         let name = node.text().unwrap_or_default();
@@ -179,7 +179,7 @@ impl<'a> Reader<'a, '_> {
         true
     }
 
-    /// Returns the entries of a map below this key.
+    /// Returns the entries of the map stored under `key`.
     fn entries(&mut self, node: &'a Node, key: &str) -> &'a [yaml::Entry] {
         let Some(inner) = node.get(key) else { return &[] };
         inner.map().unwrap_or_else(|| {
@@ -321,7 +321,7 @@ impl<'a> Reader<'a, '_> {
         }
     }
 
-    /// Reads bytes as Kaitai's `contents` has them: a text, or a list of numbers and texts.
+    /// Parses bytes in the syntax of Kaitai's `contents`: a string, or a list of numbers and strings.
     fn contents(&mut self, node: &Node) -> Option<Vec<u8>> {
         let items = node.list().unwrap_or(std::slice::from_ref(node));
         let mut bytes = Vec::new();
@@ -379,13 +379,13 @@ impl<'a> Reader<'a, '_> {
     }
 }
 
-/// Returns whether a name can be the label of a metric.
+/// Returns whether a name is valid as a metric label.
 fn is_label(name: &str) -> bool {
     name.starts_with(|c: char| c.is_ascii_lowercase())
         && name.chars().all(|c| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-' || c == '_')
 }
 
-/// Returns the same text with the life of the program. Each text is kept once, however often a file is read.
+/// Interns a string for the lifetime of the process. Each distinct string is leaked only once, even if a file is reloaded.
 pub fn intern(text: &str) -> &'static str {
     static KEPT: Mutex<BTreeSet<&'static str>> = Mutex::new(BTreeSet::new());
     let mut kept = KEPT.lock();
@@ -397,5 +397,5 @@ pub fn intern(text: &str) -> &'static str {
     text
 }
 
-/// The type that messages are read as.
+/// The top-level message type must be the first one declared.
 const _: () = assert!(MESSAGE == 0, "the outline begins with the message");

@@ -1,4 +1,4 @@
-//! Translates parts with a size and lists, and keeps their lengths, their padding and the checksums consistent.
+//! Translates sized parts and lists, keeping their lengths, padding and checksums consistent.
 
 use std::ops::Range;
 
@@ -9,7 +9,8 @@ use crate::{
     stop::{Stop, malformed, mend, refusal, refused, too_large},
 };
 
-/// Number of elements from which the search for the end of a message resumes a list instead of reading it again.
+/// When measuring an incomplete message, progress through a list is saved once this many elements have been read, so that the
+/// next attempt resumes instead of rescanning.
 const RESUMED_ELEMENTS_MIN: usize = 64;
 
 impl Run<'_> {
@@ -82,7 +83,7 @@ impl Run<'_> {
         }
     }
 
-    /// Pads or trims the rest of the present part, so that the part has `size` bytes in the output.
+    /// Pads or trims the rest of the current part so that it occupies `size` bytes in the output.
     fn fit(&mut self, fit: &Fit, size: usize, name: &str) -> Result<(), Stop> {
         let Some(room) = size.checked_sub(self.written() - self.begin.1) else {
             self.doubt(refusal(format!("{name}, which does not fit into its {size} bytes"), mend::SIZE));
@@ -160,7 +161,7 @@ impl Run<'_> {
         if self.is_dropping { Ok(()) } else { self.write_back(&repeat.back, written as i128, &repeat.name) }
     }
 
-    /// Translates an element of a list. Returns false if the receiver has no equivalent, so that it was dropped.
+    /// Translates one list element. Returns false if it was dropped because the receiver has no equivalent.
     fn element(&mut self, repeat: &Repeat) -> Result<bool, Stop> {
         let part = (self.position, self.begin, self.end);
         let (copied, length, edits, had_doubt) =
@@ -181,7 +182,7 @@ impl Run<'_> {
         Ok(false)
     }
 
-    /// Makes the receiver's size or count agree with what was written.
+    /// Updates the receiver's size or count field to match what was actually written.
     pub(super) fn write_back(&mut self, back: &Back, result: i128, name: &str) -> Result<(), Stop> {
         let unwritable = || format!("{name}, whose size {result} can't be written there");
         match back {

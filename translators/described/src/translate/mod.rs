@@ -1,12 +1,13 @@
-//! Runs a plan on the bytes of a message.
+//! The interpreter that runs a plan on the bytes of a message.
 //!
-//! Unchanged bytes are copied late and in one piece: [`Run`] remembers where the uncopied input starts. Bytes that a plan keeps
-//! without reading them need not have arrived, so the start of a message can show that all of it passes unchanged.
+//! Unchanged bytes are copied lazily and in bulk: [`Run`] tracks where the uncopied input starts. Bytes that a plan keeps without
+//! reading don't have to have arrived yet, so a prefix of a message can be enough to show that all of it passes through
+//! unchanged.
 //!
-//! A length comes before the content that determines it. If nothing else depends on the length, it is patched in the output.
-//! Otherwise it is *settled*: the run notes the new value and translates the message again, so that every condition, padding and
-//! checksum sees it. Only a pass that changes no length is sent, and that pass has evaluated each of the receiver's expressions
-//! with the values that it wrote.
+//! A length precedes the content that determines it. If nothing else depends on the length, it is patched in the output.
+//! Otherwise it is *settled*: the run records the new value and translates the message again, so that all conditions, padding and
+//! checksums see it. Only a pass that changes no length is sent, which guarantees that the receiver's expressions were evaluated
+//! with the values actually written.
 
 mod lengths;
 mod numbers;
@@ -25,20 +26,20 @@ use crate::{
     stop::{Failure, Stop, malformed, mend, refusal, refused, too_large},
 };
 
-/// Most passes over one message. Each level of nested varint lengths can need one.
+/// Maximum number of passes over one message. Each level of nested varint lengths may need an extra pass.
 const PASSES_MAX: usize = 16;
-/// Most elements of a list that have no bytes. More would take time without any input.
+/// Maximum number of zero-length elements in a list, so that a message can't consume CPU time without supplying input.
 pub const EMPTY_ELEMENTS_MAX: usize = 1024;
 
-/// The values that operations leave for others.
+/// Working storage that operations use to pass values to each other.
 #[derive(Debug, Default)]
 pub struct Memory {
     pub slots: Vec<i128>,
-    /// Position of each slot's number: in the input if it is settled, otherwise in the output.
+    /// Offset of each slot's number: in the input for a settled (multi-pass) length, otherwise in the output.
     spots: Vec<usize>,
     marks: Vec<Mark>,
-    /// Progress of the search for the end of an incomplete message. The key is where a list or a text starts, with the address of
-    /// its operation; the value is the number of elements read and the position after them.
+    /// Saved progress from measuring an incomplete message. The key is the start offset of a list or text plus the address of its
+    /// operation; the value is the number of elements read and the offset after them.
     pub reached: BTreeMap<(usize, usize), (usize, usize)>,
 }
 
@@ -50,7 +51,7 @@ struct Mark {
 }
 
 impl Memory {
-    /// Forgets the last message, and makes room for the values of the next one.
+    /// Clears the previous message's values and sizes the storage for the next message.
     pub fn reset(&mut self, slots: usize, marks: usize) {
         self.slots.clear();
         self.slots.resize(slots, 0);
@@ -60,45 +61,45 @@ impl Memory {
 }
 
 pub struct Run<'a> {
-    /// The bytes of the message that have arrived, and perhaps later messages.
+    /// The bytes of the message received so far, possibly followed by later messages.
     pub data: &'a [u8],
     pub memory: &'a mut Memory,
     pub out: &'a mut BytesMut,
     pub on_loss: LossPolicy,
-    /// Most bytes that the output may grow to.
+    /// Maximum size of the output, in bytes.
     pub output_bytes_max: usize,
     position: usize,
-    /// The start of the present part, in the input and in the output.
+    /// Input and output offsets at which the current part starts.
     begin: (usize, usize),
-    /// The end of the present part.
+    /// Input offset at which the current part ends.
     end: usize,
-    /// Everything before this place is in the output, or omitted.
+    /// All input before this offset has been copied to the output or dropped.
     copied: usize,
     /// Number of changes to the message.
     pub edits: usize,
     is_dropping: bool,
-    /// The present element is omitted as a whole, which is noted already.
+    /// Whether the current list element is being dropped as a whole, with its loss already recorded.
     is_skipping: bool,
-    /// The omitted content differs from the defaults, so it is a loss.
+    /// Whether the dropped content differs from its defaults, which makes dropping it a loss.
     differs: bool,
     pub losses: Vec<Loss>,
     /// The release that the sender has announced.
     pub announced: Option<usize>,
-    /// The operator has set the sender's release, so what it announces does not count.
+    /// Whether the operator configured the sender's release, in which case an announced release is ignored.
     pub is_fixed: bool,
-    /// The message answers a known question.
+    /// Whether the message is a reply to a known request.
     pub has_question: bool,
-    /// The run only searches for the end of the message, and notes its progress in [`Memory::reached`].
+    /// Whether this run only measures the message, saving its progress in [`Memory::reached`].
     pub is_search: bool,
-    /// Bits of the current input byte that were read, and of the last output byte that were written.
+    /// Number of bits read from the current input byte; `bits_written` is the equivalent for the last output byte.
     bits_read: usize,
     bits_written: usize,
-    /// Bit fields are being written anew, including those that stay the same.
+    /// Whether a group of bit fields is being re-encoded, including its unchanged fields.
     is_packing: bool,
-    /// The settled lengths that differ from the sender's, by input position and slot.
+    /// Lengths recomputed by earlier passes that differ from the sender's, keyed by input offset and slot.
     lengths: BTreeMap<(usize, Slot), i128>,
     is_first_pass: bool,
-    /// No length has changed in this pass.
+    /// Whether all lengths have stayed the same during this pass.
     is_settled: bool,
     /// A refusal that applies only if this pass turns out to be the last.
     doubt: Option<Stop>,
@@ -143,12 +144,12 @@ impl<'a> Run<'a> {
         }
     }
 
-    /// Returns how many bytes of the message were read.
+    /// Returns the number of message bytes read so far.
     pub fn position(&self) -> usize {
         self.position
     }
 
-    /// Translates the message. If [`Self::edits`] is not 0 afterwards, the output has all of it.
+    /// Translates the message. If [`Self::edits`] is nonzero afterwards, the output contains the complete translated message.
     pub fn translate(&mut self, ops: &[Op]) -> Result<(), Stop> {
         for _ in 0..PASSES_MAX {
             self.apply(ops)?;
@@ -166,7 +167,7 @@ impl<'a> Run<'a> {
         refused("a message whose fields need different values of one length", mend::SHARED)
     }
 
-    /// Notes a reason to refuse the message that a later pass, with other lengths, may not find again.
+    /// Records a tentative refusal, which is discarded if changed lengths cause another pass.
     fn doubt(&mut self, refusal: Stop) {
         self.doubt.get_or_insert(refusal);
     }
@@ -265,7 +266,7 @@ impl<'a> Run<'a> {
         Ok(())
     }
 
-    /// Returns the place in the output that the next byte of the input will have if it is kept.
+    /// Returns the output offset at which the next input byte would land if it were kept.
     #[inline]
     fn written(&self) -> usize {
         self.out.len() + (self.position - self.copied)
@@ -284,7 +285,7 @@ impl<'a> Run<'a> {
         Ok(())
     }
 
-    /// Returns bytes of the message.
+    /// Returns `bytes` bytes of the message starting at `begin`, or [`Stop::Incomplete`] if they haven't arrived.
     #[inline]
     fn at(&self, begin: usize, bytes: usize) -> Result<&'a [u8], Stop> {
         self.data.get(begin..begin + bytes).ok_or(Stop::Incomplete(begin + bytes))
@@ -296,7 +297,7 @@ impl<'a> Run<'a> {
         compare(begin, expected, self.at(begin, expected.len())?).or_else(malformed)
     }
 
-    /// Passes a text and the zero byte behind it.
+    /// Advances past a NUL-terminated string.
     fn text(&mut self) -> Result<(), Stop> {
         let there = self.data.len().min(self.end);
         let key = (self.position, 0);
@@ -347,7 +348,7 @@ impl<'a> Run<'a> {
         if differs { self.lose(dropped.loss, &dropped.name) } else { Ok(()) }
     }
 
-    /// Notes that something is omitted, if that is allowed.
+    /// Records that content was dropped, or fails if the rule or the loss policy forbids it.
     fn lose(&mut self, rule: LossRule, what: &str) -> Result<(), Stop> {
         if self.is_skipping {
             return Ok(());
@@ -375,7 +376,7 @@ impl<'a> Run<'a> {
         }
     }
 
-    /// Returns the value of an expression.
+    /// Evaluates an expression.
     pub fn value(&self, expression: &Expr) -> Result<i128, Stop> {
         let value = match expression {
             Expr::Constant(value) => Some(*value),

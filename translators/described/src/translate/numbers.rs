@@ -58,7 +58,7 @@ impl Run<'_> {
         }
     }
 
-    /// Writes a number in place of the input from `begin` on.
+    /// Replaces the input between `begin` and the current position with a number.
     fn replace(&mut self, begin: usize, number: NumberType, value: i128) -> Result<(), Stop> {
         let end = std::mem::replace(&mut self.position, begin);
         self.flush()?;
@@ -66,7 +66,7 @@ impl Run<'_> {
         self.put(number, value)
     }
 
-    /// Translates bit fields that share their bytes. The bytes are written anew if any of the fields can change.
+    /// Translates a group of bit fields packed into shared bytes. The bytes are re-encoded if any of the fields can change.
     pub(super) fn bits(&mut self, ops: &[Op], is_same: bool) -> Result<(), Stop> {
         if is_same || self.is_dropping {
             return self.apply(ops);
@@ -117,7 +117,7 @@ impl Run<'_> {
         self.replace(begin, number.write, there)
     }
 
-    /// Returns the value that has the same meaning for the receiver.
+    /// Maps a sender's value to the receiver's equivalent.
     fn convert(&mut self, number: &Number, value: i128) -> Result<i128, Stop> {
         let mut there = value;
         if let Some(announced) = &number.announced {
@@ -160,7 +160,7 @@ impl Run<'_> {
         self.put(number.write, value)
     }
 
-    /// Returns the value that an earlier pass found for the length at this input position, or else `guess`.
+    /// Returns the value that an earlier pass computed for the length at this input position, or `guess` if there is none.
     fn settled(&mut self, slot: Slot, position: usize, guess: i128, number: NumberType, name: &str) -> i128 {
         self.memory.spots[usize::from(slot)] = position;
         let value = self.lengths.get(&(position, slot)).copied().unwrap_or(guess);

@@ -1,10 +1,11 @@
-//! Skips over commands of a kind that has passed unchanged before.
+//! A fast path that skips commands of a kind already known to pass through unchanged.
 //!
-//! A log repeats a few kinds of command millions of times, and looking each one up in the rules would take longer than reading it.
+//! An AOF repeats a few kinds of command millions of times, and looking each one up in the rules would take longer than parsing
+//! it.
 
 use crate::resp::{self, Command, Head};
 
-/// Most kinds that are remembered. Further ones are looked up every time.
+/// Maximum number of command kinds cached. Any others are looked up in the rules every time.
 const KINDS_MAX: usize = 32;
 
 #[derive(Default)]
@@ -13,7 +14,7 @@ pub struct Familiar {
 }
 
 struct Kind {
-    /// As the log spells it.
+    /// The command name, exactly as spelled in the AOF.
     name: Vec<u8>,
     argc_max: u64,
     form: Form,
@@ -21,19 +22,19 @@ struct Kind {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Form {
-    /// It passes whatever its arguments are, and with fewer of them too.
+    /// The command passes through unchanged with any arguments, up to the highest argument count seen so far.
     Any,
-    /// `SET key value PXAT ms`, which a server writes for every `SET` with a time to live.
+    /// `SET key value PXAT ms`, which a server logs for every `SET` with a TTL.
     TimedSet,
     Multi,
     Exec,
 }
 
-/// The familiar commands at the front of some input.
+/// A run of consecutive commands at the start of the input that are known to pass through unchanged.
 #[derive(Default)]
 pub struct Run {
     pub bytes: usize,
-    /// The end of the last command after which no transaction is open.
+    /// End offset of the last command that leaves no transaction open.
     pub last_stop: Option<usize>,
     pub in_transaction: bool,
 }
@@ -58,7 +59,7 @@ impl Familiar {
         }
     }
 
-    /// Reads up to the first command that is unfamiliar, incomplete, damaged, or longer than `command_bytes_max`.
+    /// Scans `input` up to the first command that is not cached, incomplete, malformed, or longer than `command_bytes_max`.
     pub fn run(&self, input: &[u8], in_transaction: bool, command_bytes_max: usize) -> Run {
         let mut run = Run { in_transaction, ..Run::default() };
         while let Some((bytes, form)) = input.get(run.bytes..).and_then(|rest| self.first(rest))
@@ -77,7 +78,7 @@ impl Familiar {
         run
     }
 
-    /// Returns the length and the form of the first command.
+    /// Returns the length and form of the first command in `input`, if it matches a cached kind.
     fn first(&self, input: &[u8]) -> Option<(usize, Form)> {
         let Ok(Head::Command { argc, name, end }) = resp::head(input) else { return None };
         let (mut rest, mut has_timed_option) = (input.get(end..)?, false);

@@ -5,16 +5,15 @@ use super::{Ending, Manifest, Rewriter};
 
 const LIMITS: Limits = Limits { held_bytes_max: 4 << 10, handshake_bytes_max: 512, offset_marks_max: 8 };
 
-/// Releases for which files are rewritten. One of them is tried at a time, because each rewriter compares all rules.
+/// Target releases for the rewriter. Each fuzz input uses only one, because creating a rewriter evaluates all rules.
 const RELEASES: [(u16, u16); 4] = [(5, 0), (6, 2), (7, 0), (8, 2)];
 
-/// Fuzzes the AOF rewriter. `data` is read as a manifest, and as the files of an AOF, separated by its first byte, which also
-/// selects the release and the policy. The output must be the same however the input is cut, and the kept part of it must be
-/// whole.
+/// Fuzzes the AOF rewriter. `data` is parsed both as a manifest and as a series of AOF files. Its first byte is the file
+/// separator, and also selects the release and the loss policy.
 ///
 /// # Panics
 ///
-/// If that does not hold.
+/// If the output depends on how the input is split, or if the retained output is not itself a valid AOF.
 pub fn fuzz(data: &[u8]) {
     if let Ok(manifest) = Manifest::parse(data) {
         let text = manifest.text();
@@ -35,7 +34,7 @@ pub fn fuzz(data: &[u8]) {
 
 type Converted = (Vec<BytesMut>, Vec<Loss>);
 
-/// Rewrites each file in pieces of `cut` bytes, and returns the output up to the place where it is kept.
+/// Rewrites each file in chunks of `cut` bytes. The output for a truncated file is trimmed to the part that would be retained.
 fn in_pieces(files: &[&[u8]], cut: usize, to: &Release, policy: LossPolicy) -> Result<Converted, FaultKind> {
     let from = Release::new("redis", 8, 0, None);
     let Some(mut rewriter) = Rewriter::new(&from, to, policy, LIMITS) else { unreachable!("both are known") };

@@ -1,6 +1,6 @@
 use segue_core::FaultKind;
 
-/// The files of an AOF directory, in the order in which they are loaded.
+/// The manifest of a multi-part AOF, which lists the files in load order.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Manifest {
     files: Vec<File>,
@@ -8,7 +8,7 @@ pub struct Manifest {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct File {
-    /// A plain name in the manifest's own directory, as bytes because it can have any encoding.
+    /// A bare file name within the manifest's directory. Stored as bytes because it can have any encoding.
     pub name: Vec<u8>,
     pub sequence: i64,
     pub kind: FileKind,
@@ -18,22 +18,21 @@ pub struct File {
 pub enum FileKind {
     Base,
     Increment,
-    /// Replaced by a rewrite and about to be deleted, because the base has its content.
+    /// A file superseded by an AOF rewrite and awaiting deletion. The new base file includes its content.
     History,
 }
 
 impl Manifest {
-    /// Only a directory whose rewrites have failed for a long time holds more.
+    /// Maximum number of files in a manifest. A directory only exceeds this if AOF rewrites have been failing for a long time.
     pub const FILES_MAX: usize = 256;
     pub const BYTES_MAX: usize = 256 << 10;
 
-    /// Reads lines of `file <name> seq <number> type b|h|i`, in every form that a server loads: with quoted
-    /// names, comments, and fields in any order. Releases append fields of their own (`startoffset`, from 8.0
-    /// on) and skip those that they don't know.
+    /// Parses lines of the form `file <name> seq <number> type b|h|i`, accepting everything a server does: quoted names,
+    /// comments, and fields in any order. Like the servers, it ignores unknown fields, such as `startoffset` (added in 8.0).
     ///
     /// # Errors
     ///
-    /// [`FaultKind::Malformed`] with the number of the line; [`FaultKind::TooLarge`].
+    /// [`FaultKind::Malformed`], including the line number, or [`FaultKind::TooLarge`].
     pub fn parse(text: &[u8]) -> Result<Self, FaultKind> {
         if text.len() > Self::BYTES_MAX {
             let (limit, max) = ("manifest_bytes_max", Self::BYTES_MAX);
@@ -63,7 +62,7 @@ impl Manifest {
         Ok(manifest)
     }
 
-    /// Adds a file by the rules of the servers: one base, and increments in ascending order.
+    /// Adds a file, enforcing the same rules as the servers: at most one base file, and incremental files in ascending order.
     fn add(&mut self, file: File) -> Result<(), &'static str> {
         if self.files.len() == Self::FILES_MAX {
             return Err("more than 256 files: run BGREWRITEAOF on the server first");
@@ -89,7 +88,7 @@ impl Manifest {
         of(FileKind::Base).chain(of(FileKind::Increment))
     }
 
-    /// Writes the manifest of the loaded files, with only the fields that every release knows.
+    /// Serializes a manifest that lists the files to load, using only the fields that every release understands.
     #[must_use]
     pub fn text(&self) -> String {
         let line = |file: &File| {
@@ -100,7 +99,7 @@ impl Manifest {
     }
 }
 
-/// Reads the fields of a line. If a field occurs twice, the last one counts.
+/// Parses the fields of one manifest line. If a field occurs twice, the last value wins.
 fn file(words: &[Vec<u8>]) -> Option<File> {
     let value = |key: &str| {
         let mut pairs = words.chunks_exact(2).rev();
@@ -118,19 +117,19 @@ fn file(words: &[Vec<u8>]) -> Option<File> {
     words.len().is_multiple_of(2).then_some(File { name, sequence, kind })
 }
 
-/// Reads the number at the start of a text, as C's `atoll` does.
+/// Parses a leading integer and ignores the rest, like C's `atoll`.
 fn leading_integer(text: &[u8]) -> Option<i64> {
     let signs = usize::from(matches!(text.first(), Some(b'+' | b'-')));
     let digits = text.iter().skip(signs).take_while(|byte| byte.is_ascii_digit()).count();
     std::str::from_utf8(text.get(..signs + digits)?).ok()?.parse().ok()
 }
 
-/// Returns whether this is a name in the same directory.
+/// Returns whether `name` is a bare file name that can't escape the manifest's directory.
 fn is_plain(name: &[u8]) -> bool {
     !name.iter().any(|byte| matches!(byte, b'/' | b'\\' | b'\0')) && !matches!(name, b"" | b"." | b"..")
 }
 
-/// Splits a line at blanks, except inside quotes. Returns `None` if a quote has no end, or no blank behind it.
+/// Splits a line on whitespace outside quotes. Returns `None` if a quote is unterminated or isn't followed by whitespace.
 fn words(line: &[u8]) -> Option<Vec<Vec<u8>>> {
     let (mut rest, mut words) = (line.trim_ascii(), Vec::new());
     while !rest.is_empty() {
@@ -158,7 +157,7 @@ fn first_word(mut rest: &[u8]) -> Option<(Vec<u8>, &[u8])> {
     Some((word, rest))
 }
 
-/// Adds a quoted text to a word, and returns the rest behind its closing quote.
+/// Appends the unescaped contents of a quoted string to `word`, and returns the input after the closing quote.
 fn unquote<'a>(quote: u8, mut rest: &'a [u8], word: &mut Vec<u8>) -> Option<&'a [u8]> {
     loop {
         let byte = match (quote, rest) {
@@ -187,7 +186,7 @@ fn unquote<'a>(quote: u8, mut rest: &'a [u8], word: &mut Vec<u8>) -> Option<&'a 
     }
 }
 
-/// Letters behind a backslash that stand for another byte.
+/// Backslash escape letters and the bytes they represent.
 const ESCAPES: [(u8, u8); 5] = [(b'n', b'\n'), (b'r', b'\r'), (b't', b'\t'), (b'a', 7), (b'b', 8)];
 
 fn hex_digit(digit: u8) -> u8 {
@@ -197,7 +196,7 @@ fn hex_digit(digit: u8) -> u8 {
     }
 }
 
-/// Writes a name in the form of the servers: in quotes, with escapes, unless it consists of plain characters.
+/// Formats a file name the way the servers do, quoting and escaping it if it contains special characters.
 fn quoted_if_needed(name: &[u8]) -> String {
     let is_simple = |byte: &u8| byte.is_ascii_graphic() && !matches!(byte, b'"' | b'\'');
     let escape = |byte: &u8| match byte {
@@ -218,7 +217,7 @@ fn malformed(line: Option<u32>, detail: &str) -> FaultKind {
 mod tests {
     use super::*;
 
-    /// Written by Redis 8.0.6 after a rewrite, with the files left over from the rewrite before it.
+    /// A manifest written by Redis 8.0.6 after an AOF rewrite, which still lists a history file from before the rewrite.
     const AFTER_REWRITE: &[u8] = b"file appendonly.aof.2.base.rdb seq 2 type b\n\
         file appendonly.aof.1.incr.aof seq 1 type h\n\
         file appendonly.aof.2.incr.aof seq 2 type i startoffset 3\n";
@@ -234,8 +233,8 @@ mod tests {
         assert_eq!(Manifest::parse(text.as_bytes()).unwrap().text(), text);
     }
 
-    /// Redis 7.0.15 and 8.10.2 load the file `a b` from each of these lines. Blank lines and a last line
-    /// without its end are also accepted here.
+    /// Redis 7.0.15 and 8.10.2 load the file `a b` from each of these lines. This parser also accepts blank lines and a missing
+    /// final newline.
     #[test]
     fn every_form_that_a_server_loads_is_read() {
         for line in [

@@ -1,18 +1,16 @@
-//! Rewrites append-only files to the form that another release loads.
+//! Converts append-only files to a format that another release can load.
 //!
-//! Up to 6.2, an AOF is one file: commands, with or without a snapshot before them. From 7.0 on, it is a
-//! directory with a base, increments and a manifest that gives their order. Annotations such as `#TS:1628217470`
-//! may stand between the commands.
+//! Up to 6.2, an AOF is a single file of commands with an optional RDB preamble. Since 7.0, it is a directory with a base file,
+//! incremental files and a manifest that lists their order. Annotations such as `#TS:1628217470` may appear between commands.
 //!
-//! | module | holds |
+//! | module | contents |
 //! |---|---|
-//! | this one | [`Layout`]: the form in which a release keeps its AOF |
-//! | `manifest` | the manifest of a directory |
-//! | `rewriter` | the files, rewritten as a stream |
-//! | `familiar` | its shortcut for commands that pass |
+//! | `aof` | [`Layout`]: how a release stores its AOF |
+//! | `manifest` | the manifest of an AOF directory |
+//! | `rewriter` | the streaming rewriter for AOF files |
+//! | `familiar` | the rewriter's fast path for unchanged commands |
 //!
-//! Sources: `aof.c` of the releases 5.0 to 8.0, and the files that their servers were observed to write and
-//! to load.
+//! Sources: `aof.c` in releases 5.0 to 8.0, and the files that those servers were observed to write and load.
 
 mod familiar;
 mod fuzzing;
@@ -31,7 +29,7 @@ use crate::releases::{Since, StoreVersion, payload_target, since};
 /// Releases that keep an AOF in a directory, and allow annotations between the commands.
 const FOLDERS: Since = since::common(7, 0);
 
-/// The form in which a release keeps its AOF.
+/// How a release stores its AOF on disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Layout {
     /// A single file.
@@ -40,8 +38,8 @@ pub enum Layout {
     Folder,
 }
 
-/// Returns the layout that a release loads. One that the tables lack counts as the nearest older one; `None` if there is
-/// none.
+/// Returns the AOF layout that a release loads. An unknown release is treated as the closest older one; returns `None` if there
+/// is no such release.
 #[must_use]
 pub fn layout(release: &Release) -> Option<Layout> {
     payload_target(release).map(|target| layout_at(target.level))

@@ -14,43 +14,43 @@ use crate::{
     rules::{Handling, RESTORE_PAYLOAD_AT, Rewritten, Rules, commands, is_restore, names::Names},
 };
 
-/// Rewrites the files of an AOF to the form that another release loads, while they are read.
+/// A streaming rewriter that converts the files of an AOF to a format that another release can load.
 ///
-/// If the release loads the other one's files directly, only the content of modules is rewritten: a release's
-/// name doesn't indicate which modules its server has.
+/// If the target release can load the source's files directly, only module content is rewritten, because a release name doesn't
+/// say which modules a server has loaded.
 ///
-/// Feed the files in the order in which a server loads them, with [`Rewriter::end_file`] after each. For a
-/// release with [`Layout::File`], the whole output belongs into one file.
+/// Feed the files in the order in which a server loads them, calling [`Rewriter::end_file`] after each. For a target with
+/// [`Layout::File`], all output must be written to a single file.
 ///
-/// Memory is limited: a command that has to be rewritten and the deferred parts of the snapshot take at most
-/// [`Limits::held_bytes_max`]. Everything else passes through.
+/// Memory use is bounded: a command being rewritten and the deferred parts of the snapshot take at most
+/// [`Limits::held_bytes_max`]. Everything else is streamed through.
 pub struct Rewriter {
     rules: Rules,
     names: Names,
     policy: LossPolicy,
     limits: Limits,
     layout: Layout,
-    /// The target loads everything that the other release writes without modules.
+    /// Whether the target can load everything that the source release writes, apart from module content.
     loads_all: bool,
-    /// The input may be an RDB file, behind whose end a server ignores everything.
+    /// Whether the input may be a plain RDB file, in which case trailing bytes are ignored as a server would ignore them.
     may_be_rdb: bool,
-    /// Bytes that were ignored there.
+    /// Number of trailing bytes ignored after the end of an RDB file.
     ignored_bytes: u64,
     stage: Stage,
     reader: CommandReader,
     familiar: Familiar,
     in_transaction: bool,
-    /// The current database of the commands that were read.
+    /// The database currently selected in the input.
     db: u64,
     highest_db: u64,
-    /// The current database of the commands that were written.
+    /// The database currently selected in the output.
     written_db: u64,
     files_ended: u64,
-    /// Bytes of the current file that were read and written.
+    /// Number of bytes read and written for the current file.
     done: Kept,
-    /// The same up to the end of the last command outside a transaction.
+    /// The value of `done` at the end of the last command that left no transaction open.
     kept: Kept,
-    /// Everything but the snapshot that is being read.
+    /// Summary of the input so far, excluding the snapshot currently being read.
     content: Content,
 }
 
@@ -59,34 +59,34 @@ enum Stage {
     Snapshot(Box<rdb::Rewriter>),
     BehindSnapshot,
     Commands,
-    /// The rest of an RDB file.
+    /// Discarding trailing bytes after the end of an RDB file.
     Ignored,
 }
 
-/// The end of a file.
+/// Whether an AOF file ended cleanly or was truncated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Ending {
     Whole,
-    /// Inside a command or a transaction, as after a crash. Every release loads the last file up to the last
-    /// whole command (`aof-load-truncated yes`), so the output beyond it has to be removed.
+    /// The file ends in the middle of a command or transaction, as after a crash. Every release loads the last file up to its
+    /// last complete command (`aof-load-truncated yes`), so the output must be truncated to this point.
     CutOff(Kept),
 }
 
-/// Bytes of one file, from its start to the same place.
+/// A position in one AOF file, as corresponding byte counts in the input and the output.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Kept {
-    /// Size in the file that is read.
+    /// Number of input bytes up to this position.
     pub read_bytes: u64,
-    /// Size in the output.
+    /// Number of output bytes up to this position.
     pub written_bytes: u64,
 }
 
-/// Longer than any line that a server writes between commands.
+/// Maximum length of an annotation line, well above anything that a server writes.
 const ANNOTATION_BYTES_MAX: usize = 1024;
 
 impl Rewriter {
-    /// Creates a rewriter between two releases. One that the tables lack is treated as on a link; `None` if nothing is
-    /// known that it could read or write.
+    /// Creates a rewriter from one release to another. An unknown release gets the same stand-in as on a replication link;
+    /// returns `None` if there is no suitable stand-in.
     #[must_use]
     pub fn new(from: &Release, to: &Release, policy: LossPolicy, limits: Limits) -> Option<Self> {
         let pair = Pair::new(from, to)?;
@@ -115,7 +115,7 @@ impl Rewriter {
         })
     }
 
-    /// Takes the configuration of the server that will load the files.
+    /// Applies the configuration of the server that will load the files.
     #[must_use]
     pub fn for_store(self, store: &TargetStore) -> Self {
         let mut pair = self.rules.pair().clone();
@@ -125,7 +125,7 @@ impl Rewriter {
         Self { rules, names: Names::of_both(&store.renamed), ..self }
     }
 
-    /// Takes the types of modules that the server lacks, whatever [`Self::for_store`] was told.
+    /// Marks these module types as unavailable on the target server, overriding [`Self::for_store`].
     #[doc(hidden)]
     #[must_use]
     pub fn without_module_types(self, types: &[String]) -> Self {
@@ -136,8 +136,8 @@ impl Rewriter {
         Self { rules, ..self }
     }
 
-    /// Leaves commands alone that the target executes, although a newer release would give them another result. The target may
-    /// have written them itself.
+    /// Disables the rules for commands that the target accepts but that behave differently in newer releases, because the target
+    /// may have written those commands itself.
     #[doc(hidden)]
     #[must_use]
     pub fn with_targets_meanings(self) -> Self {
@@ -147,7 +147,7 @@ impl Rewriter {
         Self { rules: self.rules.without(&names), ..self }
     }
 
-    /// Returns what the input has had so far.
+    /// Returns a summary of the content seen in the input so far.
     #[doc(hidden)]
     #[must_use]
     pub fn content(&self) -> Content {
@@ -158,21 +158,21 @@ impl Rewriter {
         content
     }
 
-    /// Accepts an RDB file, too. Stores ignore bytes behind its end, such as the end mark of a transfer that a
-    /// tool has saved with it.
+    /// Also accepts a plain RDB file as input. As on a server, trailing bytes are ignored, such as a replication EOF mark that a
+    /// tool saved along with the file.
     #[must_use]
     pub fn or_rdb(self) -> Self {
         Self { may_be_rdb: true, ..self }
     }
 
-    /// Returns the number of bytes omitted behind the end of an RDB file.
+    /// Returns the number of trailing bytes ignored after the end of an RDB file.
     #[must_use]
     pub const fn ignored_bytes(&self) -> u64 {
         self.ignored_bytes
     }
 
-    /// Consumes what it can from the front of `input`, appends the rewritten bytes to `out`, and adds what
-    /// was omitted to `losses`. An incomplete unit stays in `input`.
+    /// Consumes as much as possible from the front of `input`, appends the rewritten bytes to `out`, and adds any dropped content
+    /// to `losses`. An incomplete unit is left in `input`.
     ///
     /// # Errors
     ///
@@ -189,11 +189,11 @@ impl Rewriter {
         fed
     }
 
-    /// Ends the current file, so that the next one can be fed. `left` is the rest of its input.
+    /// Finishes the current file so that the next one can be fed. `left` is the file's unconsumed input.
     ///
     /// # Errors
     ///
-    /// [`FaultKind::Truncated`] inside a snapshot, because no release loads a part of one.
+    /// [`FaultKind::Truncated`] if the file ends inside a snapshot, because no release can load a partial snapshot.
     pub fn end_file(&mut self, left: &[u8]) -> Result<Ending, FaultKind> {
         if let Stage::Snapshot(rewriter) = &self.stage {
             rewriter.finish()?;
@@ -204,7 +204,7 @@ impl Rewriter {
         Ok(ending)
     }
 
-    /// Continues with the next file, wherever the current one stands.
+    /// Moves on to the next file, even if the current one is incomplete.
     #[doc(hidden)]
     pub fn leave_file(&mut self) {
         self.content = self.content();
@@ -219,7 +219,7 @@ impl Rewriter {
         (self.done, self.kept) = (Kept::default(), Kept::default());
     }
 
-    /// Returns the highest database that was selected so far.
+    /// Returns the highest database number selected so far.
     #[must_use]
     pub const fn highest_database(&self) -> u64 {
         self.highest_db
@@ -307,7 +307,8 @@ impl Rewriter {
         }
     }
 
-    /// Passes the familiar commands that follow, unless something other than their kind matters now.
+    /// Fast path: passes through a run of commands already known to need no rewriting. Does nothing while a database switch, a
+    /// missing database or dropped keys require per-command checks.
     fn pass_familiar(&mut self, editor: &Editor<'_>, passed: &mut usize) {
         let is_plain =
             self.written_db == self.db && !self.leaves_out() && self.rules.missing_keys().is_empty();
@@ -323,7 +324,7 @@ impl Rewriter {
         *passed += run.bytes;
     }
 
-    /// Passes an annotation, or drops it for a release without annotations. Returns false while it is
+    /// Passes an annotation through, or drops it if the target doesn't support annotations. Returns false if the annotation is
     /// incomplete.
     fn annotation(&self, editor: &mut Editor<'_>, passed: &mut usize) -> Result<bool, FaultKind> {
         let Some(len) = annotation_len(editor.input.get(*passed..).unwrap_or_default())? else {
@@ -386,7 +387,8 @@ impl Rewriter {
         Ok(true)
     }
 
-    /// Returns whether a command passes, whatever follows in it; `None` if more of it is needed to tell.
+    /// Returns whether a command can pass through regardless of its remaining arguments, or `None` if more input is needed to
+    /// decide.
     fn passes(&self, name: &[u8], argc: u64, command: &[u8]) -> Result<Option<bool>, FaultKind> {
         let (is_kept, name) = (self.names.is_kept(name), self.names.original(name));
         if is_special(name) || !is_kept || self.rules.needs_database(name, self.leaves_out()) {
@@ -492,7 +494,7 @@ impl Rewriter {
     }
 }
 
-/// Input, output, and the progress in both.
+/// The input and output buffers, with counts of the bytes read and written.
 struct Editor<'a> {
     input: &'a mut BytesMut,
     out: &'a mut BytesMut,
@@ -516,20 +518,20 @@ impl Editor<'_> {
         self.done.written_bytes += bytes.len() as u64;
     }
 
-    /// Returns the progress after `passed` more bytes have passed.
+    /// Returns what the byte counts will be after another `passed` bytes are copied through.
     const fn after(&self, passed: usize) -> Kept {
         let Kept { read_bytes, written_bytes } = self.done;
         Kept { read_bytes: read_bytes + passed as u64, written_bytes: written_bytes + passed as u64 }
     }
 }
 
-/// Returns whether an AOF can continue with this byte behind its snapshot.
+/// Returns whether `first` can start the command section that follows an AOF's RDB preamble.
 #[must_use]
 pub const fn begins_commands(first: u8) -> bool {
     matches!(first, b'*' | b'#')
 }
 
-/// Returns the length of the annotation at the front, with its line end; `None` while it is incomplete.
+/// Returns the length of the annotation at the start of `input`, including its newline, or `None` if it is incomplete.
 fn annotation_len(input: &[u8]) -> Result<Option<usize>, FaultKind> {
     let window = input.get(..ANNOTATION_BYTES_MAX).unwrap_or(input);
     match window.iter().position(|&byte| byte == b'\n') {
@@ -545,7 +547,7 @@ fn select(db: u64) -> BytesMut {
     command
 }
 
-/// Returns whether a command changes the state of the log itself.
+/// Returns whether a command changes the transaction state or the selected database.
 fn is_special(name: &[u8]) -> bool {
     ["MULTI", "EXEC", "SELECT"].iter().any(|special| name.eq_ignore_ascii_case(special.as_bytes()))
 }

@@ -1,5 +1,4 @@
-//! The messages of the cluster bus, as in `cluster.h` of Redis 5.0 to 8 and `cluster_legacy.h` of Valkey.
-//! Numbers are big endian.
+//! Cluster bus messages, as defined in `cluster.h` of Redis 5.0 to 8 and `cluster_legacy.h` of Valkey. Numbers are big endian.
 //!
 //! ```text
 //!    0  "RCmb"
@@ -27,7 +26,7 @@ use bytes::{Bytes, BytesMut};
 use segue_core::{FaultKind, RoleMessage};
 
 pub const MAGIC: &[u8] = b"RCmb";
-/// Enough bytes to read a message's length, version and type.
+/// Number of bytes needed to read a message's length, version and type.
 pub const HEAD_BYTES: usize = 16;
 pub const HEADER_BYTES: usize = 2256;
 
@@ -51,27 +50,27 @@ const GOSSIP_BYTES: usize = 104;
 const EXTENSION_HEAD_BYTES: usize = 8;
 const VERSION: u16 = 1;
 const MEET: u16 = 2;
-/// The bit in the type of a message that has only the [`HEAD_BYTES`] in front of its content.
+/// Bit in the message type that marks a light message, whose header is only [`HEAD_BYTES`] long.
 const SHORT: u16 = 1 << 15;
-/// Sent by a replica that asks its master for the master's slots.
+/// Message type `MFSTART`, which a replica sends to its master to start a manual failover.
 const HANDOVER: u16 = 8;
-/// Redis and Valkey agree on the extensions before this one: host name, human name, forgotten node, shard.
-/// From here on they differ: 4 is an internal secret in Redis 8, and an address for clients in Valkey.
+/// The first extension type on which Redis and Valkey disagree: 4 is an internal secret in Redis 8, but a client-facing address
+/// in Valkey. The lower types (hostname, human-readable name, forgotten node, shard ID) are common to both.
 const FIRST_OF_A_FAMILY: u16 = 4;
 
-/// The fields at the front of a message.
+/// The leading fields of a bus message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Head {
     pub length: usize,
-    /// A PING, PONG or MEET, the messages that carry gossip and extensions.
+    /// Whether this is a PING, PONG or MEET, the message types that carry gossip and extensions.
     pub is_ping: bool,
     pub is_handover: bool,
-    /// The message begins with the [`HEADER_BYTES`] that tell about its sender.
+    /// Whether the message starts with the full header of [`HEADER_BYTES`] bytes that describes its sender.
     pub has_header: bool,
 }
 
 impl Head {
-    /// Reads the fields; `None` while there are too few bytes.
+    /// Parses the leading fields, or returns `None` if more input is needed.
     pub fn read(input: &[u8]) -> Result<Option<Self>, FaultKind> {
         if input.len() < HEAD_BYTES {
             return Ok(None);
@@ -91,7 +90,7 @@ impl Head {
     }
 }
 
-/// The sender's port and address, as its header announces them.
+/// The port and address that a sender announces in its message header.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Sender {
     pub port: Option<u16>,
@@ -108,7 +107,7 @@ impl Sender {
     }
 }
 
-/// The part of a ping's extensions that its receiver understands.
+/// Which ping extensions a receiver understands.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Extensions {
     All,
@@ -118,14 +117,14 @@ pub enum Extensions {
     None,
 }
 
-/// Returns the offset at which a master has paused its clients for a handover, if the header tells one.
+/// Returns the master's replication offset if the header says that it has paused its clients for a manual failover.
 pub fn paused_at(header: &[u8]) -> Option<u64> {
     let is_paused = header.get(FLAGS_AT).is_some_and(|flags| flags & PAUSED != 0);
     u64_at(header, OFFSET_AT).filter(|_| is_paused)
 }
 
-/// Writes the offset at which the receiver has everything from its paused master. Without one, the header no
-/// longer indicates that the master has paused.
+/// Replaces a paused master's offset with the offset that the receiver will have once it has caught up. If `offset` is `None`,
+/// clears the paused flag instead.
 pub fn set_paused_at(header: &mut [u8], offset: Option<u64>) {
     match offset {
         Some(offset) => put(header, OFFSET_AT, &offset.to_be_bytes()),
@@ -133,7 +132,7 @@ pub fn set_paused_at(header: &mut [u8], offset: Option<u64>) {
     }
 }
 
-/// Finds the role that a PING, PONG or MEET tells.
+/// Wraps a PING, PONG or MEET as a [`RoleMessage`], locating the fields that announce the sender's role.
 pub fn with_role(bytes: Bytes) -> RoleMessage {
     RoleMessage {
         sender: NAME_AT..NAME_AT + NAME_BYTES,
@@ -147,14 +146,14 @@ pub fn with_role(bytes: Bytes) -> RoleMessage {
 /// The result of editing a PING, PONG or MEET.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Edited {
-    /// `None` if nothing had to change.
+    /// The rewritten message, or `None` if no change was needed.
     pub message: Option<Bytes>,
     pub extensions_dropped: usize,
     pub address_added: bool,
 }
 
-/// Removes the extensions that the receiver does not understand, and writes the sender's address where the
-/// message does not announce one.
+/// Strips the extensions that the receiver doesn't understand, and fills in the sender's address if the message doesn't announce
+/// one.
 pub fn edit(message: &[u8], understood: Extensions, address: Option<&str>) -> Result<Edited, FaultKind> {
     let gossip_bytes = usize::from(u16_at(message, COUNT_AT)) * GOSSIP_BYTES;
     let (Some(front), Some(mut rest)) =

@@ -1,22 +1,22 @@
-//! Translates one connection of the cluster bus. Its messages mean the same in every release, except for the
-//! extensions of pings (see [`message`]). Releases before 7.0 drop a ping that has any, and Redis and Valkey
-//! misread some of each other. Each server gets only those that it understands.
+//! Translates one cluster bus connection.
 //!
-//! A node learns a peer's address from the connection, unless the ping announces one. Where the sidecar
-//! connects in the dialer's place and hides its address, the address is added to the pings.
+//! Bus messages mean the same in every release, except for ping extensions (see [`message`]). Releases before 7.0 drop any ping
+//! that has extensions, and Redis and Valkey misread some of each other's. Each server therefore receives only the extensions
+//! that it understands.
 //!
-//! A replica asks its master for a handover. The master pauses its clients, and says so in the header of each
-//! message, with its offset. The replica takes the slots once its own offset equals that one. Where its stream
-//! is rewritten, the two count differently. So the replica is told the offset that it will have itself, or that
-//! the master has not paused yet. Where the master's pings reach the replica by another way, the request is
-//! withheld, and the replica gives up by itself.
+//! A node takes a peer's address from the connection unless the ping announces one. When the sidecar connects on the dialer's
+//! behalf and so hides its address, the sidecar adds that address to the pings.
 //!
-//! Two nodes have two connections, so a replica's ping can arrive after the news that it has become master. Its receiver then
-//! takes the old master and the new one for replicas of each other. If the ping names no shard, as before 7.2, a Redis that
-//! knows shards follows that circle for ever. The relay keeps such pings in order.
+//! In a manual failover, the master pauses its clients and reports this, along with its offset, in every message header. The
+//! replica takes over the slots once its own offset equals the master's, but on a rewritten stream the two offsets differ. The
+//! sidecar therefore substitutes the offset that the replica will reach, or clears the paused flag until that offset is known. If
+//! the master's pings reach the replica by another route, the failover request is withheld and the replica times out.
 //!
-//! A link of the bus is never refused because of an unknown release: without these extensions, every release
-//! understands the others.
+//! Each pair of nodes has two connections, so a stale ping from a replica can arrive after the news of its promotion. The
+//! receiver then believes that the old and the new master replicate from each other. If the ping has no shard ID, as before 7.2,
+//! a shard-aware Redis follows that cycle forever. The relay prevents this by keeping such pings in order.
+//!
+//! A bus link is never refused because of an unknown release: with these extensions removed, all releases understand each other.
 
 mod message;
 
@@ -33,19 +33,19 @@ pub struct BusSession {
     hints: Hints,
     limits: Limits,
     phase: Phase,
-    /// Set if the dialer, which asked for a handover, can learn when it has everything. `None` until that is
-    /// known.
+    /// Whether the dialer, which has requested a manual failover, can detect when it has caught up with its master. `None` until
+    /// the relay has answered.
     can_hand_over: Option<bool>,
-    /// The answer about a ping of the dialer and of the listener, if that is a paused master.
+    /// For the dialer and the listener: the relay's answer to the offset question, asked when that side pings as a paused master.
     replica_offsets: [Option<Answered>; 2],
     waiting: bool,
-    /// Bytes left of a message that passes unread, of the dialer and of the listener.
+    /// For the dialer and the listener: the remaining bytes of a message that is being forwarded without inspection.
     passing: [usize; 2],
-    /// Bytes taken from the dialer and from the listener.
+    /// Total bytes consumed from the dialer and from the listener.
     taken: [u64; 2],
 }
 
-/// The offset at which the other server has everything from a paused master, if that is certain.
+/// The offset that a replica will report once it has caught up with its paused master, if known for certain.
 #[derive(Clone, Copy)]
 struct Answered(Option<u64>);
 
@@ -61,7 +61,7 @@ enum Phase {
     Rewriting {
         /// The extensions that the dialer and the listener understand.
         understood: [Extensions; 2],
-        /// Whether the dialer and the listener must get their pings in order.
+        /// Whether the dialer and the listener, respectively, must receive their pings in order.
         needs_order: [bool; 2],
         hidden: Option<String>,
     },
@@ -98,7 +98,7 @@ impl BusSession {
         Ok(Flow::More)
     }
 
-    /// Asks who the dialer is, by its first message.
+    /// Asks the relay to identify the dialer, using the port and address in its first message.
     fn begin(&mut self, from: Side, input: &BytesMut, out: &mut Effects) -> Result<Flow, FaultKind> {
         if self.hints.mode == Mode::Off {
             self.pass_on(out);
@@ -146,8 +146,7 @@ impl BusSession {
         }
     }
 
-    /// Returns whether a replication link between the two servers would be rewritten, so that its offsets may
-    /// shift.
+    /// Returns whether a replication link between the two servers could be rewritten, which may shift its offsets.
     fn may_shift(&self, dialer: Option<&Release>, listener: Option<&Release>) -> bool {
         let is_rewritten =
             |(a, b)| releases::verdict(a, b) != Verdict::Same || releases::verdict(b, a) != Verdict::Same;
@@ -155,8 +154,8 @@ impl BusSession {
             || dialer.zip(listener).is_none_or(is_rewritten)
     }
 
-    /// Passes on the message at the front, or as much of it as has come. Returns false if there is nothing to
-    /// do.
+    /// Forwards the message at the front of `input`, or as much of it as has arrived. Returns false if no further progress is
+    /// possible.
     fn message(&mut self, from: Side, input: &mut BytesMut, out: &mut Effects) -> Result<bool, FaultKind> {
         let Phase::Rewriting { understood, needs_order, hidden } = &self.phase else { return Ok(false) };
         let index = usize::from(from == Side::Listener);
@@ -227,8 +226,8 @@ impl BusSession {
         Ok(true)
     }
 
-    /// Passes the request for a handover, unless the replica could not learn when it has everything. Returns
-    /// false while that is not known.
+    /// Forwards a manual failover request, or drops it if the replica couldn't detect when it has caught up. Returns false while
+    /// waiting for the relay to determine that.
     fn handover(&mut self, length: usize, input: &mut BytesMut, out: &mut Effects) -> bool {
         let Some(can_hand_over) = self.can_hand_over.take() else {
             out.push(Effect::Ask(Question::CanHandOver));
@@ -287,7 +286,7 @@ impl Session for BusSession {
     }
 }
 
-/// Returns which extensions of one server the other one understands.
+/// Returns which of the extensions sent by release `from` are understood by release `to`.
 fn understood(from: Option<&Release>, to: Option<&Release>) -> Extensions {
     let is_before_extensions = |release: &Release| release.store() == "redis" && release.major() < 7;
     if from.is_some_and(is_before_extensions) {
@@ -302,13 +301,13 @@ fn understood(from: Option<&Release>, to: Option<&Release>) -> Extensions {
     }
 }
 
-/// Returns whether a release names its shard in its pings, and looks for that of a sender that names none.
+/// Returns whether a release includes a shard ID in its pings, and tries to infer one for senders that don't.
 fn knows_shards(release: &Release) -> bool {
     (release.major(), release.minor()) >= (7, 2)
 }
 
-/// Compares the families of the servers: only Valkey has extensions of its own that others would misread.
-/// Redict, a fork of Redis 7.2, neither sends nor reads any.
+/// Returns whether both servers are known to be on the same side of the Redis/Valkey split. Only Valkey has extensions that
+/// others would misread; Redict, a fork of Redis 7.2, neither sends nor reads any fork-specific ones.
 fn is_one_family(a: Option<&Release>, b: Option<&Release>) -> bool {
     let is_valkey = |release: &Release| release.store() == "valkey";
     a.map(is_valkey).zip(b.map(is_valkey)).is_some_and(|(a, b)| a == b)

@@ -1,4 +1,4 @@
-//! What a client's command means for its session.
+//! Classifies client commands by their effect on session state.
 
 use std::time::Duration;
 
@@ -11,15 +11,16 @@ use super::{
 };
 use crate::resp::{self, Command};
 
-/// Channel for the invalidations of another connection, which addresses this one by an ID that no other server knows.
+/// The channel for redirected client-side caching invalidations. The redirecting connection refers to this one by a client ID
+/// that no other server knows.
 const INVALIDATIONS: &[u8] = b"__redis__:invalidate";
-/// Shortest timeout of a repeated command. Some releases round 1 ms down to 0, which means for ever.
+/// Minimum timeout for a resent blocking command. Some releases round 1 ms down to 0, which means to block forever.
 const TIMEOUT_MIN: Duration = Duration::from_millis(10);
 
-/// What a command's name tells.
+/// The class of a command, determined from its name alone.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
-    /// Has one reply and leaves the session as it is.
+    /// Produces one reply and doesn't change the session state.
     Plain,
     Auth,
     Hello,
@@ -43,7 +44,7 @@ pub enum Kind {
     Blocking(TimeoutAt),
     /// Blocks until the connection's own writes are replicated or synced.
     Wait,
-    /// Leaves state that can't be restored, or replies that can't be counted.
+    /// Ties the session to this server, because it creates state that can't be restored or replies that can't be counted.
     Binding,
     Replication,
     Restore,
@@ -52,10 +53,10 @@ pub enum Kind {
 /// Position of a blocking command's timeout.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TimeoutAt {
-    /// The argument with this number, in seconds.
+    /// The argument at this index, in seconds.
     Argument(usize),
     Last,
-    /// After the option `BLOCK`, in milliseconds.
+    /// The value of the `BLOCK` option, in milliseconds.
     Option,
     LastInMs,
 }
@@ -115,7 +116,7 @@ pub fn kind(name: &[u8]) -> Kind {
 }
 
 impl Kind {
-    /// Returns whether the meaning depends on the arguments.
+    /// Returns whether the command's effect on the session depends on its arguments.
     pub const fn needs_arguments(self) -> bool {
         matches!(
             self,
@@ -134,7 +135,7 @@ impl Kind {
     }
 }
 
-/// The meaning of a command with its arguments.
+/// A command's effect on the session, taking its arguments into account.
 #[derive(Debug)]
 pub enum Meaning {
     Plain,
@@ -142,14 +143,14 @@ pub enum Meaning {
     Changes(Change),
     Script(Script),
     Blocks(Blocking),
-    /// Applies to the next command, so the two must reach the same server.
+    /// Modifies the next command (`CLIENT CACHING`), so both must reach the same server.
     Prefix,
     Binding,
-    /// Shows that the client is a sidecar that means one particular server.
+    /// Identifies the client as a sidecar that intends to reach one specific server, so its connection must not be moved.
     Misdirected,
 }
 
-/// Interprets a command. Unless it `is_whole`, only its first arguments are given.
+/// Determines a command's effect on the session. If `is_whole` is false, `command` holds only the leading arguments.
 pub fn meaning(kind: Kind, command: Command, is_whole: bool, now: Duration) -> Meaning {
     let word = |index: usize| command.get(index).map(|word| word.to_ascii_uppercase()).unwrap_or_default();
     let set = |setting| Meaning::Changes(Change::Set(vec![(setting, command.clone())]));
@@ -197,7 +198,7 @@ pub fn meaning(kind: Kind, command: Command, is_whole: bool, now: Duration) -> M
     }
 }
 
-/// Splits `HELLO` into its parts, because later commands replace them one by one.
+/// Splits `HELLO` into separate protocol, login and name settings, because later commands can override each one individually.
 fn hello(command: &[Bytes]) -> Meaning {
     let [name, version, options @ ..] = command else { return Meaning::Plain };
     let mut options = options;
@@ -221,18 +222,18 @@ fn hello(command: &[Bytes]) -> Meaning {
     }
 }
 
-/// A blocking command that can be sent again.
+/// A blocking command, saved so that it can be resent to the new master.
 #[derive(Debug)]
 pub struct Blocking {
     command: Command,
     timeout_index: usize,
     timeout_at: TimeoutAt,
-    /// `None` if it waits for ever.
+    /// When the command times out, or `None` if it blocks indefinitely.
     until: Option<Duration>,
 }
 
 impl Blocking {
-    /// Returns `None` if the command doesn't block.
+    /// Parses the timeout of a potentially blocking command. Returns `None` if this invocation doesn't block.
     fn of(command: Command, at: TimeoutAt, now: Duration) -> Option<Self> {
         let timeout_index = match at {
             TimeoutAt::Argument(index) => index,
@@ -250,7 +251,8 @@ impl Blocking {
         self.timeout_at == TimeoutAt::LastInMs
     }
 
-    /// Writes the command with the time that it has left. Redis 5.0 accepts only whole seconds.
+    /// Writes the command with its timeout reduced to the remaining time. `has_fractions` is false for Redis 5.0, which accepts
+    /// only whole seconds.
     pub fn write(&self, out: &mut BytesMut, now: Duration, has_fractions: bool) {
         let mut command = self.command.clone();
         if let (Some(until), Some(timeout)) = (self.until, command.get_mut(self.timeout_index)) {
@@ -265,7 +267,7 @@ impl Blocking {
     }
 }
 
-/// Returns the index of the value of `BLOCK`, among the options of `XREAD` or `XREADGROUP`.
+/// Returns the index of the `BLOCK` option's value in an `XREAD` or `XREADGROUP` command.
 fn block_option(command: &[Bytes]) -> Option<usize> {
     let mut index = 1;
     loop {

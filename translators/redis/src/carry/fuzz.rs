@@ -9,7 +9,8 @@ use segue_core::{
 
 use super::RedisCarrier;
 
-/// Reads `data` as events. A byte below 4 is a call of the relay. Any other gives the side and length of the bytes that follow.
+/// Interprets `data` as a series of events. A byte below 4 selects a control call from the relay; any other byte encodes the side
+/// and length of the input chunk that follows it.
 pub fn fuzz(mut data: &[u8]) {
     let (mut carrier, mut inputs) = (RedisCarrier::default(), [Vec::new(), Vec::new()]);
     while let Some((&event, rest)) = data.split_first() {

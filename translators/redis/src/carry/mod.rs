@@ -1,17 +1,18 @@
-//! Follows a client's session, so that a link can continue it on a new master.
+//! Tracks a client's session so that it can be resumed on a new master.
 //!
-//! Commands and replies stream through. A session moves only while every command is answered, so none has to be kept, except for
-//! a blocking command and an open transaction. Those have not run if the server drops them.
+//! Commands and replies are streamed through. A session moves only when every command has been answered, so commands don't need
+//! to be retained. The exceptions are a blocking command and an open transaction, which are safe to resend because they haven't
+//! run if the server drops them.
 //!
-//! | module | holds |
+//! | module | contents |
 //! |---|---|
-//! | this one | the carrier, and the move itself |
-//! | `requests`, `replies` | the two directions |
-//! | `command` | what a command means |
+//! | `carry` | the carrier, and the move to a new master |
+//! | `requests`, `replies` | the two directions of traffic |
+//! | `command` | how commands affect the session |
 //! | `state` | settings and subscriptions |
-//! | `standby` | restores them on a second connection, before the move |
-//! | `scan` | cursors |
-//! | `own_messages` | messages that only a switchover causes |
+//! | `standby` | restoring the state on a second connection before the move |
+//! | `scan` | scan cursors |
+//! | `own_messages` | pub/sub messages caused by the switchover itself |
 
 mod command;
 mod fuzz;
@@ -42,19 +43,21 @@ pub use fuzz::fuzz;
 use requests::Request;
 use state::{Change, Restoring, State};
 
-/// Most memory for a command that has to be understood, for an open transaction, and for the commands that await replies.
+/// Memory limit that applies separately to a command whose arguments must be parsed, an open transaction, and the queue of
+/// commands awaiting replies.
 const KEPT_BYTES_MAX: usize = 1 << 20;
-/// Memory of an entry in the queue of awaited replies.
+/// Size of one entry in the queue of expected replies.
 const DUE_BYTES: usize = size_of::<(Due, usize)>();
 const INVALIDATE_ALL: &[u8] = b">2\r\n$10\r\ninvalidate\r\n_\r\n";
 const PING: &[u8] = b"*1\r\n$4\r\nPING\r\n";
-/// Replicates without changing any data.
+/// A `PUBLISH` command that is replicated but changes no data.
 const EMPTY_MESSAGE: &[u8] = b"*3\r\n$7\r\nPUBLISH\r\n$14\r\n__segue__:wait\r\n$0\r\n\r\n";
 
-/// Name of the connections on which sidecars change a server's role. It must not change, because other releases look for it too.
+/// Client name of the connections that sidecars use to change a server's role. It must not change, because other Segue releases
+/// also check for it.
 #[doc(hidden)]
 pub const SWITCH_SESSION: &str = "segue-switch";
-/// The key with which a switchover checks that clients can write.
+/// The key that a switchover uses to check that clients can write.
 #[doc(hidden)]
 pub const PROBE_KEY: &str = "__segue__:served";
 
@@ -64,8 +67,8 @@ pub fn is_blocking(name: &str) -> bool {
     matches!(command::kind(name.as_bytes()), Kind::Blocking(_))
 }
 
-/// Returns whether a link treats a command in any other way than as one request with one reply. `words` are its name and, if it
-/// has one, its subcommand.
+/// Returns whether a link gives a command special handling, rather than treating it as one request with one reply. `words` holds
+/// the command name and its subcommand, if any.
 #[doc(hidden)]
 #[must_use]
 pub fn is_followed(words: &[&str]) -> bool {
@@ -83,56 +86,56 @@ pub fn is_followed(words: &[&str]) -> bool {
 #[derive(Default)]
 pub(crate) struct RedisCarrier {
     state: State,
-    /// The command that is passing.
+    /// The command currently being forwarded.
     request: Option<Request>,
-    /// The replies that are awaited, each with the memory that it keeps.
+    /// Queue of expected replies, each with the number of bytes that its entry retains.
     due: VecDeque<(Due, usize)>,
     due_bytes: usize,
-    /// Replies that the first entry of `due` has had.
+    /// Number of replies received so far for the first entry of `due`.
     answered: usize,
     replies: Replies,
     is_reply_hidden: bool,
     transaction: Option<Transaction>,
-    /// True from `WATCH` until the transaction ends. Only the old master can tell whether the keys have changed.
+    /// True from `WATCH` until the transaction finishes. Only the old master knows whether the watched keys have changed.
     is_watching: bool,
-    /// True after a command that applies to the next one.
+    /// True after a command that modifies the next one, such as `CLIENT CACHING`.
     has_prefix: bool,
-    /// True after any command that `MIGRATE` doesn't send.
+    /// True once the client has sent a command that `MIGRATE` never sends, which shows that it isn't a server.
     is_application: bool,
-    /// Commands to send again once the session is restored.
+    /// Commands to resend once the session has been restored.
     repeated: BytesMut,
     wait_mark: WaitMark,
-    /// Number of messages and of changes to the session so far.
+    /// Counter of the pushed messages and session changes seen so far.
     events: u64,
-    /// The last cursor that this server has issued to this connection.
+    /// The last cursor that the current server issued on this connection.
     last_cursor: Option<Cursor>,
-    /// True from a move until the first scan.
+    /// True from a move until the next scan, whose cursor may come from the old master.
     may_have_foreign_cursor: bool,
-    /// Number of bytes at the front of the client's unconsumed input that the server has received already.
+    /// Number of unconsumed bytes at the front of the client's input that have already been sent to the server.
     sent_ahead: usize,
     memory: Option<Arc<dyn Memory>>,
     is_held: bool,
     is_urgent: bool,
     is_detached: bool,
-    /// The standing, once it can't change any more.
+    /// The final standing, set once the session is bound, foreign or broken.
     end: Option<Standing>,
 }
 
-/// What the next replies belong to.
+/// The command, or run of commands, that the next replies belong to.
 enum Due {
-    /// This number of commands that leave the session as it is.
+    /// This many commands that don't change the session state.
     Plain(usize),
     Change(Change),
     Script(Script),
     Blocked(Blocking),
-    /// `MULTI`, `EXEC` or `DISCARD`, which count from when they are sent.
+    /// `MULTI`, `EXEC` or `DISCARD`, whose effect is tracked as soon as they are sent rather than on reply.
     Transaction,
-    /// A step of a scan, with the cursor that it uses.
+    /// One step of a scan, with the cursor that was sent.
     Scan(Cursor),
-    /// This number of commands that the client has not sent.
+    /// Commands that the sidecar sent on its own, whose replies are hidden from the client.
     Own {
         count: usize,
-        /// The reason to close the connection if one of them fails, unless they may.
+        /// The reason to give for closing the connection if one of these commands fails, or `None` if failure is tolerated.
         refusal: Option<&'static str>,
     },
 }
@@ -151,18 +154,18 @@ struct Transaction {
     count: usize,
 }
 
-/// A command after which `WAIT` and `WAITAOF` cover everything that the server has at that time. It precedes the first one after a move.
+/// Tracks the marker command sent before the first `WAIT` or `WAITAOF` after a move, so that they cover all earlier writes.
 ///
-/// They wait for an offset that the server records for each connection, which is 0 on a new one. Before 7.2, every command sets it
-/// to the current offset. From then on, only a command that is replicated does.
+/// Both commands wait for a per-connection offset, which starts at 0 on a new connection. Before 7.2, any command updates it to
+/// the current replication offset. Since 7.2, only a replicated command does.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 enum WaitMark {
     #[default]
     Unneeded,
     Needed(&'static [u8]),
-    /// It is the last command of the link's own, and its reply is outstanding.
+    /// The marker is the last command that the sidecar injected, and its reply is outstanding.
     Sent(&'static [u8]),
-    /// That is harmless if the server refuses the `WAIT` too.
+    /// The server rejected the marker. This is harmless if it rejects the `WAIT` too.
     Refused(&'static [u8]),
 }
 
@@ -193,7 +196,7 @@ impl RedisCarrier {
         }
     }
 
-    /// Gives up following the session.
+    /// Stops tracking the session, which ties it to the current server.
     fn bind(&mut self) {
         // Nobody would hide those replies.
         let has_own = self.is_reply_hidden || self.due.iter().any(|(due, _)| matches!(due, Due::Own { .. }));
@@ -205,7 +208,7 @@ impl RedisCarrier {
         *self = Self { end: Some(end), sent_ahead: self.sent_ahead, ..Self::default() };
     }
 
-    /// Returns whether the commands so far can't be separated from the next one.
+    /// Returns whether the next command depends on earlier ones and so must go to the same server.
     fn is_unfinished(&self) -> bool {
         self.has_prefix || self.is_watching || self.sent_ahead > 0 || self.has_pinned_transaction()
     }
@@ -223,7 +226,7 @@ impl RedisCarrier {
         matches!(self.due.front(), Some((Due::Own { .. }, _))) || !self.repeated.is_empty()
     }
 
-    /// Sends the command that has to precede a `WAIT`, if there is one.
+    /// Sends the marker command that must precede a `WAIT`, if one is needed.
     fn send_wait_mark(&mut self, out: &mut Output) {
         if let WaitMark::Needed(mark) = self.wait_mark {
             out.to_server.extend_from_slice(mark);
@@ -232,7 +235,7 @@ impl RedisCarrier {
         }
     }
 
-    /// Restores the parts of the session that follow `replayed`, and then repeats what the old master has dropped.
+    /// Restores the session parts that come after `replayed`, then resends the commands that the old master dropped.
     fn restore(
         &mut self,
         replayed: Option<Part>,

@@ -1,13 +1,13 @@
-//! Recognizes the messages that a switchover causes, which a client's subscription matches only by accident.
+//! Recognizes pub/sub messages caused by a switchover, which a client's subscription would match only by accident.
 
 const OWN_PREFIX: &[u8] = b"__segue__:";
 const OWN_KEY: &[u8] = super::PROBE_KEY.as_bytes();
-/// Longest element that is inspected. Longer ones belong to the application.
+/// Maximum length of an inspected element. A message with a longer one must belong to the application.
 const ELEMENT_BYTES_MAX: usize = 256;
-/// Longest line with a length.
+/// Maximum length of a RESP length line.
 const LINE_BYTES_MAX: usize = 24;
 
-/// Returns whether the message at the front of `input` is Segue's. Returns `None` if that takes more bytes.
+/// Returns whether the message at the front of `input` was caused by Segue, or `None` if more input is needed.
 pub fn is_own(input: &[u8]) -> Option<bool> {
     let mut elements = Elements(input);
     elements.line()?;
@@ -25,7 +25,7 @@ pub fn is_own(input: &[u8]) -> Option<bool> {
     Some(is_about_own_key || channel.starts_with(OWN_PREFIX) && !pattern.starts_with(OWN_PREFIX))
 }
 
-/// The rest of a message. Its methods return `None` if the input ends too early.
+/// A cursor over the remaining elements of a message. Its methods return `None` if more input is needed.
 struct Elements<'a>(&'a [u8]);
 
 impl<'a> Elements<'a> {
@@ -38,7 +38,8 @@ impl<'a> Elements<'a> {
         Some(line)
     }
 
-    /// Returns the next string. From the first element that is longer or no string, all are empty.
+    /// Returns the next bulk string. Once an element is longer than `bytes_max` or isn't a string, it and all later elements read
+    /// as empty.
     fn next(&mut self, bytes_max: usize) -> Option<&'a [u8]> {
         let length = self
             .line()?
@@ -52,7 +53,7 @@ impl<'a> Elements<'a> {
         element.get(..length)
     }
 
-    /// Replaces the rest by empty lines.
+    /// Abandons parsing by discarding the remaining input, and returns an empty element.
     const fn give_up(&mut self) -> &'a [u8] {
         self.0 = b"\n";
         &[]

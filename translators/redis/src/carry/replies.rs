@@ -1,20 +1,22 @@
-//! Passes the server's replies on, and matches them with the commands.
+//! Forwards the server's replies and matches them to the client's commands.
 
 use segue_core::carry::{Carrier, Output, Script, Standing};
 
 use super::{Due, RedisCarrier, Transaction, WaitMark, own_messages};
 use crate::resp;
 
-/// Bytes of an error that tell its cause.
+/// Number of leading bytes of an error reply needed to identify its cause.
 const ERROR_START_BYTES: usize = 48;
-/// Errors of a server that is no longer master. A script may use the same codes for its own errors.
+/// Prefixes of the errors that a demoted master returns. The error code alone isn't enough, because scripts can use the same
+/// codes.
 const DEMOTED: [&[u8]; 3] = [
     b"-READONLY You can't write against a read only",
     b"-READONLY Can not run script with write flag",
     b"-UNBLOCKED force unblock",
 ];
 
-/// Returns the start of the reply at the front if that is an error, or else no bytes. Returns `None` if that takes more input.
+/// Returns the leading bytes of the next reply if it is an error, or an empty slice if it isn't. Returns `None` if more input is
+/// needed.
 pub fn error_start(input: &[u8]) -> Option<&[u8]> {
     if !matches!(input.first(), Some(b'-' | b'!')) {
         return Some(&[]);
@@ -22,7 +24,7 @@ pub fn error_start(input: &[u8]) -> Option<&[u8]> {
     input.get(..ERROR_START_BYTES).or_else(|| input.contains(&b'\n').then_some(input))
 }
 
-/// Returns whether the server sends this by itself, and not as a reply. Returns `None` if that takes more bytes.
+/// Returns whether `input` starts with an unsolicited message rather than a reply, or `None` if more input is needed.
 pub fn is_message(input: &[u8], has_messages_as_arrays: bool) -> Option<bool> {
     match input.first() {
         Some(b'>') => Some(!resp::first_word(input)?.ends_with(b"subscribe")),
@@ -49,7 +51,8 @@ impl RedisCarrier {
         taken
     }
 
-    /// Passes the replies at the front that need no attention, in one step. The last one of a run is left for [`Self::begin_reply`].
+    /// Fast path: forwards a run of replies to plain commands in one copy. The last reply of the run is left for
+    /// [`Self::begin_reply`].
     fn pass_plain_replies(&mut self, input: &[u8], out: &mut Output) -> usize {
         let Some((Due::Plain(count), _)) =
             self.due.front().filter(|_| self.end.is_none() && !self.state.is_subscribed())
@@ -69,7 +72,7 @@ impl RedisCarrier {
         length
     }
 
-    /// Sends the open transaction or the blocking command again, once the session is restored.
+    /// Resends the open transaction or blocking command once the session has been restored.
     pub(super) fn repeat(&mut self, out: &mut Output) {
         if self.repeated.is_empty()
             || self.end.is_some()
@@ -83,7 +86,7 @@ impl RedisCarrier {
         }
     }
 
-    /// Accounts for the reply at the front of `input`. Returns false if it must not be consumed, or not yet.
+    /// Matches the reply at the front of `input` to its command. Returns false if the reply must not be consumed, or not yet.
     fn begin_reply(&mut self, input: &[u8], out: &mut Output) -> bool {
         let Some(start) = error_start(input) else { return false };
         let is_error = !start.is_empty();
@@ -143,7 +146,8 @@ impl RedisCarrier {
         self.end.is_none()
     }
 
-    /// Follows the replies to the mark and to the `WAIT` behind it. Returns false if the latter would mislead the client.
+    /// Tracks the replies to the marker command and the `WAIT` that follows it. Returns false if the `WAIT` reply would mislead
+    /// the client.
     fn check_wait_mark(&mut self, is_error: bool) -> bool {
         let is_own = |(due, _): &(Due, usize)| matches!(due, Due::Own { .. });
         let is_last_own = || match self.due.front() {

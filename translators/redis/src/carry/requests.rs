@@ -1,4 +1,4 @@
-//! Passes the client's commands on, and notes which replies they will have.
+//! Forwards the client's commands and records which replies to expect.
 
 use std::time::Duration;
 
@@ -12,18 +12,19 @@ use super::{
 };
 use crate::resp::{self, Head, Pass};
 
-/// Longest inline command that is followed. Health checks and people send these.
+/// Maximum length of an inline command that can be tracked. Inline commands come from health checks and interactive users.
 const INLINE_BYTES_MAX: usize = 4 << 10;
-/// Longest start of a command that is held back until its cursor or digest has arrived.
+/// Maximum number of bytes held back while waiting for a command's scan cursor or script digest to arrive.
 const PEEK_BYTES_MAX: usize = 32 << 10;
-/// Most arguments that a server accepts before the login. It refuses more as soon as it has read their number.
+/// Maximum argument count that a server accepts before authentication. It rejects a larger count as soon as it reads the array
+/// header.
 const ANONYMOUS_ARGUMENTS_MAX: i64 = 10;
 
-/// A command that is passing.
+/// A command that is being forwarded.
 pub struct Request {
     kind: Kind,
     rest: Pass,
-    /// Its start, if the arguments matter.
+    /// A copy of the command's leading bytes, kept only if its arguments affect the session.
     kept: Vec<u8>,
     cursor: Option<Cursor>,
 }
@@ -59,7 +60,7 @@ impl RedisCarrier {
         taken
     }
 
-    /// Passes bytes of the client on, except for those that were sent ahead.
+    /// Forwards client bytes to the server, skipping any that were already sent ahead.
     pub(super) fn send(&mut self, bytes: &[u8], out: &mut Output) {
         let skipped = self.sent_ahead.min(bytes.len());
         self.sent_ahead -= skipped;
@@ -70,7 +71,8 @@ impl RedisCarrier {
         }
     }
 
-    /// Passes the first line of a command whose name has not arrived, if the server may answer that line alone.
+    /// Sends a command's array header before its name has arrived, if the server might reject the command based on the header
+    /// alone.
     fn send_count_ahead(&mut self, input: &[u8], out: &mut Output) {
         let Some(line) = input.split_inclusive(|byte| *byte == b'\n').next() else { return };
         let count = line.strip_prefix(b"*").and_then(|line| resp::integer(line.strip_suffix(b"\r\n")?));
@@ -92,7 +94,8 @@ impl RedisCarrier {
             }
     }
 
-    /// Passes the complete commands at the front that leave the session as it is, in one step. Returns their length.
+    /// Fast path: forwards a run of complete commands that don't affect the session in one copy. Returns the number of bytes
+    /// consumed.
     fn pass_plain(&mut self, input: &[u8], out: &mut Output) -> usize {
         let length_of = |rest: &[u8]| {
             let Ok(Head::Command { argc, name, end }) = resp::head(rest) else { return None };
@@ -114,7 +117,7 @@ impl RedisCarrier {
         length
     }
 
-    /// Begins the command at the front of `input`. Returns the number of bytes that were consumed.
+    /// Starts processing the command at the front of `input`. Returns the number of bytes consumed.
     fn begin(&mut self, input: &[u8], now: Duration, out: &mut Output) -> usize {
         let (kind, argc, end) = match resp::head(input) {
             Ok(Head::Incomplete) => {
@@ -194,7 +197,7 @@ impl RedisCarrier {
         0
     }
 
-    /// Passes as much of a command as `input` has. The arguments continue at `start`.
+    /// Forwards as much of a command as `input` contains. Parsing of its arguments resumes at offset `start`.
     fn pass(
         &mut self,
         mut request: Request,
@@ -219,7 +222,7 @@ impl RedisCarrier {
         bytes.len()
     }
 
-    /// Notes a command that has passed completely.
+    /// Records the effect of a command that has been completely forwarded.
     fn finish(&mut self, Request { kind, kept, cursor, .. }: Request, now: Duration) {
         let has_prefix = std::mem::take(&mut self.has_prefix);
         match (kind, &mut self.transaction) {
@@ -265,7 +268,7 @@ impl RedisCarrier {
     }
 }
 
-/// Returns whether an argument of the first command is still on its way, and near enough to wait for.
+/// Returns whether argument `index` of the first command hasn't fully arrived yet, but is close enough to the start to wait for.
 fn is_arriving(input: &[u8], index: usize) -> bool {
     // An argument is complete only with its line end.
     let without_line_end = input.get(..input.len().saturating_sub(2)).unwrap_or_default();

@@ -1,7 +1,7 @@
-//! Restarts a scan whose cursor comes from an earlier master.
+//! Restarts a scan whose cursor was issued by an earlier master.
 //!
-//! Every server orders its hash tables by a seed of its own, so such a cursor would skip elements. A scan may return an element
-//! more than once, which makes a restart invisible to a correct client.
+//! Each server seeds its hash tables differently, so reusing such a cursor would skip elements. Scans are allowed to return an
+//! element more than once, so a correct client can't be affected by the restart.
 
 use bytes::Bytes;
 use segue_core::carry::{Cursor, Origin, Output};
@@ -14,7 +14,7 @@ const FIRST_CURSOR: &[u8] = b"$1\r\n0\r\n";
 /// The start of a scan command, up to and including its cursor.
 pub struct ScanHead {
     pub cursor: Cursor,
-    /// Number of the arguments in it, without the name.
+    /// Number of arguments up to and including the cursor, not counting the command name.
     pub arguments: u64,
     cursor_start: usize,
     pub end: usize,
@@ -30,7 +30,8 @@ impl ScanOf {
 }
 
 impl ScanHead {
-    /// Reads the arguments that follow the name, which ends at `start`. Returns `None` unless they include a valid cursor.
+    /// Parses the arguments after the command name, which ends at offset `start`. Returns `None` unless they include a valid
+    /// cursor.
     pub fn read(of: ScanOf, input: &[u8], start: usize) -> Option<Self> {
         let mut rest = input.get(start..)?;
         let mut key = None;
@@ -53,7 +54,7 @@ fn position(text: &[u8]) -> Option<u64> {
 }
 
 impl RedisCarrier {
-    /// Sends the start of a scan command, and returns the cursor that the server has received.
+    /// Sends the start of a scan command, resetting a cursor from an earlier master to 0. Returns the cursor actually sent.
     pub(super) fn send_scan_head(&mut self, head: &ScanHead, input: &[u8], out: &mut Output) -> Cursor {
         let is_first_since_move = std::mem::take(&mut self.may_have_foreign_cursor);
         if head.cursor.position == 0 || !self.is_foreign(&head.cursor, is_first_since_move) {
@@ -77,7 +78,7 @@ impl RedisCarrier {
         }
     }
 
-    /// Records the cursor in the reply to a scan. `word` is the reply's first element.
+    /// Records the cursor returned by a scan. `word` is the first element of the reply.
     pub(super) fn record_scan(&mut self, used: &Cursor, word: &[u8]) {
         let Some(position) = position(word) else { return };
         self.last_cursor = (position != 0).then(|| Cursor { position, ..used.clone() });

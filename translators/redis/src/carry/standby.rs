@@ -11,7 +11,7 @@ use super::{
 };
 use crate::resp::{self, Replies};
 
-/// Errors with which a server rejects a connection, whatever its first command is.
+/// Errors that mean the server has rejected the connection itself, regardless of the command sent.
 const REJECTIONS: [&[u8]; 2] = [b"-ERR max number of clients", b"-DENIED"];
 
 pub fn replay(state: &State, part: Part) -> Replay {
@@ -49,7 +49,7 @@ struct Reader {
 }
 
 impl Reader {
-    /// Accounts for the reply at the front of `input`. Returns false if that takes more bytes.
+    /// Checks the reply at the front of `input` against the next awaited command. Returns false if more input is needed.
     fn begin_reply(&mut self, input: &[u8]) -> Result<bool, String> {
         let (Some(error), Some(is_message)) =
             (error_start(input), is_message(input, self.has_messages_as_arrays))

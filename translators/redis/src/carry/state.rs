@@ -1,4 +1,4 @@
-//! What a server remembers of a connection, and the commands that tell another server the same.
+//! The per-connection state that a server keeps, and the commands that recreate it on another server.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -10,21 +10,21 @@ use segue_core::carry::Part;
 
 use crate::resp::Command;
 
-/// Most memory for the settings and subscriptions of a session that can move: some 200,000 channels.
+/// Memory limit for the settings and subscriptions of a movable session, enough for about 200,000 channels.
 pub const STATE_BYTES_MAX: usize = 16 << 20;
-/// Memory of a word besides its text.
+/// Estimated memory overhead per stored argument, in addition to its bytes.
 const WORD_BYTES: usize = 64;
 
-/// Settings in the order in which they are restored.
+/// Connection settings, in the order in which they are restored.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Setting {
     Login,
-    /// May be set by `HELLO`, so it precedes the protocol.
+    /// The client name. It may be set by `HELLO`, so it is restored before the protocol version.
     Name,
     Protocol,
     Database,
     Tracking,
-    /// A setting that changes no reply, and that an older release may refuse.
+    /// A setting that doesn't affect replies, and that an older release may reject.
     Optional(Vec<u8>),
 }
 
@@ -34,7 +34,7 @@ impl Setting {
     }
 }
 
-/// A command that restores something on a new connection.
+/// A command that restores part of the session state on a new connection.
 pub struct Restoring {
     pub command: Command,
     pub must_succeed: bool,
@@ -58,7 +58,7 @@ pub enum Change {
     Set(Vec<(Setting, Command)>),
     StopTracking,
     Subscribe(Topic, Vec<Bytes>),
-    /// Without names, it applies to all.
+    /// An empty list unsubscribes from everything of that topic type.
     Unsubscribe(Topic, Vec<Bytes>),
     Reset,
 }
@@ -121,7 +121,7 @@ impl State {
         self.bytes <= STATE_BYTES_MAX
     }
 
-    /// Returns the commands that restore a part of the session. Each has one reply.
+    /// Returns the commands that restore one part of the session. Each produces exactly one reply.
     pub fn commands(&self, part: Part) -> Vec<Restoring> {
         let mut commands = Vec::new();
         for (setting, command) in self.settings.iter().filter(|(setting, _)| setting.part() == part) {
@@ -134,20 +134,20 @@ impl State {
         commands
     }
 
-    /// Returns the commands that cancel all subscriptions. Each has one reply.
+    /// Returns the commands that cancel all subscriptions. Each produces exactly one reply.
     pub fn withdrawal(&self) -> Vec<Restoring> {
         self.for_each_subscription(["UNSUBSCRIBE", "PUNSUBSCRIBE", "SUNSUBSCRIBE"]).collect()
     }
 
-    /// `commands` is indexed by [`Topic`].
+    /// Generates one command per subscription. `commands` holds the command name for each [`Topic`].
     fn for_each_subscription(&self, commands: [&'static str; 3]) -> impl Iterator<Item = Restoring> {
         commands.into_iter().zip(&self.subscriptions).flat_map(|(command, names)| {
             names.iter().map(move |name| Restoring::required(vec![command.into(), name.clone()]))
         })
     }
 
-    /// Returns whether the client may get messages that each server produces for itself: invalidations, keyspace events and
-    /// Sentinel's hellos. All their channels begin with an underscore.
+    /// Returns whether the client may receive messages that each server generates locally: invalidations, keyspace events and
+    /// Sentinel hello messages. All of those channel names start with an underscore.
     pub fn has_local_messages(&self) -> bool {
         let any_begins_with = |topic: Topic, byte: u8| {
             let from = (Bound::Included(&[byte][..]), Bound::Unbounded);
@@ -179,7 +179,7 @@ impl State {
     }
 }
 
-/// Returns the memory of these words.
+/// Estimates the memory used by these command arguments.
 pub fn size<'a>(words: impl IntoIterator<Item = &'a Bytes>) -> usize {
     words.into_iter().map(|word| word.len() + WORD_BYTES).sum()
 }

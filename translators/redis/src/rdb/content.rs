@@ -1,4 +1,4 @@
-//! What a rewriter has noticed about its input, for a caller that must decide whether to convert a file.
+//! A summary of what a rewriter found in its input, which helps callers decide whether a file needs converting.
 
 use std::collections::BTreeSet;
 
@@ -6,19 +6,19 @@ use super::item_state::module_type;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Content {
-    /// The input has a key, a function library, or a command other than `SELECT`.
+    /// Whether the input contains a key, a function library, or a command other than `SELECT`.
     pub has_data: bool,
-    /// The target doesn't load some of the input as it is.
+    /// Whether any of the input must be changed for the target to load it.
     pub is_changed: bool,
-    /// Types of modules that don't ship with a server, at most [`Self::MODULE_TYPES_MAX`].
+    /// Data types of non-bundled modules found in the input, limited to [`Self::MODULE_TYPES_MAX`] entries.
     pub module_types: BTreeSet<String>,
 }
 
 impl Content {
     pub const MODULE_TYPES_MAX: usize = 64;
 
-    /// Adds the types of the modules that have saved data behind the keys of a snapshot. `tail` is its last bytes, which are searched
-    /// rather than parsed, so a value that looks like such data counts too.
+    /// Records the types of modules that saved auxiliary data after the keys of a snapshot. `tail` is the end of the snapshot. It
+    /// is pattern-matched rather than parsed, so an ordinary value can cause a false positive.
     pub fn add_trailing_modules(&mut self, tail: &[u8]) {
         // `MODULE_AUX` with an ID of 64 bits, and the number that means "after the keys".
         const BEFORE_ID: &[u8] = b"\xf7\x81";

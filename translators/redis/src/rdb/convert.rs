@@ -1,4 +1,4 @@
-//! Converts listpacks to the forms that other releases load.
+//! Converts listpacks to encodings that other releases can load.
 
 use bytes::{BufMut, BytesMut};
 
@@ -9,7 +9,8 @@ use super::{
     ziplist,
 };
 
-/// Converts a listpack that describes itself. `memory` is used for a ziplist, and kept for the next one.
+/// Converts a self-contained listpack, meaning one that needs no hash template. `memory` is a reusable scratch buffer for
+/// building ziplists.
 pub fn convert(kind: Packed, blob: &[u8], memory: &mut Vec<u8>, out: &mut BytesMut) -> Result<(), Damage> {
     let list = Listpack::parse(blob)?;
     match kind {
@@ -26,7 +27,7 @@ pub fn convert(kind: Packed, blob: &[u8], memory: &mut Vec<u8>, out: &mut BytesM
     put_ziplist(&list, kind == Packed::SortedSet, memory, out)
 }
 
-/// Returns whether a group of entries, of which each ends with a TTL, has one.
+/// Returns whether any element of a listpack has a TTL. Each element consists of `width` entries, the last of which is the TTL.
 pub fn has_ttl(blob: &[u8], width: usize) -> Result<bool, Damage> {
     for ttl in Listpack::parse(blob)?.entries().skip(width - 1).step_by(width) {
         if ttl? != Entry::Integer(0) {
@@ -36,7 +37,7 @@ pub fn has_ttl(blob: &[u8], width: usize) -> Result<bool, Damage> {
     Ok(false)
 }
 
-/// Writes a HASH: count, (field, value)…
+/// Writes a plain `HASH` (a count, then field-value pairs) from a listpack of field-value-TTL triples, dropping the TTLs.
 fn put_hash(list: &Listpack<'_>, out: &mut BytesMut) -> Result<(), Damage> {
     put_number(groups(list, 3)?, out);
     for (place, entry) in list.entries().enumerate() {
@@ -48,7 +49,7 @@ fn put_hash(list: &Listpack<'_>, out: &mut BytesMut) -> Result<(), Damage> {
     Ok(())
 }
 
-/// Writes a HASH_2: count, (field, value, TTL as i64 LE; −1: none)…
+/// Writes Valkey's `HASH_2`: a count, then each field, value and TTL. The TTL is a little-endian `i64`, or −1 for none.
 fn put_hash_2(list: &Listpack<'_>, out: &mut BytesMut) -> Result<(), Damage> {
     put_number(groups(list, 3)?, out);
     for (place, entry) in list.entries().enumerate() {
@@ -62,7 +63,7 @@ fn put_hash_2(list: &Listpack<'_>, out: &mut BytesMut) -> Result<(), Damage> {
     Ok(())
 }
 
-/// Writes a SET: count, member… The members are the first of each group.
+/// Writes a plain `SET` (a count, then the members). Each member is the first of a group of `width` listpack entries.
 fn put_set(list: &Listpack<'_>, width: usize, out: &mut BytesMut) -> Result<(), Damage> {
     put_number(groups(list, width as u64)?, out);
     let mut entries = list.entries();
@@ -83,7 +84,7 @@ fn put_set(list: &Listpack<'_>, width: usize, out: &mut BytesMut) -> Result<(), 
     Ok(())
 }
 
-/// Writes the elements as a ziplist in a string. In a sorted set, every second element is a score.
+/// Writes the entries as a ziplist wrapped in an RDB string. If `has_scores` is set, every second entry is a sorted set score.
 #[inline(never)]
 fn put_ziplist(
     list: &Listpack<'_>,
@@ -124,7 +125,7 @@ fn push_next(entries: &mut Entries<'_>, ziplist: &mut ziplist::Writer<'_>) -> Re
     }
 }
 
-/// The memory of a larger ziplist is released after use.
+/// Maximum size of the ziplist scratch buffer retained between conversions.
 const KEPT_BYTES_MAX: usize = 1 << 20;
 
 fn groups(list: &Listpack<'_>, width: u64) -> Result<u64, Damage> {
@@ -139,7 +140,7 @@ pub fn put_entry(entry: Entry<'_>, out: &mut BytesMut) {
     }
 }
 
-/// The buffer, with a zero at its end, from which older releases read a text score (`strtod`).
+/// Size of the buffer, including the NUL terminator, into which older releases copy a text score before calling `strtod`.
 const SCORE_BUFFER_BYTES: usize = 128;
 
 fn check_score(score: &[u8]) -> Result<&[u8], Damage> {
@@ -164,7 +165,7 @@ mod tests {
         convert(kind, &write(entries), &mut Vec::new(), &mut out).map(|()| out)
     }
 
-    /// Converts a listpack to a ziplist, and returns the elements of that.
+    /// Converts a listpack to a ziplist and returns the ziplist's elements.
     fn repacked(kind: Packed, entries: &[Entry<'_>]) -> Vec<Vec<u8>> {
         let out = converted(kind, entries).unwrap();
         let (len, size) = super::super::encoding::number(&out).unwrap().unwrap();

@@ -1,23 +1,23 @@
 use bytes::BytesMut;
 use segue_core::FaultKind;
 
-/// Moves input to the output, in runs that are as long as possible.
+/// Copies input to the output, batching unchanged bytes into runs that are as long as possible.
 ///
-/// Bytes are passed or skipped in order. Deferred bytes leave only when they are committed; until then they
-/// can be discarded.
+/// The input is passed through or skipped in order. Deferred bytes reach the output only when they are committed, and can be
+/// discarded until then.
 pub struct Editor<'a> {
     input: &'a [u8],
-    /// Bytes of the input that have been passed or skipped.
+    /// Number of input bytes passed through or skipped so far.
     at: usize,
-    /// Start of the input that passes and has not been moved yet, up to `at`.
+    /// Start of the pending run of pass-through input, which extends to `at` and hasn't been copied yet.
     run: usize,
-    /// Start of the input that is deferred, in addition to the content of `deferred`.
+    /// Start of the deferred input that hasn't been copied to `deferred` yet. `None` when not deferring.
     mark: Option<usize>,
     deferred: &'a mut Deferred,
     out: &'a mut BytesMut,
 }
 
-/// Bytes that wait for a decision. They outlive the [`Editor`] of one call.
+/// Bytes held back until they are committed or discarded. They persist across calls, unlike the [`Editor`].
 #[derive(Debug, Default)]
 pub struct Deferred {
     bytes: BytesMut,
@@ -35,7 +35,7 @@ impl Deferred {
     }
 }
 
-/// A larger buffer is released after use.
+/// Maximum capacity of the deferred buffer retained for reuse.
 const KEPT_BYTES_MAX: usize = 64 << 10;
 
 impl<'a> Editor<'a> {
@@ -44,7 +44,7 @@ impl<'a> Editor<'a> {
         Self { input, at: 0, run: 0, mark, deferred, out }
     }
 
-    /// Moves the bytes that pass, and returns how much of the input was taken.
+    /// Flushes the pending bytes and returns how much input was consumed.
     pub fn close(mut self) -> usize {
         self.flush();
         self.deferred.open = self.mark.is_some();
@@ -55,12 +55,12 @@ impl<'a> Editor<'a> {
         self.at
     }
 
-    /// Returns the input that has not been taken.
+    /// Returns the unconsumed input.
     pub fn rest(&self) -> &'a [u8] {
         self.input.get(self.at..).unwrap_or_default()
     }
 
-    /// Takes `count` bytes of [`Self::rest`], which pass or are omitted.
+    /// Consumes `count` bytes of [`Self::rest`], passing them through if `pass` is true and skipping them otherwise.
     pub fn take(&mut self, count: usize, pass: bool) -> Result<(), FaultKind> {
         if pass {
             self.pass(count)
@@ -83,29 +83,29 @@ impl<'a> Editor<'a> {
         self.mark = self.mark.map(|_| self.at);
     }
 
-    /// Inserts bytes at this place.
+    /// Inserts bytes at the current position.
     pub fn put(&mut self, bytes: &[u8]) {
         self.writer().extend_from_slice(bytes);
     }
 
-    /// Inserts bytes in front of the deferred ones, which stay deferred.
+    /// Writes bytes directly to the output, ahead of any deferred bytes, which remain deferred.
     pub fn put_first(&mut self, bytes: &[u8]) {
         self.flush();
         self.out.extend_from_slice(bytes);
     }
 
-    /// Returns the buffer for bytes to insert at this place.
+    /// Returns the buffer to append to in order to insert bytes at the current position.
     pub fn writer(&mut self) -> &mut BytesMut {
         self.flush();
         if self.mark.is_some() { &mut self.deferred.bytes } else { self.out }
     }
 
-    /// Defers all bytes from here on.
+    /// Starts deferring output at the current position.
     pub fn defer(&mut self) {
         self.mark.get_or_insert(self.at);
     }
 
-    /// Releases the deferred bytes.
+    /// Commits the deferred bytes to the output.
     pub fn commit(&mut self) {
         if self.mark.take().is_some() && !self.deferred.bytes.is_empty() {
             self.out.extend_from_slice(&self.deferred.bytes);
@@ -113,7 +113,7 @@ impl<'a> Editor<'a> {
         }
     }
 
-    /// Releases the deferred bytes, with other bytes before them.
+    /// Writes `bytes` to the output, followed by the deferred bytes.
     pub fn commit_after(&mut self, bytes: &[u8]) {
         if self.mark.is_some() {
             self.flush();
@@ -133,18 +133,18 @@ impl<'a> Editor<'a> {
         }
     }
 
-    /// Returns whether `count` more bytes can be held back in addition to the deferred ones.
+    /// Returns whether `count` more bytes fit within the memory limit, in addition to those already deferred.
     pub fn holds(&self, count: u64) -> bool {
         let held = self.mark.map_or(0, |mark| self.deferred.len() + self.at.saturating_sub(mark));
         count.saturating_add(held as u64) <= self.deferred.held_bytes_max as u64
     }
 
-    /// Returns whether `count` bytes can be held apart from the deferred ones.
+    /// Returns whether `count` bytes fit within the memory limit, not counting deferred bytes.
     pub fn keeps(&self, count: usize) -> bool {
         count <= self.deferred.held_bytes_max
     }
 
-    /// Makes sure that `count` more bytes can pass, because deferred bytes have to be held.
+    /// Fails if output is being deferred and `count` more bytes would exceed the memory limit.
     pub fn room(&self, count: u64) -> Result<(), FaultKind> {
         if self.mark.is_some() && !self.holds(count) { Err(self.too_large("key")) } else { Ok(()) }
     }
@@ -153,7 +153,7 @@ impl<'a> Editor<'a> {
         FaultKind::TooLarge { what, limit: "held_bytes_max", max: self.deferred.held_bytes_max }
     }
 
-    /// Returns the place `count` bytes further, but at most the end of the input.
+    /// Returns the position `count` bytes ahead, clamped to the end of the input.
     fn end(&self, count: usize) -> usize {
         self.at.saturating_add(count).min(self.input.len())
     }

@@ -12,11 +12,11 @@
 
 use bytes::{BufMut, BytesMut};
 
-/// A description of damaged bytes. The caller adds their place.
+/// Describes how the input is corrupt. The caller adds the location.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Damage(pub &'static str);
 
-/// The encoding of a string, read from the bytes before its content.
+/// The header of an RDB string, which gives its encoding and length.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StringHead {
     Raw {
@@ -26,13 +26,13 @@ pub enum StringHead {
         packed_len: u64,
         len: u64,
     },
-    /// A whole string without further bytes.
+    /// An integer-encoded string. The header holds the whole value, so no content follows.
     Integer(i32),
 }
 
 const BAD_LENGTH: Damage = Damage("bad length byte");
 
-/// Reads the number at the front and returns it with its size in bytes; `None` if the input ends inside it.
+/// Reads a length-encoded number, returning its value and encoded size, or `None` if the input is incomplete.
 #[inline]
 pub fn number(bytes: &[u8]) -> Result<Option<(u64, usize)>, Damage> {
     let Some((&first, rest)) = bytes.split_first() else { return Ok(None) };
@@ -45,8 +45,7 @@ pub fn number(bytes: &[u8]) -> Result<Option<(u64, usize)>, Damage> {
     })
 }
 
-/// Reads the head of the string at the front and returns it with its size in bytes; `None` if the input ends
-/// inside it.
+/// Reads a string header, returning it and its encoded size, or `None` if the input is incomplete.
 #[inline]
 pub fn string_head(bytes: &[u8]) -> Result<Option<(StringHead, usize)>, Damage> {
     let Some((&first, rest)) = bytes.split_first() else { return Ok(None) };
@@ -88,7 +87,7 @@ pub fn put_string(text: &[u8], out: &mut BytesMut) {
     out.extend_from_slice(text);
 }
 
-/// Writes a string that is the text of an integer.
+/// Writes an integer as an RDB string, using the compact integer encoding if it fits in 32 bits.
 pub fn put_integer(value: i64, out: &mut BytesMut) {
     match (i8::try_from(value), i16::try_from(value), i32::try_from(value)) {
         (Ok(small), ..) => out.extend_from_slice(&[0xc0, small.cast_unsigned()]),

@@ -4,12 +4,12 @@ use segue_core::{FaultKind, Limits, Loss, LossPolicy, Release};
 use super::{Progress, Rewriter, TOKEN_BYTES_MAX, Target, rewrite_function_payload, rewrite_payload};
 use crate::releases::rdb_target;
 
-/// Fuzzes the snapshot rewriter, for every target and both policies. `data` is read as a snapshot and as
-/// payloads. A snapshot must give the same output however it is cut, and no more than the limit may be held.
+/// Fuzzes the snapshot rewriter for several target releases and both loss policies. `data` is parsed both as a snapshot and as
+/// DUMP payloads.
 ///
 /// # Panics
 ///
-/// If that does not hold.
+/// If the output depends on how the snapshot is split into chunks, or if the rewriter exceeds its memory limit.
 pub fn fuzz(data: &[u8]) {
     let limits = Limits { held_bytes_max: 4 << 10, ..Limits::default() };
     let releases = [
@@ -32,7 +32,7 @@ pub fn fuzz(data: &[u8]) {
     }
 }
 
-/// Rewrites a snapshot in pieces of `cut` bytes, and returns the output and how much was read.
+/// Rewrites a snapshot in chunks of `cut` bytes. Returns the result, the number of bytes read, the output and the losses.
 fn in_pieces(
     data: &[u8],
     cut: usize,
@@ -54,5 +54,5 @@ fn in_pieces(
     (rewriter.finish(), rewriter.position(), out, losses)
 }
 
-/// The reach of an LZF copy.
+/// Size of the LZF back-reference window.
 const WINDOW_BYTES: usize = 8 << 10;

@@ -3,28 +3,28 @@ use segue_core::{Grade, Loss};
 use super::layout::{Item, Role};
 use crate::{functions, rules::databases::DATABASE};
 
-/// The facts that a walk has collected about the current item and its place.
+/// State collected while parsing the current RDB item.
 #[derive(Debug, Default)]
 pub struct ItemState {
     pub db: u64,
-    /// Values have a key. Those of a DUMP payload have none.
+    /// Whether values are preceded by a key, which is not the case in a DUMP payload.
     pub keyed: bool,
-    /// The start of the item's key or of its library code. Not captured for every item.
+    /// The leading bytes of the item's key or library code. Only captured for some items.
     pub text: Vec<u8>,
     pub lost: bool,
-    /// The module whose additional data is being omitted, as long as it had only zeros. Some modules write such data without
-    /// any content, and lose nothing by that.
+    /// The module whose auxiliary data is being dropped, as long as that data has been all zeros. Some modules write empty
+    /// auxiliary data, and dropping it isn't a loss.
     pub zeros_of: Option<String>,
     pub stream: Stream,
-    /// The number of repetitions of steps that do not follow their own count.
+    /// Repeat count for a later [`Op::Times`](super::layout::Op::Times), whose steps aren't directly preceded by their count.
     pub times: u64,
-    /// The earliest TTL of a hash, in Unix ms.
+    /// The earliest field expiry time in a hash, in Unix ms.
     pub min_ttl: u64,
-    /// The TTL that was read last, in Unix ms; −1: none.
+    /// The most recently read field expiry time, in Unix ms, or −1 for none.
     pub field_ttl: i64,
 }
 
-/// The fields of a stream that its older forms lack.
+/// Tracks the stream fields that older stream encodings lack.
 #[derive(Debug, Default)]
 pub struct Stream {
     pub length: u64,
@@ -32,11 +32,11 @@ pub struct Stream {
     pub max_deleted: bool,
     pub active_time: bool,
     pub idempotence: bool,
-    /// Consumers of the current group.
+    /// Number of consumers in the current group.
     pub consumers: u64,
 }
 
-/// Most bytes that are captured of a text.
+/// Maximum number of bytes captured from a key or from library code.
 pub const TEXT_BYTES_MAX: usize = 512;
 
 impl ItemState {
@@ -53,7 +53,7 @@ impl ItemState {
         Loss { kind, grade, what, key, db: self.db }
     }
 
-    /// Returns the loss of a module's value, or of data that it saved beside the keys.
+    /// Returns the loss for dropping a module's value or its auxiliary data.
     pub fn module_loss(&self, item: &Item, module: &str) -> Loss {
         let (kind, what) = match item.role {
             Role::Value if module == "vectorset" => ("vector-set", "vector set".to_owned()),
@@ -63,7 +63,7 @@ impl ItemState {
         self.loss(item, kind, Grade::Data, what)
     }
 
-    /// Returns the loss of a value in a database that the target lacks, or of the whole database.
+    /// Returns the loss for dropping a database that the target lacks, or one value in such a database.
     pub fn database_loss(&self, item: &Item) -> Loss {
         let what = match item.role {
             Role::Value => "value in a database that the replica lacks".to_owned(),
@@ -72,7 +72,7 @@ impl ItemState {
         self.loss(item, DATABASE, Grade::Data, what)
     }
 
-    /// Returns the loss of a function library for an engine that the target lacks.
+    /// Returns the loss for dropping a function library whose engine the target lacks.
     pub fn library_loss(&self, item: &Item, code: &[u8]) -> Loss {
         self.loss(item, functions::LIBRARY, Grade::Data, functions::describe_without_engine(code))
     }
@@ -90,7 +90,7 @@ impl ItemState {
         self.loss(item, "stream-nacked", Grade::Data, what)
     }
 
-    /// Describes an item that has no older form.
+    /// Returns a human-readable description of an item that has no older encoding.
     pub fn name(&self, item: &Item) -> String {
         match item.name {
             "ARRAY" => "array".to_owned(),
@@ -104,8 +104,8 @@ impl ItemState {
         }
     }
 
-    /// Returns the losses from the older form of a stream. An older loader takes the length for entries-added
-    /// and 0-0 for max-deleted-id, so nothing is lost where they have these values.
+    /// Returns the losses caused by writing a stream in an older encoding. Loading that encoding sets entries-added to the
+    /// stream's length and max-deleted-id to 0-0, so nothing is lost if they already have those values.
     pub fn stream_losses(&self, item: &Item) -> impl Iterator<Item = Loss> {
         let stream = &self.stream;
         let counters = stream.max_deleted || stream.entries_added.is_some_and(|added| added != stream.length);
@@ -120,7 +120,7 @@ impl ItemState {
     }
 }
 
-/// Decodes the ID of a module's type: nine characters of six bits, then the version of the encoding in ten bits.
+/// Decodes a module type ID into its name (nine 6-bit characters) and encoding version (the low 10 bits).
 pub fn module_type(id: u64) -> (String, u64) {
     const CHARACTERS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
     const ENCODING_BITS: u32 = 10;

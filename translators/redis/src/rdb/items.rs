@@ -1,4 +1,4 @@
-//! Defines the layout of every item of an RDB, as data.
+//! A table that defines the layout of every RDB item.
 //!
 //! Source: `rdbSaveObject`, `rdbSaveRio` and `rdbSaveModulesAux` in `rdb.c` of the release that introduced
 //! each type. To add a release, add its items here and its version in [`super::versions`].
@@ -214,7 +214,8 @@ pub const ITEMS: &[Item] = &[
 
 const MODULE: &[Step] = &[number(FieldKind::ModuleId), always(Op::ModuleValues)];
 
-/// Module ID, kind of the next value (2), time to load it (before or after the keys), values.
+/// Layout of `MODULE_AUX`: the module ID, the type tag of the next value (always 2), when to load the data (before or after the
+/// keys), and the module's values.
 const MODULE_AUX: &[Step] = &[
     number(FieldKind::ModuleId),
     number(FieldKind::None),
@@ -222,12 +223,12 @@ const MODULE_AUX: &[Step] = &[
     always(Op::ModuleValues),
 ];
 
-/// (Class of the module, values)…
+/// Layout of `KEY_META`: a count, then a module class and its values for each entry.
 const KEY_METADATA_BODY: &[Step] = &[repeat(&[bytes(4, FieldKind::None), always(Op::ModuleValues)])];
 
 // Hashes with field TTLs. Valkey has a single form for them, and uses it only if a field has a TTL.
 
-/// (Field, value, TTL)…
+/// Layout of Valkey's `HASH_2`: a count, then a field, value and TTL for each entry.
 const HASH_2: &[Step] =
     &[repeat(&[text(FieldKind::None), text(FieldKind::None), bytes(8, FieldKind::HashFieldTtlBytes)])];
 
@@ -247,7 +248,7 @@ const HASH_2_AS_METADATA: &[Step] = &[
     ]),
 ];
 
-/// Earliest TTL, count, (TTL, field, value)…
+/// Layout of `HASH_METADATA`: the earliest TTL and a count, then a TTL, field and value for each entry.
 const HASH_METADATA: &[Step] = &[
     bytes(8, FieldKind::HashMinTtl).since(redis(7, 4)),
     repeat(&[
@@ -267,7 +268,7 @@ const METADATA_AS_HASH_2: &[Step] = &[
     ]),
 ];
 
-/// Earliest TTL, then a listpack of (field, value, TTL as Unix ms or 0)…
+/// Layout of `HASH_LISTPACK_EX`: the earliest TTL, then a listpack of field, value and TTL (Unix ms, or 0 for none) triples.
 const HASH_LISTPACK_EX: &[Step] =
     &[bytes(8, FieldKind::None).since(redis(7, 4)), always(Op::Packed(Packed::HashWithTtls))];
 
@@ -306,31 +307,31 @@ const PACKED_CANDIDATE_AS_HASH_2: &[Step] =
 
 const PACKED_CANDIDATE_PLAIN: &[Step] = &[always(Op::Packed(Packed::HashWithTtls))];
 
-/// Earliest TTL, then a listpack of (member, TTL as Unix ms or 0)…
+/// Layout of `SET_LISTPACK_EX`: the earliest TTL, then a listpack of member and TTL (Unix ms, or 0 for none) pairs.
 const SET_LISTPACK_EX: &[Step] =
     &[bytes(8, FieldKind::None).since(redis(8, 12)), always(Op::Packed(Packed::SetWithTtls))];
 
-/// Earliest TTL, count, (TTL, member)…
+/// Layout of `SET_METADATA`: the earliest TTL and a count, then a TTL and member for each entry.
 const SET_METADATA: &[Step] = &[
     bytes(8, FieldKind::HashMinTtl).since(redis(8, 12)),
     repeat(&[number(FieldKind::HashFieldTtl).since(redis(8, 12)), text(FieldKind::None)]),
 ];
 
-/// Number of elements, flag for a cursor, the cursor, (index, element)…
+/// Layout of `ARRAY`: the element count, a flag followed by the cursor if it is set, then an index and value for each element.
 const ARRAY: &[Step] = &[
     number(FieldKind::Times),
     repeat(&[number(FieldKind::None)]),
     always(Op::Times(&[number(FieldKind::None), always(Op::Element)])),
 ];
 
-/// A number, the fields, the values.
+/// Layout of a hash with an inline template: a number, a listpack of field names, and a listpack of values.
 const OWN_TEMPLATE_LISTPACK: &[Step] = &[
     number(FieldKind::None).dropped(),
     text(FieldKind::TemplateFields).dropped(),
     always(Op::Packed(Packed::OwnTemplateValues)),
 ];
 
-/// A number, the fields, value…
+/// Layout of a hash with an inline template: a number, a listpack of field names, and one string per value.
 const OWN_TEMPLATE: &[Step] =
     &[number(FieldKind::None), text(FieldKind::TemplateFields), always(Op::Times(&[text(FieldKind::None)]))];
 
@@ -341,7 +342,7 @@ const OWN_TEMPLATE_PLAIN: &[Step] = &[
     FIELDS_AND_VALUES,
 ];
 
-/// Template, value…
+/// Layout of a hash that refers to a shared template: the template ID, then one string per value.
 const TEMPLATE: &[Step] = &[number(FieldKind::TemplateOf), always(Op::Times(&[text(FieldKind::None)]))];
 
 const TEMPLATE_PLAIN: &[Step] =

@@ -1,4 +1,4 @@
-//! Defines the parts of a layout. The table of all items is [`ITEMS`].
+//! The building blocks for describing RDB item layouts. The table of all items is [`ITEMS`].
 
 use super::{items::ITEMS, versions::Codes};
 use crate::releases::{
@@ -12,47 +12,47 @@ pub const OPCODE_FIRST: u8 = 240;
 pub const EOF: u8 = 255;
 pub const TYPE_MODULE_2: u8 = 7;
 pub const KEY_METADATA: u8 = 243;
-/// Releases that load metadata which modules attach to keys.
+/// Releases that can load the metadata that modules attach to keys.
 pub const HAS_KEY_METADATA: Since = redis(8, 6);
-/// Hints about the selected database: its number of keys, and those of each slot.
+/// Opcodes that carry size hints for the selected database: `RESIZEDB` and `SLOT_INFO`.
 const OF_DATABASE: [u8; 2] = [251, 244];
 
 /// A kind of item: an opcode with its operands, or a type byte with a key and a value.
 #[derive(Debug)]
 pub struct Item {
     pub code: u8,
-    /// The servers in whose snapshots the code has this meaning.
+    /// The servers (Redis, Valkey) in whose snapshots `code` denotes this item.
     pub codes: &'static [Codes],
     /// The name in `rdb.h`, without `RDB_TYPE_` or `RDB_OPCODE_`.
     pub name: &'static str,
     pub role: Role,
-    /// The first releases that load the item.
+    /// The first releases that can load the item.
     pub since: Since,
-    /// The replacement for releases that do not.
+    /// The fallback for releases that can't load the item.
     pub older: Fallback,
     pub decided: DecidedBy,
-    /// The steps behind the code and, for a value, behind its key.
+    /// The layout of the bytes after the code or, for a value, after its key.
     pub body: &'static [Step],
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Role {
-    /// An item that belongs to no key.
+    /// A standalone item that isn't associated with a key.
     Alone,
-    /// An item that belongs to the next key and shares its fate.
+    /// An attribute of the next key, which is dropped if that key is dropped.
     Attribute,
     /// A key and its value.
     Value,
 }
 
-/// The replacement of an item for releases that do not load it.
+/// How an item is handled for releases that can't load it.
 #[derive(Clone, Copy, Debug)]
 pub enum Fallback {
-    /// Types with the same content, or most of it. The first that the target loads is used.
+    /// Convert to another type that holds all or most of the content. The first listed type that the target loads is used.
     As(&'static [Form]),
-    /// No replacement is needed, because the item is only a hint.
+    /// Drop the item without a loss, because it is only a hint.
     Hint,
-    /// No replacement exists; the item is a loss of this kind.
+    /// Drop the item and report a loss of this kind, because no equivalent exists.
     Lost(&'static str),
 }
 
@@ -60,82 +60,83 @@ pub enum Fallback {
 #[derive(Clone, Copy, Debug)]
 pub struct Form {
     pub code: u8,
-    /// The steps to read the original item with; `None`: its usual ones.
+    /// The steps that convert the original item to this type, or `None` to use the item's normal steps.
     pub body: Option<&'static [Step]>,
 }
 
-/// The part of an item that decides whether it can stay.
+/// The part of an item that determines whether it can be kept.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DecidedBy {
-    /// The code.
+    /// The type byte or opcode alone.
     Code,
     /// The ID of the module that the item belongs to.
     Module,
     /// The number of the database that the item selects.
     Database,
-    /// The first field with a TTL, for an item that takes another form.
+    /// Whether any field has a TTL, when the item is converted to another type.
     FieldTtls,
     /// The engine of a function library.
     Engine,
 }
 
-/// A step of a layout.
+/// One step in the layout of an RDB item.
 #[derive(Clone, Copy, Debug)]
 pub struct Step {
     pub op: Op,
-    /// The first releases that have this part. It is dropped for others when the item takes another form.
+    /// The first releases that have this field. When the item is converted for any other release, the field is dropped.
     pub since: Since,
 }
 
 #[derive(Clone, Copy, Debug)]
 pub enum Op {
-    /// A number in the length encoding.
+    /// A length-encoded number.
     Number(FieldKind),
     /// A fixed number of bytes.
     Bytes(usize, FieldKind),
     /// A string in any encoding.
     Text(FieldKind),
-    /// A string with one list element. Older form: a ziplist with that single entry.
+    /// A string holding a single list element. For older releases, it is wrapped in a one-entry ziplist.
     PlainNode,
-    /// A string with a listpack. Older form: see [`Packed`].
+    /// A string holding a listpack. [`Packed`] determines how it is converted for older releases.
     Packed(Packed),
     /// A score as text: its length in one byte, then the text. 253 (nan), 254 (inf) and 255 (-inf) have no
     /// text.
     TextScore,
     /// A count, then the steps that many times.
     Repeat(&'static [Step]),
-    /// The steps as many times as the last [`FieldKind::Times`] says.
+    /// Repeats the steps as many times as the most recent [`FieldKind::Times`] value.
     Times(&'static [Step]),
-    /// The container of a list node (1 plain, 2 packed), then the string. The older form has no container.
+    /// A list node: its container type (1 plain, 2 packed), then a string. The older encoding omits the container type.
     Node,
-    /// The kind of an array element, then the element.
+    /// An array element, preceded by its type tag.
     Element,
-    /// The values that a module wrote, each behind its kind, up to kind 0.
+    /// A sequence of module values, each preceded by its type tag and terminated by tag 0.
     ModuleValues,
-    /// Reads nothing, and writes this part of the other form.
+    /// Reads nothing, and writes a field that exists only in the converted encoding.
     Own(TargetField),
-    /// The consumers of a stream, as for [`Op::Repeat`]. In the other form, their count depends on
+    /// The consumers of a stream group, laid out like [`Op::Repeat`]. When converting, their count also depends on
     /// [`Op::Nacked`].
     Consumers(&'static [Step]),
-    /// A count of IDs that wait for any consumer, and the IDs. In the other form, an additional consumer has
-    /// them.
+    /// A count and list of pending IDs that aren't assigned to any consumer. When converting, they are given to an extra
+    /// consumer.
     Nacked,
 }
 
-/// A part that only the other form has.
+/// A field or action that exists only in the converted encoding of an item.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TargetField {
-    /// Writes no bytes. A hash loses its field TTLs here.
+    /// Writes nothing, and records that the hash loses its field TTLs.
     NoFieldTtls,
-    /// Writes no bytes. A hash keeps its field TTLs.
+    /// Writes nothing, and commits the hash, which keeps its field TTLs.
     KeptFieldTtls,
-    /// Writes no bytes. The following parts go behind the next [`TargetField::FieldTtlNumber`].
+    /// Writes nothing, but defers the following output until after the next [`TargetField::FieldTtlNumber`].
     Aside,
-    /// The last TTL, as a number: Unix ms − 1 (the hash's earliest) + 1; 0: none.
+    /// The last TTL read, as a length-encoded number, or 0 for none. With an earliest TTL of 1 ms, this relative value equals the
+    /// Unix time in ms.
     FieldTtlNumber,
-    /// The last TTL, in 8 bytes: Unix ms; −1: none.
+    /// The last TTL read, as 8 bytes of Unix ms, or −1 for none.
     FieldTtlBytes,
-    /// An earliest TTL of 1 ms, the base of every [`TargetField::FieldTtlNumber`].
+    /// A hash's earliest TTL, always written as 1 ms. Every [`TargetField::FieldTtlNumber`] is relative to it.
     HashMinTtl,
     /// The number of fields in the template.
     FieldCount,
@@ -143,62 +144,63 @@ pub enum TargetField {
     FieldName,
 }
 
-/// The content of a listpack, which determines its other form.
+/// What a listpack contains, which determines how it is converted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Packed {
-    /// field, value, … → a ziplist. Stores load it whole, but a HASH field by field.
+    /// Field-value pairs, converted to a ziplist because servers load that in one piece but a plain `HASH` field by field.
     Hash,
-    /// field, value, TTL, … → the body of a HASH, without the TTLs
+    /// Field-value-TTL triples, converted to a plain `HASH` without the TTLs.
     HashWithTtls,
-    /// field, value, TTL, … → the body of Valkey's HASH_2
+    /// Field-value-TTL triples, converted to Valkey's `HASH_2`.
     HashAndTtls,
-    /// member, … → the body of a SET
+    /// Set members, converted to a plain `SET`.
     Set,
-    /// member, TTL, … → the body of a SET, without the TTLs
+    /// Member-TTL pairs, converted to a plain `SET` without the TTLs.
     SetWithTtls,
-    /// member, score, … → a ziplist
+    /// Member-score pairs, converted to a ziplist.
     SortedSet,
-    /// element, … → a ziplist
+    /// List elements, converted to a ziplist.
     ListNode,
-    /// template, value, … → the body of a HASH
+    /// A template ID followed by hash values, converted to a plain `HASH`.
     TemplateValues,
-    /// number, value, … of the preceding template → the body of a HASH
+    /// A number followed by the values for the preceding inline template, converted to a plain `HASH`.
     OwnTemplateValues,
 }
 
-/// The meaning of a field, where the rewriter needs its value.
+/// Identifies the RDB fields whose values the rewriter needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FieldKind {
     None,
     Key,
     Database,
     ModuleId,
-    /// An integer among the values of a module.
+    /// An integer in a module's serialized data.
     ModuleNumber,
     LibraryCode,
     /// The number of repetitions for an [`Op::Times`].
     Times,
     StreamLength,
-    /// Either half of an ID.
+    /// Either half (milliseconds or sequence number) of a stream's max-deleted-id.
     StreamMaxDeleted,
     StreamEntriesAdded,
     ConsumerActiveTime,
-    /// The time in seconds, or the number of IDs, for which a stream remembers its producers.
+    /// A limit on how long (in seconds) or how many producer IDs a stream remembers for idempotence.
     IdempotenceSetting,
     /// The number of producer IDs that a stream has remembered.
     IdempotenceAdded,
-    /// The earliest TTL in a hash or set, in Unix ms; 0: no field or member has one.
+    /// The earliest TTL in a hash or set, in Unix ms, or 0 if no field or member has a TTL.
     HashMinTtl,
-    /// 0: none, else (Unix ms − the earliest TTL) + 1.
+    /// A field's TTL, stored as its offset from the earliest TTL plus 1, or 0 for none.
     HashFieldTtl,
-    /// The same as [`Self::HashMinTtl`] and [`Self::HashFieldTtl`], for another form that keeps them.
+    /// Like [`Self::HashMinTtl`], but for a conversion that preserves TTLs. `HashFieldTtlKept` likewise corresponds to
+    /// [`Self::HashFieldTtl`].
     HashMinTtlKept,
     HashFieldTtlKept,
-    /// Unix ms; 0: none.
+    /// A field's TTL in Unix ms, or 0 for none.
     HashFieldTtlAbsolute,
-    /// Unix ms; −1: none.
+    /// A field's TTL as 8 bytes of Unix ms, or −1 for none.
     HashFieldTtlBytes,
-    /// The ID of a template, whose fields follow.
+    /// The ID of a hash template being defined. Its field names follow.
     Template,
     /// The name of a field in a template.
     TemplateField,
@@ -216,15 +218,15 @@ pub fn find(codes: Codes, code: u8) -> Option<&'static Item> {
     ITEMS.get(usize::from(places[usize::from(code)]))
 }
 
-/// A placeholder for an unknown type byte until its key has been read, so that the error can name the key.
+/// Placeholder for an unknown value type, used until the key has been read so that the error can include it.
 pub static UNKNOWN: Item = Item { decided: DecidedBy::Module, ..value(0, "UNKNOWN", first(), LOST, &[]) };
 
-/// The fallback of value types that no other type can replace.
+/// The fallback for value types that have no equivalent.
 pub const LOST: Fallback = Fallback::Lost("value-type");
 
 pub const KEY: &[Step] = &[text(FieldKind::Key)];
 
-/// Returns the layout of a module's value, by its kind.
+/// Returns the layout of a module value with this type tag.
 #[must_use]
 pub fn module_value(kind: u64) -> Option<&'static [Step]> {
     const NUMBER: &[Step] = &[number(FieldKind::ModuleNumber)];
@@ -240,13 +242,13 @@ pub fn module_value(kind: u64) -> Option<&'static [Step]> {
     }
 }
 
-/// Returns whether a module's value of this kind is an integer.
+/// Returns whether this type tag denotes an integer module value.
 #[must_use]
 pub const fn is_module_number(kind: u64) -> bool {
     matches!(kind, 1 | 2)
 }
 
-/// Returns the layout of a list node's string, by its container.
+/// Returns the layout of a list node with this container type.
 #[must_use]
 pub fn node(container: u64) -> Option<&'static [Step]> {
     const PLAIN: &[Step] = &[always(Op::PlainNode)];
@@ -258,13 +260,13 @@ pub fn node(container: u64) -> Option<&'static [Step]> {
     }
 }
 
-/// The IDs of stream entries.
+/// Layout of a raw 16-byte stream entry ID.
 pub const IDS: &[Step] = &[bytes(16, FieldKind::None)];
 
-/// Releases in which consumers of a stream have an active-time.
+/// Releases in which stream consumers have an active-time.
 pub const HAS_ACTIVE_TIME: Since = common(7, 2);
 
-/// Returns the layout of an array element, by its kind.
+/// Returns the layout of an array element with this type tag.
 #[must_use]
 pub fn element(kind: u64) -> Option<&'static [Step]> {
     const EIGHT_BYTES: &[Step] = &[bytes(8, FieldKind::None)];
@@ -276,7 +278,7 @@ pub fn element(kind: u64) -> Option<&'static [Step]> {
     }
 }
 
-/// Maps codes to places in [`ITEMS`], for Redis and for Valkey. The length of [`ITEMS`] stands for none.
+/// Maps each code to its index in [`ITEMS`], with one table for Redis and one for Valkey. Unknown codes map to `ITEMS.len()`.
 static BY_CODE: [[u8; 256]; 2] = [by_code(Codes::Redis), by_code(Codes::Valkey)];
 
 const fn by_code(codes: Codes) -> [u8; 256] {
@@ -381,7 +383,7 @@ impl Step {
         Self { since, ..self }
     }
 
-    /// Marks a step that no other form has.
+    /// Marks a step whose field is always dropped when the item is converted.
     pub const fn dropped(self) -> Self {
         self.since(never())
     }

@@ -19,11 +19,11 @@ pub enum Entry<'a> {
     Text(&'a [u8]),
 }
 
-/// A listpack whose frame has been checked.
+/// A listpack whose header and terminator have been validated.
 #[derive(Clone, Copy, Debug)]
 pub struct Listpack<'a> {
     entries: &'a [u8],
-    /// `None` if the header can't hold the count.
+    /// The number of entries, or `None` if it is too large for the header.
     count: Option<u64>,
 }
 
@@ -50,7 +50,7 @@ impl<'a> Listpack<'a> {
         }
     }
 
-    /// Returns the entries, up to the first damaged one.
+    /// Returns an iterator over the entries, which stops after the first corrupt one.
     pub fn entries(&self) -> Entries<'a> {
         Entries { rest: self.entries, left: self.count }
     }
@@ -59,14 +59,14 @@ impl<'a> Listpack<'a> {
 #[derive(Clone, Debug)]
 pub struct Entries<'a> {
     rest: &'a [u8],
-    /// Entries still to come, if the header gives their number.
+    /// Number of remaining entries, if the header gives a count.
     left: Option<u64>,
 }
 
-/// Texts below this length have the shortest encoding, in a listpack, a ziplist and an RDB string alike.
+/// Strings shorter than this have a one-byte length header in listpacks, ziplists and RDB strings alike.
 pub const SHORT_BYTES: usize = 64;
 
-/// A short text with the bytes that follow it. Copying them all is faster than choosing a way to copy by its length.
+/// A short string, padded to a fixed size with the bytes that follow it. A fixed-size copy is faster than a variable-length one.
 #[derive(Clone, Copy)]
 pub struct ShortText<'a> {
     pub padded: &'a [u8; SHORT_BYTES],
@@ -74,13 +74,13 @@ pub struct ShortText<'a> {
 }
 
 impl<'a> Entries<'a> {
-    /// Returns the bytes of the entries that are left.
+    /// Returns the raw bytes of the remaining entries.
     pub const fn bytes(&self) -> &'a [u8] {
         self.rest
     }
 
-    /// Takes the next entries as long as they are short texts. `each` gets the place of each one in [`Self::bytes`] as it was
-    /// before, and the length of its text.
+    /// Consumes a run of short string entries. For each one, calls `each` with the entry's offset in [`Self::bytes`] as of the
+    /// start of the call, and the string's length.
     #[inline(always)]
     pub fn take_shorts(&mut self, mut each: impl FnMut(usize, u8)) {
         let Some(mut left) = self.left else { return };
@@ -96,7 +96,8 @@ impl<'a> Entries<'a> {
         (self.rest, self.left) = (self.rest.get(at..).unwrap_or_default(), Some(left));
     }
 
-    /// Takes the next entry if it is a short text with enough bytes behind it, as most entries are.
+    /// Fast path for the common case: consumes the next entry if it is a short string followed by enough bytes for a fixed-size
+    /// copy.
     #[inline(always)]
     pub fn next_short(&mut self) -> Option<ShortText<'a>> {
         let [first @ 0x80..=0xbf, padded @ ..] = self.rest.first_chunk::<{ 1 + SHORT_BYTES }>()? else {
@@ -145,7 +146,7 @@ impl<'a> Iterator for Entries<'a> {
     }
 }
 
-/// Reads the entry at the front, and returns it with the size of its encoding and data.
+/// Parses the first entry, returning it and its size excluding the trailing back-length.
 #[inline(always)]
 fn entry(bytes: &[u8]) -> Result<(Entry<'_>, usize), Damage> {
     let (&first, rest) = bytes.split_first().ok_or(SHORT)?;
@@ -182,7 +183,7 @@ fn longer_entry(first: u8, rest: &[u8]) -> Result<(Entry<'_>, usize), Damage> {
     }
 }
 
-/// Returns the first bytes, with zeros behind them.
+/// Returns the first `bytes` bytes of `rest`, zero-padded to four.
 #[cold]
 fn padded(rest: &[u8], bytes: usize) -> Option<[u8; 4]> {
     let mut padded = [0; 4];
@@ -190,15 +191,15 @@ fn padded(rest: &[u8], bytes: usize) -> Option<[u8; 4]> {
     Some(padded)
 }
 
-/// Reads a text of `len` bytes, whose length takes `skip` bytes behind the encoding byte.
+/// Reads a string of `len` bytes. `skip` is the number of length bytes that follow the encoding byte.
 #[inline]
 fn text(rest: &[u8], skip: usize, len: usize) -> Result<(Entry<'_>, usize), Damage> {
     let end = skip.checked_add(len).ok_or(SHORT)?;
     Ok((Entry::Text(rest.get(skip..end).ok_or(SHORT)?), 1 + end))
 }
 
-/// Returns the size of the backward length, which holds 7 bits a byte. Stores write the largest lengths of 2, 3 and 4 bytes with one
-/// byte more.
+/// Returns the size of an entry's back-length, which stores 7 bits per byte. Servers use one extra byte for the largest value
+/// that would fit in 2, 3 or 4 bytes.
 #[inline]
 const fn back_length_size(size: usize) -> usize {
     match size {

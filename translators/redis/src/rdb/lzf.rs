@@ -1,4 +1,4 @@
-//! Decodes LZF as it arrives (the format of liblzf's `lzf_d.c`).
+//! A streaming LZF decoder, for the format of liblzf's `lzf_d.c`.
 //!
 //! ```text
 //! 000nnnnn + n+1 bytes                      literals
@@ -10,12 +10,12 @@ use std::hint::select_unpredictable;
 
 use super::encoding::Damage;
 
-/// Most bytes between a copy and its source.
+/// Maximum distance of a back-reference.
 pub const WINDOW_BYTES: usize = 1 << 13;
 
 #[derive(Clone, Debug)]
 pub struct Decoder {
-    /// Decoded bytes still to come, as the sender declared. No memory is reserved for them.
+    /// Number of output bytes remaining, according to the declared length. No memory is preallocated for them.
     left: u64,
     next: Next,
 }
@@ -24,7 +24,7 @@ pub struct Decoder {
 enum Next {
     Control,
     Literals(usize),
-    /// The length of a long copy. The high bits of its distance have been read.
+    /// Expecting the length byte of a long back-reference. `high` holds the high bits of its distance.
     Length {
         high: usize,
     },
@@ -40,8 +40,8 @@ impl Decoder {
         Self { left: len, next: Next::Control }
     }
 
-    /// Decodes all of `packed` to the end of `out`, which must still hold the last [`WINDOW_BYTES`] of
-    /// earlier output. After an error, `packed` holds the bytes behind the damage.
+    /// Decodes all of `packed` and appends the result to `out`, which must still contain the last [`WINDOW_BYTES`] of earlier
+    /// output. On error, `packed` is left at the bytes after the corruption.
     pub fn decode(&mut self, packed: &mut &[u8], out: &mut Vec<u8>) -> Result<(), Damage> {
         while let Some((&byte, rest)) = packed.split_first() {
             if matches!(self.next, Next::Control)
@@ -77,7 +77,7 @@ impl Decoder {
         Ok(())
     }
 
-    /// Checks that the input may end here.
+    /// Checks that the input is complete and has produced the declared length.
     pub fn finish(&self) -> Result<(), Damage> {
         match (self.next, self.left) {
             (Next::Control, 0) => Ok(()),
@@ -86,7 +86,8 @@ impl Decoder {
         }
     }
 
-    /// Decodes whole instructions at once. Returns false if the next one is not whole, not right, or very long.
+    /// Fast path: decodes as many complete instructions as possible. Returns false if the next instruction is incomplete, invalid
+    /// or very long.
     fn decode_many(&mut self, packed: &mut &[u8], out: &mut Vec<u8>) -> bool {
         let (before, room) = (out.len(), ROOM_BYTES_PER_BYTE * packed.len().min(WINDOW_BYTES));
         let end = before + usize::try_from(self.left).map_or(room, |left| left.min(room));
@@ -114,16 +115,16 @@ impl Decoder {
         Ok(())
     }
 
-    /// Reserves the output of a whole instruction at once, so that an error has the same place however the
-    /// input is cut.
+    /// Charges an instruction's entire output against the declared length up front, so that errors occur at the same position
+    /// regardless of how the input is split.
     fn claim(&mut self, len: usize) -> Result<(), Damage> {
         self.left = self.left.checked_sub(len as u64).ok_or(Damage("LZF: longer than declared"))?;
         Ok(())
     }
 }
 
-/// Decodes the first `packed_len` bytes of the input, faster than a [`Decoder`]. Returns `None` if they are damaged; a [`Decoder`]
-/// then names the damage. `memory` is kept for the next input, which saves filling it again.
+/// Decodes the first `packed_len` bytes of `input` in one call, which is faster than a [`Decoder`]. Returns `None` if they are
+/// corrupt; use a [`Decoder`] to get the specific error. `memory` is reused across calls to avoid zeroing it again.
 pub fn decode_whole<'a>(
     input: &[u8],
     packed_len: usize,
@@ -147,11 +148,11 @@ pub fn decode_whole<'a>(
     (end == (packed_len, len)).then(|| &memory[..len])
 }
 
-/// Decodes instructions that begin before the ends of `input` and `out`, as long as copies of a fixed size can carry them out. Takes
-/// and returns the places in both.
+/// Decodes instructions with fixed-size copies for as long as possible, up to `input_end` and `out_end`. Takes and returns the
+/// input and output positions.
 ///
-/// Literals, long copies and short ones follow each other without a pattern, so branches between them would often be mispredicted.
-/// Each turn therefore takes literals, of which there may be none, and then a copy.
+/// Literals, long back-references and short ones occur in no predictable order, so branching on them would cause frequent
+/// mispredictions. Each iteration therefore handles a possibly empty literal run followed by one back-reference.
 #[inline(never)]
 fn decode_short(
     input: &[u8],
@@ -184,7 +185,7 @@ fn decode_short(
     (from, to)
 }
 
-/// Decodes one instruction of any kind to `to`. Returns the numbers of bytes that it reads and writes.
+/// Decodes one instruction of any kind, writing at offset `to`. Returns the number of bytes read and written.
 #[inline(never)]
 fn decode_exactly(packed: &[u8], out: &mut [u8], to: usize) -> Option<(usize, usize)> {
     let (read, run, high, low) = match *packed {
@@ -209,18 +210,18 @@ fn decode_exactly(packed: &[u8], out: &mut [u8], to: usize) -> Option<(usize, us
 }
 
 const COPY_BYTES_MAX: usize = 255 + 9;
-/// Bytes that are copied in place of fewer, because a copy of a fixed size is fast. The excess is overwritten later.
+/// Size of the fixed-size copy that is used for shorter runs because it is faster. The excess bytes are overwritten later.
 const WIDE_BYTES: usize = 32;
-/// Most bytes that one turn of [`decode_short`] reads or writes.
+/// Maximum number of bytes that one iteration of [`decode_short`] reads or writes.
 const SPARE_BYTES: usize = 2 * WIDE_BYTES;
-/// Bytes of output for which a [`Decoder`] makes room at a time, for each byte of its input. Few inputs decode to more.
+/// Output bytes that a [`Decoder`] allocates at a time per input byte. Few inputs expand by more than this factor.
 const ROOM_BYTES_PER_BYTE: usize = 3;
 
 #[cfg(test)]
 pub(super) mod tests {
     use super::*;
 
-    /// Packs bytes for tests. Finds copies by a hash of the next three bytes.
+    /// A simple LZF compressor for tests, which finds matches by hashing the next three bytes.
     pub fn pack(bytes: &[u8]) -> Vec<u8> {
         let mut seen = std::collections::HashMap::new();
         let mut out = Vec::new();
@@ -271,7 +272,7 @@ pub(super) mod tests {
         decoder.finish().map(|()| out)
     }
 
-    /// What follows the input, and what the memory holds, must make no difference.
+    /// Runs `decode_whole`, checking that the result doesn't depend on trailing input or on the scratch buffer's contents.
     fn whole(packed: &[u8], len: usize) -> Option<Vec<u8>> {
         let alone = decode_whole(packed, packed.len(), len, &mut Vec::new()).map(<[u8]>::to_vec);
         for behind in [0, 0x20, 0xe0] {
@@ -312,7 +313,7 @@ pub(super) mod tests {
         }
     }
 
-    /// Random bytes seldom get far enough for instructions to be decoded at once.
+    /// Corrupts valid input, because purely random bytes rarely get far enough to reach the fast path.
     #[test]
     fn both_decoders_agree_on_damaged_texts() {
         let text: Vec<u8> = (0..90u32)

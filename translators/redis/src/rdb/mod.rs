@@ -1,7 +1,7 @@
-//! Rewrites RDB snapshots and DUMP payloads to the form that another release loads.
+//! Converts RDB snapshots and DUMP payloads to a format that another release can load.
 //!
-//! Input: RDB 1 to 15 (Redis up to 8.10, Redict, Valkey up to 8.1) and 80 (Valkey 9). Output: for every known
-//! release.
+//! Input: RDB versions 1 to 17 (Redis up to 8.12, Redict, Valkey up to 8.1), 80 and 81 (Valkey 9). Output: the format of any
+//! known release.
 //!
 //! | type or opcode | loaded from | form for other releases |
 //! |---|---|---|
@@ -28,21 +28,21 @@
 //!
 //! Databases that the target lacks are omitted (loss `database`).
 //!
-//! All others pass unchanged. LZF strings stay packed; nothing is packed again. The losses `stream-counters`,
-//! `stream-consumer-active-time` and `stream-idempotence` are [`segue_core::Grade::Bookkeeping`], all others
-//! [`segue_core::Grade::Data`].
+//! All other items pass through unchanged. LZF strings stay compressed, and nothing is recompressed. The losses
+//! `stream-counters`, `stream-consumer-active-time` and `stream-idempotence` are [`segue_core::Grade::Bookkeeping`]; all others
+//! are [`segue_core::Grade::Data`].
 //!
-//! | module | holds |
+//! | module | contents |
 //! |---|---|
 //! | `items`, `streams` | the layout of every item, as a table |
-//! | `layout` | the parts of a layout |
-//! | `versions`, `modules` | headers; modules that ship with a server |
-//! | `walk`, `strings`, `item_state` | the walk over a layout: numbers and bytes; strings; collected facts |
-//! | [`summary`] | the treatment of each item, described for a person |
-//! | `content` | what a rewriter has noticed |
+//! | `layout` | the building blocks of layouts |
+//! | `versions`, `modules` | version headers; bundled modules |
+//! | `walk`, `strings`, `item_state` | the layout-driven parser, its string handling, and its per-item state |
+//! | [`summary`] | a human-readable summary of how each item is handled |
+//! | `content` | a summary of what a rewriter found in its input |
 //! | `templates` | the field names of hashes made by HIMPORT |
-//! | `editor` | moves input to the output, defers it or omits it |
-//! | `rewriter`, `payload` | a whole snapshot; a single value |
+//! | `editor` | copying, deferring and dropping input |
+//! | `rewriter`, `payload` | rewriting a whole snapshot or a single value |
 //! | `convert`, `listpack`, `ziplist` | packed values and their conversion |
 //! | `encoding`, `lzf` | numbers and strings |
 

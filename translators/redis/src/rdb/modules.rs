@@ -15,13 +15,13 @@ pub const MODULES: &[Module] = &[Module {
     changed: &[Changed { written: redis_patch(8, 0, 3), loaded: redis_patch(8, 0, 6) }],
 }];
 
-/// Returns whether the values and commands of this module depend on the release alone. Lua has neither: what a server lacks
-/// without it is in `functions.rs`.
+/// Returns whether this module is bundled with some server, so that support for its values and commands depends only on the
+/// release. Lua has no values or commands of its own; `functions.rs` handles servers without it.
 pub fn is_bundled(name: &str) -> bool {
     name == LUA || MODULES.iter().any(|module| module.name == name)
 }
 
-/// Returns whether this release has the module without being told to load it.
+/// Returns whether this release loads the module by default.
 pub fn is_built_in(name: &str, level: StoreVersion) -> bool {
     name == LUA || MODULES.iter().any(|module| module.name == name && module.since.has(level))
 }
@@ -34,12 +34,12 @@ pub struct Module {
     changed: &'static [Changed],
 }
 
-/// A change of the form in which a module writes its values.
+/// An incompatible change to a module's value encoding.
 #[derive(Debug)]
 struct Changed {
-    /// The first releases that write the new form.
+    /// The first releases that write the new encoding.
     written: Since,
-    /// The first releases that load it.
+    /// The first releases that can load the new encoding.
     loaded: Since,
 }
 
@@ -48,7 +48,7 @@ impl Module {
         self.since.has(from)
     }
 
-    /// Returns whether `to` loads the values that `from` wrote. `None` stands for any release.
+    /// Returns whether `to` can load this module's values as written by `from`, or by every release if `from` is `None`.
     pub fn loads(&self, from: Option<StoreVersion>, to: StoreVersion) -> bool {
         let is_older = from.is_some_and(|from| to.descends_from(from));
         let writes = |change: &Changed| from.is_none_or(|from| change.written.has(from));

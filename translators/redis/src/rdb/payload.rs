@@ -1,4 +1,4 @@
-//! Rewrites single values, as DUMP returns, RESTORE accepts and MIGRATE sends them.
+//! Rewrites serialized values in the payload format used by `DUMP`, `RESTORE` and `MIGRATE`.
 //!
 //! ```text
 //! type byte, value          or, for FUNCTION DUMP, items of opcode 245
@@ -22,13 +22,13 @@ use super::{
 pub enum Payload {
     /// The target loads the payload unchanged.
     Same,
-    /// The new payload, and its losses. The caller decides whether these are acceptable.
+    /// The rewritten payload and its losses. The caller decides whether the losses are acceptable.
     Rewritten(Vec<u8>, Vec<Loss>),
-    /// The value has no older form.
+    /// The value can't be represented in the target release.
     None(Loss),
 }
 
-/// Rewrites the payload of a DUMP for `target`. Losses name no key, because the payload has none.
+/// Rewrites a DUMP payload for `target`. The reported losses have no key, because a payload doesn't include one.
 ///
 /// # Errors
 ///
@@ -50,7 +50,7 @@ pub fn rewrite_payload(payload: &[u8], target: &Target, limits: &Limits) -> Resu
     Ok(rewriting.close(body, version))
 }
 
-/// Rewrites the payload of a FUNCTION DUMP for `target`. Libraries that it can't load are omitted.
+/// Rewrites a FUNCTION DUMP payload for `target`, dropping any libraries that the target can't load.
 ///
 /// # Errors
 ///
@@ -75,7 +75,7 @@ pub fn rewrite_function_payload(
 
 const FOOTER_BYTES: usize = 10;
 
-/// Checks a payload, and returns its items and its RDB version.
+/// Validates a payload's footer, and returns its body and RDB version.
 fn open(payload: &[u8]) -> Result<(&[u8], u16), FaultKind> {
     let (signed, crc) = payload.split_last_chunk().ok_or_else(|| malformed("shorter than its footer"))?;
     let (body, version) = signed.split_last_chunk().ok_or_else(|| malformed("shorter than its footer"))?;
@@ -106,7 +106,7 @@ impl Rewriting {
         Self { walk, limits: *limits, out: BytesMut::new(), losses: Vec::new() }
     }
 
-    /// Rewrites the item at the front. Returns the bytes behind it and the fate of the item.
+    /// Rewrites the first item in `body`. Returns the remaining bytes and how the item was handled.
     fn item<'a>(&mut self, code: u8, body: &'a [u8]) -> Result<(&'a [u8], Fate), FaultKind> {
         let mut deferred = Walk::deferred(&self.limits);
         let mut editor = Editor::new(body, &mut deferred, &mut self.out);

@@ -11,18 +11,18 @@ use super::{
     walk::{Reached, Walk},
 };
 
-/// Rewrites one snapshot to the form that an older release loads, as it arrives.
+/// A streaming rewriter that converts one snapshot to a format that an older release can load.
 ///
-/// Memory is limited whatever comes in. Keys that wait for a decision about their value and packed values
-/// under conversion take at most [`Limits::held_bytes_max`] together, and the templates of `HIMPORT` as much
-/// again. Everything else passes through. The output of one call is limited by its input: a held value grows
-/// to at most 2.5 times its unpacked size, and the LZF bytes of a large list element to 88 times.
+/// Memory use is bounded for any input. Keys awaiting a decision about their value and packed values being converted share a
+/// limit of [`Limits::held_bytes_max`], and `HIMPORT` templates have a separate limit of the same size. Everything else is
+/// streamed through. The output of a call is bounded by its input: a buffered value grows to at most 2.5 times its uncompressed
+/// size, and a large LZF-compressed list element to at most 88 times its compressed size.
 #[derive(Debug)]
 pub struct Rewriter {
     walk: Walk,
     deferred: Deferred,
     stage: Stage,
-    /// The checksums of the input and of the output.
+    /// Running checksum of the input; `written` is that of the output.
     read: Digest,
     written: Digest,
     position: u64,
@@ -30,27 +30,27 @@ pub struct Rewriter {
     silence: Silence,
 }
 
-/// The content that was omitted, during which the replica would receive nothing.
+/// Tracks dropped content, so that keepalive fields can be sent while the replica would otherwise receive nothing.
 #[derive(Debug, Default)]
 struct Silence {
-    /// Bytes of the items that were omitted, without the current one.
+    /// Total size of the dropped items, excluding the current one.
     bytes: u64,
-    /// Number of fields that were sent in their place.
+    /// Number of keepalive fields sent so far.
     fields: u64,
 }
 
-/// The number of bytes that are omitted before a field is sent in their place. A replica that receives
-/// nothing for `repl-timeout` begins its sync again. Even a slow master writes this much every few seconds.
+/// One keepalive field is sent per this many dropped bytes, because a replica that receives nothing for `repl-timeout` restarts
+/// its sync. Even a slow master produces this much every few seconds.
 const SILENT_BYTES_MAX: u64 = 16 << 10;
 
-/// An AUX field without a value. Every release ignores fields that it does not know.
+/// An empty AUX field, used as a keepalive. Every release ignores unknown AUX fields.
 const AUX_FIELD: &[u8] = b"\xfa\x05segue\0";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Progress {
-    /// The snapshot continues.
+    /// More input is needed.
     More,
-    /// The whole snapshot was consumed. Bytes behind it stay in the input.
+    /// The whole snapshot was consumed. Any trailing bytes are left in the input.
     Done,
 }
 
@@ -78,26 +78,26 @@ impl Rewriter {
         }
     }
 
-    /// Skips the conversions that can lose nothing. The output is then no snapshot for the target, and only the losses count.
+    /// Skips lossless conversions, for callers that only need the losses. The output is then not a valid snapshot for the target.
     pub const fn check_only(&mut self) {
         self.walk.is_check = true;
     }
 
-    /// Consumes what it can from the front of `input`, appends the rewritten bytes to `out`, and adds what
-    /// was omitted to `losses`.
+    /// Consumes as much as possible from the front of `input`, appends the rewritten bytes to `out`, and adds any dropped content
+    /// to `losses`.
     ///
-    /// After [`Progress::More`], an incomplete unit of at most [`super::TOKEN_BYTES_MAX`] bytes stays in
-    /// `input`. Append the next bytes to it.
+    /// After [`Progress::More`], an incomplete token of at most [`super::TOKEN_BYTES_MAX`] bytes may remain in `input`. Append
+    /// the next bytes to it.
     ///
     /// # Errors
     ///
-    /// * [`FaultKind::Refused`]: the policy does not allow a loss. Nothing of the item was written; of a
-    ///   stream, at most the part before the loss.
-    /// * [`FaultKind::Malformed`]: the snapshot is damaged, or newer than the tables.
-    /// * [`FaultKind::TooLarge`]: more than [`Limits::held_bytes_max`] would have to be held.
-    /// * [`FaultKind::Checksum`]: the content was changed on its way.
+    /// * [`FaultKind::Refused`]: the policy forbids a loss. None of the item has been written, except that a stream may have been
+    ///   written up to the lost part.
+    /// * [`FaultKind::Malformed`]: the snapshot is corrupt, or uses a format newer than Segue supports.
+    /// * [`FaultKind::TooLarge`]: more than [`Limits::held_bytes_max`] would have to be buffered.
+    /// * [`FaultKind::Checksum`]: the content was corrupted in transit.
     ///
-    /// After an error, `out` ends with an incomplete snapshot. Do not call this again.
+    /// After an error, `out` holds an incomplete snapshot and this method must not be called again.
     pub fn feed(
         &mut self,
         input: &mut BytesMut,
@@ -152,20 +152,20 @@ impl Rewriter {
         self.emitted
     }
 
-    /// Returns the database of the last value. Snapshots have them in their order.
+    /// Returns the database of the most recent value. Snapshots store databases in ascending order.
     #[must_use]
     pub const fn database(&self) -> u64 {
         self.walk.state.db
     }
 
-    /// Returns the number of bytes held back: at most [`Limits::held_bytes_max`] plus the 8 KiB in reach of
-    /// an LZF copy. Templates are not included.
+    /// Returns the number of buffered bytes, excluding hash templates. This is at most [`Limits::held_bytes_max`] plus the 8 KiB
+    /// LZF window.
     #[must_use]
     pub fn held_bytes(&self) -> usize {
         self.deferred.len() + self.walk.buffer.len()
     }
 
-    /// Checks that the stream may end here.
+    /// Checks that the snapshot is complete.
     ///
     /// # Errors
     ///
@@ -182,12 +182,12 @@ impl Rewriter {
     }
 }
 
-/// Creates the checksum at the end of a snapshot and of a DUMP payload: CRC-64/Jones.
+/// Creates a digest for the CRC-64/Jones checksum that ends snapshots and DUMP payloads.
 pub fn checksum() -> Digest {
     Digest::new(CrcAlgorithm::Crc64Redis)
 }
 
-/// Goes from item to item, up to the end of the input or of the snapshot.
+/// Processes items until the input is exhausted or the snapshot ends.
 fn scan(
     walk: &mut Walk,
     stage: &mut Stage,

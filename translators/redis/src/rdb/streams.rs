@@ -1,5 +1,4 @@
-//! Defines the layouts of streams. Streams have only ever grown: each type is the previous one with
-//! additional steps.
+//! The RDB layouts of streams. Each stream type extends the previous one with additional fields.
 
 use super::layout::{FieldKind, HAS_ACTIVE_TIME, IDS, Op, Step, always, bytes, number, repeat, text};
 use crate::releases::since::{common, redis};
@@ -113,26 +112,26 @@ pub const STREAM_5: &[Step] = &[
 const CONSUMER_3: &[Step] =
     &[text(FieldKind::None), CONSUMER_SEEN_TIME, CONSUMER_ACTIVE_TIME, CONSUMER_PENDING];
 
-/// First ID of the node (16 bytes), its entries in a listpack.
+/// The stream's nodes, each consisting of its first ID (16 bytes) and a listpack of entries.
 const NODES: Step = repeat(&[text(FieldKind::None), text(FieldKind::None)]);
 const LENGTH: Step = number(FieldKind::StreamLength);
-/// Half of an ID. Each of these two steps occurs twice in a row.
+/// One half of the stream's first ID. Like `MAX_DELETED`, this step appears twice in a row to read a whole ID.
 const FIRST_ID: Step = number(FieldKind::None).since(common(7, 0));
 const MAX_DELETED: Step = number(FieldKind::StreamMaxDeleted).since(common(7, 0));
 const ENTRIES_ADDED: Step = number(FieldKind::StreamEntriesAdded).since(common(7, 0));
 const GROUP_ENTRIES_READ: Step = number(FieldKind::None).since(common(7, 0));
-/// Delivered entries that were not acknowledged: ID, delivery time in Unix ms, delivery count.
+/// A group's pending entries list: the ID, delivery time (Unix ms) and delivery count of each unacknowledged entry.
 const PENDING: Step =
     repeat(&[bytes(16, FieldKind::None), bytes(8, FieldKind::None), number(FieldKind::None)]);
-/// Unix ms.
+/// A consumer's seen-time, in Unix ms.
 const CONSUMER_SEEN_TIME: Step = bytes(8, FieldKind::None);
-/// Unix ms; −1: never.
+/// A consumer's active-time, in Unix ms, or −1 if it has never been active.
 const CONSUMER_ACTIVE_TIME: Step = bytes(8, FieldKind::ConsumerActiveTime).since(HAS_ACTIVE_TIME);
-/// IDs, each of which is also in the group's pending entries.
+/// A consumer's pending IDs, each of which also appears in the group's pending entries list.
 const CONSUMER_PENDING: Step = repeat(IDS);
-/// The time in seconds, then the number of IDs.
+/// An idempotence setting. It appears twice: first the duration in seconds, then the maximum number of IDs.
 const IDEMPOTENCE_SETTING: Step = number(FieldKind::IdempotenceSetting).since(redis(8, 6));
-/// Producer, (its ID, the ID of the entry)…
+/// The idempotent producers, each with a list of pairs of a producer-assigned ID and a stream entry ID.
 const PRODUCERS: Step = repeat(&[
     text(FieldKind::None).since(redis(8, 6)),
     repeat(&[

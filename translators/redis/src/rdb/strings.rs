@@ -11,39 +11,39 @@ use super::{
     ziplist,
 };
 
-/// A string that a [`Walk`] is reading.
+/// The state of a string that a [`Walk`] has only partly read.
 #[derive(Debug)]
 pub struct PartialString {
-    /// Bytes still to come, in the encoding of the RDB.
+    /// Number of encoded bytes remaining.
     left: u64,
     lzf: Option<lzf::Decoder>,
     usage: Usage,
     pass: bool,
 }
 
-/// The use of a string's content.
+/// What the rewriter does with a string's content.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Usage {
-    /// The string passes or is omitted without being read.
+    /// The string is passed through or dropped without being inspected.
     Opaque,
-    /// The same, but its start is captured.
+    /// Like `Opaque`, but the leading bytes are captured for use in reports.
     Noted,
-    /// A packed list is held whole and converted.
+    /// The string is a listpack, which is buffered completely and then converted.
     Held(Packed),
-    /// A list element becomes the only entry of a ziplist.
+    /// The string is a list element, which is wrapped in a one-entry ziplist.
     OnlyEntry,
-    /// The string passes or is omitted, but later steps need its whole content.
+    /// The string is passed through or dropped, but later steps need its entire content.
     Whole(FieldKind),
 }
 
-/// LZF bytes that are decoded at a time where the result is not held. Their output can be 88 times as long.
+/// Number of LZF bytes decoded at a time when streaming the result. The output can be up to 88 times as long.
 const PACKED_STEP_BYTES: usize = 1 << 10;
 
-/// A larger buffer is released after use.
+/// Maximum size of a scratch buffer retained for reuse.
 const KEPT_BYTES_MAX: usize = 1 << 20;
 
 impl Walk {
-    /// Begins a string. Returns false if the input ends inside its head.
+    /// Starts reading a string. Returns false if its header is incomplete.
     pub fn begin_text(
         &mut self,
         op: Op,
@@ -109,7 +109,7 @@ impl Walk {
         Ok(true)
     }
 
-    /// Continues the current string. Returns false if the input ends inside it.
+    /// Continues reading the current string. Returns false if more input is needed.
     pub fn run_text(&mut self, editor: &mut Editor<'_>, losses: &mut Vec<Loss>) -> Result<bool, FaultKind> {
         let Some(mut text) = self.text.take() else { return Ok(true) };
         let rest = editor.rest();
@@ -182,7 +182,7 @@ impl Walk {
         Ok(())
     }
 
-    /// Sends a function library that the target runs, with the names that it lacks.
+    /// Emits a function library, adding shims for any API names that the target lacks. Drops it if the target lacks its engine.
     fn end_library(
         &mut self,
         code: &[u8],
@@ -256,8 +256,8 @@ impl Walk {
         }
     }
 
-    /// Checks that there is room for a string that is needed whole. The code of a library is held back as well, until it
-    /// is known whether it changes.
+    /// Checks that a string that must be buffered whole fits within the memory limit. For library code, also defers the output
+    /// until it is known whether the code changes.
     fn hold_whole(&self, kind: FieldKind, len: u64, editor: &mut Editor<'_>) -> Result<(), FaultKind> {
         let (what, held) = match kind {
             FieldKind::LibraryCode => ("function library", 0),
@@ -286,8 +286,8 @@ impl Walk {
         Ok(())
     }
 
-    /// Captures the start of a text. Returns false once no more of it is needed. Errors in its encoding are
-    /// left to the server that loads it.
+    /// Captures the leading bytes of a string. Returns false once no more are needed. Encoding errors are left for the loading
+    /// server to detect.
     fn note(&mut self, bytes: &[u8], lzf: Option<&mut lzf::Decoder>) -> bool {
         let text = &mut self.state.text;
         match lzf {
@@ -307,7 +307,7 @@ impl Walk {
         text.len() < TEXT_BYTES_MAX
     }
 
-    /// Decodes LZF bytes and writes the result. Keeps only the bytes in reach of later copies in `buffer`.
+    /// Decodes LZF bytes and streams the result to the output, keeping only the back-reference window in `buffer`.
     fn stream_lzf(
         &mut self,
         bytes: &[u8],
@@ -328,7 +328,7 @@ impl Walk {
         Ok(())
     }
 
-    /// Converts a packed value that is in the input as a whole. Returns false if its LZF is damaged.
+    /// Fast path that converts a listpack contained entirely in the input. Returns false if its LZF data is corrupt.
     fn convert_whole(
         &mut self,
         kind: Packed,

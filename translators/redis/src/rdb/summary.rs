@@ -1,15 +1,15 @@
-//! Summarizes for a person how a snapshot's items are treated where a release does not load them. The
-//! rewriter itself follows the layouts; a test checks that this table covers them.
+//! A human-readable summary of how snapshot items are handled for releases that can't load them. The rewriter itself is driven by
+//! the layout tables; a test checks that this summary covers them.
 
 use super::{items::ITEMS, modules::MODULES};
 use crate::releases::{Pair, StoreVersion};
 
-/// Items with the same treatment.
+/// A group of items that are handled the same way.
 #[derive(Debug)]
 pub struct Row {
-    /// The names of items, or of modules that ship with a server.
+    /// Names of RDB items or bundled modules.
     items: &'static [&'static str],
-    /// Items of another server with the same content. Used if the receiver loads one of them.
+    /// Equivalent items of the other server (Redis or Valkey), used instead if the receiver can load one of them.
     alike: &'static [&'static str],
     pub form: &'static str,
     pub instead: &'static str,
@@ -41,7 +41,7 @@ pub const ROWS: &[Row] = &[
     row(&["SLOT_IMPORT"], "state of a slot import", LEFT_OUT, &["slot-import"]),
 ];
 
-/// Content that a snapshot of any release can have.
+/// The row for content that can appear in a snapshot of any release.
 pub const ANY: Row = row(
     &[],
     "values and data of modules that do not ship with the server",
@@ -63,8 +63,8 @@ const fn row(
 }
 
 impl Row {
-    /// Returns the replacement between two releases, with the possible losses. Returns `None` if the items
-    /// pass unchanged or never occur.
+    /// Returns what the items are replaced with for this pair of releases, and the possible losses. Returns `None` if they pass
+    /// through unchanged or never occur.
     #[must_use]
     pub fn between(&self, pair: &Pair) -> Option<(&'static str, &'static [&'static str])> {
         if !self.items.iter().any(|item| is_sent(item, pair.from) && !is_loaded(item, pair)) {

@@ -14,28 +14,28 @@ use crate::{
     rules::{commands::FUNCTIONS, names::DISABLED},
 };
 
-/// The items and headers that a receiving release loads.
+/// Describes which RDB items and versions the receiving server can load.
 #[derive(Clone, Debug)]
 pub struct Target {
     pub release: Release,
     /// Determines which types and opcodes the release loads.
     pub level: StoreVersion,
-    /// The accepted headers. A header says nothing about the content.
+    /// The RDB versions that the release accepts. Accepting a version doesn't imply that it can load every item.
     pub headers: Headers,
     /// Names of the module types that the release loads, such as `vectorset`.
     pub modules: Vec<&'static str>,
     pub configuration: Configuration,
-    /// What function libraries can use of their server and the release lacks.
+    /// Lua API names that function libraries may use but that this release lacks.
     pub missing_api: functions::Missing,
-    /// The server runs no Lua, whatever its release is.
+    /// Whether the server has no Lua engine, regardless of its release.
     pub lacks_lua: bool,
-    /// True if an upgrade pins the link to this release although the receiver's own is newer.
+    /// Whether an upgrade has pinned the link to this release even though the receiver runs a newer one.
     pub is_pinned: bool,
-    /// True if the receiver's own release understands everything that the sender sends.
+    /// Whether the receiver's actual release understands everything that the sender sends.
     pub reads_original: bool,
 }
 
-/// Losses of a command alone: it stores nothing, or its result is data that every release can hold.
+/// Loss kinds that affect only the command itself: it either stores nothing, or produces data that every release can hold.
 const OF_COMMANDS: [&str; 8] = [
     DISABLED,
     "geo-any",
@@ -48,7 +48,7 @@ const OF_COMMANDS: [&str; 8] = [
 ];
 
 impl Target {
-    /// Creates the target for a snapshot that `from` wrote. `None` stands for any release.
+    /// Creates the target for a snapshot written by `from`, or by any release if `from` is `None`.
     pub fn new(release: Release, level: StoreVersion, headers: Headers, from: Option<StoreVersion>) -> Self {
         let loaded = MODULES.iter().filter(|module| module.loads(from, level));
         let modules = loaded.map(|module| module.name).collect();
@@ -67,8 +67,8 @@ impl Target {
         }
     }
 
-    /// Returns whether a command passes unchanged on a link that an upgrade pins, because these are its only losses. The
-    /// receiver understands it, and a rollback to the older release loses nothing.
+    /// Returns whether a command can be forwarded unchanged on a link pinned by an upgrade, despite these losses. That is safe if
+    /// the receiver understands the command and a rollback to the older release would lose no data.
     pub fn passes_in_spite_of(&self, losses: &[Loss]) -> bool {
         let is_of_command = |loss: &Loss| OF_COMMANDS.contains(&loss.kind);
         self.is_pinned
@@ -77,13 +77,14 @@ impl Target {
             && losses.iter().all(|loss| is_of_command(loss) || loss.grade != Grade::Data)
     }
 
-    /// Returns whether nothing is ever omitted for this receiver: what the pinned release can't hold ends the pin.
+    /// Returns whether this receiver is guaranteed to get all content, because anything that the pinned release can't represent
+    /// lifts the pin instead of being dropped.
     pub fn gets_everything(&self) -> bool {
         self.is_pinned && !self.configuration.lacks_anything() && !self.lacks_lua
     }
 
-    /// Checks whether content may be omitted. A pin gives way to content that the receiver's own release can hold,
-    /// whatever the policy is.
+    /// Checks whether the content in `loss` may be dropped. If the loss is caused only by an upgrade's pin, fails with
+    /// [`FaultKind::ExceedsPin`] regardless of the policy, so that the pin is lifted.
     pub fn check_loss(&self, loss: &Loss, policy: LossPolicy) -> Result<(), FaultKind> {
         if loss.grade != Grade::Data {
             return Ok(());
@@ -100,7 +101,7 @@ impl Target {
         }
     }
 
-    /// Returns whether a library is lost for its engine, which no release brings back.
+    /// Returns whether the loss is a function library dropped for lack of its engine, which a newer release wouldn't fix.
     fn lacks_engine_of(&self, loss: &Loss) -> bool {
         loss.kind == functions::LIBRARY && FUNCTIONS.has(self.level)
     }
@@ -117,8 +118,8 @@ impl Target {
         if self.accepts(sent) { sent } else { self.headers.written() }
     }
 
-    /// Returns whether a value with this type byte loads unchanged, in a snapshot of the release's own server.
-    /// A module's value also needs the module.
+    /// Returns whether the release can load a value with this type byte, interpreted according to its own server's type codes. A
+    /// module value additionally requires the module.
     #[must_use]
     pub fn loads_type(&self, ty: u8) -> bool {
         layout::find(self.headers.codes(), ty)
@@ -132,7 +133,7 @@ impl Target {
             .is_some_and(|item| item.role != Role::Value && item.since.has(self.level))
     }
 
-    /// Returns whether the release loads the values of a module that ships with some servers.
+    /// Returns whether the release can load the values of this bundled module.
     #[must_use]
     pub fn loads_module(&self, name: &str) -> bool {
         self.modules.contains(&name)
@@ -145,7 +146,8 @@ impl Target {
         self.loads_module(name) || !is_bundled(name) && is_understood()
     }
 
-    /// Returns whether the server has the engine of a function library. It exits if it loads a library without.
+    /// Returns whether the server has the engine that a function library needs. Loading a library without its engine makes the
+    /// server exit.
     #[must_use]
     pub fn runs(&self, code: &[u8]) -> bool {
         if functions::is_lua(code) {
@@ -155,7 +157,7 @@ impl Target {
         }
     }
 
-    /// Returns whether the code of a function library decides what becomes of it.
+    /// Returns whether a function library's code must be inspected to decide how to handle it.
     #[must_use]
     pub fn judges_libraries(&self) -> bool {
         !self.missing_api.is_empty()
@@ -163,14 +165,14 @@ impl Target {
             || self.configuration.modules.of_engine() != Support::Understood
     }
 
-    /// Returns whether an item loads unchanged, as far as its code decides that.
+    /// Returns whether the target can load an item unchanged, judging by its type byte or opcode alone.
     pub fn loads(&self, item: &Item) -> bool {
         let is_metadata = item.code == KEY_METADATA && item.role == Role::Attribute;
         item.since.has(self.level)
             || is_metadata && HAS_KEY_METADATA.has(self.level) && self.configuration.modules.all_understood()
     }
 
-    /// Returns whether a whole value of another release can be lost, because its type has no older form.
+    /// Returns whether release `from` can write a value that would be dropped entirely because the target has no equivalent type.
     #[must_use]
     pub fn loses_values_of(&self, from: StoreVersion) -> bool {
         let is_lost = |item: &&Item| item.role == Role::Value && matches!(item.older, Fallback::Lost(_));
@@ -179,7 +181,7 @@ impl Target {
             || MODULES.iter().any(|module| module.written_by(from) && !self.loads_module(module.name))
     }
 
-    /// Returns whether every value of this type is lost. `name` is the answer to `TYPE`.
+    /// Returns whether every value of this type would be dropped. `name` is the type name as returned by `TYPE`.
     #[must_use]
     pub fn loses_type(&self, name: &str) -> bool {
         const EVERYWHERE: [&str; 6] = ["string", "list", "set", "zset", "hash", "stream"];
@@ -192,7 +194,7 @@ impl Target {
         }
     }
 
-    /// Returns whether every item that another release writes loads unchanged.
+    /// Returns whether the target can load every item that release `from` writes, without conversion.
     #[must_use]
     pub fn loads_all_of(&self, from: StoreVersion) -> bool {
         ITEMS.iter().all(|item| item.since.has(self.level) || !item.since.has(from))

@@ -1,4 +1,4 @@
-//! Holds the templates of hashes made by `HIMPORT`, whose field names are stored apart from their values.
+//! Stores the templates of hashes created by `HIMPORT`, whose field names are saved separately from their values.
 
 use std::collections::BTreeMap;
 
@@ -10,37 +10,38 @@ use super::{
     listpack::{Entry, Listpack},
 };
 
-/// The templates of a snapshot, and the current one.
+/// The hash templates seen in a snapshot, and which one is in use.
 #[derive(Debug, Default)]
 pub struct Templates {
-    /// The templates by ID. `None` is the template that a hash brings along.
+    /// Templates by ID. The key `None` holds the inline template of the current hash.
     known: BTreeMap<Option<u64>, Template>,
     held_bytes: usize,
     current: Option<u64>,
-    /// Fields of the current template that have been written.
+    /// Number of the current template's fields written so far.
     put: usize,
 }
 
 #[derive(Debug, Default)]
 struct Template {
-    /// The names as consecutive strings of an RDB.
+    /// The field names, encoded as consecutive RDB strings.
     names: BytesMut,
-    /// The end of each name.
+    /// End offset of each name in `names`.
     ends: Vec<u32>,
 }
 
-/// Limits the growth of the output, because a small hash gets the names of all its fields.
+/// Maximum average length of a template's field names. This bounds output growth, since each converted hash repeats all of the
+/// names.
 const NAME_BYTES_AVERAGE_MAX: usize = 128;
 
 impl Templates {
-    /// Begins a template, whose fields follow.
+    /// Starts defining a template. Its fields are added with [`Self::add_field`].
     pub fn define(&mut self, id: Option<u64>) {
         let replaced = self.known.insert(id, Template::default());
         self.held_bytes -= replaced.map_or(0, |template| template.held_bytes());
         self.current = id;
     }
 
-    /// Adds a field to the last template.
+    /// Adds a field to the template being defined.
     pub fn add_field(&mut self, name: &[u8]) {
         if let Some(template) = self.known.get_mut(&self.current) {
             let before = template.held_bytes();
@@ -50,7 +51,7 @@ impl Templates {
         }
     }
 
-    /// Sets the fields of a hash that brings its template along.
+    /// Defines and selects a hash's inline template, given a listpack of field names.
     pub fn define_own(&mut self, fields: &[u8]) -> Result<(), Damage> {
         self.define(None);
         for field in Listpack::parse(fields)?.entries() {
@@ -66,7 +67,7 @@ impl Templates {
         self.held_bytes
     }
 
-    /// Begins a hash with this template.
+    /// Selects the template for the next hash.
     pub fn choose(&mut self, id: Option<u64>) -> Result<(), Damage> {
         (self.current, self.put) = (id, 0);
         let template = self.known.get(&id).ok_or(Damage("an undefined template"))?;
@@ -81,7 +82,7 @@ impl Templates {
         self.known.get(&self.current).map_or(0, |template| template.ends.len() as u64)
     }
 
-    /// Returns the name of the next field, as a string of an RDB.
+    /// Returns the name of the next field, encoded as an RDB string.
     pub fn next_field(&mut self) -> Result<&[u8], Damage> {
         let template = self.known.get(&self.current);
         let name = template.and_then(|template| template.name(self.put));
@@ -89,8 +90,8 @@ impl Templates {
         name.ok_or(Damage("more values than fields in the template"))
     }
 
-    /// Writes the HASH for a listpack of values. The first entry is the ID of the template, unless the hash
-    /// brought its own.
+    /// Writes a plain `HASH` from a listpack of values. The listpack's first entry is the template ID, which is ignored if the
+    /// hash has an inline template (`has_own`).
     pub fn put_hash(&mut self, values: &[u8], has_own: bool, out: &mut BytesMut) -> Result<(), Damage> {
         let list = Listpack::parse(values)?;
         let mut entries = list.entries();

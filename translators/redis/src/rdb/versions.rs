@@ -1,4 +1,4 @@
-//! Reads and writes the versions of RDB headers.
+//! Parses and formats RDB version headers.
 //!
 //! | version | header | written by |
 //! |---|---|---|
@@ -14,12 +14,12 @@
 //! | 80 | `VALKEY080` | Valkey 9.0, 9.1 |
 //! | 81 | `VALKEY081` | Valkey 9.2 |
 //!
-//! The version describes only the header. The release determines which items a server loads. A DUMP payload
-//! has only the number.
+//! The version number only determines whether a header is accepted; which items a server can load depends on its release. A DUMP
+//! payload contains only the number, without the magic string.
 
 use std::ops::RangeInclusive;
 
-/// The server that defines the codes of a snapshot. From Valkey 9.0 on, some codes differ from those of Redis.
+/// Which server's type and opcode numbering a snapshot uses. Since Valkey 9.0, some codes differ from those of Redis.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Codes {
     Redis,
@@ -30,7 +30,7 @@ struct Header {
     codes: Codes,
     magic: &'static str,
     digits: usize,
-    /// The versions that the table of items covers.
+    /// The RDB versions that the item table covers.
     versions: RangeInclusive<u16>,
 }
 
@@ -39,7 +39,7 @@ const HEADERS: [Header; 2] = [
     Header { codes: Codes::Valkey, magic: "VALKEY", digits: 3, versions: 80..=81 },
 ];
 
-/// The magic and the digits of the version.
+/// Size of an RDB header: the magic string plus the version digits.
 pub const HEADER_BYTES: usize = 9;
 
 /// Returns whether Segue can read an RDB or a DUMP payload of this version.
@@ -54,12 +54,12 @@ pub fn has_checksum(version: u16) -> bool {
     version >= FIRST
 }
 
-/// Returns the server that defines a version's codes, if the version can be read.
+/// Returns the code numbering that an RDB version uses, or `None` if the version is unsupported.
 pub fn codes(version: u16) -> Option<Codes> {
     HEADERS.iter().find(|header| header.versions.contains(&version)).map(|header| header.codes)
 }
 
-/// Reads the version from a header, or describes the error.
+/// Parses the version from an RDB header, or returns an error message.
 pub fn parse(header: &[u8; HEADER_BYTES]) -> Result<u16, String> {
     let form = HEADERS.iter().find_map(|form| Some((form, header.strip_prefix(form.magic.as_bytes())?)));
     let form =
@@ -83,7 +83,7 @@ pub fn write(version: u16) -> String {
     format!("{}{version:0digits$}", form.magic, digits = form.digits)
 }
 
-/// The RDB versions whose header a release accepts. Redis counts up to 79, Valkey from 80 on.
+/// The RDB versions that a release accepts. Versions up to 79 belong to Redis, and 80 and above to Valkey.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Headers {
     redis_newest: u16,
@@ -91,7 +91,7 @@ pub struct Headers {
 }
 
 impl Headers {
-    /// The first version of Valkey's own, which has a magic of its own.
+    /// The first Valkey-specific RDB version, which uses the `VALKEY` magic string.
     const VALKEY_FIRST: u16 = 80;
 
     pub const fn redis(newest: u16) -> Self {
@@ -107,7 +107,7 @@ impl Headers {
         self.valkey_newest.unwrap_or(self.redis_newest)
     }
 
-    /// Returns the server that defines the codes that the release loads.
+    /// Returns the code numbering that the release uses.
     pub fn codes(self) -> Codes {
         if self.valkey_newest.is_some() { Codes::Valkey } else { Codes::Redis }
     }

@@ -13,51 +13,51 @@ use super::{
     versions::{self, Codes},
 };
 
-/// Walks over one item after the other, by the tables in [`layout`], and passes the parts that the target
-/// loads. It can stop after any byte and continue in the next call.
+/// Parses RDB items one at a time using the tables in [`layout`], and emits the parts that the target can load. It can pause
+/// after any byte and resume on the next call.
 ///
-/// The stack is only as deep as the layouts nest, whatever the input.
+/// The stack depth is bounded by the nesting of the layouts, regardless of the input.
 #[derive(Debug)]
 pub struct Walk {
     pub target: Target,
     policy: LossPolicy,
-    /// True if the output is discarded, so that a listpack, which every release can hold in some form, need not be converted.
+    /// Whether the output is discarded. If so, listpacks aren't converted, since that conversion never causes a loss.
     pub is_check: bool,
     codes: Codes,
-    /// The snapshot ends with a checksum.
+    /// Whether the snapshot ends with a checksum.
     pub has_checksum: bool,
     pub item: &'static Item,
     pub fate: Fate,
     stack: Vec<Frame>,
-    /// The string under way.
+    /// The string currently being read.
     pub text: Option<PartialString>,
     pub state: ItemState,
     pub content: Content,
     pub templates: Templates,
-    /// The packed list of [`Self::text`] so far, or the last output of its LZF decoder.
+    /// The part of [`Self::text`] buffered so far, or the most recent output of its LZF decoder.
     pub buffer: Vec<u8>,
-    /// Memory that is used again for each packed list: for its decoded LZF, and for its ziplist.
+    /// Reusable scratch buffer for decompressing listpacks. `ziplist` is the equivalent for building ziplists.
     pub unpacked: Vec<u8>,
     pub ziplist: Vec<u8>,
     pub code: u8,
-    /// The start of the item, in bytes from the start of the snapshot.
+    /// Byte offset of the current item in the snapshot.
     start: u64,
 }
 
-/// The treatment of an item.
+/// How an RDB item is handled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fate {
     /// The item passes unchanged.
     Native,
-    /// The item passes in another form, usually an older one.
+    /// The item is converted to another encoding, usually an older one.
     Older,
     LeftOut,
 }
 
-/// The place where a call stopped.
+/// Why a call to [`Walk::run`] returned.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Reached {
-    /// The end of the input, inside an item.
+    /// The input ran out in the middle of an item.
     InputEnd,
     ItemEnd,
 }
@@ -70,21 +70,21 @@ struct Frame {
     times: u64,
 }
 
-/// The consumer that gets the entries that wait for any consumer.
+/// Name of the synthetic consumer that is given the pending entries not assigned to any consumer.
 const NACKED_CONSUMER: &[u8] = b"segue:nacked";
 
-/// The default settings of a stream: 100 s, and 100 IDs for each producer.
+/// The default for both stream idempotence settings: 100 seconds, and 100 IDs per producer.
 const IDEMPOTENCE_DEFAULT: u64 = 100;
 
 const NO_TTL: i64 = -1;
 
-/// The latest expiry of a field in Redis, in Unix ms.
+/// The latest hash field expiry time that Redis supports, in Unix ms.
 const FIELD_TTL_MAX: i64 = (1 << 46) - 1;
 
-/// Most bytes that stay in the input until more follow: a score as text.
+/// Maximum size of an incomplete token left in the input between calls. The longest token is a score in text form.
 pub const TOKEN_BYTES_MAX: usize = 254;
 
-/// The types of hashes, sorted sets, lists and sets in listpacks.
+/// The type bytes of listpack-encoded hashes, sorted sets, lists and sets.
 const LISTPACKS: [u8; 4] = [16, 17, 18, 20];
 
 impl Walk {
@@ -114,14 +114,14 @@ impl Walk {
         Deferred::new(limits.held_bytes_max)
     }
 
-    /// Sets the RDB version of the items, which must be a known one.
+    /// Sets the RDB version of the input, which must be a supported version.
     pub fn read_as(&mut self, version: u16) {
         self.codes = versions::codes(version).unwrap_or(Codes::Redis);
         self.has_checksum = versions::has_checksum(version);
     }
 
-    /// Takes the code of the next item, at `position` in the snapshot, from the front of the input. Values in
-    /// a DUMP payload have no key.
+    /// Starts a new item by consuming its code, which is at offset `position` in the snapshot. `has_key` is false for DUMP
+    /// payloads, whose values have no key.
     pub fn begin(
         &mut self,
         code: u8,
@@ -185,12 +185,12 @@ impl Walk {
         Ok(())
     }
 
-    /// Returns how many bytes of the current item were omitted, up to `position` in the snapshot.
+    /// Returns how many bytes of the current item have been dropped, up to offset `position` in the snapshot.
     pub fn left_out_bytes(&self, position: u64) -> u64 {
         if self.fate == Fate::LeftOut { position.saturating_sub(self.start) } else { 0 }
     }
 
-    /// Continues the current item.
+    /// Processes the current item until it is complete or the input runs out.
     pub fn run(&mut self, editor: &mut Editor<'_>, losses: &mut Vec<Loss>) -> Result<Reached, FaultKind> {
         loop {
             if self.text.is_some() && !self.run_text(editor, losses)? {
@@ -213,7 +213,7 @@ impl Walk {
         Ok(Reached::ItemEnd)
     }
 
-    /// Does one step. Returns false if the input is too short for it.
+    /// Executes one layout step. Returns false if more input is needed.
     fn step(
         &mut self,
         step: Step,
@@ -326,7 +326,7 @@ impl Walk {
         }
     }
 
-    /// Records a number that has just been taken from the input.
+    /// Updates the item state for a number that has just been read, and decides the item's fate if it depends on that number.
     fn notice(
         &mut self,
         kind: FieldKind,
@@ -406,7 +406,7 @@ impl Walk {
         Ok(())
     }
 
-    /// Writes a part that only the other form has.
+    /// Writes a field that exists only in the converted encoding.
     fn put_field(
         &mut self,
         own: TargetField,
@@ -447,8 +447,8 @@ impl Walk {
         Ok(())
     }
 
-    /// Gives the entries that wait for any consumer to a consumer of Segue's, for releases without such
-    /// entries.
+    /// Assigns a stream group's unowned pending entries to a synthetic consumer, for releases that require every entry to have
+    /// one.
     fn assign_nacked(
         &mut self,
         ids: u64,
@@ -478,7 +478,7 @@ impl Walk {
         if self.state.lost { Ok(()) } else { self.lose(self.state.field_ttl_loss(self.item), losses) }
     }
 
-    /// Reports the data of a module that is being omitted, once it is more than zeros.
+    /// Reports the loss of the module data being dropped, once it is known to contain more than zeros.
     fn lose_module_data(&mut self, losses: &mut Vec<Loss>) -> Result<(), FaultKind> {
         let Some(module) = self.state.zeros_of.take() else { return Ok(()) };
         self.lose(self.state.module_loss(self.item, &module), losses)
@@ -544,7 +544,8 @@ impl Walk {
         FaultKind::Malformed { what: "RDB", detail }
     }
 
-    /// Names the key if it was captured. The keys of values that pass unchanged are not.
+    /// Formats the current key for an error message, if it was captured. Keys of values that pass through unchanged aren't
+    /// captured.
     fn of_key(&self) -> String {
         const SHOWN_BYTES_MAX: usize = 64;
         let key = &self.state.text;

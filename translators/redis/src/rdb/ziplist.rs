@@ -20,22 +20,22 @@ pub const END: u8 = 0xff;
 const TOO_LARGE: Damage = Damage("ziplist: larger than 4 GiB");
 const NO_ROOM: Damage = Damage("ziplist: more entries than announced");
 
-/// The largest frame of an entry: the length of the previous entry, and the encoding or an integer.
+/// Maximum overhead of an entry: the previous entry's length, plus the encoding header or an integer value.
 const FRAME_BYTES_MAX: usize = 5 + 9;
 
-/// Builds a ziplist. Everything is inlined, so that its fields stay in the processor's registers.
+/// Builds a ziplist. All methods are inlined so that the fields can stay in CPU registers.
 #[derive(Debug)]
 pub struct Writer<'a> {
-    /// The first `len` bytes are the ziplist so far.
+    /// The output buffer, whose first `len` bytes are the ziplist so far.
     bytes: &'a mut [u8],
     len: usize,
-    /// The start of the last entry.
+    /// Offset of the last entry.
     last: usize,
     count: u64,
 }
 
 impl<'a> Writer<'a> {
-    /// Begins a ziplist in this memory, for entries that take `packed_bytes` in a listpack.
+    /// Starts a ziplist in `memory`, sized for entries that occupy `packed_bytes` in a listpack.
     #[inline(always)]
     pub fn new(memory: &'a mut Vec<u8>, packed_bytes: usize) -> Self {
         // The entries that grow most are the integers from 13 to 127, from two bytes to three.
@@ -46,8 +46,8 @@ impl<'a> Writer<'a> {
         Self { bytes: memory, len: HEAD_BYTES, last: HEAD_BYTES, count: 0 }
     }
 
-    /// Takes the short texts that the entries begin with. They have the same size in both forms, so they are copied at once, and only
-    /// the two bytes between them are written anew. The ziplist must be empty.
+    /// Consumes the leading run of short strings from `entries`. They have the same size in a listpack and a ziplist, so they are
+    /// copied in bulk and only the two framing bytes between them are rewritten. The ziplist must be empty.
     #[inline(always)]
     pub fn begin_with_shorts(&mut self, entries: &mut Entries<'_>) -> Result<(), Damage> {
         let packed = entries.bytes();
@@ -118,7 +118,7 @@ impl<'a> Writer<'a> {
         Ok(bytes)
     }
 
-    /// Writes the length of the previous entry, and returns the room behind it.
+    /// Starts an entry by writing the previous entry's length, and returns the space after it.
     #[inline(always)]
     fn begin_entry<const BYTES: usize>(&mut self) -> Result<&mut [u8; BYTES], Damage> {
         let before = self.len - self.last;
@@ -138,7 +138,7 @@ impl<'a> Writer<'a> {
     }
 }
 
-/// Returns the bytes before and after the only entry of a ziplist, a text of `len` bytes.
+/// Returns the prefix and suffix that wrap a string of `len` bytes in a one-entry ziplist.
 pub fn around_single(len: u64) -> Result<(Vec<u8>, [u8; 1]), Damage> {
     let (head, size) = text_head(len)?;
     let total = u32::try_from(len).ok().and_then(|len| len.checked_add(HEAD_BYTES as u32 + 2 + size as u32));
@@ -154,7 +154,7 @@ fn list_head(total: u32, last: u32, count: u16) -> [u8; HEAD_BYTES] {
     [a, b, c, d, e, f, g, h, i, j]
 }
 
-/// Returns the encoding before a text, and its size.
+/// Returns the encoding header for a string of `len` bytes, and the header's size.
 fn text_head(len: u64) -> Result<([u8; 5], usize), Damage> {
     let len = u32::try_from(len).map_err(|_| TOO_LARGE)?;
     let [a, b, c, d] = len.to_be_bytes();
@@ -170,7 +170,7 @@ pub(super) mod tests {
     use super::*;
     use crate::rdb::listpack::tests::INTEGERS;
 
-    /// Reads the entries of a ziplist as texts. Checks the header and every length of a previous entry.
+    /// Reads the entries of a ziplist as strings, verifying the header and each previous-entry length.
     pub fn read(blob: &[u8]) -> Vec<Vec<u8>> {
         let le = |at: usize, size: usize| {
             let mut bytes = [0; 8];

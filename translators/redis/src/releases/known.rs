@@ -1,4 +1,4 @@
-//! Lists the releases by name, with their measured headers.
+//! The table of known releases and the RDB versions that each was measured to accept.
 
 use std::sync::LazyLock;
 
@@ -10,14 +10,14 @@ use crate::rdb::Headers;
 /// A minor release.
 pub struct ReleaseEntry {
     level: StoreVersion,
-    /// `None` if the release could not be measured. It then counts as the next newer one of its server where
-    /// it sends, and as the next older one where it receives.
+    /// The RDB versions accepted, or `None` if the release could not be measured. An unmeasured release is treated as the next
+    /// newer one when sending, and as the next older one when receiving.
     headers: Option<Headers>,
-    /// Patch releases differ on the wire.
+    /// Whether patch releases differ in their wire format.
     pub patches_differ: bool,
 }
 
-/// Every release, from the oldest to the newest of each server.
+/// All known releases, grouped by server and ordered from oldest to newest.
 const KNOWN: &[ReleaseEntry] = &[
     known(StoreKind::Redis, 5, 0, Some(Headers::redis(9))),
     known(StoreKind::Redis, 6, 0, Some(Headers::redis(9))),
@@ -55,17 +55,17 @@ pub static RELEASES: LazyLock<Vec<Release>> = LazyLock::new(|| {
     KNOWN.iter().map(|known| name(known.level)).collect()
 });
 
-/// The properties by which a release is treated as a sender or as a receiver.
+/// The effective version and RDB headers assumed for a release when it acts as a sender or receiver.
 #[derive(Clone, Copy, Debug)]
 pub struct Measured {
     pub level: StoreVersion,
     pub headers: Headers,
-    /// The release is newer than all measured ones of its server, so it may send what no table lists.
+    /// Whether the release is newer than every measured release of its server, and so may send things that the tables don't list.
     pub is_beyond: bool,
 }
 
-/// Returns the properties of a sender: those of the highest version that its name can mean. A release that was not
-/// measured counts as the next newer one of its server. Beyond the newest, it keeps its own number.
+/// Returns the properties to assume for a sender, using the highest version that its name could mean. An unmeasured release is
+/// treated as the next newer measured one, or keeps its own version number if there is none.
 pub fn sender(release: &Release) -> Option<Measured> {
     let own = StoreVersion { patch: 0, ..level(release)? };
     if let Some(newer) = measured(own.line).find(|known| known.level.descends_from(own)) {
@@ -75,20 +75,20 @@ pub fn sender(release: &Release) -> Option<Measured> {
     Some(Measured { level: own, headers, is_beyond: true })
 }
 
-/// Returns the properties of a receiver: those of the lowest version that its name can mean. A release that was not
-/// measured counts as the next older one of its server, and a fork older than all others as the Redis that it forked.
+/// Returns the properties to assume for a receiver, using the lowest version that its name could mean. An unmeasured release is
+/// treated as the next older measured one or, for an early fork release, as the Redis version that it was forked from.
 pub fn receiver(release: &Release) -> Option<Measured> {
     older(release)?.read_as(release, 0)
 }
 
-/// Returns the known release that a release counts as when it receives, if it is not known itself.
+/// Returns the known release that stands in for an unknown receiver, or `None` if the release is known.
 pub fn stand_in(release: &Release) -> Option<Release> {
     let StoreVersion { line, major, minor, .. } = older(release).filter(|_| find(release).is_none())?.level;
     Some(Release::new(line.store(), major, minor, None))
 }
 
-/// Returns the release as which the bytes of a sender are read: the next newer known one where the tables lack its own,
-/// and its own beyond the newest; `None` if the server is unknown.
+/// Returns the release used to interpret a sender's traffic: the next newer measured release if its own wasn't measured, or its
+/// own if it is newer than all of them. Returns `None` for an unknown server.
 pub fn read_as(release: &Release) -> Option<Release> {
     let StoreVersion { line, major, minor, .. } = sender(release)?.level;
     Some(Release::new(line.store(), major, minor, None))
@@ -106,7 +106,7 @@ fn measured(line: StoreKind) -> impl DoubleEndedIterator<Item = &'static Release
     KNOWN.iter().filter(move |known| known.level.line == line && known.headers.is_some())
 }
 
-/// Returns the lowest version that a name can mean; `None` if the server is unknown.
+/// Returns the lowest version that a release name could mean, or `None` for an unknown server.
 pub fn level(release: &Release) -> Option<StoreVersion> {
     let line = StoreKind::ALL.into_iter().find(|line| line.store() == release.store())?;
     let unknown = StoreVersion { line, major: release.major(), minor: release.minor(), patch: 0 };
@@ -127,7 +127,8 @@ impl ReleaseEntry {
         Some(Measured { level: self.level_of(release, any_patch), headers: self.headers?, is_beyond: false })
     }
 
-    /// Returns the version of a release. `any_patch` is used if the name has no patch of this release.
+    /// Returns the version to use for `release`. If patch levels matter and `release` doesn't specify one for this entry,
+    /// `any_patch` is used.
     fn level_of(&self, release: &Release, any_patch: u16) -> StoreVersion {
         let named = release.patch().filter(|_| self.is(release));
         let patch = if self.patches_differ { named.unwrap_or(any_patch) } else { 0 };

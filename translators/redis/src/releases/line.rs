@@ -1,4 +1,4 @@
-/// A server with its own version numbers. Redict and Valkey are forks of Redis [`FORKED`].
+/// A server product with its own version numbering. Redict and Valkey are forks of Redis [`FORKED`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum StoreKind {
     Redis,
@@ -9,7 +9,7 @@ pub enum StoreKind {
 impl StoreKind {
     pub const ALL: [Self; 3] = [Self::Redis, Self::Redict, Self::Valkey];
 
-    /// Returns the server's name, as in the name of a release.
+    /// Returns the server's name as it appears in release names.
     #[must_use]
     pub const fn store(self) -> &'static str {
         match self {
@@ -23,13 +23,13 @@ impl StoreKind {
 /// A version as (major, minor, patch).
 pub type Number = (u16, u16, u16);
 
-/// The version at which Redict and Valkey forked: Redis 7.2.4, whose protocol is that of every 7.2.
+/// The version from which Redict and Valkey were forked: Redis 7.2.4, which has the same protocol as every 7.2 release.
 pub const FORKED: Number = (7, 2, 0);
 
-/// A version of one of the servers. Redis, Redict and Valkey have no common order after the forks.
+/// A version of Redis, Redict or Valkey. Versions of different servers aren't comparable after the fork point.
 ///
-/// [`super::Since`] indicates which features a version has. The patch counts only where a patch release changed
-/// the wire.
+/// [`super::Since`] records which features a version has. The patch number matters only if a patch release changed the wire
+/// format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct StoreVersion {
     pub line: StoreKind,
@@ -44,7 +44,7 @@ impl StoreVersion {
         (self.major, self.minor, self.patch)
     }
 
-    /// Returns whether this is the other version or a successor of it.
+    /// Returns whether this version is `other` or one of its successors, including across a fork.
     #[must_use]
     pub fn descends_from(self, other: Self) -> bool {
         if self.line == other.line {

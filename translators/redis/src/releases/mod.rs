@@ -1,14 +1,14 @@
-//! Defines the releases that this translator knows, and the verdict on each pair.
+//! The releases that this translator supports, and the verdict for each pair.
 //!
 //! The tables were measured on real servers; `docs/rules.md` lists what is translated.
 //!
-//! | module | holds |
+//! | module | contents |
 //! |---|---|
-//! | this one | release names, as servers report them and operators write them |
+//! | `releases` | release names, as servers report them and operators write them |
 //! | `line` | the servers and their versions |
 //! | [`since`] | the first release of each server with a feature |
-//! | `known` | the releases by name |
-//! | [`settings`] | the options that only some releases know |
+//! | `known` | the table of known releases |
+//! | [`settings`] | config options that only some releases support |
 //! | `pair` | pairs of releases, and their verdict |
 //!
 //! # Adding a release
@@ -29,8 +29,8 @@
 //!
 //! # Adding a fork
 //!
-//! Add it to `StoreKind` in `line.rs`, to `Since`, to `functions.rs`, and to each later feature that it adopted. A fork of another
-//! Redis than `FORKED` needs its own fork point. Outside this crate, it goes into `info.rs` and `node/builds.rs` of the Redis
+//! Add it to `StoreKind` in `line.rs`, to `Since`, to `functions.rs`, and to each later feature that it adopted. A fork of a Redis
+//! other than `FORKED` needs its own fork point. Outside this crate, it goes into `info.rs` and `node/builds.rs` of the Redis
 //! family, and into `Family` in the lab. Then review each place that tests for Valkey or Redis by name: the handshake, the bus,
 //! modules, `slots_stay`, `can_pause_writes_only` and `binds_before_protecting`.
 
@@ -52,7 +52,7 @@ pub use self::{
 #[doc(hidden)]
 pub use crate::legacy::releases::*;
 
-/// Returns the release of a running server from its own version (`8.0.6`).
+/// Maps a running server's version string (`8.0.6`) to a release.
 pub fn recognize(store: &str, version: &str) -> Option<Release> {
     let mut numbers = version.split('.').map(str::parse::<u16>);
     let (Some(Ok(major)), Some(Ok(minor))) = (numbers.next(), numbers.next()) else {
@@ -66,13 +66,13 @@ pub fn recognize(store: &str, version: &str) -> Option<Release> {
     }
 }
 
-/// Returns whether the tables have this release.
+/// Returns whether this release is in the table of known releases.
 pub fn is_known(release: &Release) -> bool {
     known::find(release).is_some()
 }
 
-/// Returns the more conservative of two releases: the one from which the other descends. There is none if a
-/// server is unknown, or if they are on different forks.
+/// Returns the older of two releases, meaning the one that the other descends from. Returns `None` if either server is unknown or
+/// they are on different forks.
 pub fn older<'a>(a: &'a Release, b: &'a Release) -> Option<&'a Release> {
     let (level_a, level_b) = (known::level(a)?, known::level(b)?);
     if level_b.descends_from(level_a) { Some(a) } else { level_a.descends_from(level_b).then_some(b) }

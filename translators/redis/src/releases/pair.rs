@@ -7,15 +7,15 @@ use super::{
 };
 use crate::{configuration::Configuration, modules::MasterModules, rdb, rules};
 
-/// An ordered pair of known releases. A name that can mean several versions counts as the highest for the
-/// sender, and as the lowest for the receiver.
+/// A sender release and a receiver release. If a name could mean several versions, the highest is assumed for the sender and the
+/// lowest for the receiver.
 #[derive(Clone, Debug)]
 pub struct Pair {
     pub from: StoreVersion,
     pub to: StoreVersion,
     pub to_release: Release,
     pub rdb: rdb::Target,
-    /// The sender is newer than the tables, and the receiver need not understand everything that they lack.
+    /// Whether the sender is newer than any known release, and so may send unlisted forms that the receiver doesn't understand.
     pub sends_unlisted: bool,
 }
 
@@ -29,22 +29,20 @@ impl Pair {
         Some(Self { from: sender.level, to: receiver.level, to_release: to.clone(), rdb, sends_unlisted })
     }
 
-    /// Returns the sender's release, if it is newer than the tables.
+    /// Returns the sender's release if it is newer than any known release.
     pub fn newer_sender(&self) -> Option<Release> {
         let release = Release::new(self.from.line.store(), self.from.major, self.from.minor, None);
         known::sender(&release).is_some_and(|sender| sender.is_beyond).then_some(release)
     }
 
-    /// Adds what the two servers report about their configuration. `is_same` indicates whether their releases
-    /// make no difference.
+    /// Applies the capabilities reported by the two servers. `is_same` is true if their releases alone would need no translation.
     pub fn with_capabilities(mut self, master: &Capabilities, replica: &Capabilities, is_same: bool) -> Self {
         self.rdb.configuration = Configuration::compare((self.from, master), (self.to, replica), is_same);
         self
     }
 }
 
-/// Returns the verdict on a link from a master to a replica, based on the tables of what each release sends
-/// and understands.
+/// Returns the verdict for a link from a master to a replica, based on the tables of what each release sends and understands.
 pub fn verdict(from: &Release, to: &Release) -> Verdict {
     if understands_unlisted(from, to) {
         return Verdict::Same;
@@ -63,7 +61,8 @@ pub fn verdict(from: &Release, to: &Release) -> Verdict {
     }
 }
 
-/// Returns whether a release loads every snapshot that another one writes, even if it doesn't know all of its commands.
+/// Returns whether `reader` can load every snapshot that `writer` produces, even if it doesn't support all of the writer's
+/// commands.
 pub fn reads_snapshots(writer: &Release, reader: &Release) -> bool {
     let loads = |(sender, pair): (Measured, Pair)| {
         !pair.sends_unlisted && pair.rdb.accepts(sender.headers.written()) && pair.rdb.loads_all_of(pair.from)
@@ -72,21 +71,21 @@ pub fn reads_snapshots(writer: &Release, reader: &Release) -> bool {
         || known::sender(writer).zip(Pair::new(writer, reader)).is_some_and(loads)
 }
 
-/// Returns the target for a file or snapshot for a known release, whatever release wrote it.
+/// Returns the conversion target for a snapshot or file from any source release, or `None` if `to` isn't a known release.
 pub fn rdb_target(to: &Release) -> Option<rdb::Target> {
     known::find(to).and_then(|_| payload_target(to))
 }
 
-/// Returns the target for a value that a server of this release is to restore, whatever release wrote it.
+/// Returns the conversion target for a DUMP payload from any source release that a server running `to` will restore.
 pub fn payload_target(to: &Release) -> Option<rdb::Target> {
     Some(target(to, known::receiver(to)?, None))
 }
 
-/// Releases that answer with an error if they get a value of a module that they lack. Older ones exit.
+/// Releases that reply with an error when asked to restore a value of a missing module. Older releases exit instead.
 const REFUSES_MODULE_VALUES: Since = common(6, 2);
 
-/// Returns the modules whose values a server understands that is to restore them. The capabilities are those of the
-/// `source` and those of the server. `is_same` indicates whether their releases make no difference.
+/// Determines which module values the target server can restore. `sent` and `loaded` are the capabilities of the source and the
+/// target. `is_same` is true if their releases alone would need no translation.
 pub fn payload_modules(
     source: Option<&Release>,
     target: &rdb::Target,
@@ -106,15 +105,15 @@ fn target(release: &Release, receiver: Measured, from: Option<StoreVersion>) -> 
     rdb::Target::new(release.clone(), receiver.level, receiver.headers, from)
 }
 
-/// Returns whether a receiver understands everything that a sender can send, listed in the tables or not: it has the
-/// same release, or a newer one of a server whose sender the tables lack.
+/// Returns whether the receiver understands everything that the sender can send, even forms not in the tables. That holds if both
+/// run the same release, or if the sender is newer than any known release and the receiver is at least as new.
 fn understands_unlisted(from: &Release, to: &Release) -> bool {
     let sender = known::sender(from).filter(|sender| sender.is_beyond);
     let is_newer = |sender: Measured| known::level(to).is_some_and(|to| to.descends_from(sender.level));
     is_one(from, to) || sender.is_some_and(is_newer)
 }
 
-/// Returns whether both names mean the same version, including a patch that matters.
+/// Returns whether two release names denote the same version, including the patch level where it matters.
 fn is_one(from: &Release, to: &Release) -> bool {
     match (known::find(from), known::find(to)) {
         (Some(known), Some(other)) => {

@@ -1,9 +1,9 @@
-//! Lists the options that only some releases know in their configuration file.
+//! Lists the config file options that only some releases support.
 //!
-//! A server that finds an unknown option doesn't start, and `CONFIG REWRITE` writes those of its own release. The table is
-//! what `CONFIG GET *` gives on real servers; `upgrade::files` in `tests/matrix` compares them again. Where a release between two
-//! measured ones may have brought an option, the earlier one counts, so that no file is called unreadable that isn't. Options
-//! that all releases know, and those of modules, are not listed.
+//! A server refuses to start if its config has an unknown option, and `CONFIG REWRITE` writes options specific to the running
+//! release. The table comes from running `CONFIG GET *` on real servers, and `upgrade::files` in `tests/matrix` rechecks it. If
+//! an option may have been introduced between two measured releases, the earliest candidate is assumed, so that a readable file
+//! is never rejected. Module options and options common to all releases are not listed.
 
 use segue_core::{Release, UnknownSetting};
 
@@ -90,14 +90,14 @@ const OPTIONS: &[(Since, &str)] = &[
     (since::valkey(9, 1), "cluster-config-save-behavior tls-auto-reload-interval"),
 ];
 
-/// Parts of a user's rights, by their first characters.
+/// ACL rules that only some releases support, identified by prefix.
 const USER_RULES: &[(Since, &str)] = &[
     (since::common(6, 2), "sanitize-payload skip-sanitize-payload allchannels resetchannels &"),
     (since::common(7, 0), "% ( clearselectors"),
     (since::valkey(9, 1), "alldbs resetdbs db="),
 ];
 
-/// Options that follow the word `sentinel` in a Sentinel's file.
+/// Version-specific options that follow the `sentinel` keyword in a Sentinel config file.
 const SENTINEL_OPTIONS: &[(Since, &str)] = &[
     (since::common(6, 0), "auth-user"),
     (since::common(6, 2), "announce-hostnames resolve-hostnames sentinel-pass sentinel-user"),
@@ -105,7 +105,8 @@ const SENTINEL_OPTIONS: &[(Since, &str)] = &[
     (since::valkey(8, 0), "primary-reboot-down-after-period"),
 ];
 
-/// Fields after the address in `nodes.conf`. A release calls the file corrupt if it finds any other.
+/// Auxiliary fields after the address in `nodes.conf`. A server rejects the file as corrupt if it has a field that the release
+/// doesn't support.
 const NODE_FIELDS: &[(Since, &str)] = &[
     (since::common(7, 2), "shard-id nodename tcp-port tls-port"),
     (since::valkey(8, 0), "client-ipv4 client-ipv6"),
@@ -113,7 +114,7 @@ const NODE_FIELDS: &[(Since, &str)] = &[
     (since::valkey(9, 1), "availability-zone"),
 ];
 
-/// Parts of option names, each with the spelling that every release since 5.0 accepts in its place.
+/// Substrings of option names, each paired with an equivalent spelling that every release since 5.0 accepts.
 const ALIASES: &[(&str, &str)] = &[
     ("slave", "replica"),
     ("primary", "master"),
@@ -127,18 +128,18 @@ const ALIASES: &[(&str, &str)] = &[
     ("commandlog-slow-execution-max-len", "slowlog-max-len"),
 ];
 
-/// Returns the name by which the most releases know an option.
+/// Returns the spelling of an option that the most releases accept.
 #[must_use]
 pub fn portable_name(option: &str) -> String {
     ALIASES.iter().fold(option.to_ascii_lowercase(), |name, (alias, portable)| name.replace(alias, portable))
 }
 
-/// Returns when a table's entry was introduced, or `None` if it isn't listed.
+/// Returns the releases that support the first table entry matching `is_it`, or `None` if nothing matches.
 fn introduced(table: &[(Since, &str)], is_it: impl Fn(&str) -> bool) -> Option<Since> {
     table.iter().find(|(_, names)| names.split_ascii_whitespace().any(&is_it)).map(|(since, _)| *since)
 }
 
-/// Returns whether a release is known to refuse this option, which is in lower case.
+/// Returns whether a release is known to reject this option. `option` must be lowercase.
 #[must_use]
 pub fn lacks_option(level: StoreVersion, option: &str) -> bool {
     let since =
@@ -156,18 +157,19 @@ pub fn lacks_user_rule(level: StoreVersion, rule: &str) -> bool {
     introduced(USER_RULES, |start| rule.starts_with(start)).is_some_and(|since| !since.has(level))
 }
 
-/// Returns whether a release is known to read this field of `nodes.conf`. The nodes send each other all of them again.
+/// Returns whether a release is known to support this `nodes.conf` field. Removing such a field is safe, because nodes exchange
+/// all of them again.
 #[must_use]
 pub fn reads_node_field(level: StoreVersion, field: &str) -> bool {
     introduced(NODE_FIELDS, |it| it == field).is_some_and(|since| since.has(level))
 }
 
-/// Returns the options of the table, each with the releases that know it.
+/// Returns all version-specific options, each with the releases that support it.
 pub fn options() -> impl Iterator<Item = (&'static str, Since)> {
     OPTIONS.iter().flat_map(|(since, names)| names.split_ascii_whitespace().map(|name| (name, *since)))
 }
 
-/// Returns the first line of a configuration or ACL file that a release is known not to read.
+/// Returns the first line of a config or ACL file that the given release is known not to support.
 pub fn unknown_setting(text: &str, release: &Release) -> Option<UnknownSetting> {
     let level = known::level(release)?;
     text.lines().enumerate().find_map(|(index, line)| {

@@ -1,5 +1,4 @@
-//! Records the first release of each server with a feature: a command, one of its forms, a type of the
-//! snapshot.
+//! Records the release in which each server introduced a feature, such as a command, a command option or an RDB type.
 //!
 //! ```
 //! use segue_redis::releases::since;
@@ -11,7 +10,7 @@ use std::fmt;
 
 use super::line::{FORKED, Number, StoreKind, StoreVersion};
 
-/// The first release of each server with a feature. All later releases of that server have it too.
+/// The release in which each server introduced a feature. All later releases of that server have it too.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Since {
     redis: Option<Number>,
@@ -19,14 +18,14 @@ pub struct Since {
     valkey: Option<Number>,
 }
 
-/// Returns a feature that Redis had before the forks, so that all releases of the forks have it.
+/// Describes a feature that Redis introduced before the forks, so that every Redict and Valkey release has it too.
 #[must_use]
 pub const fn common(major: u16, minor: u16) -> Since {
     assert!(major < FORKED.0 || (major == FORKED.0 && minor <= FORKED.1), "newer than the forks");
     Since { redict: Some(FORKED), valkey: Some(FORKED), ..redis(major, minor) }
 }
 
-/// Returns a feature of every release.
+/// Describes a feature that every release has.
 #[must_use]
 pub const fn first() -> Since {
     common(0, 0)
@@ -37,7 +36,7 @@ pub const fn redis(major: u16, minor: u16) -> Since {
     redis_patch(major, minor, 0)
 }
 
-/// Returns a feature that came with a patch release of Redis.
+/// Describes a feature introduced in a Redis patch release.
 #[must_use]
 pub const fn redis_patch(major: u16, minor: u16, patch: u16) -> Since {
     Since { redis: Some((major, minor, patch)), ..never() }
@@ -48,20 +47,20 @@ pub const fn valkey(major: u16, minor: u16) -> Since {
     never().valkey(major, minor)
 }
 
-/// Returns a feature that no release has.
+/// Describes a feature that no release has.
 #[must_use]
 pub const fn never() -> Since {
     Since { redis: None, redict: None, valkey: None }
 }
 
 impl Since {
-    /// Adds Redict, from this release on.
+    /// Marks the feature as available in Redict from this release on.
     #[must_use]
     pub const fn redict(self, major: u16, minor: u16) -> Self {
         Self { redict: Some((major, minor, 0)), ..self }
     }
 
-    /// Adds Valkey, from this release on.
+    /// Marks the feature as available in Valkey from this release on.
     #[must_use]
     pub const fn valkey(self, major: u16, minor: u16) -> Self {
         Self { valkey: Some((major, minor, 0)), ..self }
@@ -90,7 +89,7 @@ impl Since {
     }
 }
 
-/// Formats the releases for a person: `6.2` includes the forks; `8.0, Valkey 9.0` excludes Redict.
+/// Formats the releases for display: `6.2` implies the forks, while `8.0, Valkey 9.0` excludes Redict.
 impl fmt::Display for Since {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let inherited = self.redis.is_some_and(|first| first <= FORKED);

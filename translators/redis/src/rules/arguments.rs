@@ -1,4 +1,4 @@
-//! Splits commands with more arguments than older releases accept. Such a release ends the link at them.
+//! Splits commands that have more arguments than older releases accept, which would otherwise close the link.
 
 use super::commands;
 use crate::{
@@ -6,19 +6,19 @@ use crate::{
     resp::Command,
 };
 
-/// Most arguments of a command, including its name, that releases before [`ANY_COUNT`] accept.
+/// Maximum number of arguments, including the command name, accepted by releases before [`ANY_COUNT`].
 pub const ARGUMENTS_MAX: u64 = 1 << 20;
 const ANY_COUNT: Since = common(7, 0);
 
-/// Most arguments of a part. Rules can still replace it by a longer command.
+/// Maximum number of arguments in each split command, leaving room for other rules to lengthen it.
 const PART_ARGUMENTS_MAX: usize = 1 << 19;
 
-/// The arguments at the end of a command that can come one by one, such as the members of `SADD`.
+/// Describes a command's trailing list of elements that can be spread over several commands, such as the members of `SADD`.
 #[derive(Clone, Copy)]
 pub struct Elements {
-    /// Returns the place of the first element.
+    /// Returns the argument index of the first element.
     pub start: fn(&Command) -> usize,
-    /// The number of arguments of each element.
+    /// Number of arguments per element.
     pub size: usize,
 }
 
@@ -27,7 +27,7 @@ pub fn accepts(to: StoreVersion, arguments: u64) -> bool {
     arguments <= ARGUMENTS_MAX || ANY_COUNT.has(to)
 }
 
-/// Returns commands that have the same effect together; `None` if the elements of the command can't come one by one.
+/// Splits a command into several with the same combined effect. Returns `None` if the command can't be split.
 pub fn split(command: &Command) -> Option<Vec<Command>> {
     let Elements { start, size } = commands::find(command.first()?)?.elements?;
     let (begin, elements) = command.split_at_checked(start(command))?;

@@ -1,4 +1,4 @@
-//! The commands for bitmaps.
+//! Specs and rewrite rules for bitmap commands.
 
 use bytes::Bytes;
 
@@ -58,8 +58,8 @@ fn is_newer(bitop: &Command, _: &Pair) -> bool {
     matches!(&*word(bitop, 1), b"DIFF" | b"DIFF1" | b"ANDOR" | b"ONE")
 }
 
-/// X is the first source, Y the others. The plain operations collect their result in the destination, so it
-/// must not be X.
+/// Rewrites `BITOP DIFF`, `DIFF1`, `ANDOR` and `ONE` as a sequence of older operations. These accumulate their result in the
+/// destination, so a script is used instead if the destination is also the first source.
 fn bitop(bitop: &Command, to: &mut Rewriting<'_>) {
     let [_, _, destination, sources @ ..] = bitop.as_slice() else { return };
     let Some((first, others)) = sources.split_first() else { return };
@@ -96,14 +96,15 @@ fn bitop(bitop: &Command, to: &mut Rewriting<'_>) {
     }
 }
 
-/// Rewrites the `BITOP` of a master that stores the result as a bitmap.
+/// Rewrites `BITROAROP`, the variant of `BITOP` that stores its result as a roaring bitmap, to a plain `BITOP`.
 fn bitroarop(bitroarop: &Command, to: &mut Rewriting<'_>) {
     let mut bitop = command(["BITOP".into()]);
     bitop.extend(bitroarop.iter().skip(1).cloned());
     to.emit(bitop);
 }
 
-/// Rewrites the conversion of a string to a bitmap, which a replica without bitmaps keeps as a string.
+/// Rewrites `BITCONVERT` for a replica without the bitmap type, which keeps the value as a string. The empty `APPEND` only
+/// creates the key if it is missing.
 fn bitconvert(bitconvert: &Command, to: &mut Rewriting<'_>) {
     let Some(key) = bitconvert.get(1) else { return };
     to.emit(command(["APPEND".into(), key.into(), "".into()]));

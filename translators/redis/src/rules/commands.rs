@@ -1,7 +1,7 @@
-//! Joins the tables of the families: all commands that a master sends to its replicas.
+//! Combines the per-family tables into one table of all commands that a master sends to its replicas.
 //!
-//! Other commands are never passed on, because an older replica would skip them silently. Sources:
-//! `COMMAND DOCS` of the servers, and the commands that they were observed to send.
+//! Unlisted commands are never forwarded, because an older replica would silently skip them. Sources: the servers' `COMMAND
+//! DOCS`, and the commands that they were observed to send.
 
 use std::{collections::HashMap, sync::LazyLock};
 
@@ -31,17 +31,17 @@ pub(crate) const FAMILIES: &[&[Spec]] = &[
 static BY_NAME: LazyLock<HashMap<&[u8], &Spec>> =
     LazyLock::new(|| all().map(|spec| (spec.name.as_bytes(), spec)).collect());
 
-/// Returns every command, in the order of the tables.
+/// Returns every command, in table order.
 pub fn all() -> impl Iterator<Item = &'static Spec> {
     FAMILIES.iter().copied().flatten()
 }
 
-/// Returns every rule, in the order of the tables.
+/// Returns every rule, in table order.
 pub fn rules() -> impl Iterator<Item = &'static Rule> {
     all().flat_map(|spec| spec.rules)
 }
 
-/// Returns the command with this original name, in any letter case.
+/// Looks up a command by its original name, ignoring case.
 pub fn find(name: &[u8]) -> Option<&'static Spec> {
     by_name(&BY_NAME, name).copied()
 }

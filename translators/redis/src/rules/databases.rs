@@ -1,7 +1,6 @@
 //! Rewrites the command stream for a replica that has fewer databases than its master.
 //!
-//! A replica that can't select a database stays in the one before, where the next commands would change the
-//! wrong keys.
+//! When a `SELECT` fails, the replica stays in its previous database, so the following commands would modify the wrong keys.
 
 use bytes::Bytes;
 
@@ -9,15 +8,15 @@ use super::{Lost, Rewritten, Rules, command, commands, eval, find_word, scripts}
 use crate::resp::{self, Command};
 use segue_core::Grade;
 
-/// The loss of content in a database that the replica lacks. The rule has the same name.
+/// The loss kind, and rule name, for content in a database that the replica lacks.
 pub const DATABASE: &str = "database";
 
-/// Commands that name another database than the selected one.
+/// Commands that can refer to a database other than the selected one.
 const NAME_A_DATABASE: [&str; 3] = ["COPY", "MOVE", "SWAPDB"];
 
 impl Rules {
-    /// Returns whether the databases of the replica can matter to this command. `left_out` indicates whether it
-    /// lacks the selected one.
+    /// Returns whether this command could be affected by the replica having fewer databases. `left_out` is true if the replica
+    /// lacks the selected database.
     pub fn needs_database(&self, name: &[u8], left_out: bool) -> bool {
         self.pair.rdb.configuration.databases.is_some() && (left_out || names_a_database(name))
     }
@@ -27,7 +26,7 @@ impl Rules {
         db.is_some_and(|db| self.pair.rdb.configuration.lacks_database(db))
     }
 
-    /// Rewrites a command that concerns a database that the replica lacks; `None` if it concerns none.
+    /// Rewrites a command that involves a database that the replica lacks. Returns `None` for any other command.
     pub fn rewrite_for_databases(&self, original: &Command, left_out: bool) -> Option<Rewritten> {
         let name = original.first()?;
         if !self.needs_database(name, left_out) {
@@ -74,7 +73,7 @@ impl Rules {
     }
 }
 
-/// Returns the number of a database from an argument.
+/// Parses a command argument as a database number.
 pub fn number(db: &[u8]) -> Option<u64> {
     resp::integer(db).and_then(|db| u64::try_from(db).ok())
 }

@@ -1,4 +1,4 @@
-//! The commands for function libraries.
+//! Specs and rewrite rules for function library commands.
 
 use bytes::Bytes;
 
@@ -70,7 +70,7 @@ fn function(function: &Command, to: &mut Rewriting<'_>) {
     to.lose("function-library", what, None);
 }
 
-/// Returns whether a library calls its server by a name that the replica lacks.
+/// Returns whether a `FUNCTION LOAD` uses a fork-specific Lua API name that the replica lacks.
 fn lacks_names(function: &Command, pair: &Pair) -> bool {
     is_word(function, 1, "LOAD") && with_names(function, pair).is_some()
 }

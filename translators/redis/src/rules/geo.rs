@@ -1,4 +1,4 @@
-//! The commands for geospatial indexes.
+//! Specs and rewrite rules for geospatial commands.
 
 use bytes::Bytes;
 
@@ -22,17 +22,17 @@ use crate::{
     resp::{Command, integer},
 };
 
-/// Storing the result of a search deletes the destination if the source is missing.
+/// Releases in which storing a search result deletes the destination if the source key is missing.
 pub const GEO_STORE_DELETES: Since = redis_patch(6, 2, 6).redict(7, 2).valkey(7, 2);
-/// A search finds every member in its area, unless that comes close to a pole. Older releases miss some at its edge.
+/// Releases whose searches find every member in the area, except near the poles. Older releases miss some members at the edge.
 const FINDS_ALL: Since = redis_patch(6, 2, 7).redict(7, 2).valkey(7, 2);
 const WIDER_SEARCH: &str =
     "DEL destination; a wider search, from which sorted set commands remove the surplus";
-/// Factor by which the radius of a search grows, so that an older release looks at every member of the original one.
+/// Factor by which a search radius is enlarged, so that an older release finds every member within the original radius.
 const WIDENING: f64 = 1.5;
-/// Largest radius whose result is certain, as a fraction of the distance to the pole; precisely, a ratio of their sines.
+/// Largest radius that gives a reliable result, as a fraction of the distance to the pole (strictly, the ratio of their sines).
 const POLE_FRACTION_MAX: f64 = 0.92;
-/// The highest latitude of a member, in degrees.
+/// The maximum latitude of a geospatial member, in degrees.
 const LATITUDE_MAX: f64 = 85.051_128_78;
 const EARTH_RADIUS_METERS: f64 = 6_372_797.560_856;
 
@@ -111,7 +111,7 @@ const RADIUS_WORDS: &[CommandOption] = &[
     option("COUNT", FIRST).takes(1), option("ANY", common(6, 2)), option("STORE", FIRST).takes(1), option("STOREDIST", FIRST).takes(1),
 ];
 
-/// Returns whether the unit of a distance has capitals, which releases before 7.0 refuse.
+/// Returns whether the distance unit contains uppercase letters, which releases before 7.0 reject.
 fn has_capital_unit(search: &Command, _: &Pair) -> bool {
     unit_at(search).and_then(|at| search.get(at)).is_some_and(|unit| unit.iter().any(u8::is_ascii_uppercase))
 }
@@ -147,7 +147,8 @@ fn has_store(radius: &Command, pair: &Pair) -> bool {
     destination(radius).is_some() && (GEO_STORE_DELETES.has(pair.from) || !common(6, 2).has(pair.to))
 }
 
-/// Rewrites `GEORADIUS` or `GEORADIUSBYMEMBER`, so that a release that misses members stores the complete result.
+/// Rewrites `GEORADIUS` or `GEORADIUSBYMEMBER` as a wider search plus trimming, so that a release that misses members at the edge
+/// still stores the complete result.
 fn store_circle(search: &Command, to: &mut Rewriting<'_>) {
     let (Some(destination), Some(source), Some(unit)) = (destination(search), search.get(1), unit_at(search))
     else {
@@ -202,12 +203,13 @@ fn store_circle(search: &Command, to: &mut Rewriting<'_>) {
     }
 }
 
-/// Returns the distance of the center from the equator, in radians. For a member, that is the largest one possible.
+/// Returns the absolute latitude of the search center, in radians. If the center is a member, whose position is unknown, returns
+/// the maximum latitude.
 fn latitude_at(search: &Command, at: Option<usize>) -> f64 {
     at.and_then(|at| float(search, at)).unwrap_or(LATITUDE_MAX).abs().to_radians()
 }
 
-/// Returns a distance on the earth, in radians.
+/// Converts the distance in argument `at`, whose unit is in argument `unit`, to an angle on the earth in radians.
 fn angle(search: &Command, at: usize, unit: usize) -> f64 {
     let meters = match &*word(search, unit) {
         b"KM" => 1000.0,
@@ -218,12 +220,14 @@ fn angle(search: &Command, at: usize, unit: usize) -> f64 {
     float(search, at).unwrap_or(f64::INFINITY) * meters / EARTH_RADIUS_METERS
 }
 
-/// Returns whether newer releases find every member of a circle. Close to a pole, they miss some, and not the same as older ones.
+/// Returns whether newer releases find every member of a circle. Near a pole they miss some, and not the same ones as older
+/// releases.
 fn is_certain(latitude: f64, radius: f64) -> bool {
     radius < std::f64::consts::FRAC_PI_2 && radius.sin() <= POLE_FRACTION_MAX * latitude.cos()
 }
 
-/// Returns whether the receiver can search a circle. From 6.2 on, one that covers a pole gets an inverted bounding box.
+/// Returns whether the receiver can search this circle correctly. Since 6.2, a circle that covers a pole gets an inverted
+/// bounding box.
 fn can_search(pair: &Pair, latitude: f64, radius: f64) -> bool {
     !common(6, 2).has(pair.to) || latitude + radius < std::f64::consts::FRAC_PI_2
 }
@@ -232,13 +236,14 @@ fn lose_wide(to: &mut Rewriting<'_>, destination: &Bytes) {
     to.lose("geo-wide", "a search whose result differs between these releases", Some(destination));
 }
 
-/// Returns the key under which a search is stored. If there are several, servers use the last one.
+/// Returns the destination key of a search. If several are given, servers use the last.
 fn destination(radius: &Command) -> Option<&Bytes> {
     let place = options::of(radius).find_map(|options| options.find_last(radius, &["STORE", "STOREDIST"]))?;
     radius.get(place.value_at())
 }
 
-/// Rewrites `GEOSEARCHSTORE` for a release that has it, but sizes the searched area by the shape's diagonal alone.
+/// Rewrites `GEOSEARCHSTORE` for a release that supports the command but computes the search area from the shape's diagonal
+/// alone.
 fn search_store(search: &Command, to: &mut Rewriting<'_>) {
     let find = |word| GEOSEARCHSTORE_OPTIONS.find(search, word);
     let ([_, destination, source, ..], Some(shape), None) = (search.as_slice(), find("BYBOX"), find("ANY"))
@@ -256,7 +261,8 @@ fn search_store(search: &Command, to: &mut Rewriting<'_>) {
     to.emit_final(search.clone());
 }
 
-/// Deletes the destination first. A search of a missing key does that itself from 6.2.6 on; older releases keep it.
+/// Emits a `DEL` of the destination before the search. Since 6.2.6, searching a missing source deletes the destination, but older
+/// releases keep it.
 fn delete_first(to: &mut Rewriting<'_>, destination: &Bytes, source: &Bytes) {
     if destination != source && GEO_STORE_DELETES.has(to.pair.from) {
         to.emit(command(["DEL".into(), destination.into()]));
@@ -319,7 +325,7 @@ fn geosearchstore(search: &Command, to: &mut Rewriting<'_>) {
     store_circle(&older, to);
 }
 
-/// Returns the places of the center and the size of a search.
+/// Returns the indices of the arguments that give a search's center and size.
 fn shape_places(search: &Command) -> Vec<usize> {
     let found = ["FROMLONLAT", "BYRADIUS", "BYBOX", "BYPOLYGON"];
     let found = found.iter().filter_map(|word| GEOSEARCHSTORE_OPTIONS.find(search, word));

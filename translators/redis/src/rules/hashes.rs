@@ -1,4 +1,4 @@
-//! The commands for hashes.
+//! Specs and rewrite rules for hash commands.
 
 use bytes::Bytes;
 
@@ -17,7 +17,7 @@ use crate::{
     resp::{Command, integer},
 };
 
-/// Hash fields that expire.
+/// Releases that support hash field expiry.
 pub const FIELD_TTLS: Since = redis(7, 4).valkey(9, 0);
 const HSETEX: Since = redis(8, 0).valkey(9, 0);
 
@@ -76,11 +76,11 @@ const HSETEX_OPTIONS: Options = between(Start::At(2), End::At("FIELDS"), &[
     option("EX", HSETEX).takes(1), option("PX", HSETEX).takes(1), option("EXAT", HSETEX).takes(1), option("PXAT", HSETEX).takes(1),
 ]);
 
-/// The place of the options in `HSETEX key …`. `FIELDS` ends them.
+/// Index of the first option in `HSETEX key …`. The options end at `FIELDS`.
 const OPTIONS_AT: usize = 2;
 
-/// Returns whether arguments follow the fields. Most releases take options only before them, and older ones read
-/// the options as further fields.
+/// Returns whether options follow the field list. Most releases accept options only before it, and older ones misread trailing
+/// options as more fields.
 fn has_options_last(of: &Command, _: &Pair) -> bool {
     fields_end(of).is_some_and(|end| end < of.len())
 }
@@ -94,7 +94,7 @@ fn options_first(of: &Command, to: &mut Rewriting<'_>) {
     to.emit(ordered);
 }
 
-/// Returns the place behind `FIELDS n field …`, where each field of `HSETEX` has a value.
+/// Returns the index just past `FIELDS n field …`. In `HSETEX`, each field is followed by a value.
 fn fields_end(of: &Command) -> Option<usize> {
     let start = find_word(of, OPTIONS_AT, "FIELDS")?;
     let count = usize::try_from(integer(of.get(start + 1)?)?).ok()?;
@@ -119,12 +119,12 @@ fn hsetex_keepttl(hsetex: &Command, to: &mut Rewriting<'_>) {
     }
 }
 
-/// Returns whether a master sends this form. Masters send every expiry as `PXAT`.
+/// Returns whether this `HSETEX` has a form that masters replicate, in which any expiry is given as `PXAT`.
 fn is_sent(hsetex: &Command, _: &Pair) -> bool {
     fields(hsetex).is_some() && !["EX", "PX", "EXAT"].iter().any(|expiry| HSETEX_OPTIONS.has(hsetex, expiry))
 }
 
-/// Rewrites `HSETEX`. A condition (`FNX`, `FXX`) was true on the master, so it is dropped.
+/// Rewrites `HSETEX` as `HSET` and `HPEXPIREAT`. Any condition (`FNX`, `FXX`) already held on the master, so it is dropped.
 fn hsetex(hsetex: &Command, to: &mut Rewriting<'_>) {
     let (Some(key), Some(pairs)) = (hsetex.get(1), fields(hsetex)) else { return };
     to.emit(hset(key, pairs));
@@ -161,7 +161,7 @@ fn hset(key: &Bytes, pairs: &[Bytes]) -> Command {
     hset
 }
 
-/// Returns the arguments behind `FIELDS n`.
+/// Returns the arguments after `FIELDS n`.
 fn fields(of: &Command) -> Option<&[Bytes]> {
     of.get(find_word(of, OPTIONS_AT, "FIELDS")? + 2..)
 }

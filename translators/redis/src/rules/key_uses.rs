@@ -1,7 +1,7 @@
 //! Finds the keys that a command reads, changes, replaces and removes.
 //!
-//! Source: the key specifications in `COMMAND INFO` of the newest servers, which tests/matrix/documents.rs compares
-//! with the tables.
+//! Source: the key specifications in `COMMAND INFO` on the newest servers. `tests/matrix/documents.rs` checks the tables against
+//! them.
 
 use bytes::Bytes;
 
@@ -11,50 +11,51 @@ use crate::{
     resp::{Command, integer},
 };
 
-/// The use of a key by a command.
+/// How a command uses a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Use {
-    /// The value is read, and stays.
+    /// The value is read but not modified.
     Read,
     /// The new value depends on the old one.
     Change,
     /// The new value doesn't depend on the old one.
     Replace,
-    /// The key is removed, whatever its value is.
+    /// The key is removed, regardless of its value.
     Remove,
     /// The value moves to another key.
     Take,
 }
 
-/// A key in a command.
+/// A key argument of a command, and how the command uses it.
 #[derive(Debug, PartialEq, Eq)]
 pub struct KeyUse {
     pub usage: Use,
     pub key: Bytes,
-    /// The argument that names the database of the key, if it isn't the selected one.
+    /// The argument that gives the key's database, if it isn't the selected one.
     pub db: Option<Bytes>,
 }
 
-/// The arguments that are keys.
+/// Describes which arguments of a command are keys.
 pub(super) enum Keys {
     At(usize),
-    /// Every argument from this one on, or every second one.
+    /// The arguments from the given index to the end, with the given stride.
     From(usize, usize),
-    /// The number of keys, followed by the keys. Between them may stand values.
+    /// A key count at the given index, followed by the keys with the given stride. A stride of 2 skips interleaved values.
     Counted(usize, usize),
-    /// The argument behind one of these words.
+    /// The argument after one of these keywords.
     Behind(&'static [&'static str]),
-    /// The first half of the arguments behind `STREAMS`.
+    /// The first half of the arguments after `STREAMS`.
     Streams,
 }
 
 use Keys::{At, Behind, Counted, From, Streams};
 use Use::{Change, Replace};
 
-/// The keys of most commands. They are assumed for a command that the tables lack, such as a module's.
+/// The default key spec: the command modifies the key in its first argument. Also assumed for unlisted commands, such as those of
+/// modules.
 pub(super) const CHANGES_FIRST: &[(Use, Keys)] = &[(Change, At(1))];
 
-/// Commands that the tables lack and that have no key. Their arguments can be passwords.
+/// Unlisted commands that take no key. Their first argument must not be reported as one, because it can be a password.
 const WITHOUT_KEYS: [&[u8]; 4] = [b"ACL", b"AUTH", b"CONFIG", b"HELLO"];
 
 /// Returns whether the first argument is the only key that a command with this name can have.
@@ -72,8 +73,8 @@ pub fn begins_with_key(command: &Command) -> bool {
     uses_of(&word(command, 0)).iter().any(|(_, place)| is_first(place))
 }
 
-/// Returns the keys of a command, by its original name. In a command that the tables lack, the first argument is
-/// taken for the key.
+/// Returns the keys of a command, which must be under its original name. For an unlisted command, the first argument is assumed
+/// to be the key.
 pub fn of(command: &Command) -> Vec<KeyUse> {
     let name = word(command, 0);
     // The replica has no value of a widespread module that it lacks, and such a command changes no other value.

@@ -1,4 +1,4 @@
-//! The commands for keys of any type, and for whole databases.
+//! Specs and rewrite rules for generic key commands and database-wide commands.
 
 use bytes::Bytes;
 use segue_core::FaultKind;
@@ -166,7 +166,7 @@ const RESTORE_OPTIONS: Options = between(Start::At(4), End::Last, &[
     option("REPLACE", FIRST), option("ABSTTL", FIRST), option("IDLETIME", FIRST).takes(1), option("FREQ", FIRST).takes(1),
 ]);
 
-/// Returns whether a command of this name restores a value that another server has dumped.
+/// Returns whether `name` is `RESTORE` or `RESTORE-ASKING`, which carry a DUMP payload.
 pub fn is_restore(name: &[u8]) -> bool {
     ["RESTORE", "RESTORE-ASKING"].iter().any(|restore| name.eq_ignore_ascii_case(restore.as_bytes()))
 }
@@ -183,8 +183,8 @@ fn drop_mode(flush: &Command, to: &mut Rewriting<'_>) {
     to.emit(flush.iter().take(1).cloned().collect());
 }
 
-/// Rewrites `COPY`. Without `REPLACE`, the destination did not exist on the master, so replacing or deleting it is
-/// equivalent.
+/// Rewrites `COPY` as a script that always overwrites the destination. This is safe even without `REPLACE`, because the command
+/// then only succeeded on the master if the destination didn't exist.
 fn copy(copy: &Command, to: &mut Rewriting<'_>) {
     let [_, source, destination, ..] = copy.as_slice() else { return };
     let database = find_word(copy, 3, "DB").and_then(|at| copy.get(at + 1).cloned()).unwrap_or_default();
@@ -207,7 +207,7 @@ fn rename(rename: &Command, to: &mut Rewriting<'_>) {
     to.emit(eval(scripts::RENAME, &[key.clone(), newkey.clone()], [name.clone()]));
 }
 
-/// Returns whether a copy replaces a value, possibly by one of a type that the replica lacks.
+/// Returns whether a `COPY … REPLACE` could overwrite its destination with a value of a type that the replica lacks.
 fn replaces_by_lost(copy: &Command, pair: &Pair) -> bool {
     find_word(copy, 3, "REPLACE").is_some() && may_be_lost(copy, pair)
 }
@@ -218,7 +218,8 @@ fn copy_lost(copy: &Command, to: &mut Rewriting<'_>) {
     to.emit(eval(scripts::COPY_LOST, &[source.clone(), destination.clone()], database));
 }
 
-/// Returns whether a node of a cluster refuses to sort by this command, or to fetch what it names.
+/// Returns whether the replica would reject this `SORT … STORE` because it runs in cluster mode and the command has a `BY` or
+/// `GET` pattern.
 fn has_refused_pattern(sort: &Command, pair: &Pair) -> bool {
     pair.rdb.configuration.replica.has(CLUSTER) && matches!(sorted(sort), (true, Some(_)))
 }
@@ -227,7 +228,7 @@ fn lose_sorted(sort: &Command, to: &mut Rewriting<'_>) {
     to.lose("unknown-form", "SORT with a pattern, which the replica refuses in a cluster", sorted(sort).1);
 }
 
-/// Reads the options of `SORT`: whether they name other keys by a pattern, and the destination.
+/// Parses the options of `SORT`. Returns whether they refer to other keys by pattern, and the `STORE` destination.
 fn sorted(sort: &Command) -> (bool, Option<&Bytes>) {
     let (mut has_pattern, mut destination, mut at) = (false, None, 2);
     while at < sort.len() {
@@ -251,7 +252,7 @@ fn sorted(sort: &Command) -> (bool, Option<&Bytes>) {
     (has_pattern, destination)
 }
 
-/// The place of the payload in `RESTORE key ttl payload [REPLACE] [ABSTTL] …`.
+/// Index of the payload in `RESTORE key ttl payload [REPLACE] [ABSTTL] …`.
 pub const PAYLOAD_AT: usize = 3;
 
 fn has_newer_payload(restore: &Command, pair: &Pair) -> bool {
@@ -280,7 +281,7 @@ fn restore(restore: &Command, to: &mut Rewriting<'_>) {
     }
 }
 
-/// Emits the command as final, because the rewritten payload must not match the rule again.
+/// Emits the `RESTORE` with its new payload, marked as final so that it doesn't match the rule again.
 fn emit_restore(restore: &Command, payload: Bytes, to: &mut Rewriting<'_>) {
     let mut rewritten_restore = restore.clone();
     if let Some(argument) = rewritten_restore.get_mut(PAYLOAD_AT) {
@@ -289,7 +290,7 @@ fn emit_restore(restore: &Command, payload: Bytes, to: &mut Rewriting<'_>) {
     to.emit_final(rewritten_restore);
 }
 
-/// Returns the RDB version: the two bytes before the checksum, little endian.
+/// Returns the RDB version of a DUMP payload, stored little endian in the two bytes before the checksum.
 pub fn payload_version(payload: &[u8]) -> Option<u16> {
     let footer = payload.len().checked_sub(10)?;
     Some(u16::from_le_bytes(payload.get(footer..footer + 2)?.try_into().ok()?))

@@ -1,4 +1,4 @@
-//! The commands for lists.
+//! Specs and rewrite rules for list commands.
 
 use bytes::Bytes;
 
@@ -100,11 +100,11 @@ fn lmove(lmove: &Command, to: &mut Rewriting<'_>) {
     }
 }
 
-/// Up to this number, elements are moved one by one.
+/// Maximum number of elements for which `LMOVEM` is rewritten as individual `LMOVE` commands rather than a script.
 const PLAIN_MOVES_MAX: i64 = 4;
 
-/// Rewrites `LMOVEM source destination from to [COUNT|EXACTLY n OBO|BULK]`. One by one, elements that are
-/// moved between the same ends of two lists arrive in reverse order. In bulk, they keep their order.
+/// Rewrites `LMOVEM source destination from to [COUNT|EXACTLY n OBO|BULK]`. When elements move between the same ends of two
+/// lists, `OBO` (one by one) reverses their order, while `BULK` preserves it.
 fn lmovem(lmovem: &Command, to: &mut Rewriting<'_>) {
     let [_, source, destination, source_end, target_end, amount @ ..] = lmovem.as_slice() else { return };
     let count = match amount {

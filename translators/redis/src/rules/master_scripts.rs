@@ -1,8 +1,8 @@
-//! Checks the scripts of masters that replicate a script instead of its effects.
+//! Checks scripts from masters that replicate the script itself rather than its effects.
 //!
-//! Releases up to 6.2 do so with `lua-replicate-commands no`. The replica runs the script by its own rules, so a
-//! command inside it that the replica does not understand, or understands differently, would go wrong unnoticed.
-//! A script passes if each of its commands passes unchanged as a command of the stream.
+//! Releases up to 6.2 do this with `lua-replicate-commands no`. The replica then runs the script itself, so a command that it
+//! doesn't support, or interprets differently, would silently cause divergence. A script is forwarded only if each command it
+//! calls would pass through the stream unchanged.
 
 use std::collections::{HashMap, VecDeque};
 
@@ -16,14 +16,15 @@ use crate::{
     resp::Command,
 };
 
-/// Hashes of judged scripts, the newest ones. A master remembers as many as its `maxclients`, 10,000 by default, and
-/// sends every other script whole.
+/// Maximum number of script hashes to remember, keeping the newest. A master remembers up to `maxclients` scripts (10,000 by
+/// default) and sends any other script in full.
 const JUDGED_MAX: usize = 65_536;
-/// A value that is known only when the script runs. No option begins with a zero byte.
+/// Placeholder for an argument whose value is known only at run time. It can't be mistaken for an option, since none starts with
+/// a zero byte.
 const UNKNOWN: Bytes = Bytes::from_static(b"\0");
 
-/// Commands that only read, with the number of arguments (including the name) up to which 5.0 and all later releases
-/// agree on them.
+/// Read-only commands, each with the highest argument count (including the name) for which all releases since 5.0 behave the
+/// same.
 const READS: &[(&str, usize)] = &[
     ("BITCOUNT", 4),
     ("BITPOS", 5),
@@ -82,10 +83,10 @@ const READS: &[(&str, usize)] = &[
     ("ZREVRANK", 3),
     ("ZSCORE", 3),
 ];
-/// Commands that only read, and on which 6.2 and all later releases agree.
+/// Read-only commands that behave the same in all releases since 6.2.
 const READS_OF_6_2: [&str; 9] =
     ["BITFIELD_RO", "GEOSEARCH", "LPOS", "SMISMEMBER", "XREAD", "ZDIFF", "ZINTER", "ZMSCORE", "ZUNION"];
-/// Commands that take an ID behind `(`, as an exclusive limit, since this release.
+/// The stream range commands, and the releases in which they accept an exclusive bound written as `(ID`.
 const STREAM_RANGES: ([&[u8]; 2], Since) = ([b"XRANGE", b"XREVRANGE"], common(6, 2));
 /// Members of `redis` that a script may use besides `call` and `pcall`.
 const HARMLESS: [&str; 8] = [
@@ -98,15 +99,15 @@ const HARMLESS: [&str; 8] = [
     "LOG_NOTICE",
     "LOG_WARNING",
 ];
-/// Functions of Lua that return a single value.
+/// Lua functions and libraries whose calls are assumed to return a single value.
 const SINGLE: [&str; 8] = ["tostring", "tonumber", "string", "math", "cjson", "cmsgpack", "struct", "bit"];
 
 const UNDETERMINED: &str = "has a script whose commands can't be determined";
 
-/// The scripts that the master has sent whole.
+/// A bounded cache of verdicts on the scripts that the master has sent in full.
 #[derive(Default)]
 pub struct JudgedScripts {
-    /// Each hash, and whether the replica may run the script.
+    /// Maps each script's SHA-1 hash to whether the replica may run it.
     accepted: HashMap<[u8; 20], bool>,
     /// The hashes, oldest first.
     order: VecDeque<[u8; 20]>,
@@ -126,20 +127,20 @@ impl JudgedScripts {
         }
     }
 
-    /// Returns whether the replica may run a script; `None` if it was not judged.
+    /// Returns whether the replica may run the script with this hash, or `None` if the script hasn't been checked.
     fn accepts(&self, hash: &[u8]) -> Option<bool> {
         self.accepted.get(&hash_of(hash)?).copied()
     }
 }
 
-/// Returns whether the master may send scripts of its clients.
+/// Returns whether the master may replicate client scripts verbatim, which only releases before 7.0 do.
 pub fn are_sent(pair: &Pair) -> bool {
     !common(7, 0).has(pair.from)
 }
 
 impl Rules {
-    /// Returns why a script of the master can't be sent to the replica; `None` for other commands and for scripts that
-    /// do the same there.
+    /// Returns why a script from the master can't be sent to the replica. Returns `None` if the command isn't a script or would
+    /// behave the same on the replica.
     pub(super) fn script_problem(&mut self, command: &Command) -> Option<String> {
         if !are_sent(&self.pair) {
             return None;
@@ -161,8 +162,8 @@ impl Rules {
         problem
     }
 
-    /// Returns whether a command runs a script by its hash that these rules have not judged. `name` is its original
-    /// name.
+    /// Returns whether a command is an `EVALSHA` of a script that hasn't been checked on this link. `name` is the command's
+    /// original name.
     pub fn is_unjudged(&self, name: &[u8], hash: &[u8]) -> bool {
         name.eq_ignore_ascii_case(b"EVALSHA")
             && are_sent(&self.pair)
@@ -170,8 +171,8 @@ impl Rules {
             && self.judged_scripts.accepts(hash).is_none()
     }
 
-    /// Returns whether the replica runs every script like its master, as far as the releases decide that. The link is
-    /// rewritten for another reason, and a direct one would pass the script.
+    /// Returns whether the replica's release runs every script the same way as the master's. The link is then being rewritten for
+    /// some other reason, and a direct link would forward the script too.
     fn runs_any_script(&self) -> bool {
         self.pair.to.descends_from(self.pair.from)
     }
@@ -223,23 +224,23 @@ fn hash_of(hex: &[u8]) -> Option<[u8; 20]> {
 
 // === the commands of a script ===
 
-/// One call of a command.
+/// A `redis.call` or `redis.pcall` found in a script.
 #[derive(Debug, PartialEq, Eq)]
 struct Call {
     arguments: Command,
-    /// More arguments may follow, as with `unpack`.
+    /// Whether the last argument may expand to several, as with `unpack`.
     is_open: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Token {
     Word(String),
-    /// The value of a string or a number.
+    /// A string or number literal.
     Literal(Bytes),
     Sign(u8),
 }
 
-/// Returns the commands that a script calls; `None` if it calls them in a way that can't be read.
+/// Returns the commands that a script calls, or `None` if they can't be determined statically.
 fn calls(script: &[u8]) -> Option<Vec<Call>> {
     let tokens = tokens(script)?;
     let mut found = Vec::new();
@@ -259,7 +260,7 @@ fn calls(script: &[u8]) -> Option<Vec<Call>> {
     (!tokens.iter().any(is_evasive)).then_some(found)
 }
 
-/// Reads the arguments of a call. `tokens` begins behind the function's name.
+/// Parses the arguments of a call. `tokens` starts just after the function name.
 fn call(tokens: &[Token]) -> Option<Call> {
     let inner = match tokens {
         [Token::Sign(b'('), inner @ ..] => inner,
@@ -294,13 +295,13 @@ fn value(expression: &[Token]) -> Bytes {
     }
 }
 
-/// Returns whether the last argument can stand for several, as the result of a function or `...` can.
+/// Returns whether the last argument can expand to several values, as a function call or `...` can.
 fn may_be_several(last: &[Token]) -> bool {
     let is_single = matches!(last.first(), Some(Token::Word(word)) if SINGLE.contains(&word.as_str()));
     matches!(last.last(), Some(Token::Sign(b')' | b'.'))) && !is_single
 }
 
-/// Splits Lua code; `None` if a string or a comment has no end.
+/// Tokenizes Lua code. Returns `None` if a quoted string is unterminated.
 fn tokens(code: &[u8]) -> Option<Vec<Token>> {
     let mut tokens = Vec::new();
     let mut rest = code;
@@ -345,7 +346,7 @@ fn tokens(code: &[u8]) -> Option<Vec<Token>> {
     Some(tokens)
 }
 
-/// Reads a string up to its closing quote. A string with an escape counts as unknown, because few have one.
+/// Reads a string literal up to its closing quote. Escapes are rare, so a string that contains one is treated as unknown.
 fn quoted(text: &[u8], quote: u8) -> Option<(Bytes, &[u8])> {
     let (mut at, mut has_escape) = (0, false);
     loop {
@@ -362,7 +363,7 @@ fn quoted(text: &[u8], quote: u8) -> Option<(Bytes, &[u8])> {
     Some((value, text.get(at + 1..)?))
 }
 
-/// Reads `[[…]]` or `[=[…]=]`, and returns its content and the text behind it.
+/// Reads a Lua long string (`[[…]]` or `[=[…]=]`), returning its content and the remaining text.
 fn long_string(text: &[u8]) -> Option<(&[u8], &[u8])> {
     let inner = text.strip_prefix(b"[")?;
     let level = inner.iter().take_while(|byte| **byte == b'=').count();
@@ -392,7 +393,7 @@ mod tests {
         ]
     }
 
-    /// Returns the loss that a script causes on the way from 6.2 to 6.0.
+    /// Returns the loss, if any, caused by replicating a script from 6.2 to 6.0.
     fn loss(script: &str) -> Option<String> {
         let rewritten = rules().rewrite(eval("EVAL", script), &Limits::default());
         let first = rewritten.commands.first().and_then(|command| command.first());

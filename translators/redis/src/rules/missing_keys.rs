@@ -1,12 +1,11 @@
-//! Keeps old values out of the replica where a command is omitted.
+//! Prevents a replica from keeping stale values when a command is dropped.
 //!
-//! If the replica can't be given the new value of a key, it must not keep the old one: the key is deleted there. From
-//! then on the replica lacks it, and so everything that needs its value is omitted, too, until the master replaces or
-//! deletes the key.
+//! If the replica can't be given a key's new value, it must not keep the old one, so the key is deleted there. From then on,
+//! every command that depends on the key's value is dropped too, until the master overwrites or deletes the key.
 //!
-//! Keys whose type the replica lacks are not remembered. Nothing but a command for this type can change them, and a
-//! script finds out whether the replica has them ([`super::keys`]). The exception are bitmaps, which the commands for
-//! strings change: those that a snapshot has lost are missing, too.
+//! Keys of a type that the replica lacks are not tracked: only commands for that type can modify them, and a script checks
+//! whether they exist on the replica ([`super::keys`]). Bitmaps are the exception, because string commands can modify them, so
+//! bitmaps dropped from a snapshot are tracked as well.
 
 use std::collections::HashSet;
 
@@ -20,21 +19,21 @@ use super::{
 };
 use crate::resp::{self, Command};
 
-/// The loss of what needs a key that the replica lacks. The rule has the same name.
+/// The loss kind, and rule name, for a command that depends on a key that the replica lacks.
 pub const MISSING_KEY: &str = "missing-key";
-/// The loss of a value that is sent whole, for a reason other than its type.
+/// The loss kind for a `RESTORE` payload that is dropped for a reason other than its type.
 const UNREADABLE_PAYLOAD: &str = "restore-payload";
-/// The loss of a value that commands for strings can change.
+/// The loss kind for a bitmap, which string commands can modify.
 const BITMAP: &str = "bitmap";
-/// Commands that concern all keys of a database.
+/// Commands that affect all keys in a database.
 const ON_ALL_KEYS: [&[u8]; 3] = [b"FLUSHALL", b"FLUSHDB", b"SWAPDB"];
-/// The memory that an entry takes in addition to its key.
+/// Estimated memory overhead per entry, in addition to the key's bytes.
 const ENTRY_BYTES: usize = 64;
 
-/// The keys of the master that the replica lacks, although it could hold their values.
+/// Tracks the master's keys that are missing on the replica even though it supports their types.
 #[derive(Debug, Default)]
 pub struct MissingKeys {
-    /// Each key with its database, which is unknown until the master selects one on this link.
+    /// The missing keys with their databases. The database is `None` if the master hadn't yet selected one on this link.
     keys: HashSet<(Option<u64>, Bytes)>,
     bytes: usize,
     db: Option<u64>,
@@ -49,8 +48,8 @@ impl MissingKeys {
         self.keys.is_empty()
     }
 
-    /// Returns whether a command that would otherwise pass neither needs nor replaces a missing key; `None` if more of
-    /// it is needed to tell. `command` begins with it and may continue behind it.
+    /// Returns whether a command that needs no rewriting also leaves all missing keys untouched, or `None` if more input is
+    /// needed to decide. `command` starts at the command and may extend past its end.
     pub fn passes(
         &self,
         name: &[u8],
@@ -71,14 +70,14 @@ impl MissingKeys {
         })
     }
 
-    /// Records a value that a snapshot has lost.
+    /// Records a value dropped from the snapshot, if later commands could modify it.
     pub fn lost_in_snapshot(&mut self, loss: &Loss) {
         if let Some(key) = loss.key.as_ref().filter(|_| is_changed_as_string(loss)) {
             self.insert_in(Some(loss.db), key.clone().into());
         }
     }
 
-    /// Returns an error if the keys take more memory than a link may hold. The full sync that follows brings them back.
+    /// Returns an error if the tracked keys exceed the link's memory limit. The resulting full sync restores them on the replica.
     pub fn check(&self, limits: &Limits) -> Result<(), FaultKind> {
         if self.bytes <= limits.held_bytes_max {
             return Ok(());
@@ -87,7 +86,8 @@ impl MissingKeys {
         Err(FaultKind::TooLarge { what, limit: "held_bytes_max", max: limits.held_bytes_max })
     }
 
-    /// Leaves a command out if it needs a missing key. The keys that it would have written become missing.
+    /// Drops a command that depends on a missing key, and marks the keys that it would have written as missing. Returns `None`
+    /// for any other command.
     pub fn leave_out(&mut self, command: &Command) -> Option<Rewritten> {
         if self.keys.is_empty() {
             return None;
@@ -117,8 +117,8 @@ impl MissingKeys {
         Some(rewritten)
     }
 
-    /// Updates the missing keys after a command was rewritten. If it was omitted, the keys that it would have written
-    /// are deleted on the replica.
+    /// Updates the missing keys after a command has been rewritten. If the command was dropped, adds commands that delete the
+    /// keys it would have written.
     pub fn follow(&mut self, command: &Command, rewritten: &mut Rewritten) {
         let is_lost = rewritten.is_unexecuted
             || rewritten.commands.is_empty() && rewritten.losses.iter().any(|lost| lost.grade == Grade::Data);
@@ -151,8 +151,8 @@ impl MissingKeys {
         }
     }
 
-    /// Records that a command gave another value to a key of a database that the replica has, while the selected one
-    /// was omitted.
+    /// Marks a key as missing when a command in a dropped database, such as `MOVE` or `COPY`, writes it into a database that the
+    /// replica has.
     pub fn lost_elsewhere(&mut self, command: &Command, is_held: impl Fn(Option<u64>) -> bool) {
         for used in key_uses::of(command).iter().filter(|used| used.db.is_some()) {
             if is_held(self.database(used)) {
@@ -161,7 +161,7 @@ impl MissingKeys {
         }
     }
 
-    /// Forgets the keys that a command has replaced or removed.
+    /// Stops tracking the keys that a command has overwritten or removed.
     fn replaced(&mut self, command: &Command) {
         if self.keys.is_empty() {
             return;
@@ -194,7 +194,7 @@ impl MissingKeys {
         self.bytes = self.keys.iter().map(|(_, key)| key.len() + ENTRY_BYTES).sum();
     }
 
-    /// Returns whether a key is missing. A key whose database was unknown may be in any.
+    /// Returns whether a key is missing. A key recorded without a database matches in every database.
     fn has(&self, db: Option<u64>, key: &Bytes) -> bool {
         // `HashSet` compares whole entries, and a copy of `Bytes` copies no bytes.
         self.keys.contains(&(db, key.clone())) || self.keys.contains(&(None, key.clone()))
@@ -227,14 +227,15 @@ fn is_on_all_keys(name: &[u8]) -> bool {
     ON_ALL_KEYS.iter().any(|other| name.eq_ignore_ascii_case(other))
 }
 
-/// Returns whether the replica could hold what a lost command has written, so that later commands can change it.
+/// Returns whether the replica supports the type of value that a dropped command wrote, in which case later commands could modify
+/// it.
 fn can_be_held(command: &Command, kind: &str) -> bool {
     let is_whole_value = command.first().is_some_and(|name| is_restore(name));
     let is_of_module = ["module-command", "unknown-command"].contains(&kind);
     !is_of_module && (!is_whole_value || [UNREADABLE_PAYLOAD, BITMAP].contains(&kind))
 }
 
-/// Returns whether commands that the replica knows can change a value which it lacks.
+/// Returns whether the dropped value is a bitmap, which string commands known to the replica can still modify.
 pub fn is_changed_as_string(loss: &Loss) -> bool {
     loss.kind == BITMAP
 }

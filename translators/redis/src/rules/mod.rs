@@ -1,4 +1,8 @@
-//! Rewrites commands that another release does not understand to equivalent ones.
+//! Rewrites commands that another release doesn't understand into equivalent ones.
+//!
+//! Each command has one [`Spec`] in the file for its family, such as `lists.rs`, with the rewrite functions below the table.
+//! [`commands`] combines the tables. Rules compose: a rule's output is looked up again, so each rule only has to handle one form.
+//! The tests in `tests/matrix/forms` send each form to real replicas and compare the data.
 //!
 //! Each command has one entry, a [`Spec`], in the file of its family, such as `lists.rs`. The replacements stand below
 //! the table there. [`commands`] joins the tables. Rules can be combined: their output is looked up again, so that each
@@ -74,13 +78,13 @@ pub fn understands_all(pair: &Pair) -> bool {
     })
 }
 
-/// Returns the name of each rule once, in the order of the tables.
+/// Returns the distinct rule names, in table order.
 pub fn names() -> Vec<&'static str> {
     let mut seen = HashSet::new();
     commands::rules().map(|rule| rule.name).filter(|name| seen.insert(*name)).collect()
 }
 
-/// Returns whether a rule of this name can change something for the replica.
+/// Returns whether any rule with this name applies to the pair of releases.
 pub fn applies(name: &str, pair: &Pair) -> bool {
     commands::rules().any(|rule| rule.name == name && rule.is_for(pair))
 }
@@ -92,12 +96,13 @@ pub struct Rewritten {
     /// Names of the applied rules; empty if the command passes unchanged.
     pub rules: Vec<&'static str>,
     pub losses: Vec<Lost>,
-    /// The command has no older form at all, so that none of its effects reaches the replica.
+    /// Whether the command was dropped entirely because it has no older equivalent, so that none of its effects reach the
+    /// replica.
     is_unexecuted: bool,
 }
 
 impl Rewritten {
-    /// Omits a whole command, under a rule with the name of the loss.
+    /// Drops a whole command, recording `kind` as both the loss kind and the rule name.
     fn lose(&mut self, kind: &'static str, command: &Command, why: &str) {
         let name = command.first().map(|name| name.escape_ascii().to_string()).unwrap_or_default();
         let what = format!("the command {name} {why}");
@@ -111,7 +116,7 @@ impl Rewritten {
     }
 }
 
-/// A loss without its database.
+/// A loss whose database hasn't been filled in yet; see [`Lost::at`].
 #[derive(Debug, PartialEq, Eq)]
 pub struct Lost {
     pub kind: &'static str,
@@ -127,7 +132,7 @@ impl Lost {
     }
 }
 
-/// The context and the output of a rule.
+/// The context passed to a rule, which also collects the rule's output.
 pub struct Rewriting<'a> {
     pub pair: &'a Pair,
     pub limits: &'a Limits,
@@ -135,42 +140,42 @@ pub struct Rewriting<'a> {
     losses: Vec<Lost>,
 }
 
-/// A command that a rule has written.
+/// A command emitted by a rule.
 enum Emitted {
-    /// A command that other rules may rewrite.
+    /// A command that other rules may rewrite further.
     Open(Command),
-    /// A final command.
+    /// A command that must not be rewritten further.
     Closed(Command),
 }
 
 impl Rewriting<'_> {
-    /// Writes a replacement, to which other rules apply.
+    /// Emits a replacement command, which other rules may rewrite further.
     pub fn emit(&mut self, command: Command) {
         self.commands.push(Emitted::Open(command));
     }
 
-    /// Writes a replacement to which no other rule applies.
+    /// Emits a replacement command that no other rule will rewrite.
     pub fn emit_final(&mut self, command: Command) {
         self.commands.push(Emitted::Closed(command));
     }
 
-    /// Records the loss of content that a user would miss.
+    /// Records the loss of user-visible data.
     pub fn lose(&mut self, kind: &'static str, what: impl Into<String>, key: Option<&Bytes>) {
         self.losses.push(Lost { kind, grade: Grade::Data, what: what.into(), key: key.cloned() });
     }
 
-    /// Records the loss of a counter that no command of the older release can show.
+    /// Records a bookkeeping loss, which isn't visible through any command of the older release.
     pub fn lose_bookkeeping(&mut self, kind: &'static str, what: impl Into<String>, key: Option<&Bytes>) {
         self.losses.push(Lost { kind, grade: Grade::Bookkeeping, what: what.into(), key: key.cloned() });
     }
 }
 
-/// The way to read a command.
+/// Whether a command can be streamed through or must be buffered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Handling {
-    /// The command passes unchanged, whatever its arguments are.
+    /// The command passes through unchanged, regardless of its arguments.
     Pass,
-    /// The arguments decide, so the command is needed whole.
+    /// The outcome depends on the arguments, so the whole command must be buffered.
     Collect,
 }
 
@@ -188,15 +193,15 @@ pub struct Rules {
 struct Entry {
     understood: bool,
     rules: Vec<&'static Rule>,
-    /// Options of which the replica does not know every word.
+    /// The command's option groups that may contain an option that the replica doesn't support.
     options: Vec<&'static Options>,
-    /// Commands with fewer arguments need no rule.
+    /// Commands with fewer arguments than this never need rewriting.
     arguments_min: u64,
 }
 
-/// Longest chain of rules for one command. A longer one means a loop in the table.
+/// Maximum number of rules applied in succession to one command. A longer chain indicates a loop in the table.
 const REWRITE_DEPTH_MAX: usize = 6;
-/// The buffer in which command names are compared in upper case.
+/// Size of the stack buffer used to uppercase a command name for lookup.
 const NAME_BYTES_MAX: usize = 32;
 
 impl Rules {
@@ -224,7 +229,7 @@ impl Rules {
         Self { pair, policy, judged_scripts, missing_keys, by_command, switched_off: Vec::new() }
     }
 
-    /// Lets what these rules would rewrite pass unchanged.
+    /// Disables the named rules, so that the commands they would rewrite pass through unchanged.
     pub fn without(self, switched_off: &[String]) -> Self {
         Self { switched_off: switched_off.to_vec(), ..self }
     }
@@ -244,12 +249,12 @@ impl Rules {
         }
     }
 
-    /// Returns whether a command depends on whether earlier content was omitted.
+    /// Returns whether a command's rewrite depends on whether earlier content was dropped.
     pub fn follows_losses(&self, name: &[u8]) -> bool {
         self.entry(name).is_some_and(|entry| entry.rules.iter().any(|rule| rule.degraded_only))
     }
 
-    /// Returns whether the replica has a command of this name without any module.
+    /// Returns whether the replica has a built-in command with this name.
     pub fn knows(&self, name: &[u8]) -> bool {
         self.entry(name).is_some_and(|entry| entry.understood)
     }
@@ -266,14 +271,14 @@ impl Rules {
         rewritten
     }
 
-    /// Records that a command was omitted after it had been rewritten, and deletes the keys that it would have written.
+    /// Records that a command was dropped after all, and adds commands that delete the keys it would have written.
     pub fn leave_out(&mut self, command: &Command, rewritten: &mut Rewritten) {
         if self.policy == LossPolicy::Degrade {
             self.missing_keys.follow(command, rewritten);
         }
     }
 
-    /// Rewrites a command without regard to the ones before it.
+    /// Rewrites a command without taking previously dropped keys into account.
     fn rewrite_alone(&mut self, command: Command, limits: &Limits) -> Rewritten {
         match self.script_problem(&command) {
             Some(why) => {
@@ -285,24 +290,24 @@ impl Rules {
         }
     }
 
-    /// Records that the commands from here on are for this database.
+    /// Records the database that subsequent commands apply to.
     pub fn select(&mut self, db: Option<u64>) {
         self.missing_keys.select(db);
     }
 
-    /// Records a value that was lost from the snapshot before the first command.
+    /// Records a value dropped from the snapshot that precedes the command stream.
     pub fn lost_in_snapshot(&mut self, loss: &Loss) {
         if self.policy == LossPolicy::Degrade {
             self.missing_keys.lost_in_snapshot(loss);
         }
     }
 
-    /// Returns the keys that the replica lacks although it could have them, which a full sync brings back.
+    /// Returns the keys that are missing on the replica even though it supports their types. A full sync restores them.
     pub const fn missing_keys(&self) -> &MissingKeys {
         &self.missing_keys
     }
 
-    /// Rewrites a command for the database that is selected. `left_out` indicates whether the replica lacks that one.
+    /// Rewrites a command in the context of the selected database. `left_out` is true if the replica lacks that database.
     pub fn rewrite_in(&mut self, command: Command, limits: &Limits, left_out: bool) -> Rewritten {
         let Some(for_databases) = self.rewrite_for_databases(&command, left_out) else {
             return self.rewrite(command, limits);
@@ -315,7 +320,7 @@ impl Rules {
         for_databases
     }
 
-    /// Returns whether the tables, or the modules of the master, have this command.
+    /// Returns whether this command is in the tables or can be attributed to one of the master's modules.
     pub fn has_meaning(&self, name: &[u8]) -> bool {
         self.entry(name).is_some()
             || !matches!(self.pair.rdb.configuration.modules.of_command(name), Support::Unknown)
@@ -394,7 +399,7 @@ impl Rules {
     }
 }
 
-/// Looks up a name in any letter case among names in upper case.
+/// Looks up a name, ignoring case, in a map with uppercase keys.
 fn by_name<'a, T>(map: &'a HashMap<&[u8], T>, name: &[u8]) -> Option<&'a T> {
     let mut upper = [0; NAME_BYTES_MAX];
     let upper = upper.get_mut(..name.len())?;
@@ -405,10 +410,10 @@ fn by_name<'a, T>(map: &'a HashMap<&[u8], T>, name: &[u8]) -> Option<&'a T> {
 
 // === helpers for all families ===
 
-/// Drops a command that removes something the older release never had.
+/// A rewrite that emits nothing, for commands that only affect something the older release never had.
 fn nothing(_: &Command, _: &mut Rewriting<'_>) {}
 
-/// Returns an argument in upper case; empty if there is none.
+/// Returns argument `at` in uppercase, or an empty vector if there is no such argument.
 fn word(command: &Command, at: usize) -> Vec<u8> {
     command.get(at).map(|argument| argument.to_ascii_uppercase()).unwrap_or_default()
 }
@@ -417,24 +422,24 @@ fn is_word(command: &Command, at: usize, expected: &str) -> bool {
     command.get(at).is_some_and(|argument| argument.eq_ignore_ascii_case(expected.as_bytes()))
 }
 
-/// Returns the place of a word, at `from` or later.
+/// Returns the index of the first argument at or after `from` that equals `expected`, ignoring case.
 fn find_word(command: &Command, from: usize, expected: &str) -> Option<usize> {
     (from..command.len()).find(|&at| is_word(command, at, expected))
 }
 
-/// Returns the command without `count` arguments at `at`.
+/// Returns a copy of the command with `count` arguments removed at index `at`.
 fn without(command: &Command, at: usize, count: usize) -> Command {
     let mut shorter = command.clone();
     shorter.drain(at.min(command.len())..(at + count).min(command.len()));
     shorter
 }
 
-/// Builds a command from words and arguments.
+/// Builds a command from literals and existing arguments.
 fn command<const N: usize>(arguments: [Argument; N]) -> Command {
     arguments.into_iter().map(|argument| argument.0).collect()
 }
 
-/// A word, or an argument of the command that is replaced.
+/// An argument for [`command`]: a literal, a formatted string, or an argument of the original command.
 struct Argument(Bytes);
 
 impl From<&'static str> for Argument {

@@ -1,14 +1,15 @@
-//! Finds out what the names of commands stand for, because servers can rename and disable commands.
+//! Resolves command names, since servers can rename or disable commands with `rename-command`.
 //!
-//! A client's command is replicated under the name that the client used. A command that the master issues itself,
-//! such as the `DEL` of an expired key, has its original name. A replica that renames `DEL` like its master needs the
+//! A client's command is replicated under the name that the client used, while a command that the master generates itself, such
+//! as the `DEL` of an expired key, uses the original name. A replica that renames `DEL` in the same way as its master needs the
 //! new name in both cases.
 //!
-//! The servers are asked before the first command, and again when a name appears that the tables lack. A server that
-//! gives no answer is asked again later. Until then, every name counts as an original one.
+//! The servers are queried before the first command, and again whenever an unlisted name appears. A server that doesn't answer is
+//! retried later; until then, every name is assumed to be an original one.
 //!
-//! With the names, the replica reports whether it refuses scripts. Before 7.0, it does so while it can't save its data, although it
-//! executes all other commands of its master. That can begin at any time, so it is asked again a second after a script was sent.
+//! The same query reports whether the replica rejects scripts. Before 7.0, a replica that can't save to disk rejects scripts
+//! while still executing its master's other commands. That can start at any time, so the replica is queried again a second after
+//! a script is sent.
 
 use std::collections::HashMap;
 
@@ -22,72 +23,71 @@ use super::{
 };
 use crate::resp::Command;
 
-/// The names that the two servers of a link have for their commands. All keys are in upper case.
+/// The command names used by the two servers on a link. All map keys are uppercase.
 #[derive(Default)]
 pub struct Names {
-    /// Names that the tables lack.
+    /// Resolutions of the names that aren't in the command tables.
     asked: HashMap<Vec<u8>, Meaning>,
-    /// Commands that the replica lacks under their original name, with the name that it has for each, if known.
-    /// Absent until the replica has answered.
+    /// Commands that the replica lacks under their original name, mapped to their new name if it is known. `None` until the
+    /// replica has answered.
     missing: Option<HashMap<Vec<u8>, Option<Bytes>>>,
-    /// The question that is open.
+    /// The names in the outstanding query.
     in_question: InQuestion,
-    /// The replica has to be asked before the next command.
+    /// Whether the replica must be queried before the next command.
     is_due: bool,
     retry: Option<Retry>,
-    /// The reason why the replica refuses scripts.
+    /// Why the replica currently rejects scripts, if it does.
     script_refusal: Option<String>,
-    /// The replica was sent a script, and has not been asked since.
+    /// Whether a script has been sent to the replica since it was last queried.
     has_sent_script: bool,
 }
 
 #[derive(Default)]
 struct InQuestion {
-    /// A name that the tables lack.
+    /// The unlisted name being resolved, if any.
     new: Option<Bytes>,
-    /// Original names of commands.
+    /// Original command names whose availability on the replica is being checked.
     needed: Vec<Bytes>,
 }
 
 enum Meaning {
-    /// The command with this original name. `is_kept`: the replica has the same name for it.
+    /// The name refers to the command `original`. `is_kept` is true if the replica uses the same name for it.
     Command { original: Bytes, is_kept: bool },
-    /// The meaning is unknown, for this reason. `is_final`: the servers have answered.
+    /// The name couldn't be resolved, for the reason in `why`. `is_final` is true if the servers did answer, so there is no point
+    /// in retrying.
     Unknown { why: String, is_final: bool },
 }
 
-/// The wait until a server that gave no answer is asked again, in acknowledgements of the replica. It sends one every
-/// second.
+/// Backoff before retrying a server that didn't answer, counted in replica acknowledgements, which arrive once a second.
 struct Retry {
     left: u32,
     wait: u32,
 }
 
-/// Most names that are remembered for a link. Beyond that, all of them are forgotten and asked for again.
+/// Maximum number of resolved names cached per link. When the cache is full, it is cleared and names are resolved again.
 const NAMES_MAX: usize = 1024;
-/// The first wait, which doubles with every question that gets no answer.
+/// Initial retry delay, in replica acknowledgements. It doubles after each unanswered query.
 const RETRY_WAIT: u32 = 15;
 const RETRY_WAIT_MAX: u32 = 960;
-/// The loss of a command for which the replica has no name.
+/// The loss kind for a command that the replica has disabled, or renamed to an unknown name.
 pub const DISABLED: &str = "disabled-command";
-/// The rule for a command that differs only in its name.
+/// The rule name reported when only a command's name is changed.
 const RENAMED: &str = "renamed-command";
-/// Commands without effect on the data. The replica can do without them.
+/// Commands that don't affect the data, so it doesn't matter if the replica has disabled them.
 const DISPENSABLE: &[&str] = &["PING", "REPLCONF"];
-/// Commands that can stand for each other.
+/// Pairs of commands that can substitute for each other.
 const EQUIVALENT: [(&[u8], &[u8]); 2] = [(b"DEL", b"UNLINK"), (b"UNLINK", b"DEL")];
 
-/// A key that no server has. To store an intersection with it deletes a key of any type.
+/// A key that is assumed not to exist. Running `SINTERSTORE` with it as the source deletes a destination key of any type.
 const NO_KEY: Bytes = Bytes::from_static(b"segue:no-such-key");
 
 impl Names {
-    /// Creates the names for a replica, which is asked before the first command.
+    /// Creates the name table for a replica, which will be queried before the first command.
     pub fn of_replica() -> Self {
         Self { is_due: true, ..Self::default() }
     }
 
-    /// Creates the names of two servers that have renamed the same commands, given as pairs of the original name and the
-    /// new one.
+    /// Creates the name table for two servers that have renamed the same commands, given as `(original, new)` pairs.
     pub fn of_both(renamed: &[(String, String)]) -> Self {
         let name = |name: &str| Bytes::from(name.to_ascii_uppercase());
         let meaning = |original: &str| Meaning::Command { original: name(original), is_kept: true };
@@ -97,7 +97,8 @@ impl Names {
         Self { asked: asked.collect(), missing: Some(missing.collect()), ..Self::default() }
     }
 
-    /// Returns the names to ask the servers for before a command with this name is read.
+    /// Returns the names that must be resolved on the servers before a command called `name` can be processed, or `None` if no
+    /// query is needed.
     pub fn question(&mut self, name: &[u8], rules: &Rules) -> Option<Vec<Bytes>> {
         let is_new = !rules.has_meaning(name) && self.meaning(name).is_none();
         if !std::mem::take(&mut self.is_due) && !is_new {
@@ -111,12 +112,12 @@ impl Names {
         Some(self.in_question.new.iter().chain(&self.in_question.needed).cloned().collect())
     }
 
-    /// Returns whether the servers have to be asked before the next command, whatever its name is.
+    /// Returns whether the servers must be queried before the next command, regardless of its name.
     pub const fn is_due(&self) -> bool {
         self.is_due
     }
 
-    /// Counts an acknowledgement of the replica. Once the wait is over, servers that gave no answer are asked again.
+    /// Advances the retry timer by one replica acknowledgement. When it expires, servers that didn't answer are queried again.
     pub fn acknowledged(&mut self) {
         self.is_due |= self.has_sent_script || self.script_refusal.is_some();
         let Some(Retry { left, .. }) = &mut self.retry else { return };
@@ -127,7 +128,7 @@ impl Names {
         }
     }
 
-    /// Takes the answers of the replica and of the master.
+    /// Applies the replica's and the master's answers to the outstanding query.
     pub fn learn(&mut self, replica: CommandNames, master: CommandNames) {
         let InQuestion { new, needed } = std::mem::take(&mut self.in_question);
         if replica.is_ok() && (master.is_ok() || new.is_none()) {
@@ -153,21 +154,21 @@ impl Names {
         self.asked.insert(name.to_ascii_uppercase(), meaning);
     }
 
-    /// Notes whether the replica is sent a script.
+    /// Records whether `commands`, which are being sent to the replica, include one of Segue's scripts.
     pub fn note_sent(&mut self, commands: &[Command]) {
         let is_script =
             |command: &Command| command.get(1).is_some_and(|text| scripts::written_by_segue(text).is_some());
         self.has_sent_script |= commands.iter().any(is_script);
     }
 
-    /// Takes the reason why the replica refuses scripts. Returns true if it has probably refused one that was sent since it was asked
-    /// last.
+    /// Records why the replica rejects scripts, if it does. Returns true if it has probably rejected a script sent since the
+    /// previous query.
     pub fn learn_script_refusal(&mut self, refusal: Option<String>) -> bool {
         self.script_refusal = refusal;
         std::mem::take(&mut self.has_sent_script) && self.script_refusal.is_some()
     }
 
-    /// Takes the original names that the replica found for `needed`.
+    /// Records which of the `needed` commands the replica lacks, given the original names that it reported for them.
     fn learn_missing(&mut self, needed: &[Bytes], found: &[Option<String>]) {
         let missing = self.missing.get_or_insert_default();
         for (needed, found) in needed.iter().zip(found) {
@@ -197,7 +198,7 @@ impl Names {
         Meaning::Command { original: original.into(), is_kept }
     }
 
-    /// Returns the original name of a command.
+    /// Maps a possibly renamed command to its original name.
     pub fn original<'a>(&'a self, name: &'a [u8]) -> &'a [u8] {
         match self.meaning(name) {
             Some(Meaning::Command { original, .. }) => original,
@@ -205,7 +206,7 @@ impl Names {
         }
     }
 
-    /// Returns whether the replica knows this name as the same command.
+    /// Returns whether `name` refers to the same command on the replica, so that it can be sent as is.
     pub fn is_kept(&self, name: &[u8]) -> bool {
         match (self.meaning(name), &self.missing) {
             (Some(Meaning::Command { is_kept, .. }), _) => *is_kept,
@@ -225,8 +226,8 @@ impl Names {
         if self.asked.is_empty() { None } else { self.asked.get(&name.to_ascii_uppercase()) }
     }
 
-    /// Rewrites a command by the rules of its original command, with the names that the replica has.
-    /// `database_left_out` indicates whether the replica lacks the selected database.
+    /// Rewrites a command using the rules for its original name, then substitutes the replica's command names.
+    /// `database_left_out` is true if the replica lacks the selected database.
     pub fn rewrite(
         &self,
         rules: &mut Rules,
@@ -299,8 +300,8 @@ impl Names {
         command.first().is_some_and(|name| self.original(name).eq_ignore_ascii_case(original.as_bytes()))
     }
 
-    /// Replaces deletions if the replica has disabled `DEL` and `UNLINK`. A master sends them for expired keys also where no
-    /// client can.
+    /// Replaces `DEL` and `UNLINK` with `SINTERSTORE` if the replica has disabled both. A master sends them for expired keys even
+    /// when clients can't use them.
     fn replace_deletions(&self, commands: &mut Vec<Command>) {
         let is_disabled = |name| self.replica_name(name).is_err();
         if !is_disabled(b"DEL") || is_disabled(b"SINTERSTORE") {
@@ -316,20 +317,20 @@ impl Names {
         *commands = std::mem::take(commands).into_iter().flat_map(replace).collect();
     }
 
-    /// Puts the replica's names into deletions, and drops those that it can't execute.
+    /// Substitutes the replica's command names in `deletions`, dropping any commands that it can't execute.
     fn put_names_or_drop(&self, deletions: &mut Vec<Command>) {
         self.replace_deletions(deletions);
         deletions.retain_mut(|command| self.put_names(command, true).is_ok());
     }
 
-    /// Returns an error if the replica can't execute a transaction that Segue writes.
+    /// Checks that the replica has `MULTI` and `EXEC` under their original names, which Segue needs for its own transactions.
     fn check_transaction(&self) -> Result<(), Vec<u8>> {
         let lacks = |name: &&[u8]| self.missing.as_ref().is_some_and(|missing| missing.contains_key(*name));
         [&b"MULTI"[..], b"EXEC"].into_iter().find(lacks).map_or(Ok(()), |name| Err(name.to_vec()))
     }
 
-    /// Replaces the name of a command by the one that the replica has, and the names that one of Segue's scripts calls.
-    /// Returns the original name as an error if the replica has none.
+    /// Substitutes the replica's name for a command and, if it is one of Segue's scripts, for the commands that the script calls.
+    /// Fails with the original name of any command that the replica lacks.
     fn put_names(&self, command: &mut Command, is_own: bool) -> Result<(), Vec<u8>> {
         let original = word(command, 0);
         if is_own && original == b"EVAL" {
@@ -348,8 +349,8 @@ impl Names {
         Ok(())
     }
 
-    /// Returns the replica's name for a command, or `None` for the original one. If it has none, the original name is
-    /// the error.
+    /// Returns the replica's name for a command, or `None` if it uses the original name. Fails with the original name if the
+    /// replica lacks the command.
     fn replica_name(&self, original: &[u8]) -> Result<Option<Bytes>, Vec<u8>> {
         let Some(missing) = &self.missing else { return Ok(None) };
         let name_of = |original: &[u8]| match missing.get(original) {

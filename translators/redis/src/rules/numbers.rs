@@ -1,4 +1,4 @@
-//! Rewrites hexadecimal numbers, which some releases refuse.
+//! Converts hexadecimal numbers, which some releases reject, to decimal.
 
 use bytes::Bytes;
 
@@ -14,11 +14,12 @@ use crate::{
     resp::Command,
 };
 
-/// Servers that refuse hexadecimal numbers, and those that refuse them only as the ends of a range.
+/// Releases that reject hexadecimal floats. `HEX_RANGES_REFUSED` lists those that reject them as range bounds.
 pub const HEX_REFUSED: Since = valkey(9, 1);
 pub const HEX_RANGES_REFUSED: Since = redis(8, 0).valkey(9, 1);
 
-/// Creates the rule for a form whose numbers may be hexadecimal. The `floats` of its command tell their places.
+/// Creates the rule that converts a command's hexadecimal numbers to decimal. The command's `floats` function identifies which
+/// arguments to check.
 pub const fn hexadecimal(form: &'static str, refused_from: Since, arguments_min: u64) -> Rule {
     let rule =
         rule("hex-number", form, never()).measured().refused_from(refused_from).arguments(arguments_min);
@@ -41,18 +42,18 @@ fn to_decimal(of: &Command, to: &mut Rewriting<'_>) {
     to.emit(rewritten);
 }
 
-/// Returns the number in this argument, which may be hexadecimal.
+/// Parses argument `at` as a decimal or hexadecimal float.
 pub(super) fn float(of: &Command, at: usize) -> Option<f64> {
     let number = of.get(at)?;
     std::str::from_utf8(decimal(number).as_ref().unwrap_or(number)).ok()?.parse().ok()
 }
 
-/// Returns the places of the numbers that may have a fraction.
+/// Returns the indices of a command's floating-point arguments.
 fn places(of: &Command) -> Vec<usize> {
     of.first().and_then(|name| commands::find(name)).map(|spec| (spec.floats)(of)).unwrap_or_default()
 }
 
-/// Returns the decimal form of a number such as `0x1F`, `-0x.8` or `(0x1p3`; `None` for any other number.
+/// Converts a hexadecimal number such as `0x1F`, `-0x.8` or `(0x1p3` to decimal. Returns `None` if it isn't hexadecimal.
 fn decimal(number: &[u8]) -> Option<Bytes> {
     let text = std::str::from_utf8(number).ok()?;
     let (open, text) = text.strip_prefix('(').map_or(("", text), |rest| ("(", rest));

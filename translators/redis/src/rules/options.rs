@@ -1,8 +1,7 @@
-//! Describes the option words of a command, and finds them among its arguments.
+//! Describes the options of a command and locates them among its arguments.
 //!
-//! A word that the replica does not know must not reach it unless a rule removes it, because the replica
-//! would skip the whole command silently. Source: `COMMAND DOCS` of the servers, which
-//! tests/matrix/documents.rs compares with the tables.
+//! An option that the replica doesn't support must never reach it, because the replica would silently skip the whole command.
+//! Source: the servers' `COMMAND DOCS`. `tests/matrix/documents.rs` checks the tables against it.
 
 use super::{commands, is_word};
 use crate::{
@@ -13,7 +12,7 @@ use crate::{
 #[doc(hidden)]
 pub use crate::legacy::options::*;
 
-/// The option words at one place of a command.
+/// A group of options that can appear at one position in a command.
 #[derive(Clone, Copy)]
 pub struct Options {
     start: Start,
@@ -21,52 +20,52 @@ pub struct Options {
     pub words: &'static [CommandOption],
 }
 
-/// An option and the arguments that belong to it.
+/// A command option and the arguments that it takes.
 pub struct CommandOption {
-    /// The word, or two words that are an option only together.
+    /// The option's keyword, or two keywords that only form an option together, such as `AGGREGATE SUM`.
     pub text: &'static str,
     takes: Takes,
     pub since: Since,
 }
 
-/// The start of the options.
+/// Where a group of options starts in a command.
 #[derive(Clone, Copy)]
 pub(super) enum Start {
     At(usize),
-    /// Behind this subcommand, at this argument. Other subcommands have none of the options.
+    /// At the given index, but only for this subcommand. Other subcommands don't have these options.
     Of(&'static str, usize),
-    /// Behind the keys, whose number is in this argument.
+    /// After a list of keys whose count is at the given index.
     AfterKeys(usize),
-    /// Behind the pairs of key and value, whose number is in this argument.
+    /// After a list of key-value pairs whose count is at the given index.
     AfterPairs(usize),
-    /// Behind the numbers or IDs that begin at this argument.
+    /// After the run of numbers or IDs that starts at the given index.
     AfterNumbers(usize),
-    /// Unknown, because it depends on other arguments. The words are only listed.
+    /// The position depends on other arguments, so the options are listed but never parsed.
     Somewhere,
 }
 
-/// The end of the options.
+/// Where a group of options ends in a command.
 #[derive(Clone, Copy)]
 pub(super) enum End {
-    /// The end of the command.
+    /// At the end of the command.
     Last,
-    /// After a single word.
+    /// After a single option.
     One,
     At(&'static str),
-    /// Before an ID or a score.
+    /// Before the first ID or score.
     Number,
     /// Before the last argument.
     BeforeLast,
 }
 
-/// The arguments of an option.
+/// The arguments that follow an option's keyword.
 enum Takes {
     Count(usize),
-    /// An optional `=` or `~`, and a number.
+    /// An optional `=` or `~`, followed by a number.
     Threshold,
-    /// The number in this argument of the command.
+    /// One argument per key, where the key count is at the given index of the command.
     EachKey(usize),
-    /// A number, then this many arguments for each.
+    /// A count, followed by this many arguments per item.
     Counted(usize),
 }
 
@@ -95,7 +94,7 @@ impl CommandOption {
         Self { takes: Takes::Counted(each), ..self }
     }
 
-    /// Returns the number of arguments that this option has at `at`; `None` if it is not there.
+    /// If this option appears at index `at`, returns how many arguments it spans, including its keyword.
     fn length(&self, of: &Command, at: usize) -> Option<usize> {
         let mut words = 0;
         for text in self.text.split(' ') {
@@ -116,17 +115,17 @@ impl CommandOption {
     }
 }
 
-/// Returns the places of a command's options.
+/// Returns the option groups of a command.
 pub fn of(command: &Command) -> impl Iterator<Item = &'static Options> + use<> {
     command.first().and_then(|name| commands::find(name)).map(|spec| spec.options).unwrap_or_default().iter()
 }
 
-/// Returns the place of an option in a command.
+/// Returns the position of an option in a command, if present.
 pub fn find(command: &Command, text: &str) -> Option<Place> {
     of(command).find_map(|options| options.find(command, text))
 }
 
-/// The place of an option, and the number of its arguments.
+/// An option's argument index, and the number of arguments that it spans including its keyword.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Place {
     pub at: usize,
@@ -134,14 +133,14 @@ pub struct Place {
 }
 
 impl Place {
-    /// Returns the place of its last argument.
+    /// Returns the index of the option's last argument.
     pub const fn value_at(self) -> usize {
         self.at.saturating_add(self.length).saturating_sub(1)
     }
 }
 
 impl Options {
-    /// Returns the number of arguments below which a command can't have any of these options.
+    /// Returns the minimum number of arguments that a command needs in order to contain any of these options.
     pub fn arguments_min(&self) -> u64 {
         let start = match self.start {
             Start::At(at)
@@ -158,13 +157,13 @@ impl Options {
         self.walk(of).find_map(|(place, word)| (word.is_some_and(|word| word.text == text)).then_some(place))
     }
 
-    /// Returns the last option with one of these texts.
+    /// Returns the position of the last option that matches any of `texts`.
     pub fn find_last(&self, of: &Command, texts: &[&str]) -> Option<Place> {
         let found = self.walk(of).filter(|(_, word)| word.is_some_and(|word| texts.contains(&word.text)));
         found.last().map(|(place, _)| place)
     }
 
-    /// Returns the word that ends the options, if there is one.
+    /// Returns the keyword that terminates the options, if there is one.
     pub const fn end_word(&self) -> Option<&'static str> {
         match self.end {
             End::At(word) => Some(word),
@@ -176,7 +175,7 @@ impl Options {
         self.find(of, text).is_some()
     }
 
-    /// Returns the place behind the options, if all of them are known.
+    /// Returns the index just past the options, or `None` if one of them is unrecognized.
     pub fn end(&self, of: &Command) -> Option<usize> {
         let last = self.walk(of).last();
         last.map_or_else(
@@ -185,13 +184,14 @@ impl Options {
         )
     }
 
-    /// Returns the place of the first word that a release does not know.
+    /// Returns the index of the first option that release `to` doesn't support.
     pub fn unknown(&self, of: &Command, to: StoreVersion) -> Option<usize> {
         self.walk(of)
             .find_map(|(place, word)| (!word.is_some_and(|word| word.since.has(to))).then_some(place.at))
     }
 
-    /// Returns each option with its place. A place without an option is an unknown word, and the last item.
+    /// Iterates over the options in a command along with their positions. An unrecognized keyword is yielded as `None` and ends
+    /// the iteration.
     fn walk<'a>(&'a self, of: &'a Command) -> impl Iterator<Item = (Place, Option<&'a CommandOption>)> + 'a {
         let mut at = self.start_in(of);
         std::iter::from_fn(move || {
@@ -231,8 +231,8 @@ impl Options {
     }
 }
 
-/// Returns whether an argument is `*`, an ID or a score. No option begins like these, except that `INCR`
-/// begins like `inf`.
+/// Returns whether an argument is `*`, an ID or a score rather than an option. Options start with a letter, and `inf` is matched
+/// in full so that `INCR` isn't mistaken for it.
 fn is_number(argument: &[u8]) -> bool {
     let unsigned = argument.strip_prefix(b"+").or_else(|| argument.strip_prefix(b"-")).unwrap_or(argument);
     unsigned.first().is_none_or(|byte| !byte.is_ascii_alphabetic())

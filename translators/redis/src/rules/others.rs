@@ -1,4 +1,5 @@
-//! The commands for connections, scripts, messages, clusters and the types of a single server.
+//! Specs and rewrite rules for connection, scripting, pub/sub and cluster commands, and for data types that only Redis or only
+//! Valkey has.
 
 use super::{
     Rewriting, is_word,
@@ -171,7 +172,7 @@ fn script_flush(script: &Command, to: &mut Rewriting<'_>) {
     to.emit(script.iter().take(2).cloned().collect());
 }
 
-/// No client of a release without this command can subscribe to the channel.
+/// Drops `SPUBLISH`. This is only a bookkeeping loss, because clients of a release without it can't subscribe to shard channels.
 fn spublish(spublish: &Command, to: &mut Rewriting<'_>) {
     to.lose_bookkeeping("shard-message", "a message to a shard channel", spublish.get(1));
 }

@@ -1,4 +1,4 @@
-//! Defines the rules of the command stream.
+//! The [`Rule`] type, which describes one rewrite of the command stream.
 
 use super::Rewriting;
 use crate::{
@@ -11,21 +11,21 @@ use crate::{
 pub struct Rule {
     /// Stable name, used as a metric label.
     pub name: &'static str,
-    /// The form as written in the documentation. The first word is the command.
+    /// The command form in the notation of the Redis documentation, starting with the command name.
     pub form: &'static str,
-    /// The first releases that understand the form; `never` for a rule that depends on the content.
+    /// The first releases that understand the form, or `never` if that depends on the command's content.
     pub since: Since,
-    /// The source of `since`.
+    /// How the value of `since` was determined.
     pub source: Source,
-    /// The first masters that give the form this meaning. The rule is off for older ones.
+    /// The first releases that, as masters, send the form with this meaning. The rule doesn't apply to older masters.
     pub sent_from: Option<Since>,
-    /// The first releases that refuse a form which older ones understand. The rule is off for all others.
+    /// The first releases that reject a form that older releases accept. If set, the rule applies only to those replicas.
     pub refused_from: Option<Since>,
-    /// The lowest number of arguments with which a command can have this form, including its name.
+    /// Minimum number of arguments, including the name, for a command to have this form.
     pub arguments_min: u64,
-    /// Applies only if earlier keys may have been omitted.
+    /// Whether the rule applies only under the `degrade` policy, where earlier keys may have been dropped.
     pub degraded_only: bool,
-    /// Describes the replacement for a person.
+    /// Human-readable description of the replacement.
     pub instead: &'static str,
     /// The kinds of losses that the rule can cause.
     pub losses: &'static [&'static str],
@@ -33,16 +33,16 @@ pub struct Rule {
     pub rewrite: fn(&Command, &mut Rewriting<'_>),
 }
 
-/// The source for the first releases that understand a form.
+/// How the first releases that understand a form were determined.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Source {
-    /// `COMMAND DOCS` of the newest servers, which tests/matrix/documents.rs compares with the rules.
+    /// From `COMMAND DOCS` on the newest servers. `tests/matrix/documents.rs` checks the rules against it.
     Documents,
-    /// Tests with real servers, because the documentation doesn't cover it.
+    /// By testing real servers, because the documentation doesn't cover the form.
     Measured,
 }
 
-/// Creates a rule for every command with this name, to be narrowed by the methods of [`Rule`].
+/// Creates a rule that matches every use of its command. Narrow it with the builder methods of [`Rule`].
 pub(super) const fn rule(name: &'static str, form: &'static str, since: Since) -> Rule {
     Rule {
         name,
@@ -66,7 +66,7 @@ impl Rule {
         Self { arguments_min: min, ..self }
     }
 
-    /// Limits the rule to commands that match.
+    /// Limits the rule to commands that satisfy the predicate.
     pub(super) const fn when(self, matches: fn(&Command, &Pair) -> bool) -> Self {
         Self { matches, ..self }
     }
@@ -99,7 +99,7 @@ impl Rule {
         Self { instead, rewrite, ..self }
     }
 
-    /// Describes the first releases that understand the form, for a person.
+    /// Returns a human-readable description of which releases understand the form.
     pub fn since_text(&self) -> String {
         match self.refused_from {
             Some(refused_from) => format!("all before {refused_from}"),

@@ -1,11 +1,10 @@
-//! Holds scripts for command forms that have no plain older equivalent.
+//! Lua scripts that emulate command forms with no plain equivalent in older releases.
 //!
-//! Each script is atomic, declares its keys, creates no temporary key, and gives the same data whenever it
-//! runs between the same two commands. The scripts run on replicas of every release from 5.0 on, unless
-//! noted.
+//! Each script is atomic, declares its keys, creates no temporary keys, and produces the same data no matter when it runs between
+//! the same two commands. Unless noted otherwise, the scripts run on every release since 5.0.
 //!
-//! In a cluster, the keys of a script are those of the command that it replaces. They are in one slot,
-//! because otherwise the master would have refused the command.
+//! In a cluster, a script uses the same keys as the command that it replaces. They are all in one slot, since the master would
+//! otherwise have rejected the command.
 
 use std::collections::BTreeSet;
 
@@ -17,7 +16,7 @@ use crate::{
     resp::{Command, integer},
 };
 
-/// Commands that the scripts call and a master never sends, in all releases.
+/// Read-only commands that the scripts call but that a master never replicates. All releases have them.
 const READS: &[&str] = &[
     "DUMP",
     "EXISTS",
@@ -41,12 +40,12 @@ const READS: &[&str] = &[
     "ZSCORE",
 ];
 
-/// Returns the commands that the scripts for a release call and a master never sends.
+/// Returns the read-only commands that the scripts may call on release `to`, none of which a master replicates.
 pub fn reads(to: StoreVersion) -> impl Iterator<Item = &'static str> {
     READS.iter().copied().chain(FIELD_TTLS.has(to).then_some("HPEXPIRETIME"))
 }
 
-/// Returns the names of the commands that the script of an `EVAL` calls, in upper case.
+/// Returns the uppercased names of the commands called by the script in an `EVAL`.
 pub fn calls(eval: &Command) -> BTreeSet<Vec<u8>> {
     const KEYS_AT: usize = 3;
     let script = eval.get(1).map(|script| String::from_utf8_lossy(script)).unwrap_or_default();
@@ -61,12 +60,13 @@ pub fn calls(eval: &Command) -> BTreeSet<Vec<u8>> {
     script.split("redis.call(").skip(1).filter_map(name).collect()
 }
 
-/// The two parts of a definition that makes a script call commands by other names, which stand between them.
+/// Start of the Lua prelude that maps a script's command names to renamed ones. The name table goes between this and
+/// `BEHIND_NAMES`.
 const BEFORE_NAMES: &str = "local call,names=redis.call,{";
 const BEHIND_NAMES: &str = "} local redis={replicate_commands=redis.replicate_commands,\
      call=function(name,...) return call(names[name:upper()] or name,...) end} ";
 
-/// Makes the script of an `EVAL` call commands by other names, given as pairs of the original and the new one.
+/// Prepends a prelude to the script in an `EVAL` so that it calls renamed commands. `names` holds `(original, new)` pairs.
 pub fn rename_calls(eval: &mut Command, names: &[(Vec<u8>, Bytes)]) {
     let Some(script) = eval.get_mut(1).filter(|_| !names.is_empty()) else { return };
     let quoted = |name: &[u8]| name.iter().map(|byte| format!("\\{byte:03}")).collect::<String>();
@@ -76,16 +76,16 @@ pub fn rename_calls(eval: &mut Command, names: &[(Vec<u8>, Bytes)]) {
     *script = [BEFORE_NAMES.as_bytes(), names.as_bytes(), BEHIND_NAMES.as_bytes(), script].concat().into();
 }
 
-/// The state of a script that another sidecar has written.
+/// Whether [`restore`] had to change a script written by another sidecar.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Restored {
     Same,
-    /// It called commands by other names, and now calls them by their original ones.
+    /// The script called renamed commands, and now uses their original names.
     Changed,
 }
 
-/// Makes a script that another sidecar has written call commands by their original names. `None` if Segue did not
-/// write it.
+/// Strips the renaming prelude from a script written by another sidecar, so that it calls commands by their original names.
+/// Returns `None` if the script isn't one of Segue's.
 pub fn restore(eval: &mut Command) -> Option<Restored> {
     let text = eval.get_mut(1)?;
     let script = written_by_segue(text)?;
@@ -96,7 +96,7 @@ pub fn restore(eval: &mut Command) -> Option<Restored> {
     Some(Restored::Changed)
 }
 
-/// Returns the part of a script that is in this file, if Segue wrote the script.
+/// If `text` is one of Segue's scripts, returns it without any renaming prelude.
 pub fn written_by_segue(text: &[u8]) -> Option<&[u8]> {
     let script = match text.strip_prefix(BEFORE_NAMES.as_bytes()) {
         Some(rest) => {
@@ -112,8 +112,8 @@ pub fn written_by_segue(text: &[u8]) -> Option<&[u8]> {
     known.into_iter().any(|known| known.as_bytes() == script).then_some(script)
 }
 
-/// Sets `e` to the absolute expiry of KEYS[1] in ms, or to -1. 5.0 to 6.2 only return the time left, so the
-/// script reads the clock before and after it, and repeats until both are in the same millisecond.
+/// Lua snippet that sets `e` to the absolute expiry time of `KEYS[1]` in ms, or -1. Releases 5.0 to 6.2 only report the remaining
+/// TTL, so it reads the clock before and after `PTTL` and retries until both readings fall in the same millisecond.
 macro_rules! expiry {
     () => {
         "redis.replicate_commands() \
@@ -123,13 +123,14 @@ macro_rules! expiry {
     };
 }
 
-/// KEYS: key. ARGV: value.
+/// Emulates `SET … KEEPTTL`. KEYS: the key. ARGV: the value.
 pub const SET_KEEPTTL: &str = concat!(
     expiry!(),
     "redis.call('SET',KEYS[1],ARGV[1]) if e~=-1 then redis.call('PEXPIREAT',KEYS[1],e) end"
 );
 
-/// KEYS: source, destination. ARGV: database of the destination, or empty. A missing source was omitted earlier.
+/// Emulates `COPY`. KEYS: source, destination. ARGV: the destination database, or an empty string. If the source is missing
+/// because it was dropped earlier, the destination is deleted.
 pub const COPY: &str = concat!(
     expiry!(),
     "local v=redis.call('DUMP',KEYS[1]) \
@@ -137,29 +138,32 @@ pub const COPY: &str = concat!(
      if v then redis.call('RESTORE',KEYS[2],e,v,'REPLACE','ABSTTL') else redis.call('DEL',KEYS[2]) end"
 );
 
-/// For releases with COPY. KEYS: source, destination. ARGV: database of the destination, if it is another one.
+/// Runs `COPY … REPLACE`, or deletes the destination if the source was dropped earlier. Requires a release with `COPY`. KEYS:
+/// source, destination. ARGV: the destination database, if different.
 pub const COPY_LOST: &str = "local s,d,n=KEYS[1],KEYS[2],ARGV[1] if redis.call('EXISTS',s)==1 then \
      if n then redis.call('COPY',s,d,'DB',n,'REPLACE') else redis.call('COPY',s,d,'REPLACE') end \
      else if n then redis.call('SELECT',n) end redis.call('DEL',d) end";
 
-/// ARGV: database.
+/// Flushes a database other than the selected one. ARGV: the database number.
 pub const FLUSH_DATABASE: &str = "redis.call('SELECT',ARGV[1]) redis.call('FLUSHDB')";
 
-/// KEYS: key. ARGV: its database.
+/// Deletes a key in a database other than the selected one. KEYS: the key. ARGV: its database number.
 pub const DELETE_IN_DATABASE: &str = "redis.call('SELECT',ARGV[1]) redis.call('DEL',KEYS[1])";
 
-/// KEYS: key, new key. ARGV: RENAME or RENAMENX. A missing source was omitted earlier. On the master it replaced
-/// the value under the new key, so RENAME deletes that value.
+/// Renames a key that may have been dropped earlier. KEYS: key, new key. ARGV: `RENAME` or `RENAMENX`. If the source is missing,
+/// `RENAME` deletes the new key, whose value the master has overwritten.
 pub const RENAME: &str = "if redis.call('EXISTS',KEYS[1])==1 then redis.call(ARGV[1],KEYS[1],KEYS[2]) \
      elseif ARGV[1]:upper()=='RENAME' then redis.call('DEL',KEYS[2]) end";
 
-/// KEYS: source, destination (possibly the same). ARGV: index of the element, command to push, command to
-/// pop. Pushes first, because a list that becomes empty loses its expiry.
+/// Emulates `LMOVE`. KEYS: source, destination (possibly the same). ARGV: the element's index, the push command, the pop command.
+/// It pushes before popping, because a list that becomes empty loses its expiry.
 pub const LMOVE: &str = "local v=redis.call('LINDEX',KEYS[1],ARGV[1]) \
      if v then redis.call(ARGV[2],KEYS[2],v) redis.call(ARGV[3],KEYS[1]) end";
 
-/// KEYS: source, destination (possibly the same). ARGV: the two ends, the count, `REVERSED` or `KEPT`. Pushes
-/// before it trims, for the same reason. Within one end of one list, the elements change places.
+/// Emulates `LMOVEM`. KEYS: source, destination (possibly the same). ARGV: the two ends, the count, and `REVERSED` or `KEPT`.
+///
+/// It pushes before trimming, because a list that becomes empty loses its expiry. If both ends are the same end of the same list,
+/// the elements are reordered in place.
 pub const LMOVEM: &str = "local s,d,n,left=KEYS[1],KEYS[2],tonumber(ARGV[3]),ARGV[1]=='LEFT' \
      local v=left and redis.call('LRANGE',s,0,n-1) or redis.call('LRANGE',s,-n,-1) n=#v \
      if ARGV[4]=='REVERSED' then for i=1,math.floor(n/2) do v[i],v[n+1-i]=v[n+1-i],v[i] end end \
@@ -169,7 +173,7 @@ pub const LMOVEM: &str = "local s,d,n,left=KEYS[1],KEYS[2],tonumber(ARGV[3]),ARG
      else for i=1,n do redis.call('RPUSH',d,v[i]) end end \
      if left then redis.call('LTRIM',s,n,-1) else redis.call('LTRIM',s,0,-n-1) end";
 
-/// KEYS: destination, sources. ARGV: the operation of BITOP.
+/// Emulates `BITOP DIFF`, `DIFF1`, `ANDOR` and `ONE`. KEYS: destination, sources. ARGV: the operation.
 pub const BITOP: &str = "local s,n={},0 \
      for i=2,#KEYS do local v=redis.call('GET',KEYS[i]) or '' s[#s+1]=v n=math.max(n,#v) end \
      local o,out=ARGV[1],{} for p=1,n,4096 do local part={} \
@@ -183,7 +187,7 @@ pub const BITOP: &str = "local s,n={},0 \
      part[#part+1]=string.char(r) end out[#out+1]=table.concat(part) end \
      if n==0 then redis.call('DEL',KEYS[1]) else redis.call('SET',KEYS[1],table.concat(out)) end";
 
-/// KEYS: key. ARGV: GT or LT, `1` for INCR, `1` for XX, then score, member, …
+/// Emulates `ZADD` with `GT` or `LT`. KEYS: the key. ARGV: `GT` or `LT`, `1` for `INCR`, `1` for `XX`, then score-member pairs.
 pub const ZADD_GT_LT: &str = "for i=4,#ARGV,2 do local n,m=ARGV[i],ARGV[i+1] \
      local s=redis.call('ZSCORE',KEYS[1],m) \
      if s and ARGV[2]=='1' then n=string.format('%.17g',tonumber(s)+tonumber(n)) end \
@@ -191,8 +195,8 @@ pub const ZADD_GT_LT: &str = "for i=4,#ARGV,2 do local n,m=ARGV[i],ARGV[i+1] \
      if (not s and ARGV[3]~='1') or (s and ((ARGV[1]=='GT' and a>b) or (ARGV[1]=='LT' and a<b))) \
      then redis.call('ZADD',KEYS[1],n,m) end end";
 
-/// KEYS: destination, first source, other sources. A source can be a set, or the destination itself, so the
-/// other sources are read before anything is written.
+/// Emulates `ZDIFFSTORE`. KEYS: destination, first source, other sources. A source can be a plain set or the destination itself,
+/// so the other sources are read before anything is written.
 pub const ZDIFFSTORE: &str = "local gone={} for i=3,#KEYS do \
      local t=redis.call('TYPE',KEYS[i]).ok \
      local m=t=='set' and redis.call('SMEMBERS',KEYS[i]) or redis.call('ZRANGE',KEYS[i],0,-1) \
@@ -200,12 +204,13 @@ pub const ZDIFFSTORE: &str = "local gone={} for i=3,#KEYS do \
      redis.call('ZUNIONSTORE',KEYS[1],1,KEYS[2]) \
      for _,x in ipairs(gone) do redis.call('ZREM',KEYS[1],x) end";
 
-/// KEYS: destination, source. ARGV: the range command, its two bounds, its options.
+/// Emulates `ZRANGESTORE`. KEYS: destination, source. ARGV: the range command, its two bounds, and its options.
 pub const ZRANGESTORE: &str = "local r=redis.call(ARGV[1],KEYS[2],ARGV[2],ARGV[3],unpack(ARGV,4)) \
      local s={} for i,m in ipairs(r) do s[i]=redis.call('ZSCORE',KEYS[2],m) end \
      redis.call('DEL',KEYS[1]) for i,m in ipairs(r) do redis.call('ZADD',KEYS[1],s[i],m) end";
 
-/// KEYS: destination, sources (possibly sets). ARGV: the command, a weight for each source.
+/// Emulates `ZUNIONSTORE` or `ZINTERSTORE` with `AGGREGATE COUNT`. KEYS: destination, sources (possibly plain sets). ARGV: the
+/// command name, then a weight for each source.
 pub const AGGREGATE_COUNT: &str = "local sum,times,order={},{},{} for i=2,#KEYS do \
      local m=redis.call('TYPE',KEYS[i]).ok=='set' and redis.call('SMEMBERS',KEYS[i]) \
      or redis.call('ZRANGE',KEYS[i],0,-1) \
@@ -215,8 +220,8 @@ pub const AGGREGATE_COUNT: &str = "local sum,times,order={},{},{} for i=2,#KEYS 
      if ARGV[1]=='ZUNIONSTORE' or times[x]==#KEYS-1 \
      then redis.call('ZADD',KEYS[1],string.format('%.17g',sum[x]),x) end end";
 
-/// Functions for references to stream entries: `earlier` compares IDs, `forget` removes an ID from the
-/// pending list of every group, and `held` indicates whether a group has yet to read or acknowledge it.
+/// Lua helpers for consumer group references to stream entries: `earlier` compares IDs, `forget` removes an ID from every group's
+/// pending list, and `held` returns whether any group has yet to read or acknowledge an ID.
 macro_rules! references {
     () => {
         "local k=KEYS[1] local groups=redis.call('XINFO','GROUPS',k) \
@@ -268,15 +273,18 @@ macro_rules! trim_references {
 // 5.0 to 6.2 consider the answers of XINFO and XPENDING random. With `lua-replicate-commands no`, they refuse every
 // write behind them, unless the script asks for the replication of its effects.
 
-/// KEYS: stream. ARGV: DELREF or ACKED, IDs.
+/// Emulates `XDELEX`. KEYS: the stream. ARGV: `DELREF` or `ACKED`, then the IDs.
 pub const XDELEX: &str = concat!("redis.replicate_commands() ", xdelex!());
 
-/// KEYS: stream. ARGV: KEEPREF, DELREF or ACKED, group, IDs. Deletes only entries that are pending in the
-/// group.
+/// Emulates `XACKDEL`, deleting only entries that are pending in the group. KEYS: the stream. ARGV: `KEEPREF`, `DELREF` or
+/// `ACKED`, the group, then the IDs.
 pub const XACKDEL: &str = concat!("redis.replicate_commands() ", xackdel!());
 
-/// KEYS: stream. ARGV: MAXLEN or MINID, the threshold, DELREF or ACKED. With ACKED, skips entries that a
-/// group still needs. Uses XDEL only after a skipped entry, because unlike trimming it changes `max-deleted-entry-id`.
+/// Emulates stream trimming with `DELREF` or `ACKED`. KEYS: the stream. ARGV: `MAXLEN` or `MINID`, the threshold, and `DELREF` or
+/// `ACKED`.
+///
+/// With `ACKED`, entries that a group still needs are skipped. `XDEL` is used only after a skipped entry, because unlike trimming
+/// it changes `max-deleted-entry-id`.
 pub const TRIM_REFERENCES: &str = concat!(
     "redis.replicate_commands() ",
     references!(),
@@ -291,29 +299,30 @@ pub const TRIM_REFERENCES: &str = concat!(
      if first>0 then redis.call('XTRIM',k,'MAXLEN',redis.call('XLEN',k)-first) end"
 );
 
-/// KEYS: stream. ARGV: the last ID to remove.
+/// Trims a stream up to and including an ID. KEYS: the stream. ARGV: the last ID to remove.
 pub const XTRIM_UP_TO: &str = "local n=#redis.call('XRANGE',KEYS[1],'-',ARGV[1]) \
      if n>0 then redis.call('XTRIM',KEYS[1],'MAXLEN',redis.call('XLEN',KEYS[1])-n) end";
 
-/// Only for 7.4. KEYS: hash. ARGV: field, value, … Restores the expiries that HSET removes.
+/// Emulates `HSETEX … KEEPTTL` on Redis 7.4 by restoring the field expiries that `HSET` clears. KEYS: the hash. ARGV: field-value
+/// pairs.
 pub const HSET_KEEPTTL: &str = "for i=1,#ARGV,2 do \
      local t=redis.call('HPEXPIRETIME',KEYS[1],'FIELDS',1,ARGV[i]) \
      redis.call('HSET',KEYS[1],ARGV[i],ARGV[i+1]) \
      if type(t)=='table' and t[1] and t[1]>0 \
      then redis.call('HPEXPIREAT',KEYS[1],string.format('%.0f',t[1]),'FIELDS',1,ARGV[i]) end end";
 
-/// KEYS: source, destination. ARGV: the range command, its two bounds, and its LIMIT if there is one.
+/// Emulates `ZMOVE`. KEYS: source, destination. ARGV: the range command, its two bounds, and its `LIMIT` clause if any.
 pub const ZMOVE: &str = "local l=redis.call(ARGV[1],KEYS[1],ARGV[2],ARGV[3],'WITHSCORES',unpack(ARGV,4)) \
      for i=1,#l,2 do redis.call('ZADD',KEYS[2],l[i+1],l[i]) redis.call('ZREM',KEYS[1],l[i]) end";
 
-/// KEYS: source, destination. ARGV: the condition (NX, XX or empty), member, …
+/// Emulates `ZMOVEMEMBER`. KEYS: source, destination. ARGV: the condition (`NX`, `XX` or empty), then the members.
 pub const ZMOVEMEMBER: &str = "for i=2,#ARGV do \
      local s=redis.call('ZSCORE',KEYS[1],ARGV[i]) \
      local is=redis.call('ZSCORE',KEYS[2],ARGV[i]) and 'XX' or 'NX' \
      if s and (ARGV[1]=='' or ARGV[1]==is) \
      then redis.call('ZADD',KEYS[2],s,ARGV[i]) redis.call('ZREM',KEYS[1],ARGV[i]) end end";
 
-/// Scripts that earlier versions of Segue wrote.
+/// Scripts emitted by earlier versions of Segue, which must still be recognized when another sidecar sends them.
 pub const EARLIER: &[&str] = &[
     concat!(
         expiry!(),
@@ -330,7 +339,7 @@ pub const EARLIER: &[&str] = &[
     concat!("redis.replicate_commands() ", trim_references!()),
 ];
 
-/// All scripts, with the names by which tests show them.
+/// All current scripts, each with the placeholder that represents it in tests.
 pub const ALL: &[(&str, &str)] = &[
     (SET_KEEPTTL, "{SET_KEEPTTL}"),
     (COPY, "{COPY}"),

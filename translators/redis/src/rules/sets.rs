@@ -1,4 +1,4 @@
-//! The commands for sets.
+//! Specs and rewrite rules for set commands.
 
 use bytes::Bytes;
 
@@ -61,7 +61,7 @@ pub fn has_members(of: &Command, _: &Pair) -> bool {
     members(of).is_some()
 }
 
-/// Rewrites `SADDEX`. A condition (`MNX`, `MXX`) was true on the master, so it is dropped.
+/// Rewrites `SADDEX` as `SADD` and `SPEXPIREAT`. Any condition (`MNX`, `MXX`) already held on the master, so it is dropped.
 fn saddex(saddex: &Command, to: &mut Rewriting<'_>) {
     let (Some(key), Some(members)) = (saddex.get(1), members(saddex)) else { return };
     let mut sadd = command(["SADD".into(), key.into()]);
@@ -82,7 +82,7 @@ fn spexpireat(spexpireat: &Command, to: &mut Rewriting<'_>) {
     to.lose("set-member-ttl", format!("the TTL of {count} set {members}"), spexpireat.get(1));
 }
 
-/// Returns the arguments behind `MEMBERS n`.
+/// Returns the members listed after `MEMBERS n`.
 pub fn members(of: &Command) -> Option<&[Bytes]> {
     let place = options::find(of, "MEMBERS")?;
     of.get(place.at + 2..=place.value_at())

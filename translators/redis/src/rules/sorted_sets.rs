@@ -1,4 +1,4 @@
-//! The commands for sorted sets.
+//! Specs and rewrite rules for sorted set commands.
 
 use bytes::Bytes;
 
@@ -124,7 +124,7 @@ const AGGREGATE_OPTIONS: Options = between(Start::AfterKeys(2), End::Last, &[
     option("AGGREGATE COUNT", redis(8, 8)),
 ]);
 
-/// The place of the flags in `ZADD key …`.
+/// Index of the first flag in `ZADD key …`.
 const FLAGS_AT: usize = 2;
 const FLAGS: [&str; 6] = ["NX", "XX", "GT", "LT", "CH", "INCR"];
 
@@ -194,7 +194,8 @@ fn selects(zmove: &Command, _: &Pair) -> bool {
         && options::of(zmove).all(|options| options.end(zmove).is_some())
 }
 
-/// Rewrites `ZMOVE`. Without `COUNT`, `MIN` and `MAX` move one member, and `BYSCORE` all of them.
+/// Rewrites `ZMOVE` as a script. Without `COUNT`, `MIN` and `MAX` move one member, while `BYSCORE` moves every member in the
+/// range.
 fn zmove(zmove: &Command, to: &mut Rewriting<'_>) {
     let [_, source, destination, ..] = zmove.as_slice() else { return };
     let count = options::find(zmove, "COUNT").and_then(|place| integer(zmove.get(place.value_at())?));
@@ -219,7 +220,7 @@ fn zmovemember(zmovemember: &Command, to: &mut Rewriting<'_>) {
     to.emit(eval(scripts::ZMOVEMEMBER, &[source.clone(), destination.clone()], arguments));
 }
 
-/// Returns the keys from `destination n key …`.
+/// Returns the source keys of a command of the form `COMMAND destination n key …`.
 fn sources(store: &Command) -> Option<&[Bytes]> {
     let count = usize::try_from(integer(store.get(2)?)?).ok()?;
     store.get(3..)?.get(..count)
@@ -241,7 +242,7 @@ fn yes_no(yes: bool) -> Bytes {
     Bytes::from_static(if yes { b"1" } else { b"0" })
 }
 
-/// Returns the place behind the flags that a `ZADD` of several members can have.
+/// Returns the index of the first score-member pair in a multi-member `ZADD`, skipping its flags.
 fn first_pair_at(zadd: &Command) -> usize {
     let is_flag = |at: &usize| matches!(&*word(zadd, *at), b"NX" | b"XX" | b"GT" | b"LT" | b"CH");
     FLAGS_AT + (FLAGS_AT..zadd.len()).take_while(is_flag).count()

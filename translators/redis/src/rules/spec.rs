@@ -1,4 +1,4 @@
-//! Defines the entry that a command has in the table of its family.
+//! The [`Spec`] type, which is a command's entry in the command tables.
 
 use super::{
     Rule,
@@ -11,34 +11,33 @@ use crate::{
     resp::Command,
 };
 
-/// Known to 5.0 and all later releases.
+/// Marks a command or option that every release since 5.0 supports.
 pub const FIRST: Since = first();
 
 /// A command that masters send to their replicas.
 pub struct Spec {
-    /// The original name, in upper case.
+    /// The command's original name, in uppercase.
     pub name: &'static str,
     /// The first releases that have the command.
     pub since: Since,
-    /// The option words, for each place that can have some.
+    /// The command's option groups, one for each position where options can appear.
     pub options: &'static [Options],
-    /// The rules. The first one that matches rewrites the command, and its output is looked up again.
+    /// The command's rewrite rules. The first match is applied, and its output is looked up again.
     pub rules: &'static [Rule],
-    /// Write commands and subcommands (`CLUSTER|FLUSHSLOT`) that reach replicas as this command.
+    /// Write commands and subcommands (such as `CLUSTER|FLUSHSLOT`) that a master replicates as this command.
     pub sent_for: &'static [&'static str],
-    /// Option words that clients may use but masters never send.
+    /// Options that clients may use but that masters never replicate.
     pub unsent_options: &'static [&'static str],
     pub(super) keys: &'static [(Use, Keys)],
-    /// The arguments that can be spread over several commands with the same effect.
+    /// The trailing elements that can be spread over several commands, if the command can be split.
     pub(super) elements: Option<Elements>,
-    /// Returns the places of the numbers that may have a fraction.
+    /// Returns the indices of the command's floating-point arguments.
     pub(super) floats: fn(&Command) -> Vec<usize>,
-    /// The effect is the same in every database.
+    /// Whether the command's effect is independent of the selected database.
     pub(super) is_in_no_database: bool,
 }
 
-/// Creates the entry of a command that changes the key in its first argument, to be completed by the methods of
-/// [`Spec`].
+/// Creates the spec for a command that modifies the key in its first argument. Customize it with the builder methods of [`Spec`].
 pub const fn spec(name: &'static str, since: Since) -> Spec {
     Spec {
         name,
@@ -79,7 +78,7 @@ impl Spec {
         Self { floats, ..self }
     }
 
-    /// Lets the command be split between its elements, which begin at `start` and have `size` arguments each.
+    /// Allows the command to be split between its elements, which begin at index `start` and have `size` arguments each.
     pub(super) const fn elements(self, start: fn(&Command) -> usize, size: usize) -> Self {
         Self { elements: Some(Elements { start, size }), ..self }
     }

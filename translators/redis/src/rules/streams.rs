@@ -1,4 +1,4 @@
-//! The commands for streams.
+//! Specs and rewrite rules for stream commands.
 
 use bytes::Bytes;
 
@@ -19,9 +19,10 @@ use crate::{
     resp::{Command, integer},
 };
 
-/// `XADD` and `XTRIM` treat the references to the entries that they trim.
+/// Releases in which `XADD` and `XTRIM` accept `KEEPREF`, `DELREF` and `ACKED`, which control consumer group references to
+/// trimmed entries.
 const TRIM_REFERENCES: Since = redis(8, 2);
-/// Stream entries can be deleted with or without the references to them.
+/// Releases that have `XDELEX` and `XACKDEL`, which can delete stream entries along with their consumer group references.
 const XDELEX: Since = redis(8, 2).valkey(9, 2);
 const XNACK: Since = redis(8, 8);
 
@@ -155,7 +156,7 @@ const XTRIM_OPTIONS: Options = between(Start::At(2), End::Last, &[
 
 const REFERENCES: [&str; 3] = ["KEEPREF", "DELREF", "ACKED"];
 
-/// Returns the options of `XADD` or `XTRIM`.
+/// Returns the option table for `XADD` or `XTRIM`, depending on the command.
 fn options(of: &Command) -> &'static Options {
     if is_word(of, 0, "XADD") { &XADD_OPTIONS } else { &XTRIM_OPTIONS }
 }
@@ -168,7 +169,8 @@ fn is_idempotent(xadd: &Command, _: &Pair) -> bool {
     find(xadd, &["IDMP", "IDMPAUTO"]).is_some()
 }
 
-/// Drops the idempotence options. A duplicate that the master refused has the ID `*`, and is omitted.
+/// Strips the idempotence options from `XADD`. A duplicate that the master rejected is replicated with the ID `*`, and is dropped
+/// entirely.
 fn xadd_idempotent(xadd: &Command, to: &mut Rewriting<'_>) {
     let Some(place) = find(xadd, &["IDMP", "IDMPAUTO"]) else { return };
     if options(xadd).end(xadd).is_some_and(|id| is_word(xadd, id, "*")) {
@@ -186,7 +188,8 @@ fn has_references(of: &Command, _: &Pair) -> bool {
     find(of, &REFERENCES).is_some()
 }
 
-/// Rewrites the treatment of references. `KEEPREF` is dropped, because older releases always keep references.
+/// Rewrites an `XADD` with `DELREF` or `ACKED` as a plain `XADD` plus a trimming script. `KEEPREF` is simply removed, because
+/// older releases always keep references.
 fn xadd_references(xadd: &Command, to: &mut Rewriting<'_>) {
     let Some(place) = find(xadd, &REFERENCES) else { return };
     let plain = without(xadd, place.at, place.length);
@@ -225,7 +228,7 @@ fn has_ids(of: &Command, _: &Pair) -> bool {
     ids(of).is_some()
 }
 
-/// Reads `[KEEPREF|DELREF|ACKED] IDS n id …`: the treatment of references, and the IDs.
+/// Parses `[KEEPREF|DELREF|ACKED] IDS n id …`, returning the reference option (`KEEPREF` by default) and the IDs.
 fn ids(of: &Command) -> Option<(Bytes, &[Bytes])> {
     let options_at = if is_word(of, 0, "XACKDEL") { 3 } else { 2 };
     let references = word(of, options_at);
@@ -313,7 +316,7 @@ fn is_createconsumer(xgroup: &Command, _: &Pair) -> bool {
     is_word(xgroup, 1, "CREATECONSUMER")
 }
 
-/// An ID behind all pending entries. Reading one of them would count as another delivery.
+/// An ID greater than that of any pending entry. Reading from here returns nothing, so it doesn't count as another delivery.
 const BEHIND_HISTORY: &str = "18446744073709551615-0";
 
 fn createconsumer(xgroup: &Command, to: &mut Rewriting<'_>) {
@@ -331,7 +334,7 @@ fn createconsumer(xgroup: &Command, to: &mut Rewriting<'_>) {
     ]));
 }
 
-/// The place of the options in `XGROUP CREATE|SETID key group id …`.
+/// Index of the first option in `XGROUP CREATE|SETID key group id …`.
 const GROUP_OPTIONS_AT: usize = 5;
 
 fn has_entriesread(xgroup: &Command, _: &Pair) -> bool {
@@ -349,15 +352,16 @@ fn drop_setid_counters(xsetid: &Command, to: &mut Rewriting<'_>) {
     to.emit_final(xsetid.iter().take(3).cloned().collect());
 }
 
-/// Returns whether a claim has the form that masters send, with one ID each: `XCLAIM key group consumer 0 id
-/// TIME ms RETRYCOUNT n FORCE JUSTID LASTID id`.
+/// Returns whether an `XCLAIM` has the single-ID form that masters replicate: `XCLAIM key group consumer 0 id TIME ms RETRYCOUNT
+/// n FORCE JUSTID LASTID id`.
 fn is_propagated_claim(xclaim: &Command, _: &Pair) -> bool {
     is_word(xclaim, 6, "TIME") && xclaim.get(4).and_then(|idle| integer(idle)) == Some(0)
 }
 
-/// Acknowledges the entry before it is claimed. From 7.0 on, XCLAIM of a deleted entry removes it from the pending
-/// list. Older releases keep such an entry, but create none for it with FORCE. All other values of a pending entry
-/// are in the command.
+/// Precedes `XCLAIM` with an `XACK` of the same entry, so that older releases also drop a deleted entry from the pending list.
+///
+/// Since 7.0, `XCLAIM` of a deleted entry does that by itself. Older releases keep an existing pending entry, but `FORCE` doesn't
+/// create one for a deleted entry. For a live entry, `XCLAIM` carries everything needed to recreate the pending entry.
 fn xclaim(xclaim: &Command, to: &mut Rewriting<'_>) {
     let [_, key, group, _, _, id, ..] = xclaim.as_slice() else { return };
     to.emit(command(["XACK".into(), key.into(), group.into(), id.into()]));

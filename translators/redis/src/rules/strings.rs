@@ -1,4 +1,4 @@
-//! The commands for strings and HyperLogLogs.
+//! Specs and rewrite rules for string and HyperLogLog commands.
 
 use bytes::Bytes;
 
@@ -142,7 +142,7 @@ fn has_keepttl(set: &Command, _: &Pair) -> bool {
     SET_OPTIONS.has(set, "KEEPTTL")
 }
 
-/// Rewrites `KEEPTTL`. A condition (`NX`, `XX`) was true on the master, so it is dropped.
+/// Rewrites `SET … KEEPTTL` as a script. Any condition (`NX`, `XX`) already held on the master, so it is dropped.
 fn set_keepttl(set: &Command, to: &mut Rewriting<'_>) {
     let [_, key, value, ..] = set.as_slice() else { return };
     to.emit(eval(scripts::SET_KEEPTTL, std::slice::from_ref(key), [value.clone()]));
@@ -152,7 +152,8 @@ fn has_pairs(msetex: &Command, _: &Pair) -> bool {
     pairs(msetex).is_some()
 }
 
-/// Rewrites `MSETEX`. Masters send every expiry as `PXAT` or `EXAT`, and only if the condition was true.
+/// Rewrites `MSETEX` as `MSET`, or as one `SET` per key if it has an expiry or `KEEPTTL`. Masters replicate it only if its
+/// condition held, and always give the expiry as `PXAT` or `EXAT`.
 fn msetex(msetex: &Command, to: &mut Rewriting<'_>) {
     let Some(pairs) = pairs(msetex) else { return };
     let value = |expiry| MSETEX_OPTIONS.find(msetex, expiry).and_then(|place| msetex.get(place.value_at()));
@@ -175,14 +176,14 @@ fn msetex(msetex: &Command, to: &mut Rewriting<'_>) {
     }
 }
 
-/// Returns the keys and values; `None` if a relative expiry follows, which no master sends.
+/// Returns the key-value pairs of an `MSETEX`, or `None` if it has a relative expiry, which masters never replicate.
 fn pairs(msetex: &Command) -> Option<&[Bytes]> {
     let relative = ["EX", "PX"].iter().any(|expiry| MSETEX_OPTIONS.has(msetex, expiry));
     let count = usize::try_from(integer(msetex.get(1)?)?).ok()?.checked_mul(2)?;
     msetex.get(2..)?.get(..count).filter(|_| !relative)
 }
 
-/// Returns whether an `INCREX` has at most an integer and a condition. Masters send `SET` for the other forms.
+/// Returns whether an `INCREX` has no options other than `BYINT`, `NX` and `XX`. Masters replicate the other forms as `SET`.
 fn is_plain_increx(increx: &Command, _: &Pair) -> bool {
     let lengths = ["BYINT", "NX", "XX"].iter().filter_map(|text| Some(options::find(increx, text)?.length));
     increx.len() == 2 + lengths.sum::<usize>()

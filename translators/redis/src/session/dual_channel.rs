@@ -1,5 +1,5 @@
-//! Translates a sync whose snapshot comes on a second connection, while the command stream already flows on
-//! the first one.
+//! Translates a dual-channel sync, in which the snapshot is sent on a second connection while the command stream is already
+//! flowing on the first.
 //!
 //! ```text
 //! Redis 8 (`capa rdb-channel-repl`)
@@ -19,13 +19,13 @@
 //!                                                       <-  +CONTINUE id, the command stream from there on
 //! ```
 //!
-//! The first session offers the replication ID by which the replica is to continue. The second session
-//! announces it to the replica, and tells the first one the stream and the offset of the snapshot. The end
-//! mark needs no pause, because nothing follows it.
+//! The first connection's session chooses the replication ID that the replica will use. The second session announces that ID to
+//! the replica, and reports the master's ID and the snapshot's offset back to the first. No pause is needed after the EOF mark,
+//! because nothing follows it on that connection.
 //!
-//! Losses are known only at the end of the snapshot, when the command stream already flows. Until then, a
-//! replica counts as incomplete if the policy allows losses. Until it has the snapshot, the saved state of
-//! its master's own stream stays valid.
+//! Losses are known only at the end of the snapshot, by which time the command stream is already flowing. Until then, the replica
+//! is assumed to be incomplete if the policy allows losses. Its saved state for the master's replication ID remains valid until
+//! it has loaded the snapshot.
 
 use bytes::Bytes;
 use segue_core::{Effect, Effects, FaultKind, LossPolicy, Note, Question, Refusal};
@@ -35,17 +35,17 @@ use crate::{
     command_stream::ReplicationIdentity, handshake, offsets::OffsetMap, releases::Pair, resume_state,
 };
 
-/// The progress of a replica with a snapshot that comes on another connection.
+/// A replica's progress in loading a snapshot that is sent on a separate connection.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum DualChannel {
     Awaited,
-    /// The replica has loaded the snapshot, but perhaps not yet the commands that came meanwhile.
+    /// The replica has loaded the snapshot, but may not have applied the commands buffered in the meantime.
     Loaded,
 }
 
-/// The offer of the first connection.
+/// The data that the main connection passes to the snapshot connection when they are paired.
 pub(super) struct Offered {
-    /// The replica's own replication ID, if it gets one.
+    /// The replica-specific replication ID, if one was assigned.
     own_replid: Option<String>,
 }
 
@@ -60,11 +60,11 @@ impl Offered {
     }
 }
 
-/// The information from the second connection: the stream and the offset of its snapshot.
+/// The data that the snapshot connection passes to the main connection: the snapshot's replication ID and offset.
 pub(super) struct SnapshotInfo {
     master_replid: String,
     offset: u64,
-    /// Content is missing in the snapshot. Before its end: content may be missing.
+    /// Whether content was dropped from the snapshot or, if the snapshot hasn't finished yet, could be.
     incomplete: bool,
 }
 
@@ -87,8 +87,8 @@ impl SnapshotInfo {
 // === the first connection ===
 
 impl RedisSession {
-    /// Waits for a snapshot that the master sends on another connection of the same replica. That connection
-    /// joins this one by `client`, the master's client ID of this one, or by the replica's port.
+    /// Waits for a snapshot that the master sends on a second connection to the same replica. That connection is paired with this
+    /// one by `client` (the master's client ID for this connection) or by the replica's port.
     pub(super) fn await_snapshot(
         &mut self,
         pair: Pair,
@@ -112,7 +112,7 @@ impl RedisSession {
         }
     }
 
-    /// Begins the command stream at the snapshot's offset. Returns false while that is unknown.
+    /// Starts the command stream at the snapshot's offset. Returns false if that offset isn't known yet.
     pub(super) fn begin_stream(&mut self, out: &mut Effects) -> Result<bool, FaultKind> {
         let SnapshotInfo { master_replid, offset, incomplete } = match self.snapshot_info.take() {
             Some(snapshot_info) => snapshot_info.map_err(FaultKind::Refused)?,
@@ -130,8 +130,8 @@ impl RedisSession {
         Ok(true)
     }
 
-    /// Ends the link, so that the replica reconnects and gets a replication ID of its own. Waits for a
-    /// snapshot that is still loading, because the replica would need another one.
+    /// Closes the link so that the replica reconnects and gets a separate replication ID. If the replica is still loading a
+    /// snapshot, waits for it to finish first, to avoid another full sync.
     pub(super) fn diverge(&mut self, out: &mut Effects) {
         match std::mem::replace(&mut self.phase, Phase::Over) {
             Phase::Streaming(stream) if self.dual_channel.is_some() => self.phase = Phase::Diverging(stream),
@@ -143,8 +143,8 @@ impl RedisSession {
         }
     }
 
-    /// Tracks the replica's acknowledgements: the first one means that the snapshot is loaded, later ones
-    /// count the command stream.
+    /// Tracks a replica's acknowledgements during a dual-channel sync. The first one means that the snapshot is loaded; later
+    /// ones report progress in the command stream.
     pub(super) fn track_snapshot(&mut self, replica: u64, out: &mut Effects) {
         let (Phase::Streaming(stream) | Phase::Diverging(stream)) = &self.phase else { return };
         match self.dual_channel {
@@ -159,8 +159,7 @@ impl RedisSession {
         }
     }
 
-    /// Takes the information from the other connection. It comes first at the start of the snapshot, then at
-    /// its end.
+    /// Handles an update from the snapshot connection, which sends one when the snapshot starts and another when it ends.
     pub(super) fn on_snapshot_info(&mut self, snapshot_info: Option<SnapshotInfo>, out: &mut Effects) {
         let (Phase::Streaming(stream) | Phase::Diverging(stream)) = &mut self.phase else {
             self.snapshot_info = Some(snapshot_info.ok_or(Refusal::MissingConnection));
@@ -192,7 +191,7 @@ impl RedisSession {
         Ok(())
     }
 
-    /// Announces the snapshot to the replica, with the replication ID that the first connection offered.
+    /// Announces the snapshot to the replica, under the replication ID chosen by the main connection.
     pub(super) fn snapshot_reply(
         &mut self,
         pair: Pair,

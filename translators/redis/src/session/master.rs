@@ -1,4 +1,4 @@
-//! Handles the bytes of the listener, which is the master: replies, the snapshot, the command stream.
+//! Handles traffic from the master (the listener): handshake replies, the snapshot and the command stream.
 
 use bytes::{Bytes, BytesMut};
 use segue_core::{Effect, Effects, FaultKind, Flow, LossPolicy, Question, Refusal};
@@ -13,7 +13,7 @@ use crate::{
     snapshot::{Snapshot, hex},
 };
 
-/// Beginning of the error that a dialer gets until it has logged in.
+/// Prefix of the error that a server returns until the client has authenticated.
 const NO_LOGIN: &[u8] = b"-NOAUTH";
 
 impl RedisSession {
@@ -104,7 +104,7 @@ impl RedisSession {
         }
     }
 
-    /// Ends the link. The replica's next one begins with a full sync.
+    /// Closes the link and forces a full sync when the replica reconnects.
     pub(super) fn force_full_sync(&mut self, out: &mut Effects) {
         if let Phase::Streaming(stream) = std::mem::replace(&mut self.phase, Phase::Over) {
             stream.force_full_sync(out);
@@ -112,8 +112,8 @@ impl RedisSession {
         out.push(Effect::Close);
     }
 
-    /// Notes whether the dialer has logged in, or needs not to. Other errors, such as that for a wrong password, tell nothing,
-    /// and neither does the answer to `RESET`.
+    /// Infers from the master's replies whether the dialer is authenticated or needs no authentication. Errors other than
+    /// `-NOAUTH`, such as a wrong password, are inconclusive, and so is the reply to `RESET`.
     fn note_acceptance(&mut self, replies: &[u8]) {
         for &byte in replies {
             match byte {
@@ -132,7 +132,7 @@ impl RedisSession {
         }
     }
 
-    /// Returns the next line that is not blank, including its end. Blank lines keep the link alive, and pass.
+    /// Returns the next non-blank line, including its terminator. Blank lines are keepalives and are forwarded to the replica.
     fn line(&self, input: &mut BytesMut, out: &mut Effects) -> Result<Option<Bytes>, FaultKind> {
         loop {
             let window = input.get(..self.limits.handshake_bytes_max).unwrap_or(input);
@@ -195,7 +195,8 @@ impl RedisSession {
         Ok(())
     }
 
-    /// Begins a full sync. It uses the master's replication ID, unless the offsets are about to differ.
+    /// Chooses the replication identity for a full sync. The master's replication ID is used unless the offsets are about to
+    /// diverge.
     fn begin_full_sync(
         &self,
         pair: &Pair,
@@ -241,8 +242,8 @@ impl RedisSession {
         }
     }
 
-    /// Begins a partial resync. A replica with an ID of its own gets a new one each time, because another
-    /// follower of the last one may have received more.
+    /// Chooses the replication identity for a partial resync. A replica with a separate ID gets a new one each time, because
+    /// another replica may have received more data under the previous ID.
     fn begin_partial_sync(&self, resume: Resume, id: Option<&str>, out: &mut Effects) -> ReplicationIdentity {
         let Resume { master_replid: before, point, incomplete, .. } = resume;
         let master_replid = id.map_or_else(|| before.clone(), str::to_owned);
@@ -263,7 +264,8 @@ impl RedisSession {
         ReplicationIdentity { earlier, incomplete, ..self.new_identity(master_replid, own_replid) }
     }
 
-    /// Returns a new replication ID. One is enough, because a link begins at most one stream.
+    /// Returns a new replication ID derived from the session's nonce. A single ID suffices, because a link starts at most one
+    /// stream.
     pub(super) fn new_id(&self) -> String {
         hex(&self.hints.nonce)
     }
@@ -332,7 +334,7 @@ impl RedisSession {
     }
 }
 
-/// Names the reason why a snapshot is malformed, if the master's release is newer than the tables.
+/// Converts a malformed-snapshot fault to [`Refusal::NewerSnapshot`] if the master is newer than any known release.
 fn of_newer_release(fault: FaultKind, pair: &Pair) -> FaultKind {
     match (fault, pair.newer_sender()) {
         (FaultKind::Malformed { what, detail }, Some(from)) => {

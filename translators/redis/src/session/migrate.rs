@@ -1,5 +1,4 @@
-//! Translates the connection of a server that acts as a client of another: `MIGRATE`, by hand or for a slot
-//! that moves.
+//! Translates the connection that one server opens to another for `MIGRATE`, whether run manually or during a slot migration.
 //!
 //! ```text
 //! dialer (source)                          listener (target)
@@ -7,23 +6,23 @@
 //! RESTORE[-ASKING] key ttl payload … ->    one line each; the source deletes each key that got +OK
 //! ```
 //!
-//! It can also be a connection that moves whole slots, `CLUSTER SYNCSLOTS …`. In Valkey the dialer gives the
-//! slots, in Redis the listener. The rest is a snapshot and a command stream in the giver's own release. The
-//! taker would skip what it does not understand, and the giver would delete it. So the connection is allowed
-//! only if the taker understands everything.
+//! The connection may instead carry an atomic slot migration (`CLUSTER SYNCSLOTS …`), where the source is the dialer in Valkey
+//! and the listener in Redis. It continues with a snapshot and a command stream in the source's own format. The target would skip
+//! anything it doesn't understand and the source would then delete it, so the migration is allowed only if the target understands
+//! everything.
 //!
-//! A dialer that sends any other command is another kind of client, and its bytes pass unchanged from there
-//! on. A payload is rewritten for the listener's release. If the listener can't load it or would crash, Segue
-//! answers with an error, and the key stays where it is.
+//! A dialer that sends any other command is an ordinary client, and its traffic is forwarded unchanged from then on. `RESTORE`
+//! payloads are rewritten for the listener's release. If the listener can't load one or would crash on it, Segue replies with an
+//! error and the key stays on the source.
 //!
-//! The dialer's release may be outdated, because a server can't be asked while it migrates. So it never
-//! determines how a payload is read. It only lets a payload pass that Segue can't read.
+//! The dialer's release may be stale, because a server can't be queried while it is migrating keys. It is therefore never used to
+//! interpret a payload, only to decide whether to forward one that Segue can't parse.
 //!
-//! A value of a module passes if the listener has the module in a version that reads it. Releases up to 6.0 exit
-//! at one that they can't load.
+//! A module value is forwarded if the listener has a version of the module that can read it. Releases up to 6.0 exit when given a
+//! module value that they can't load.
 //!
-//! Replies keep their order: before Segue itself answers a command, it holds the dialer until the listener
-//! has answered everything before.
+//! Replies stay in order: before Segue answers a command itself, it pauses the dialer until the listener has answered all earlier
+//! commands.
 
 use bytes::{Bytes, BytesMut};
 use segue_core::{
@@ -40,44 +39,45 @@ use crate::{
 };
 
 pub(super) struct MigrateClient {
-    /// Lines that the listener still has to send.
+    /// Number of single-line replies still expected from the listener.
     replies_due: u64,
-    /// The listener has sent the start of a line.
+    /// Whether the listener is in the middle of a reply line.
     in_line: bool,
     database: u64,
     target: PayloadTarget,
-    /// The reason why slots can't move as a whole, if they can't.
+    /// Why atomic slot migration (`CLUSTER SYNCSLOTS`) must be refused on this link, if it must.
     slots_stay: Option<Refusal>,
-    /// The verdict has been reported.
+    /// Whether the verdict has been reported.
     is_decided: bool,
-    /// The rest of a command that is too large to be inspected.
+    /// The remainder of a command that is too large to inspect, and whether to forward it.
     large: Option<(Pass, Large)>,
-    /// A reply in place of the listener's, sent after all replies that are due.
+    /// A reply from Segue to send instead of the listener's, once all outstanding replies have been forwarded.
     own_reply: Option<String>,
 }
 
-/// The form of payloads that the listener needs.
+/// The DUMP payload format that the listener requires.
 enum PayloadTarget {
     NotYet,
-    /// All payloads pass, because the dialer is not a server, or has the same unknown release as the listener.
+    /// All payloads pass through, because the dialer isn't a server or runs the same unknown release as the listener.
     Anything,
-    /// `loads_all`: as far as is known, the listener understands everything that the dialer sends.
+    /// Payloads are rewritten for `target`. `loads_all` is true if the listener is believed to understand everything that the
+    /// dialer sends.
     Target {
         target: Box<Target>,
         loads_all: bool,
     },
-    /// The form is unknown, for this reason.
+    /// The format couldn't be determined, for the given reason.
     Unknown(String),
 }
 
-/// The treatment of a command that is too large to be inspected.
+/// Whether a command that is too large to inspect is forwarded or rejected.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Large {
     Passes,
     Stops,
 }
 
-/// A command on a connection of `MIGRATE`.
+/// The kinds of command expected on a `MIGRATE` connection.
 enum MigrateCommand {
     Auth,
     Select,
@@ -96,7 +96,7 @@ fn command_kind(name: &[u8]) -> MigrateCommand {
     }
 }
 
-/// Counts the listener's replies, which have one line each.
+/// Decrements `due` for each single-line reply that ends in `replies`. `in_line` carries a partial line across calls.
 pub(super) fn count_replies(replies: &[u8], due: &mut u64, in_line: &mut bool) {
     for &byte in replies {
         if byte == b'\n' && std::mem::take(in_line) {
@@ -108,8 +108,8 @@ pub(super) fn count_replies(replies: &[u8], due: &mut u64, in_line: &mut bool) {
 }
 
 impl RedisSession {
-    /// Begins a client connection. Returns false if the dialer can't be a server, so that its bytes need no
-    /// inspection.
+    /// Starts treating the connection as a possible `MIGRATE` client. Returns false if the dialer can't be a server, in which
+    /// case its traffic needs no inspection.
     pub(super) fn begin_client(&mut self, name: &[u8]) -> bool {
         let Phase::Handshake { replies_due, in_line } = self.phase else { return false };
         if self.hints.mode == Mode::Off || matches!(command_kind(name), MigrateCommand::Other) {
@@ -128,8 +128,8 @@ impl RedisSession {
         true
     }
 
-    /// Ends the client connection if the dialer turns out to be a reader. `redis-cli -n 1 --rdb` selects a
-    /// database first.
+    /// Switches back to the handshake phase if the client turns out to be a tool requesting a snapshot. For example, `redis-cli
+    /// -n 1 --rdb` sends `SELECT` first.
     fn returns_to_handshake(&mut self, input: &[u8]) -> Result<bool, FaultKind> {
         let Phase::Client(client) = &self.phase else { return Ok(false) };
         if self.pinned_for_reader().is_none() || client.large.is_some() || client.own_reply.is_some() {
@@ -238,7 +238,7 @@ impl RedisSession {
         }
     }
 
-    /// Takes the releases and the capabilities of the servers at the two ends; `None` if the dialer is not a server.
+    /// Records the releases and capabilities of the servers at both ends. `stores` is `None` if the dialer isn't a server.
     pub(super) fn client_is(
         &mut self,
         stores: Option<(Option<Release>, Option<Release>, [Capabilities; 2])>,
@@ -256,8 +256,8 @@ impl RedisSession {
         }
     }
 
-    /// Returns the release whose form a server gets. An upgrade pins only the links on which the target replicates:
-    /// there, the pin can give way to newer content.
+    /// Returns the release whose format is sent to `target`. An upgrade's pin is ignored here: it applies only to replication
+    /// links, where it can be lifted for newer content.
     fn form_for<'a>(&'a self, target: &'a Release) -> &'a Release {
         match &self.hints.mode {
             Mode::Pin(pin) => releases::older(pin, target).unwrap_or(target),
@@ -301,7 +301,7 @@ impl RedisSession {
 }
 
 impl MigrateClient {
-    /// Returns how many lines the listener still has to send, and whether it has sent the start of one.
+    /// Returns the number of replies still expected, and whether the listener is in the middle of a reply line.
     pub(super) const fn replies_due(&self) -> (u64, bool) {
         (self.replies_due, self.in_line)
     }
@@ -335,8 +335,7 @@ impl MigrateClient {
         self.pass(raw, out);
     }
 
-    /// Returns whether the command would move slots as a whole although that is refused. It is then answered
-    /// with an error.
+    /// Returns whether the command starts an atomic slot migration that must be refused. If so, queues an error reply.
     fn keeps_slots(&mut self, cluster: &Command, out: &mut Effects) -> bool {
         let moves =
             cluster.get(1).is_some_and(|command_kind| command_kind.eq_ignore_ascii_case(b"SYNCSLOTS"));
@@ -405,7 +404,7 @@ impl MigrateClient {
         }
     }
 
-    /// Decides on a value that can't be inspected. `value_type` is its first byte, if that is known.
+    /// Decides whether to forward a value that is too large to inspect. `value_type` is the payload's first byte, if known.
     fn large(&mut self, value_type: Option<u8>, front: Bytes, out: &mut Effects) -> Large {
         let PayloadTarget::Target { target, loads_all: true } = &self.target else { return Large::Stops };
         let may_be_of_module = value_type.is_none_or(|value_type| value_type == rdb::TYPE_MODULE_2);

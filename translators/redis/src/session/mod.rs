@@ -11,31 +11,29 @@
 //!                                            <-      commands, rewritten and padded
 //! ```
 //!
-//! The replica replicates under the master's replication ID as long as its offset equals the master's. Where the
-//! offsets would begin to differ, the link ends. When the replica reconnects, it gets a replication ID of its
-//! own.
+//! The replica uses the master's replication ID as long as their offsets are equal. Just before the offsets would diverge, the
+//! link is closed, and the replica is given a separate replication ID when it reconnects.
 //!
-//! A dialer that sends anything else is a client of the server. Its bytes pass unchanged, unless it is another
-//! server that migrates keys, or requests a snapshot while the links are pinned to a release.
+//! A dialer that sends anything else is an ordinary client. Its traffic is forwarded unchanged, unless it is another server
+//! migrating keys or it requests a snapshot while links are pinned to a release.
 //!
-//! If a link has two sidecars, the one at the master's end translates. The one at the replica's end asks
-//! first, with `REPLCONF segue 1`. A sidecar that will translate answers `+SEGUE 1`, and any server answers
-//! with an error.
+//! If a link has two sidecars, the one at the master's end translates. The replica's sidecar detects this by sending `REPLCONF
+//! segue 1`: a sidecar that will translate replies `+SEGUE 1`, while a server replies with an error.
 //!
-//! A snapshot can come on a connection of its own. Two sessions then carry one sync (`dual_channel`).
+//! The snapshot may be sent on a separate connection, in which case two sessions cooperate on one sync (`dual_channel`).
 //!
-//! | module | holds |
+//! | module | contents |
 //! |---|---|
-//! | this one | the phases and the state of a session |
-//! | `replica` | the bytes of the replica |
-//! | `psync` | `PSYNC`, and the decision on the link |
-//! | `retry` | replicas that were refused before |
-//! | `master` | the bytes of the master |
-//! | `dual_channel` | a snapshot on a connection of its own |
-//! | `sync` | readers that are no servers, such as backups |
-//! | `migrate` | the keys that another server migrates |
-//! | `shadow` | a translation that nobody receives |
-//! | `watched_client` | clients that can still request a snapshot |
+//! | `session` | the phases and state of a session |
+//! | `replica` | traffic from the replica |
+//! | `psync` | `PSYNC`, and deciding how to handle the link |
+//! | `retry` | reconnects of previously refused replicas |
+//! | `master` | traffic from the master |
+//! | `dual_channel` | snapshots sent on a separate connection |
+//! | `sync` | tools that fetch snapshots, such as backup jobs |
+//! | `migrate` | `MIGRATE` connections from other servers |
+//! | `shadow` | dry-run translation |
+//! | `watched_client` | clients that may still request a snapshot |
 
 mod dual_channel;
 mod master;
@@ -73,43 +71,44 @@ const MASTER: Side = Side::Listener;
 
 pub struct RedisSession {
     hints: Hints,
-    /// Rules that an operator has switched off.
+    /// Rules that the operator has disabled.
     without_rules: Vec<String>,
     limits: Limits,
     announced: Announced,
-    /// Whether the master has accepted the dialer, by its last reply. `None` before the first one.
+    /// Whether the master's most recent conclusive reply shows the dialer to be authenticated. `None` before the first such
+    /// reply.
     accepted: Option<bool>,
-    /// Beginning of the master's present reply.
+    /// The first few bytes of the master's current reply.
     reply_begin: Vec<u8>,
     /// The replica and the master, once they are known.
     ends: Option<(End, End)>,
-    /// The saved states of the stream that the replica requests, for the replica and for the master.
+    /// The replica's and the master's saved state for the stream that the replica asked to resume.
     saved: Option<(Option<ResumeState>, Option<ResumeState>)>,
     refuse_early: Option<Refusal>,
-    /// The reason for which the replica was refused the last time.
+    /// Why the replica's previous connection was refused.
     refused_before: Option<Refusal>,
-    /// The master's answer to whether it still has the content that was refused.
+    /// The master's answer to whether it still holds the content that caused that refusal.
     held: Option<Held>,
-    /// A partial resync would meet the command again for which the replica was refused.
+    /// Whether a full sync is required, because a partial resync would replay the refused command.
     needs_full_sync: bool,
-    /// The master has refused a `PSYNC`, after which a replica tries `SYNC`.
+    /// Whether the master has rejected a `PSYNC`, after which a replica falls back to `SYNC`.
     psync_failed: bool,
-    /// The offer of the connection with the command stream, if this one is only for the snapshot.
+    /// On a snapshot-only connection, the pairing data from the main connection.
     joined: Option<Offered>,
-    /// The information from the connection with the snapshot, if this one is for the command stream.
+    /// On the main connection, the snapshot's details as reported by the snapshot connection.
     snapshot_info: Option<Result<SnapshotInfo, Refusal>>,
-    /// The replica is still loading a snapshot that comes on another connection.
+    /// Set while the replica is still loading a snapshot sent on a separate connection.
     dual_channel: Option<DualChannel>,
-    /// Set once another sidecar has answered whether it translates this link.
+    /// Whether a sidecar at the master's end translates this link. `None` until that has been asked and answered.
     peer_translates: Option<bool>,
     waiting: bool,
     collect: Collect,
-    /// A command from the dialer that waits for an answer.
+    /// A command from the dialer that is on hold until an outstanding answer arrives.
     pending: Option<(Bytes, Command)>,
     phase: Phase,
-    /// Bytes taken from the dialer and from the listener.
+    /// Total bytes consumed from the dialer and from the listener.
     taken: [u64; 2],
-    /// The bytes were damaged, so the next sync must be a full one.
+    /// Whether the link failed because of invalid input, in which case the next sync must be a full one.
     damaged: bool,
 }
 
@@ -118,19 +117,19 @@ enum Phase {
         replies_due: u64,
         in_line: bool,
     },
-    /// Waits for a sidecar at the master's end to say whether it translates.
+    /// Waiting to learn whether a sidecar at the master's end translates the link.
     AskedPeer,
-    /// Waits for the master's answer to `PSYNC`.
+    /// Waiting for the master's reply to `PSYNC`.
     Asked {
         pair: Pair,
         resume: Option<Resume>,
     },
-    /// Waits for the answer to a full sync on a link that is not rewritten. The full sync makes the saved
-    /// states outdated.
+    /// Waiting for the reply to a full sync request on a link that isn't rewritten. The `outdated` saved states are deleted if it
+    /// succeeds.
     AskedFullSync {
         outdated: Vec<StreamKey>,
     },
-    /// Waits for the header of the snapshot.
+    /// Waiting for the snapshot header.
     Announced {
         pair: Pair,
         identity: ReplicationIdentity,
@@ -142,7 +141,7 @@ enum Phase {
         identity: ReplicationIdentity,
         offset: u64,
     },
-    /// Waits for the information about a snapshot on another connection.
+    /// Waiting for the snapshot connection to report the snapshot's replication ID and offset.
     AwaitsStream {
         pair: Pair,
         own_replid: Option<String>,
@@ -150,14 +149,13 @@ enum Phase {
     /// The replica is loading its snapshot.
     Loading(Box<CommandStream>),
     Streaming(Box<CommandStream>),
-    /// The offsets would begin to differ. The link ends once the replica has the snapshot from another
-    /// connection.
+    /// The offsets are about to diverge. The link closes once the replica has loaded the snapshot from the second connection.
     Diverging(Box<CommandStream>),
-    /// The bytes pass unchanged, and are also translated for nobody.
+    /// Traffic is forwarded unchanged, and also translated as a dry run.
     Shadowed(Box<Shadow>),
-    /// The dialer is a client, and possibly a server.
+    /// The dialer is a client, possibly another server running `MIGRATE`.
     Client(Box<MigrateClient>),
-    /// The dialer is a client, and can still request a snapshot.
+    /// The dialer is a client that may still request a snapshot.
     Watched(Box<WatchedClient>),
     Over,
 }
@@ -171,14 +169,14 @@ struct Resume {
     incomplete: bool,
 }
 
-/// The stream from which a replica continues.
+/// The stream that a replica resumes from.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum ResumePoint {
-    /// The master's own. The offsets are equal.
+    /// The master's own stream, with equal offsets on both ends.
     MasterReplid,
-    /// The master's own, but the next command would make the offsets differ.
+    /// The master's own stream, but the next command would make the offsets diverge.
     Diverging,
-    /// A stream under the ID `id`, which was created for `follower`.
+    /// A stream with the separate replication ID `id`, which was created for the replica `follower`.
     OwnReplid { id: String, follower: String },
 }
 
@@ -311,13 +309,13 @@ impl Session for RedisSession {
 // === helpers for all phases ===
 
 impl RedisSession {
-    /// Decides on the link. A release that the replica announced takes precedence over one that the relay
-    /// found out, if the tables have it. One that the operator has set over both comes first.
+    /// Decides how to handle the link. For the replica's release, the operator's setting takes precedence, followed by the
+    /// release that the replica announced (if it is a known one), and finally the one that the relay probed.
     fn decision(&self) -> Option<Decision> {
         self.decision_with(&self.hints)
     }
 
-    /// Decides on the link as if the operator had given these hints.
+    /// Decides how the link would be handled with these hints.
     fn decision_with(&self, hints: &Hints) -> Option<Decision> {
         let (dialer, listener) = self.ends.as_ref()?;
         if self.is_plain_reader() {
@@ -337,12 +335,12 @@ impl RedisSession {
         self.ends.as_ref().map(|(dialer, _)| dialer.name.to_string()).unwrap_or_default()
     }
 
-    /// Returns the key of this replica's state in its master's own stream.
+    /// Returns the key under which this replica's state is saved for the master's replication ID.
     fn master_key(&self, stream: String) -> StreamKey {
         StreamKey { stream, follower: self.follower() }
     }
 
-    /// Checks that an incomplete line leaves room for more input.
+    /// Requests more input for an incomplete line, or fails if the line has reached the handshake size limit.
     fn bounded(&self, input: &BytesMut) -> Result<Flow, FaultKind> {
         let max = self.limits.handshake_bytes_max;
         if input.len() < max {

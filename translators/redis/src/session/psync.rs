@@ -1,4 +1,4 @@
-//! Handles `PSYNC`: it passes unchanged, is rewritten or refused, or is left to another sidecar.
+//! Handles `PSYNC` by forwarding, rewriting or refusing it, or by leaving the link to another sidecar.
 
 use bytes::Bytes;
 use segue_core::{
@@ -16,8 +16,8 @@ use crate::{
 };
 
 impl RedisSession {
-    /// Decides on the link when the dialer requests the stream. Returns false if another sidecar or the
-    /// master has to be asked first.
+    /// Decides how to handle the link when the dialer sends `SYNC` or `PSYNC`. Returns false if another sidecar or the master
+    /// must be queried first.
     pub(super) fn begin(
         &mut self,
         raw: Bytes,
@@ -61,8 +61,7 @@ impl RedisSession {
         Ok(true)
     }
 
-    /// Leaves the link to the other sidecar, which knows nothing about the replication IDs that this one
-    /// created.
+    /// Leaves translation to the master's sidecar, which doesn't know about any replication IDs that this sidecar created.
     fn leave_to_peer(&mut self, raw: Bytes, psync: Option<Psync>, out: &mut Effects) {
         let (replica, _) = self.saved.take().unwrap_or_default();
         self.ask_unrewritten(raw, psync, replica, out);
@@ -78,9 +77,9 @@ impl RedisSession {
         Ok(())
     }
 
-    /// Passes the request on a link that is not rewritten. Without an offset map, only offsets of the
-    /// master's own stream have a meaning. A replica with missing content gets a full sync, because it can
-    /// now have everything.
+    /// Forwards the sync request on a link that isn't rewritten. Without an offset map, only offsets in the master's own stream
+    /// can be resumed, so any other request becomes a full sync. A replica with missing content also gets a full sync, since it
+    /// can now receive everything.
     fn ask_unrewritten(
         &mut self,
         raw: Bytes,
@@ -115,8 +114,8 @@ impl RedisSession {
         self.pass_unrewritten(b"", out);
     }
 
-    /// Handles the answer to a full sync that was requested in the replica's place. The saved states stay
-    /// valid until the answer goes to the replica.
+    /// Handles the master's reply to a full sync that Segue requested on the replica's behalf. The saved states remain valid
+    /// until a successful reply is forwarded to the replica.
     pub(super) fn full_sync_reply(&mut self, line: Bytes, outdated: Vec<StreamKey>, out: &mut Effects) {
         let is_error = line.starts_with(b"-");
         if !is_error {
@@ -186,7 +185,8 @@ impl RedisSession {
         Ok(())
     }
 
-    /// Returns where a replica continues that has `stream` up to `offset`, if that is certain.
+    /// Returns the resume point for a replica that has received `stream` up to `offset`, or `None` if a partial resync isn't
+    /// known to be safe.
     fn resume(&self, stream: String, offset: u64, saved: Option<ResumeState>) -> Option<Resume> {
         // During a sync on two connections, all other saved state is older than the snapshot.
         let dual_channel = self.dual_channel.is_some();
@@ -220,7 +220,7 @@ impl RedisSession {
         Err(FaultKind::Refused(refusal))
     }
 
-    /// Passes all further bytes unchanged. The master has answered `reply` already.
+    /// Forwards all further traffic unchanged, shadowing it if configured. `reply` is any reply that the master has already sent.
     fn pass_unrewritten(&mut self, reply: &[u8], out: &mut Effects) {
         match self.shadow_pair(out) {
             Some(pair) => {
@@ -234,8 +234,7 @@ impl RedisSession {
         }
     }
 
-    /// Returns the pair to translate for while the bytes pass unchanged, if the operator wants that and it makes a
-    /// difference.
+    /// Returns the release pair for shadow translation, if the operator has enabled it and it would change anything.
     fn shadow_pair(&self, out: &mut Effects) -> Option<Pair> {
         let Mode::Shadow(release) = &self.hints.mode else { return None };
         if self.decision()?.verdict != Verdict::Same {
@@ -249,7 +248,7 @@ impl RedisSession {
         pair
     }
 
-    /// Lets the shadow translate what the master has sent. Without one, the session is no longer needed.
+    /// Feeds the master's output to the shadow translation. If the shadow fails, the session has nothing left to do.
     pub(super) fn observe(&mut self, sent: &[u8], out: &mut Effects) {
         if let Phase::Shadowed(shadow) = &mut self.phase
             && let Err(fault) = shadow.observe(sent, out)
@@ -265,7 +264,7 @@ impl RedisSession {
     }
 }
 
-/// Returns whether the saved states leave open that the offsets of both ends differ.
+/// Returns whether, according to the saved states, the offsets of the two ends may differ.
 fn is_shifted((replica, master): &(Option<ResumeState>, Option<ResumeState>)) -> bool {
     [replica, master].into_iter().flatten().any(ResumeState::is_shifted)
 }

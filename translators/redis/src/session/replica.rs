@@ -1,4 +1,4 @@
-//! Handles the bytes of the dialer, which is the replica: the handshake, then acknowledgements.
+//! Handles traffic from the replica (the dialer): the handshake, then acknowledgements.
 
 use bytes::{Bytes, BytesMut};
 use segue_core::{Effect, Effects, FaultKind, Flow, Note, Question, Verdict};
@@ -12,7 +12,7 @@ use crate::{
     resp::{self, Command, Head},
 };
 
-/// Answer of a master to a request for its data by a dialer that has to log in first.
+/// The error that a master returns when an unauthenticated dialer requests a sync.
 const NOT_LOGGED_IN: &[u8] = b"-NOAUTH Authentication required.\r\n";
 
 impl RedisSession {
@@ -77,7 +77,8 @@ impl RedisSession {
             && !(self.pinned_for_reader().is_some() && may_precede_sync(name))
     }
 
-    /// Handles a command. Returns false if the command has to wait; it is then in `pending`.
+    /// Handles a command from the dialer. Returns false if the session must wait; a command that still needs processing is kept
+    /// in `pending`.
     fn dialer_command(&mut self, raw: Bytes, command: Command, out: &mut Effects) -> Result<bool, FaultKind> {
         if matches!(self.phase, Phase::AwaitsStream { .. }) && !self.begin_stream(out)? {
             self.pending = Some((raw, command));
@@ -166,7 +167,7 @@ impl RedisSession {
         self.waiting = true;
     }
 
-    /// Handles `REPLCONF ACK offset [FACK offset]`. Both offsets are the replica's.
+    /// Handles `REPLCONF ACK offset [FACK offset]`, converting both offsets from the replica's to the master's.
     fn acknowledgement(&mut self, command: &Command, out: &mut Effects) -> Result<(), FaultKind> {
         let is_ack = command.first().is_some_and(|name| name.eq_ignore_ascii_case(b"REPLCONF"))
             && command.get(1).is_some_and(|word| word.eq_ignore_ascii_case(b"ACK"));
@@ -202,7 +203,7 @@ impl RedisSession {
     }
 }
 
-/// Most bytes of a command's name that an error shows.
+/// Maximum number of bytes of a command name included in an error message.
 const NAME_BYTES_SHOWN_MAX: usize = 32;
 
 fn not_an_acknowledgement(sent: &[u8]) -> FaultKind {

@@ -1,8 +1,8 @@
-//! Decides whether a replica that was refused because of a loss may try again.
+//! Decides whether a replica that was refused because of a loss may retry.
 //!
-//! The place where it was refused is still in the master's backlog, so that a partial resync would meet the
-//! same command again. The next sync is therefore a full one, for which the master forks. To do that only when
-//! it can succeed, the session first queries the master for the content that was refused: usually a single key.
+//! The refused command is still in the master's backlog, so a partial resync would replay it. The next sync must therefore be a
+//! full one, which makes the master fork. To avoid forking for a sync that would fail, the session first checks whether the
+//! master still has the refused content, which is usually a single key.
 
 use bytes::Bytes;
 use segue_core::{Content, Effect, Effects, FaultKind, Grade, Held, Loss, Question, Refusal};
@@ -15,8 +15,8 @@ use crate::{
 };
 
 impl RedisSession {
-    /// Refuses the dialer again if its master still has the content. Returns false while the master is asked;
-    /// the command is then in `pending`.
+    /// Refuses the dialer again if its master still has the offending content. Returns false while the master is being queried,
+    /// leaving the command in `pending`.
     pub(super) fn may_retry(
         &mut self,
         pair: &Pair,
@@ -50,7 +50,8 @@ impl RedisSession {
         Ok(true)
     }
 
-    /// Returns whether the replica can hold the value. One that can't be read is left to the snapshot.
+    /// Returns whether the replica can hold this DUMP payload without losing data. An unreadable payload is accepted here and
+    /// checked again in the snapshot.
     fn has_form_of(&self, value: &[u8], pair: &Pair) -> bool {
         match rdb::rewrite_payload(value, &pair.rdb, &self.limits) {
             Ok(Payload::Rewritten(_, losses)) => losses.iter().all(|loss| loss.grade != Grade::Data),
@@ -60,10 +61,10 @@ impl RedisSession {
     }
 }
 
-/// The kind of a loss of function libraries, which have no key.
+/// The loss kind for function libraries, which have no key.
 const FUNCTION_LIBRARY: &str = "function-library";
 
-/// Returns the content that a loss names, if it names any that the master can be asked for.
+/// Returns the content that a loss refers to, if it is something that can be looked up on the master.
 fn content(loss: &Loss, pair: &Pair) -> Option<Content> {
     if pair.rdb.configuration.lacks_database(loss.db) {
         return Some(Content::Database(loss.db));

@@ -1,6 +1,6 @@
-//! A translation that nobody receives: it shows what a release would get, while the bytes pass unchanged.
+//! Shadow translation: a dry run that reports what another release would receive, while the real traffic is forwarded unchanged.
 //!
-//! It must never harm the link. Whatever goes wrong here ends the shadow and nothing else.
+//! It must never affect the link. Any failure here stops only the shadow.
 
 use bytes::{Buf, Bytes, BytesMut};
 use segue_core::{Effects, FaultKind, Limits, LossPolicy, Note, Shadowed, buffer};
@@ -14,9 +14,9 @@ use crate::{
     snapshot::{MARK_BYTES, Snapshot},
 };
 
-/// Largest value or command that the shadow holds.
+/// Maximum size of a value or command that the shadow buffers.
 const HELD_BYTES_MAX: usize = 8 << 20;
-/// Every loss is to be counted, so none ends the shadow.
+/// The shadow always degrades, so that it counts every loss instead of stopping at the first.
 const POLICY: LossPolicy = LossPolicy::Degrade;
 
 pub struct Shadow {
@@ -24,14 +24,14 @@ pub struct Shadow {
     limits: Limits,
     state: State,
     input: BytesMut,
-    /// Output of the translation, of which only the notes are used.
+    /// The translation's output. Only the notes are used; the bytes are discarded.
     output: Effects,
 }
 
 enum State {
-    /// Waits for the master's answer to `PSYNC`.
+    /// Waiting for the master's reply to `PSYNC`.
     Asked,
-    /// Waits for the header of the snapshot.
+    /// Waiting for the snapshot header.
     Announced,
     Snapshot(Box<Snapshot>),
     Streaming(Box<CommandStream>),
@@ -43,10 +43,10 @@ impl Shadow {
         Self { pair, limits, state: State::Asked, input: BytesMut::new(), output: Effects::new() }
     }
 
-    /// Translates what the master has sent, and reports what that changes and loses.
+    /// Translates bytes sent by the master, and reports the resulting rewrites and losses.
     ///
     /// # Errors
-    /// The shadow can't go on.
+    /// Returns the fault that stopped the translation. The shadow can't be used afterwards.
     pub fn observe(&mut self, sent: &[u8], out: &mut Effects) -> Result<(), FaultKind> {
         self.input.extend_from_slice(sent);
         let mut observed = Ok(true);
@@ -70,7 +70,7 @@ impl Shadow {
         buffer::used_bytes(&self.input) + snapshot
     }
 
-    /// Takes one part of the input. Returns false if it needs more.
+    /// Processes the next piece of input. Returns false if more input is needed.
     fn step(&mut self) -> Result<bool, FaultKind> {
         match &mut self.state {
             State::Asked | State::Announced => {
@@ -135,8 +135,8 @@ impl Shadow {
         }
     }
 
-    /// Handles the master's answer to a request for the stream, or to one before it. With a snapshot on a connection of its
-    /// own, each connection has a shadow.
+    /// Handles the master's reply to a sync request or to a command that precedes it. In a dual-channel sync, each connection has
+    /// its own shadow.
     fn answer(&mut self, line: &[u8]) -> Result<State, FaultKind> {
         match line.split(u8::is_ascii_whitespace).next().unwrap_or_default() {
             b"+FULLRESYNC" => Ok(State::Announced),
@@ -148,7 +148,8 @@ impl Shadow {
         }
     }
 
-    /// Creates the stream as for a reader, for which nothing is saved. Offsets only matter by their difference.
+    /// Creates the command stream as if for a non-replica reader, so that no state is saved. Offsets start at 0, since only their
+    /// difference matters.
     fn stream(&mut self) -> Box<CommandStream> {
         let identity = ReplicationIdentity {
             master_replid: String::new(),

@@ -1,5 +1,5 @@
-//! Handles readers of a master's data that are no servers, and `SYNC`, the request for a snapshot without a
-//! replication ID and an offset.
+//! Handles *readers* (tools other than servers that fetch a master's data) and `SYNC`, which requests a snapshot without a
+//! replication ID or offset.
 //!
 //! ```text
 //! redis-cli --rdb, --replica     [any commands]                 ->  (see `watched_client`)
@@ -13,16 +13,16 @@
 //!                                                               <-  +FULLRESYNC id offset, then as above
 //! ```
 //!
-//! Such a reader is no replica. It announces no release, so it gets the one that the links are pinned to. Without
-//! a pin, its bytes pass unchanged, as on a direct link. It has no modules, so it counts as having those of its
-//! master. Nothing is saved for it.
+//! A reader announces no release, so it gets the format of the release that the links are pinned to. Without a pin, its traffic
+//! is forwarded unchanged, as on a direct link. It is assumed to support all of its master's modules, and no state is saved for
+//! it.
 //!
-//! A tool can announce a port at which no server answers. A replica that can't be reached looks the same there, but
-//! it announces its capabilities as every server does, and is never taken for a tool.
+//! A tool may announce a port on which no server is listening, which looks just like an unreachable replica. A real replica
+//! announces its capabilities the way every server does, however, so it is never mistaken for a tool.
 //!
-//! A replica sends `SYNC` after the master has refused its `PSYNC`, for example for lack of a right. On a link
-//! that is rewritten, it is refused before it deletes its data. The stream would have to wait until the replica
-//! has loaded the snapshot, which releases up to 6.0 don't report after `SYNC`. Newer ones report no offset.
+//! A replica falls back to `SYNC` if the master rejects its `PSYNC`, for example because of a missing ACL permission. On a
+//! rewritten link, Segue refuses that `SYNC` before the replica flushes its data. The command stream would have to wait until the
+//! snapshot is loaded, but after `SYNC`, releases up to 6.0 never report that, and newer ones report no offset.
 
 use bytes::{Bytes, BytesMut};
 use segue_core::{Effects, Mode, Refusal, Release};
@@ -36,7 +36,8 @@ use crate::{
 };
 
 impl RedisSession {
-    /// Returns the release that the dialer gets if it is a reader; `None` for replicas and without a pin.
+    /// Returns the pinned release to translate for if the dialer is a tool rather than a replica. Returns `None` for a replica,
+    /// or if there is no pin.
     pub(super) fn pinned_for_reader(&self) -> Option<&Release> {
         match &self.hints.mode {
             Mode::Pin(release) | Mode::Upgrade(release) => Some(release).filter(|_| !self.is_replica()),
@@ -48,7 +49,7 @@ impl RedisSession {
         self.announced.snapshot_only || self.announced.listening_port.is_some() && self.may_be_store()
     }
 
-    /// Returns whether anything but its port speaks for a server at the dialer's end.
+    /// Returns whether anything other than an announced port suggests that the dialer is a real server.
     fn may_be_store(&self) -> bool {
         let Announced { is_store, version, .. } = &self.announced;
         *is_store
@@ -56,19 +57,19 @@ impl RedisSession {
             || self.ends.as_ref().is_none_or(|(dialer, _)| dialer.release.is_some())
     }
 
-    /// Returns whether the dialer is a reader that gets the master's bytes unchanged.
+    /// Returns whether the dialer is a tool, rather than a replica, that receives the master's data unchanged.
     pub(super) fn is_plain_reader(&self) -> bool {
         matches!(self.hints.mode, Mode::Auto | Mode::Shadow(_))
             && !self.announced.is_store
             && !self.may_be_replica()
     }
 
-    /// Returns whether `SYNC` can come from a replica.
+    /// Returns whether a `SYNC` on this connection could come from a real replica.
     fn may_be_replica(&self) -> bool {
         self.is_replica() || self.psync_failed
     }
 
-    /// Returns the reason for which a `SYNC` is refused on a rewritten link.
+    /// Returns the reason to give for refusing `SYNC` on a rewritten link.
     pub(super) fn refusal_of_sync(&self) -> Refusal {
         if self.may_be_replica() {
             Refusal::MissingPsync
@@ -77,12 +78,12 @@ impl RedisSession {
         }
     }
 
-    /// Returns whether the input can be an inline request for a snapshot that may not pass unseen.
+    /// Returns whether the input could be an inline `SYNC` or `PSYNC` that the session must intercept.
     pub(super) fn may_be_inline_request(&self, input: &[u8]) -> bool {
         (self.may_be_replica() || self.pinned_for_reader().is_some()) && begins_request(input)
     }
 
-    /// Requests the snapshot for a reader.
+    /// Forwards a tool's `SYNC` to the master and prepares to rewrite the snapshot.
     pub(super) fn begin_reader(&mut self, pair: Pair, raw: Bytes, out: &mut Effects) {
         out.send(MASTER, raw);
         // With an ID of its own, the reader can get commands that are longer than the master's.
@@ -95,14 +96,14 @@ impl RedisSession {
     }
 }
 
-/// Returns whether a reader sends this command right before its snapshot, or to request it.
+/// Returns whether this command requests a snapshot or is part of the handshake that precedes such a request.
 pub(super) fn may_precede_sync(name: &[u8]) -> bool {
     matches!(handshake::kind(name), CommandKind::Replconf | CommandKind::Psync | CommandKind::Sync)
 }
 
 const REQUESTS: [&[u8]; 2] = [b"SYNC", b"PSYNC"];
 
-/// Returns whether the first word is a request for a snapshot, or can still become one.
+/// Returns whether the first word is `SYNC` or `PSYNC`, or an incomplete prefix of either.
 fn begins_request(input: &[u8]) -> bool {
     let input = input.trim_ascii_start();
     let word = input.split(u8::is_ascii_whitespace).next().unwrap_or_default();
@@ -112,7 +113,7 @@ fn begins_request(input: &[u8]) -> bool {
     })
 }
 
-/// Returns the inline command at the front of the input, once its line is complete.
+/// Removes and returns the inline command at the front of `input`, once its line is complete.
 pub(super) fn take_inline(input: &mut BytesMut) -> Option<(Bytes, Command)> {
     let end = input.iter().position(|&byte| byte == b'\n')?;
     let raw = input.split_to(end + 1).freeze();

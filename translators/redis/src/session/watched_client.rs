@@ -1,4 +1,4 @@
-//! Watches a client on a pinned link, because it can still request a snapshot.
+//! Monitors a client on a pinned link, in case it later requests a snapshot.
 //!
 //! ```text
 //! a backup tool          HELLO 3, CLIENT SETNAME backup, INFO   ->
@@ -6,9 +6,9 @@
 //!                        [REPLCONF …] SYNC                      ->  (see `sync`)
 //! ```
 //!
-//! Everything passes unchanged until then. A request waits for all replies that are due, so that none is taken
-//! for the answer to it. A client that has sent [`COMMANDS_MAX`] commands uses the server's data, and is no
-//! longer watched.
+//! Until then, all traffic is forwarded unchanged. The request is held until all outstanding replies have arrived, so that none
+//! is mistaken for its answer. A client that has sent [`COMMANDS_MAX`] commands is assumed to be an ordinary application and is
+//! no longer monitored.
 
 use bytes::BytesMut;
 use segue_core::{Effects, FaultKind, Flow};
@@ -16,27 +16,27 @@ use segue_core::{Effects, FaultKind, Flow};
 use super::{MASTER, Phase, RedisSession, sync::may_precede_sync};
 use crate::resp::{self, Head, Pass, Replies};
 
-/// Number of commands that a client may send before its request for a snapshot.
+/// Number of commands after which a client is no longer expected to request a snapshot.
 pub(super) const COMMANDS_MAX: u32 = 64;
 
 pub(super) struct WatchedClient {
-    /// Number of commands so far.
+    /// Number of commands that the client has sent so far.
     commands: u32,
-    /// The rest of the command under way.
+    /// The remainder of the command currently being forwarded.
     pass: Option<Pass>,
     replies_due: u64,
     replies: Replies,
 }
 
 impl WatchedClient {
-    /// Counts the replies at the front of the listener's bytes.
+    /// Counts the replies in the listener's output against those outstanding.
     pub(super) fn take_replies(&mut self, replies: &[u8]) {
         self.replies_due = self.replies_due.saturating_sub(self.replies.count(replies));
     }
 }
 
 impl RedisSession {
-    /// Lets a client's bytes pass. While the links are pinned, the client is watched first.
+    /// Forwards a client's traffic unchanged. On a pinned link, the client is first monitored for snapshot requests.
     pub(super) fn pass_client(&mut self, out: &mut Effects) {
         let (replies_due, in_line) = match &self.phase {
             Phase::Handshake { replies_due, in_line } => (*replies_due, *in_line),
@@ -51,7 +51,7 @@ impl RedisSession {
             Phase::Watched(Box::new(WatchedClient { commands: 0, pass: None, replies_due, replies }));
     }
 
-    /// Returns `None` once the client is no longer watched.
+    /// Forwards a monitored client's commands. Returns `None` once the client is no longer being monitored.
     pub(super) fn take_from_watched(
         &mut self,
         input: &mut BytesMut,
