@@ -124,7 +124,7 @@ impl Names {
         *left = left.saturating_sub(1);
         if *left == 0 {
             self.asked.retain(|_, meaning| !matches!(meaning, Meaning::Unknown { is_final: false, .. }));
-            self.is_due = self.missing.is_none();
+            self.is_due |= self.missing.is_none();
         }
     }
 
@@ -412,5 +412,13 @@ mod tests {
         }
         assert_eq!(names.asked.len(), 1);
         assert_eq!(names.original(format!("NAME{NAMES_MAX}").as_bytes()), b"DEL");
+    }
+
+    #[test]
+    fn an_expired_retry_does_not_cancel_the_check_after_a_script() {
+        let retry = Some(Retry { left: 0, wait: RETRY_WAIT });
+        let mut names = Names { retry, has_sent_script: true, ..Names::of_both(&[]) };
+        names.acknowledged();
+        assert!(names.is_due());
     }
 }
