@@ -52,6 +52,8 @@ pub mod rules;
 mod session;
 mod snapshot;
 mod tapped;
+#[doc(hidden)]
+pub mod words;
 
 pub use configuration::{SharedModules, TargetStore};
 #[doc(hidden)]

@@ -2,6 +2,8 @@
 
 use std::{ffi::OsStr, os::unix::ffi::OsStrExt, path::Path};
 
+use segue_redis::words::{self, AfterQuote};
+
 /// A word need not be text.
 pub type Word = Vec<u8>;
 
@@ -13,48 +15,12 @@ pub fn path_of(word: &[u8]) -> &Path {
 /// Returns the words of a line, of which a comment has none. Returns `None` if a quote isn't closed.
 #[must_use]
 pub fn split(line: &[u8]) -> Option<Vec<Word>> {
-    let mut rest = line.split(|byte| *byte == 0).next().unwrap_or_default().trim_ascii();
-    let mut words = Vec::new();
-    if rest.starts_with(b"#") {
-        return Some(words);
+    // A server reads the line as a C string.
+    let line = line.split(|byte| *byte == 0).next().unwrap_or_default().trim_ascii();
+    if line.starts_with(b"#") {
+        return Some(Vec::new());
     }
-    while !rest.is_empty() {
-        let (mut word, mut quote) = (Word::new(), None);
-        loop {
-            let byte;
-            (byte, rest) = match (quote, rest) {
-                (None, [] | [b' ' | b'\t' | b'\r' | b'\n', ..]) => break,
-                (_, []) => return None,
-                (None, [open @ (b'"' | b'\''), rest @ ..]) => (quote.replace(*open).and(None), rest),
-                (Some(b'"'), [b'\\', b'x', high, low, rest @ ..]) if hex(*high, *low).is_some() => {
-                    (hex(*high, *low), rest)
-                }
-                (Some(b'"'), [b'\\', escaped, rest @ ..]) => (Some(unescape(*escaped)), rest),
-                (Some(b'\''), [b'\\', b'\'', rest @ ..]) => (Some(b'\''), rest),
-                (Some(open), [close, rest @ ..]) if *close == open => (quote.take().and(None), rest),
-                (_, [byte, rest @ ..]) => (Some(*byte), rest),
-            };
-            word.extend(byte);
-        }
-        words.push(word);
-        rest = rest.trim_ascii_start();
-    }
-    Some(words)
-}
-
-fn hex(high: u8, low: u8) -> Option<u8> {
-    u8::try_from(char::from(high).to_digit(16)? * 16 + char::from(low).to_digit(16)?).ok()
-}
-
-const fn unescape(byte: u8) -> u8 {
-    match byte {
-        b'n' => b'\n',
-        b'r' => b'\r',
-        b't' => b'\t',
-        b'b' => 8,
-        b'a' => 7,
-        other => other,
-    }
+    words::split(line, AfterQuote::WordContinues)
 }
 
 /// Returns a line with these words, without its end.

@@ -1,5 +1,7 @@
 use segue_core::FaultKind;
 
+use crate::words::{self, AfterQuote};
+
 /// The manifest of a multi-part AOF, which lists the files in load order.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Manifest {
@@ -52,7 +54,9 @@ impl Manifest {
                     return Err(malformed(Some(number), "a carriage return without a line feed behind it"));
                 }
                 let unreadable = || malformed(Some(number), &String::from_utf8_lossy(shown));
-                let file = words(line).and_then(|words| file(&words)).ok_or_else(unreadable)?;
+                let file = words::split(line, AfterQuote::WordEnds)
+                    .and_then(|words| file(&words))
+                    .ok_or_else(unreadable)?;
                 manifest.add(file).map_err(|detail| malformed(Some(number), detail))?;
             }
         }
@@ -127,73 +131,6 @@ fn leading_integer(text: &[u8]) -> Option<i64> {
 /// Returns whether `name` is a bare file name that can't escape the manifest's directory.
 fn is_plain(name: &[u8]) -> bool {
     !name.iter().any(|byte| matches!(byte, b'/' | b'\\' | b'\0')) && !matches!(name, b"" | b"." | b"..")
-}
-
-/// Splits a line on whitespace outside quotes. Returns `None` if a quote is unterminated or isn't followed by whitespace.
-fn words(line: &[u8]) -> Option<Vec<Vec<u8>>> {
-    let (mut rest, mut words) = (line.trim_ascii(), Vec::new());
-    while !rest.is_empty() {
-        let word;
-        (word, rest) = first_word(rest)?;
-        words.push(word);
-        rest = rest.trim_ascii_start();
-    }
-    Some(words)
-}
-
-fn first_word(mut rest: &[u8]) -> Option<(Vec<u8>, &[u8])> {
-    let mut word = Vec::new();
-    while let Some((&byte, next)) = rest.split_first() {
-        match byte {
-            b'"' | b'\'' => {
-                let rest = unquote(byte, next, &mut word)?;
-                return rest.first().is_none_or(u8::is_ascii_whitespace).then_some((word, rest));
-            }
-            byte if byte.is_ascii_whitespace() => break,
-            byte => word.push(byte),
-        }
-        rest = next;
-    }
-    Some((word, rest))
-}
-
-/// Appends the unescaped contents of a quoted string to `word`, and returns the input after the closing quote.
-fn unquote<'a>(quote: u8, mut rest: &'a [u8], word: &mut Vec<u8>) -> Option<&'a [u8]> {
-    loop {
-        let byte = match (quote, rest) {
-            (_, [end, next @ ..]) if *end == quote => return Some(next),
-            (b'"', [b'\\', b'x', high, low, next @ ..])
-                if high.is_ascii_hexdigit() && low.is_ascii_hexdigit() =>
-            {
-                rest = next;
-                hex_digit(*high) << 4 | hex_digit(*low)
-            }
-            (b'"', [b'\\', escaped, next @ ..]) => {
-                rest = next;
-                ESCAPES.iter().find(|(letter, _)| letter == escaped).map_or(*escaped, |(_, byte)| *byte)
-            }
-            (_, [b'\\', b'\'', next @ ..]) => {
-                rest = next;
-                b'\''
-            }
-            (_, [byte, next @ ..]) => {
-                rest = next;
-                *byte
-            }
-            (_, []) => return None,
-        };
-        word.push(byte);
-    }
-}
-
-/// Backslash escape letters and the bytes they represent.
-const ESCAPES: [(u8, u8); 5] = [(b'n', b'\n'), (b'r', b'\r'), (b't', b'\t'), (b'a', 7), (b'b', 8)];
-
-fn hex_digit(digit: u8) -> u8 {
-    match digit {
-        b'0'..=b'9' => digit - b'0',
-        _ => (digit | 0x20) - b'a' + 10,
-    }
 }
 
 /// Formats a file name the way the servers do, quoting and escaping it if it contains special characters.
