@@ -13,3 +13,4 @@ pub mod log_throttle;
 pub mod net;
 pub mod process;
 pub mod tls;
+pub mod tool;

@@ -1,8 +1,9 @@
 //! Runs the host's tools, and explains their failures.
 
-use std::process::{Command, Output, Stdio};
+use std::process::Command;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail};
+use segue_base::tool::{self, ToolError};
 
 /// Number of lines that explain a failure.
 const TAIL_LINES: usize = 5;
@@ -12,8 +13,8 @@ const LINE_CHARS_MAX: usize = 300;
 /// Returns a command whose output is meant for parsing, and that asks no questions.
 #[must_use]
 pub fn tool(program: &str, arguments: &[&str]) -> Command {
-    let mut command = Command::new(program);
-    command.args(arguments).env("LC_ALL", "C").env("DEBIAN_FRONTEND", "noninteractive").stdin(Stdio::null());
+    let mut command = tool::command(program);
+    command.args(arguments);
     command
 }
 
@@ -23,12 +24,11 @@ pub fn tool(program: &str, arguments: &[&str]) -> Command {
 /// It can't be started or fails. The message has the end of its output.
 pub fn run(command: &mut Command) -> Result<String> {
     let program = command.get_program().to_string_lossy().into_owned();
-    let Output { status, stdout, stderr } =
-        command.output().with_context(|| format!("cannot run {program}"))?;
-    let why =
-        || tail(&String::from_utf8_lossy(if stderr.trim_ascii().is_empty() { &stdout } else { &stderr }));
-    ensure!(status.success(), "{program} failed: {}", why());
-    Ok(String::from_utf8_lossy(&stdout).into_owned())
+    match tool::run(command, None) {
+        Ok(output) => Ok(output),
+        Err(ToolError::NotStarted(error)) => Err(error).with_context(|| format!("cannot run {program}")),
+        Err(ToolError::Failed(output)) => bail!("{program} failed: {}", tail(&output)),
+    }
 }
 
 /// Joins the last lines of a text that aren't empty.

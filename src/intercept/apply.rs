@@ -2,10 +2,11 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    io::{self, Write},
-    process::{Command, Output, Stdio},
+    io,
+    process::Command,
 };
 
+use segue_base::tool::{self, ToolError};
 use serde_json::Value;
 
 use super::{
@@ -139,12 +140,12 @@ fn is_absent(message: &str) -> bool {
 
 /// Runs `nft` with `input` on stdin, and returns its stdout.
 pub(super) fn nft(arguments: &[&str], input: &str) -> Result<String, InterceptError> {
-    let mut command = Command::new("nft");
+    let mut command = tool::command("nft");
     run(command.args(arguments), "nft", "nftables", input)
 }
 
 pub(super) fn ip(arguments: &[String]) -> Result<String, InterceptError> {
-    let mut command = Command::new("ip");
+    let mut command = tool::command("ip");
     run(command.args(arguments), "ip", "iproute2", "")
 }
 
@@ -154,25 +155,16 @@ fn run(
     package: &'static str,
     input: &str,
 ) -> Result<String, InterceptError> {
-    let not_run = |error: io::Error| match error.kind() {
-        io::ErrorKind::NotFound => InterceptError::Missing { program, package },
-        _ => InterceptError::NotRun { program, error },
-    };
-    command.env("LC_ALL", "C").stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
-    let mut child = command.spawn().map_err(not_run)?;
-    if let Some(mut stdin) = child.stdin.take() {
-        // A program that does not read all of its input reports the reason itself.
-        let _unread = stdin.write_all(input.as_bytes());
-    }
-    let Output { status, stdout, stderr } = child.wait_with_output().map_err(not_run)?;
-    if status.success() {
-        return Ok(String::from_utf8_lossy(&stdout).into_owned());
-    }
-    let arguments: Vec<_> =
-        command.get_args().map(|argument| argument.to_string_lossy().into_owned()).collect();
-    let message = String::from_utf8_lossy(&stderr).trim().to_owned();
-    let message = if message.is_empty() { status.to_string() } else { message };
-    Err(InterceptError::Failed { command: format!("{program} {}", arguments.join(" ")), message })
+    tool::run(command, Some(input)).map_err(|error| match error {
+        ToolError::NotStarted(error) if error.kind() == io::ErrorKind::NotFound => {
+            InterceptError::Missing { program, package }
+        }
+        ToolError::NotStarted(error) => InterceptError::NotRun { program, error },
+        ToolError::Failed(message) => {
+            let arguments: Vec<_> = command.get_args().map(|argument| argument.to_string_lossy()).collect();
+            InterceptError::Failed { command: format!("{program} {}", arguments.join(" ")), message }
+        }
+    })
 }
 
 #[cfg(test)]
