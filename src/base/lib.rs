@@ -8,6 +8,7 @@ extern crate self as segue_base;
 pub mod accounts;
 pub mod atomic_file;
 pub mod boot_time;
+pub mod http;
 mod legacy;
 pub mod log_throttle;
 pub mod net;

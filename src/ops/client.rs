@@ -8,16 +8,17 @@ use std::{
     time::Duration,
 };
 
-use bytes::{Bytes, BytesMut};
-use http_body_util::{BodyExt, Full, Limited};
+use bytes::Bytes;
+use http_body_util::Full;
 use hyper::{
     Method, Request, Response, StatusCode,
     body::Incoming,
-    client::conn::http1,
     header::{AUTHORIZATION, CONTENT_TYPE, HOST, HeaderValue},
 };
-use hyper_util::rt::TokioIo;
-use segue_base::tls::{Duplex, Keys, handshake};
+use segue_base::{
+    http,
+    tls::{Duplex, Keys, handshake},
+};
 use segue_config::{AdminClient, Secret, StoreAddress};
 use serde_json::Value;
 use tokio::{
@@ -167,8 +168,7 @@ async fn in_time<T>(admin: &Sidecar, part: impl Future<Output = Result<T, Error>
 /// The lines of a response that goes on until the client closes it.
 pub struct Lines {
     admin: Sidecar,
-    body: Incoming,
-    unread: BytesMut,
+    lines: http::Lines,
 }
 
 /// Requests a response of JSON lines.
@@ -179,31 +179,19 @@ pub async fn lines(admin: &Sidecar, path: &str) -> Result<Lines, Error> {
         let text = in_time(admin, collect(admin, response.into_body())).await?;
         return Err(refusal(admin, path, status, serde_json::from_slice(&text).ok()));
     }
-    Ok(Lines { admin: admin.clone(), body: response.into_body(), unread: BytesMut::new() })
+    Ok(Lines { admin: admin.clone(), lines: http::Lines::new(response.into_body(), RESPONSE_BYTES_MAX) })
 }
 
 impl Lines {
     /// Returns the next line that is not empty, or `None` at the end.
     pub async fn next(&mut self) -> Result<Option<Bytes>, Error> {
         loop {
-            if let Some(end) = self.unread.iter().position(|byte| *byte == b'\n') {
-                let line = self.unread.split_to(end + 1).freeze().slice(..end);
-                if !line.is_empty() {
-                    return Ok(Some(line));
-                }
-                continue;
-            }
-            if self.unread.len() > RESPONSE_BYTES_MAX {
-                return Err(Error::failed(format_args!(
-                    "a line of {} is longer than {RESPONSE_BYTES_MAX} bytes; is a sidecar's admin API at this address?",
-                    self.admin
-                )));
-            }
-            let body = &mut self.body;
-            let frame = in_time(&self.admin, async { Ok(body.frame().await) }).await?;
-            match frame.transpose().map_err(|e| broken(&self.admin, &e))? {
+            // The sidecar sends empty lines to show that it is alive.
+            let next = async { self.lines.next().await.map_err(|error| broken(&self.admin, &error)) };
+            match in_time(&self.admin, next).await? {
                 None => return Ok(None),
-                Some(frame) => self.unread.extend_from_slice(frame.data_ref().map_or(&[], |data| data)),
+                Some(line) if line.len() > 1 => return Ok(Some(line.slice(..line.len() - 1))),
+                Some(_) => {}
             }
         }
     }
@@ -228,8 +216,7 @@ pub async fn exchange(
 }
 
 async fn collect(admin: &Sidecar, body: Incoming) -> Result<Bytes, Error> {
-    let body = Limited::new(body, RESPONSE_BYTES_MAX).collect().await.map_err(|e| broken(admin, &e))?;
-    Ok(body.to_bytes())
+    http::read_body(body, RESPONSE_BYTES_MAX).await.map_err(|error| broken(admin, &error))
 }
 
 async fn send(
@@ -275,7 +262,7 @@ async fn send_over(
     body: Vec<u8>,
 ) -> Result<Response<Incoming>, Error> {
     let broken = |e: &dyn fmt::Display| broken(admin, e);
-    let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await.map_err(|e| broken(&e))?;
+    let (mut sender, driver) = http::connect(stream).await.map_err(|e| broken(&e))?;
     let mut request = Request::builder()
         .method(method)
         .uri(path)
@@ -285,12 +272,7 @@ async fn send_over(
         request = request.header(AUTHORIZATION, authorization);
     }
     let request = request.body(Full::new(Bytes::from(body))).map_err(|e| broken(&e))?;
-    // This task ends when the sender is dropped, after the response.
-    tokio::spawn(async move {
-        if let Err(e) = connection.await {
-            tracing::debug!("the connection to the admin API broke: {e}");
-        }
-    });
+    tokio::spawn(driver);
     sender.send_request(request).await.map_err(|e| broken(&e))
 }
 

@@ -1,19 +1,17 @@
 //! Connections to etcd's JSON gateway.
 
-use std::{fmt::Display, io::BufRead, sync::Arc, time::Duration};
+use std::{fmt::Display, sync::Arc, time::Duration};
 
-use bytes::{Bytes, BytesMut};
-use http_body_util::{BodyExt, Full, Limited};
+use bytes::Bytes;
+use http_body_util::Full;
 use hyper::{
     Method, Request, Response, StatusCode,
     body::Incoming,
-    client::conn::http1::{self, SendRequest},
     header::{AUTHORIZATION, CONTENT_TYPE, HOST},
 };
-use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
 use segue_base::{
-    net,
+    http, net,
     tls::{ClientFiles, KeysError, Stream, handshake},
 };
 use segue_config::{Credentials, Endpoint, Etcd};
@@ -91,7 +89,7 @@ pub(super) struct Channel {
 struct Connection {
     at: ActiveEndpoint,
     last_used: Instant,
-    sender: SendRequest<Full<Bytes>>,
+    sender: http::Sender,
 }
 
 /// The active endpoint, with the failover count at which it was selected.
@@ -104,13 +102,10 @@ struct ActiveEndpoint {
 /// A streamed response from etcd, read line by line.
 pub(super) struct ResponseStream {
     endpoint: Endpoint,
-    body: Incoming,
-    buffer: BytesMut,
-    /// Length of the buffer prefix that is known to contain no newline.
-    searched: usize,
+    lines: http::Lines,
     gateway: Arc<Gateway>,
     /// Keeps the connection open.
-    _sender: SendRequest<Full<Bytes>>,
+    _sender: http::Sender,
 }
 
 impl Gateway {
@@ -164,7 +159,7 @@ impl Gateway {
         });
     }
 
-    async fn connect(&self, endpoint: &Endpoint) -> Result<SendRequest<Full<Bytes>>, GatewayError> {
+    async fn connect(&self, endpoint: &Endpoint) -> Result<http::Sender, GatewayError> {
         let unreached = |error: &dyn Display| GatewayError::Unreached(format!("{endpoint}: {error}"));
         let tcp = net::dial(&endpoint.address.to_string(), DIAL_TIME_MAX)
             .await
@@ -182,15 +177,8 @@ impl Gateway {
             _ => Stream::Plain(tcp),
         };
         let (stream, _) = stream.into_parts();
-        let (sender, connection) =
-            http1::handshake(TokioIo::new(stream)).await.map_err(|error| unreached(&error))?;
-        let endpoint = endpoint.clone();
-        // Ends when the sender is dropped.
-        tokio::spawn(async move {
-            if let Err(error) = connection.await {
-                tracing::debug!(%endpoint, "a connection to etcd ended early: {error}");
-            }
-        });
+        let (sender, driver) = http::connect(stream).await.map_err(|error| unreached(&error))?;
+        tokio::spawn(driver);
         Ok(sender)
     }
 
@@ -284,9 +272,7 @@ impl Channel {
         let (connection, response) = self.send(path, request).await?;
         Ok(ResponseStream {
             endpoint: connection.at.endpoint,
-            body: response.into_body(),
-            buffer: BytesMut::new(),
-            searched: 0,
+            lines: http::Lines::new(response.into_body(), ANSWER_BYTES_MAX),
             gateway: self.gateway,
             _sender: connection.sender,
         })
@@ -368,29 +354,10 @@ impl ResponseStream {
     /// Reads and decodes the next line of the stream.
     pub async fn next<A: DeserializeOwned>(&mut self) -> Result<A, GatewayError> {
         let broken = |error: &dyn Display| GatewayError::Broken(format!("{}: {error}", self.endpoint));
-        loop {
-            let mut unsearched = self.buffer.get(self.searched..).unwrap_or_default();
-            if unsearched.contains(&b'\n')
-                && let Ok(length) = unsearched.skip_until(b'\n')
-            {
-                let line = self.buffer.split_to(self.searched + length);
-                self.searched = 0;
-                self.gateway.metrics.count_message(line.len());
-                let line: StreamItem<A> = decode(&self.endpoint, &line)?;
-                return line.into_result(&self.endpoint);
-            }
-            self.searched = self.buffer.len();
-            let Some(frame) = self.body.frame().await else {
-                return Err(broken(&"etcd has ended the watch"));
-            };
-            let Ok(data) = frame.map_err(|error| broken(&error))?.into_data() else { continue };
-            if self.buffer.len().saturating_add(data.len()) > ANSWER_BYTES_MAX {
-                return Err(broken(&format_args!(
-                    "a line of the answer is larger than {ANSWER_BYTES_MAX} bytes"
-                )));
-            }
-            self.buffer.extend_from_slice(&data);
-        }
+        let line = self.lines.next().await.map_err(|error| broken(&error))?;
+        let line = line.ok_or_else(|| broken(&"etcd has ended the watch"))?;
+        self.gateway.metrics.count_message(line.len());
+        decode::<StreamItem<A>>(&self.endpoint, &line)?.into_result(&self.endpoint)
     }
 
     pub const fn endpoint(&self) -> &Endpoint {
@@ -436,7 +403,7 @@ const fn is_unavailable(code: i64) -> bool {
 
 /// Authenticates with etcd and returns a new auth token.
 async fn authenticate(
-    sender: &mut SendRequest<Full<Bytes>>,
+    sender: &mut http::Sender,
     at: &ActiveEndpoint,
     login: &Credentials,
 ) -> Result<String, GatewayError> {
@@ -450,7 +417,7 @@ async fn authenticate(
 
 /// Sends a request, and returns the response if its status is 200.
 async fn exchange(
-    sender: &mut SendRequest<Full<Bytes>>,
+    sender: &mut http::Sender,
     at: &ActiveEndpoint,
     path: &str,
     token: Option<&str>,
@@ -506,11 +473,11 @@ fn refusal(endpoint: &Endpoint, status: RpcStatus) -> GatewayError {
 }
 
 async fn read_body(endpoint: &Endpoint, response: Response<Incoming>) -> Result<Bytes, GatewayError> {
-    let body = Limited::new(response.into_body(), ANSWER_BYTES_MAX).collect();
+    let body = http::read_body(response.into_body(), ANSWER_BYTES_MAX);
     match timeout(ANSWER_TIME_MAX, body).await {
         Err(_) => Err(GatewayError::Silent(endpoint.clone(), ANSWER_TIME_MAX)),
         Ok(Err(error)) => Err(GatewayError::Broken(format!("{endpoint}: {error}"))),
-        Ok(Ok(body)) => Ok(body.to_bytes()),
+        Ok(Ok(body)) => Ok(body),
     }
 }
 

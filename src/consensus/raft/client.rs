@@ -10,15 +10,11 @@ use std::{
 };
 
 use bytes::Bytes;
-use http_body_util::{BodyExt, Full, Limited};
-use hyper::{
-    Request, StatusCode,
-    client::conn::http1::{self, SendRequest},
-};
-use hyper_util::rt::TokioIo;
+use http_body_util::Full;
+use hyper::{Request, StatusCode};
 use parking_lot::Mutex;
 use segue_base::{
-    net,
+    http, net,
     tls::{self, ReloadingKeys, Stream, TlsError},
 };
 use segue_config::StoreAddress;
@@ -39,7 +35,7 @@ pub const IDLE_MAX: usize = 4;
 /// logging.
 const REASON_BYTES_MAX: usize = 256;
 
-type Connection = SendRequest<Full<Bytes>>;
+type Connection = http::Sender;
 
 /// Why a request to another member failed.
 #[derive(Debug, thiserror::Error)]
@@ -176,8 +172,8 @@ impl Client {
             if is_unsent { unreached(reason) } else { unanswered(reason) }
         })?;
         let status = answer.status();
-        let body = Limited::new(answer.into_body(), BODY_BYTES_MAX).collect().await;
-        let body = body.map_err(|error| unanswered(error.to_string()))?.to_bytes();
+        let body = http::read_body(answer.into_body(), BODY_BYTES_MAX).await;
+        let body = body.map_err(|error| unanswered(error.to_string()))?;
         if status != StatusCode::OK {
             let reason = body.get(..body.len().min(REASON_BYTES_MAX)).unwrap_or_default();
             let reason = String::from_utf8_lossy(reason);
@@ -208,16 +204,8 @@ impl Client {
             }
         };
         let (duplex, _) = stream.into_parts();
-        let result = http1::handshake(TokioIo::new(duplex)).await;
-        let (connection, driver) = result.map_err(|error| error.to_string())?;
-        let stop = self.stop.clone();
-        self.connections.spawn(async move {
-            tokio::select! {
-                // The pending request gets the error.
-                _ = driver => {}
-                () = stop.cancelled() => {}
-            }
-        });
+        let (connection, driver) = http::connect(duplex).await.map_err(|error| error.to_string())?;
+        self.connections.spawn(self.stop.clone().run_until_cancelled_owned(driver));
         Ok(connection)
     }
 }
