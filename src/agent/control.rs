@@ -33,7 +33,7 @@ use super::{Agent, leader, shards, traffic};
 // The simulation runs the leader's rounds without an agent.
 pub use super::{
     leader::{Observer, Round, would_tick},
-    report::{NodeReport, ReceivedReport, StoreReport},
+    node_report::{NodeReport, ReceivedReport, StoreReport},
 };
 
 /// Time after which all sidecars have agreed on the losses that one of them counts: it polls and reports every second, and

@@ -21,7 +21,7 @@ use segue_upgrade::{
 use super::{
     Agent, PERIOD,
     legacy::outages::Outages,
-    report::{IDLE_PERIOD, NodeReport, REPORT_AGE_MAX, ReceivedReport, StoreReport},
+    node_report::{IDLE_PERIOD, NodeReport, REPORT_AGE_MAX, ReceivedReport, StoreReport},
     shards,
 };
 

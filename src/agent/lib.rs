@@ -14,6 +14,7 @@
 //! | [`upkeep`] | sizes the replication backlog, and writes the server's role to its files |
 //! | `switchover_record` | remembers the successor of an unfenced switchover |
 //! | `report` | polls the server, reports to the leader, and registers changes |
+//! | `node_report` | the status report's types |
 //! | `problems` | what the sidecars report to each other for `segue upgrade explain` |
 //! | `leader` | turns the reports into a topology and proposes it |
 //! | `roles` | corrects the roles of the servers, as `segue_upgrade::roles` decides |
@@ -53,6 +54,7 @@ pub mod loss_counter;
 mod master_moved;
 mod members;
 pub mod metrics;
+mod node_report;
 mod old_store;
 mod outside_replicas;
 pub mod preflight;
@@ -106,8 +108,8 @@ pub use legacy::AgentOptions;
 use loss_counter::LossCounters;
 use master_moved::NewMasterRecord;
 pub use metrics::Metrics;
+use node_report::NodeReport;
 use problems::RecentChanges;
-use report::NodeReport;
 use roles::RoleReport;
 use shards::KnownShards;
 use switchover_record::SwitchoverRecord;

@@ -9,7 +9,7 @@ use segue_core::PeerName;
 use segue_store::driver::Manager;
 use segue_upgrade::{state::State, steps::Generation, transaction::Phase};
 
-use super::report::StoreReport;
+use super::node_report::StoreReport;
 
 /// Returns the values of the label in `segue_store_state{state}`.
 pub fn store_states() -> impl Iterator<Item = &'static str> {

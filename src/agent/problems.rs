@@ -14,7 +14,7 @@ use segue_core::PeerName;
 use segue_store::driver::{RoleListener, StoreStatus};
 use segue_upgrade::state::State;
 
-use super::{Agent, PERIOD, report::ReceivedReport};
+use super::{Agent, PERIOD, node_report::ReceivedReport};
 
 /// Age up to which a refused link is reported. A replica whose link was refused tries again within a minute.
 const REFUSAL_AGE_MAX: Duration = Duration::from_secs(60);

@@ -21,7 +21,7 @@ use segue_upgrade::{
 
 use super::{
     Agent,
-    report::{ReceivedReport, StoreReport},
+    node_report::{ReceivedReport, StoreReport},
     steps::StepContext,
 };
 

@@ -1,7 +1,7 @@
 use std::time::Duration;
 
 use super::*;
-use crate::report::NodeReport;
+use crate::node_report::NodeReport;
 
 fn shard(master: &str, replica: &str) -> Shard {
     Shard { master: master.into(), replicas: vec![replica.into()] }

@@ -14,21 +14,15 @@ use segue_base::atomic_file;
 use segue_core::Verdict;
 use segue_store::driver::StoreStatus;
 use segue_upgrade::state::State;
-use serde::{Deserialize, Serialize};
 
-use super::{Agent, report::ReceivedReport};
+use super::{
+    Agent,
+    node_report::{ReceivedReport, Traffic},
+};
 
 const FILE: &str = "tally.json";
 /// Key of the replicas that the sidecar can't identify.
 const UNNAMED: &str = "";
-
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Traffic {
-    pub at_ms: u64,
-    /// The replicas whose links pass this sidecar, each with `true` if it translates.
-    pub replicas: BTreeMap<String, bool>,
-    pub tally: Option<Tally>,
-}
 
 /// The tally of the latest upgrade, which outlives a restart.
 pub struct TallyRecord {

@@ -10,7 +10,7 @@ use segue_hosts::helper::{Event, Request, Task};
 use segue_store::{cause::DriverError, upkeep::Upkeep};
 use segue_upgrade::transaction::{Phase, Transaction};
 
-use super::{Agent, PERIOD, old_store::OldStore, report::NodeReport};
+use super::{Agent, PERIOD, node_report::NodeReport, old_store::OldStore};
 
 /// Pause after the server's files could not be written.
 const RETRY_PERIOD: Duration = Duration::from_secs(30);

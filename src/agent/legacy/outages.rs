@@ -8,7 +8,7 @@ use std::{
 use segue_core::PeerName;
 use segue_upgrade::topology::Topology;
 
-use crate::report::{ReceivedReport, StoreReport};
+use crate::node_report::{ReceivedReport, StoreReport};
 
 /// Age at which a report counts as missing. Reports arrive once a second.
 const MISSING_AFTER: Duration = Duration::from_secs(3);

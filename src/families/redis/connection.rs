@@ -12,7 +12,7 @@ use segue_base::{
     tls::{Duplex, Stream, TlsError, handshake},
 };
 use segue_config::{Credentials, StoreAddress};
-use segue_store::driver::{ConnectOptions, DriverError};
+use segue_store::driver::{ConnectOptions, DriverError, StoreStatus};
 use tokio::net::TcpStream;
 use tokio_util::task::AbortOnDropHandle;
 
@@ -278,6 +278,13 @@ pub async fn same_address(one: &StoreAddress, other: &StoreAddress) -> bool {
     };
     let (one, other) = (resolve(one).await, resolve(other).await);
     one.iter().any(|ip| other.contains(ip))
+}
+
+pub fn status(info: &Info, options: &ConnectOptions) -> Result<StoreStatus, DriverError> {
+    info.status().ok_or_else(|| {
+        let why = "INFO names no version, offset or replication ID; check that this is the port of a server";
+        DriverError::Failed(format!("{}: {why}", options.address))
+    })
 }
 
 #[cfg(test)]

@@ -30,14 +30,14 @@ use super::{
     acl,
     cluster::RedisCluster,
     compare,
-    connection::{Connection, connect, not_yet},
+    connection::{Connection, connect, not_yet, status},
     foreign_orders::ForeignOrders,
     info::Info,
     pool, role_notice,
     sentinels::{OldPriority, SentinelWatch},
     settings::TemporarySettings,
     survey,
-    switchover::{self, PauseBackoff, RedisSession, Tools, links::CallOffs},
+    switchover::{self, PauseBackoff, RedisSession, Shared, Tools, links::CallOffs},
     upkeep::FullSyncs,
     write_refusal,
 };
@@ -95,12 +95,18 @@ impl RedisDriver {
         }
     }
 
+    fn shared(&self) -> Shared<'_> {
+        let Self { directory, backoff, call_offs, sentinels, foreign_orders, tools, .. } = self;
+        Shared { directory, backoff, call_offs, sentinels, foreign_orders, tools }
+    }
+
     /// Restores settings that an earlier process may have left behind.
     async fn restore_settings(&self) {
         let _switching = self.switching.lock().await;
         // A server that is not up yet, as on a first start, has nothing to restore and must cause no warning.
         if self.tools.settings.are_saved()
-            && let Err(error) = async { RedisSession::open(self, None).await?.restore_settings().await }.await
+            && let Err(error) =
+                async { RedisSession::open(self.shared(), None).await?.restore_settings().await }.await
         {
             tracing::warn!(%error, "settings that an interrupted switchover has changed are not restored yet");
         }
@@ -213,7 +219,7 @@ impl Store for RedisDriver {
     ) -> Result<Moved, StepError> {
         let _switching = self.switching.lock().await;
         let _orders = self.foreign_orders.begin_switchover();
-        switchover::switch_over(self, switchover, control).await
+        switchover::switch_over(self.shared(), switchover, control).await
     }
 
     async fn promote(&self) -> Result<(), DriverError> {
@@ -271,7 +277,7 @@ impl Store for RedisDriver {
 #[async_trait]
 impl Fencing for RedisDriver {
     async fn open(&self, server: Option<&StoreAddress>) -> Result<Box<dyn Session + '_>, DriverError> {
-        Ok(Box::new(RedisSession::open(self, server).await?))
+        Ok(Box::new(RedisSession::open(self.shared(), server).await?))
     }
 
     async fn verdict(&self, time_max: Duration) -> Option<Verdict> {
@@ -382,11 +388,4 @@ async fn check_transactions(own: &mut Connection, options: &ConnectOptions) -> R
 
 async fn read_info(options: &ConnectOptions) -> Result<Info, DriverError> {
     pool::info(options, "default").await.map_err(not_yet(options))
-}
-
-pub fn status(info: &Info, options: &ConnectOptions) -> Result<StoreStatus, DriverError> {
-    info.status().ok_or_else(|| {
-        let why = "INFO names no version, offset or replication ID; check that this is the port of a server";
-        DriverError::Failed(format!("{}: {why}", options.address))
-    })
 }

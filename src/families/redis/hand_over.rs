@@ -30,7 +30,7 @@ use crate::{
 };
 
 /// Time for which an observation of the Sentinels justifies a command.
-const LEASE: Duration = Duration::from_secs(2);
+const LEASE: Duration = segue_upgrade::roles::TIMERS.lease;
 /// Longest pause of writes in one attempt.
 const PAUSE_TIME_MAX: Duration = Duration::from_secs(3);
 const RETRY_PAUSE: Duration = Duration::from_millis(500);

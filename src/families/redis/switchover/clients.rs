@@ -120,7 +120,7 @@ impl StorePair<'_> {
         let error = match self.disconnect_error.take() {
             // A server with `replica-serve-stale-data no` refuses this until it has the new master's data.
             Some(StoreError::Redis(error)) if error.code() == Some("MASTERDOWN") => {
-                let mut own = RedisSession::open(self.driver, None).await?;
+                let mut own = RedisSession::open(self.shared, None).await?;
                 let killed = own.connection.ask_all::<()>(&disconnect_all()).await;
                 own.restore_settings().await?;
                 killed.err()

@@ -10,6 +10,7 @@ pub mod links;
 mod pause;
 mod postpone;
 mod session;
+mod shared;
 mod write_block;
 
 use std::time::Duration;
@@ -28,7 +29,6 @@ use tokio::time::{Instant, sleep_until};
 
 use super::{
     connection::{StoreError, not_yet, same_address},
-    driver::RedisDriver,
     info::Info,
     role_notice, sentinels, served, survey,
     write_refusal::{self, Refusal},
@@ -40,6 +40,7 @@ use pause::{ReplicaAddresses, ReplicationPoint, WritePause};
 use postpone::Postponement;
 pub use session::RedisSession;
 use session::replicaof;
+pub use shared::Shared;
 pub use write_block::Tools;
 
 /// Time between two requests to a server whose state is waited for.
@@ -58,7 +59,7 @@ const LAG_BYTES_MAX: u64 = 1 << 20;
 const HOLD_MS: u64 = 31_536_000_000;
 
 struct StorePair<'a> {
-    driver: &'a RedisDriver,
+    shared: Shared<'a>,
     own: RedisSession<'a>,
     secondary: RedisSession<'a>,
     switchover: &'a Switchover,
@@ -87,11 +88,11 @@ struct StorePair<'a> {
 
 /// See [`Store::switch_over`](segue_store::control::Store::switch_over).
 pub async fn switch_over(
-    driver: &RedisDriver,
+    shared: Shared<'_>,
     switchover: &Switchover,
     control: &(dyn SwitchoverControl + '_),
 ) -> Result<Moved, StepError> {
-    let mut own = RedisSession::open(driver, None).await?;
+    let mut own = RedisSession::open(shared, None).await?;
     let info = own.info().await?;
     if info.follows() == Some(parking_address()) && control.agreement().is_none() {
         return Err(switchover::restore(&mut own, control, "the sidecar was interrupted").await);
@@ -100,10 +101,10 @@ pub async fn switch_over(
     if info.is_failing_over() {
         return Err(failover::end_failover(&mut own.connection, &own.options).await.into());
     }
-    let mut secondary = RedisSession::open(driver, Some(&switchover.to)).await?;
+    let mut secondary = RedisSession::open(shared, Some(&switchover.to)).await?;
     let addresses = ReplicaAddresses::of(&mut secondary, &switchover.dial).await;
     let mut pair = StorePair {
-        driver,
+        shared,
         own,
         secondary,
         switchover,
@@ -115,7 +116,7 @@ pub async fn switch_over(
         pause: None,
         postponement: None,
         is_pause_refused: false,
-        links: Announcer::new(&driver.call_offs),
+        links: Announcer::new(shared.call_offs),
         direct_clients: 0,
         links_resumed_at: None,
         is_wait_reported: false,
@@ -175,9 +176,9 @@ impl Pair for StorePair<'_> {
     }
 
     async fn prepare(&mut self) -> Result<Option<String>, StepError> {
-        let Self { driver, own, secondary, .. } = self;
-        driver.sentinels.await_hellos(&mut own.connection, &own.options).await?;
-        for group in &driver.sentinels.groups() {
+        let Self { shared, own, secondary, .. } = self;
+        shared.sentinels.await_hellos(&mut own.connection, &own.options).await?;
+        for group in &shared.sentinels.groups() {
             sentinels::check_at_rest(group, &own.options).await.map_err(StepError::not_yet)?;
             // Nothing has changed yet, so the operator can grant a right while the step waits.
             let way =
@@ -264,7 +265,7 @@ impl Pair for StorePair<'_> {
         // A sidecar that finishes an interrupted switchover may have just started, and must know the Sentinels to inform them.
         if self.pause.is_none()
             && let Err(error) =
-                self.driver.sentinels.await_hellos(&mut self.own.connection, &self.own.options).await
+                self.shared.sentinels.await_hellos(&mut self.own.connection, &self.own.options).await
         {
             tracing::warn!(%error, "the Sentinels may not learn of the new master");
         }
@@ -272,7 +273,7 @@ impl Pair for StorePair<'_> {
 
     async fn tell(&mut self) {
         let (groups, known_as, successor) =
-            (self.driver.sentinels.groups(), &self.known_as, &mut self.secondary.connection);
+            (self.shared.sentinels.groups(), &self.known_as, &mut self.secondary.connection);
         let told = sentinels::tell(&groups, successor, known_as).await;
         if let Err(error) = &told {
             tracing::warn!(%error, new_master = %known_as, "the Sentinels can't be informed of the new master");
@@ -310,16 +311,16 @@ impl Pair for StorePair<'_> {
     }
 
     async fn confirm(&mut self) -> Result<Moved, StepError> {
-        self.driver.backoff.reset();
-        self.driver.call_offs.reset();
+        self.shared.backoff.reset();
+        self.shared.call_offs.reset();
         let mut notes = std::mem::take(&mut self.notes);
         notes.append(&mut self.links.notes);
         notes.extend(self.disconnect_late().await?);
-        let Self { driver, own, secondary, known_as, .. } = self;
+        let Self { shared, own, secondary, known_as, .. } = self;
         let confirmed =
-            sentinels::confirm(&driver.sentinels, &own.options, &mut secondary.connection, known_as);
+            sentinels::confirm(shared.sentinels, &own.options, &mut secondary.connection, known_as);
         confirmed.await.map_err(StepError::not_yet)?;
-        let managers = driver.sentinels.managers();
+        let managers = shared.sentinels.managers();
         for Manager { description: who, master, .. } in &managers {
             if !same_address(master, known_as).await {
                 return Err(StepError::not_yet(format!(

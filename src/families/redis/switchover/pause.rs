@@ -145,7 +145,7 @@ pub struct ReplicaAddresses {
 impl ReplicaAddresses {
     pub async fn of(session: &mut RedisSession<'_>, dial: &StoreAddress) -> Self {
         let (secondary, store, directory) =
-            (&mut session.connection, &session.options.address, &session.driver.directory);
+            (&mut session.connection, &session.options.address, session.shared.directory);
         let peers = directory.names().into_iter().filter_map(|name| directory.store_of(&name));
         let others: Vec<_> = peers.filter(|other| other != store).collect();
         // If the ACL forbids this, the server most likely announces the port that it listens on.
@@ -245,7 +245,7 @@ impl StorePair<'_> {
             // This pause disconnects clients that may not have their last reply, so no link may carry them.
             self.links.stay(&mut self.own.connection).await;
             time = time.min(if same_replication_id {
-                self.driver.backoff.next_pause()
+                self.shared.backoff.next_pause()
             } else {
                 FULL_PAUSE_TIME_TO_ACKNOWLEDGE
             });
@@ -270,9 +270,9 @@ impl StorePair<'_> {
 
     /// Makes this node's server refuse writes. Returns `None` if that is impossible.
     async fn block_writes(&mut self) -> Option<WriteBlock> {
-        let Self { driver, own, switchover, notes, .. } = self;
+        let Self { shared, own, switchover, notes, .. } = self;
         let block =
-            WriteBlock::begin(&driver.tools, &mut own.connection, &own.options, switchover.pause_time_max);
+            WriteBlock::begin(shared.tools, &mut own.connection, &own.options, switchover.pause_time_max);
         block.await.unwrap_or_else(|error| {
             tracing::info!(store = %own.options.address, %error,
                 "the server can't be made to refuse writes; all its clients are paused instead");
@@ -364,7 +364,7 @@ impl StorePair<'_> {
         }
         match self.pause.as_mut().and_then(|pause| pause.block.take()) {
             Some(block) => block
-                .end(&self.driver.tools, &mut self.own.connection)
+                .end(self.shared.tools, &mut self.own.connection)
                 .await
                 .map_err(not_yet(&self.own.options)),
             None => self.own.release().await,

@@ -43,7 +43,7 @@ impl Postponement {
         if !info.can_pause_writes_only() {
             return Err("the server is older than 6.2".to_owned());
         }
-        let program = own.driver.tools.program.as_ref().ok_or("there is no binary for the guard")?;
+        let program = own.shared.tools.program.as_ref().ok_or("there is no binary for the guard")?;
         let refused = |error: StoreError| format!("{READ_ONLY} can't be changed: {error}");
         if settings::get(&mut own.connection, READ_ONLY).await.map_err(refused)? != "yes" {
             return Err(format!("{READ_ONLY} is off"));

@@ -14,20 +14,19 @@ use segue_store::{
 
 use super::{
     super::{
-        connection::{Connection, StoreError, client_field, connect, not_yet, same_address},
-        driver::{RedisDriver, status},
+        connection::{Connection, StoreError, client_field, connect, not_yet, same_address, status},
         info::Info,
         sentinels,
         served::is_denied,
         settings::{STALE_DATA, set_temporarily},
     },
-    ReplicaAddresses, postpone,
+    ReplicaAddresses, Shared, postpone,
 };
 
 pub(super) const NAME: &str = segue_redis::carry::SWITCH_SESSION;
 
 pub struct RedisSession<'a> {
-    pub(super) driver: &'a RedisDriver,
+    pub(super) shared: Shared<'a>,
     pub(super) options: ConnectOptions,
     pub(super) connection: Connection,
     is_own: bool,
@@ -40,17 +39,17 @@ impl<'a> RedisSession<'a> {
     ///
     /// Before 6.2, a replica with `replica-serve-stale-data no` may refuse `CLIENT` while it has no master. On this node's server,
     /// that setting is changed until [`Self::restore_settings`]. Another one can't be fenced then.
-    pub async fn open(driver: &'a RedisDriver, server: Option<&StoreAddress>) -> Result<Self, DriverError> {
+    pub async fn open(shared: Shared<'a>, server: Option<&StoreAddress>) -> Result<Self, DriverError> {
         let options = match server {
-            Some(server) => driver.directory.connect_options(server).await,
-            None => driver.directory.own_options().await?,
+            Some(server) => shared.directory.connect_options(server).await,
+            None => shared.directory.own_options().await?,
         };
         let mut connection = connect(&options).await?;
         let mut fenced = fence(&mut connection).await;
         if matches!(&fenced, Err(StoreError::Redis(error)) if error.code() == Some("MASTERDOWN")) {
             fenced = Ok(());
             if server.is_none() {
-                driver
+                shared
                     .tools
                     .settings
                     .save(&mut connection, &[STALE_DATA])
@@ -61,7 +60,7 @@ impl<'a> RedisSession<'a> {
             }
         }
         fenced.map_err(not_yet(&options))?;
-        Ok(Self { driver, options, connection, is_own: server.is_none(), is_successor: false })
+        Ok(Self { shared, options, connection, is_own: server.is_none(), is_successor: false })
     }
 
     pub(super) async fn info(&mut self) -> Result<Info, DriverError> {
@@ -73,7 +72,7 @@ impl<'a> RedisSession<'a> {
         if !self.is_own {
             return Ok(());
         }
-        self.driver.tools.settings.restore(&mut self.connection).await.map_err(not_yet(&self.options))
+        self.shared.tools.settings.restore(&mut self.connection).await.map_err(not_yet(&self.options))
     }
 
     async fn end_postponement(&mut self) -> Result<(), DriverError> {
@@ -101,7 +100,7 @@ impl Session for RedisSession<'_> {
 
     async fn promote(&mut self) -> Result<(), DriverError> {
         self.end_postponement().await?;
-        self.driver.foreign_orders.count_own();
+        self.shared.foreign_orders.count_own();
         let promoted = self.connection.ask::<()>(redis::cmd("REPLICAOF").arg("NO").arg("ONE")).await;
         promoted.map_err(|error| self.refusal(error))
     }
@@ -118,7 +117,7 @@ impl Session for RedisSession<'_> {
             return Err(not_yet(&self.options)("the server is loading its data"));
         }
         self.end_postponement().await?;
-        self.driver.foreign_orders.count_own();
+        self.shared.foreign_orders.count_own();
         // The commands are counted after the demotion, so that no write is missed.
         let mut follow = redis::pipe();
         follow.add_command(replicaof(master)).ignore().cmd("INFO").arg("commandstats");
@@ -147,7 +146,7 @@ impl Session for RedisSession<'_> {
     }
 
     async fn announce(&mut self) -> Result<(), DriverError> {
-        let (watch, own) = (&self.driver.sentinels, self.driver.directory.own_options().await?);
+        let (watch, own) = (self.shared.sentinels, self.shared.directory.own_options().await?);
         let groups = watch.groups();
         let Some(group) = groups.first() else { return Ok(()) };
         let run_id = self.info().await?.get("run_id").unwrap_or_default().to_owned();

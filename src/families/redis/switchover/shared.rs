@@ -1,0 +1,16 @@
+//! The driver's state that a switchover uses, which outlives any one attempt.
+
+use segue_store::directory::NodeDirectory;
+
+use super::{PauseBackoff, Tools, links::CallOffs};
+use crate::{foreign_orders::ForeignOrders, sentinels::SentinelWatch};
+
+#[derive(Clone, Copy)]
+pub struct Shared<'a> {
+    pub directory: &'a NodeDirectory,
+    pub backoff: &'a PauseBackoff,
+    pub call_offs: &'a CallOffs,
+    pub sentinels: &'a SentinelWatch,
+    pub foreign_orders: &'a ForeignOrders,
+    pub tools: &'a Tools,
+}
