@@ -118,7 +118,7 @@ impl Agent {
             && saves_snapshot(&context.transaction, &self.node)
         {
             self.run_hook_for(Generation::Old, hook, context, run).await?;
-            self.tell_snapshot(run).await;
+            self.record_snapshot(run).await;
         }
         Ok(())
     }
@@ -166,7 +166,7 @@ impl Agent {
     }
 
     /// Tells all sidecars what the hook `save_snapshot` has printed last, if all of them know such an entry.
-    async fn tell_snapshot(&self, run: &StepRun<'_>) {
+    async fn record_snapshot(&self, run: &StepRun<'_>) {
         if let Some(place) = run.output.last()
             && self.state().format >= format::SAVED
         {

@@ -84,7 +84,7 @@ impl RoleLoop<'_> {
         let has_leader = agent.consensus.status().borrow().leader.is_some();
         let ended = has_leader.then(|| self.outage.observe(&view, agent.clock.uptime())).flatten();
         self.report(&view, &situation);
-        OptionFuture::from(ended.map(|pause| agent.tell_pause(pause))).await;
+        OptionFuture::from(ended.map(|pause| agent.record_pause(pause))).await;
         let Some(action) = action else { return Ok(()) };
         // A session would close those of whoever has acted since the poll.
         agent.check_epoch(&view.transaction)?;
@@ -158,7 +158,7 @@ impl RoleLoop<'_> {
         if transaction.is_held(master) {
             agent.change_role(transaction, 1, RoleChange::Release(master.clone())).await?;
         }
-        OptionFuture::from(pause.map(|pause| agent.tell_pause(pause))).await;
+        OptionFuture::from(pause.map(|pause| agent.record_pause(pause))).await;
         announced
     }
 

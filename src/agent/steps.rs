@@ -60,7 +60,7 @@ pub struct StepRun<'a> {
     /// Number of polls in a row that the server didn't answer.
     failed_polls: u32,
     /// Number of tries that have paused writes without moving the master's role.
-    pub vain_pauses: u32,
+    pub failover_requests: u32,
 }
 
 impl<'a> StepRun<'a> {
@@ -76,7 +76,7 @@ impl<'a> StepRun<'a> {
             stopped_run: None,
             has_settings: false,
             failed_polls: 0,
-            vain_pauses: 0,
+            failover_requests: 0,
         }
     }
 

@@ -24,7 +24,7 @@ use super::{
 };
 
 /// Number of times that a step may ask a cluster in vain to move a role. Elections of two shards can collide once or twice.
-const VAIN_PAUSES_MAX: u32 = 3;
+const FAILOVER_REQUESTS_MAX: u32 = 3;
 
 impl Agent {
     pub(super) async fn move_master(
@@ -54,19 +54,19 @@ impl Agent {
         if moved.is_ok() {
             run.output.push(format!("handed the master role to {target}"));
         }
-        run.vain_pauses += u32::from(transaction.topology.has_shards() && !pauses.is_empty());
+        run.failover_requests += u32::from(transaction.topology.has_shards() && !pauses.is_empty());
         for pause in pauses {
             let tried = if moved.is_ok() { "" } else { ", by a try that did not complete the move" };
             run.output.push(format!("writes were paused for {} ms{tried}", pause.as_millis()));
-            self.tell_pause(pause).await;
+            self.record_pause(pause).await;
         }
         run.output.extend(impact.and_then(|impact| impact.disconnections()));
         if let Some(effect) = route.and_then(ClientRoute::effect).filter(|_| moved.is_ok()) {
             run.output.push(format!("the role has left {}: {effect}", self.node));
         }
         match moved {
-            Err(error) if run.vain_pauses >= VAIN_PAUSES_MAX => Err(StepError::failed(format!(
-                "{error}; no more than {VAIN_PAUSES_MAX} tries are made, because each may pause the writes of the shard for 5 s"
+            Err(error) if run.failover_requests >= FAILOVER_REQUESTS_MAX => Err(StepError::failed(format!(
+                "{error}; no more than {FAILOVER_REQUESTS_MAX} tries are made, because each may pause the writes of the shard for 5 s"
             ))),
             moved => moved.map(|moved| run.output.extend(moved.notes)),
         }
@@ -83,7 +83,7 @@ impl Agent {
     }
 
     /// Tells all sidecars for how long writes were paused, if that is the longest time and all of them know such an entry.
-    pub(super) async fn tell_pause(&self, pause: Duration) {
+    pub(super) async fn record_pause(&self, pause: Duration) {
         let (state, pause_ms) = (self.state(), u64::try_from(pause.as_millis()).unwrap_or(u64::MAX));
         let longest_ms = state.running().and_then(|running| running.longest_pause_ms);
         if Some(pause_ms) > longest_ms && state.format >= format::PAUSES {

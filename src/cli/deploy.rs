@@ -15,7 +15,7 @@ use segue_ops::{
     Error,
     check::Outcome,
     deploy::{
-        self, Change, Cluster, Deployment, Host, Intent, Inventory, Options, Planned, node, parse_name,
+        self, Change, Cluster, DeployOptions, Deployment, Host, Intent, Inventory, Planned, node, parse_name,
     },
     init::{Instance, Plan},
 };
@@ -110,7 +110,7 @@ pub struct RemoveArgs {
 pub async fn run(args: DeployArgs, operator: Operator, program: PathBuf) -> Result<(), Failure> {
     let address = args.store.as_deref().and_then(|store| store.parse::<StoreAddress>().ok());
     let host = address.as_ref().map(|address| address.host().to_owned()).or(args.store);
-    let options = Options {
+    let options = DeployOptions {
         host,
         port: address.map(|address| address.port()),
         user: args.ssh,

@@ -13,7 +13,7 @@ use segue_config::{Config, KnownProtocol};
 use segue_core::Release;
 use segue_family_redis::node;
 use segue_family_redis::rehearse::{
-    self, Difference, LiveReport, LossCount, Options, Report, ScratchCommand, parse_command,
+    self, Difference, LiveReport, LossCount, RehearseOptions, Report, ScratchCommand, parse_command,
 };
 use segue_ops::{
     Error,
@@ -34,7 +34,7 @@ const KEYS_SHOWN_MAX: usize = 20;
 const NAME_CHARS_MAX: usize = 52;
 const EXAMPLE_CHARS_MAX: usize = 14;
 /// Largest value of `--keys`.
-const KEYS_MAX: u64 = segue_family_redis::rehearsal::KEYS_MAX as u64;
+const KEYS_MAX: u64 = rehearse::commands::KEYS_MAX as u64;
 
 #[derive(Clone, Debug, Args)]
 #[command(after_help = "\
@@ -86,7 +86,7 @@ pub async fn run(
     program: &Path,
 ) -> Result<(), Failure> {
     let RehearseArgs { config, to, scratch, reference, keys, dir, json } = args.clone();
-    let options = Options { to, scratch, reference, keys, dir, program: program.to_owned() };
+    let options = RehearseOptions { to, scratch, reference, keys, dir, program: program.to_owned() };
     let config = Config::load(&config.config, protocols)?;
     let (servers, directory) = (store_access::servers(&config), store_access::directory(&config)?);
     let interrupted = async {

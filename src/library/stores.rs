@@ -37,7 +37,7 @@ pub mod redis {
     pub use segue_family_redis::{RedisDriver, RedisProbe, same_address};
 
     pub mod rehearsal {
-        pub use segue_family_redis::rehearsal::{
+        pub use segue_family_redis::rehearse::commands::{
             Comparison, Dumped, IsExpected, KEYS_MAX, Key, Load, Position, Program, Reader, Sync,
             compare_unless, connect_blocking, expect_pauses, follow, load, missing_command, missing_grant,
             prepare_reference, program, protect, shut_down, sync, watch_load, written_keys,

@@ -10,7 +10,7 @@ use segue_base::tls::Files;
 use segue_config::{KnownProtocol, StoreAddress, address::ParseStoreAddressError};
 use segue_family_redis::{RedisFamily, init::RedisRecipes};
 use segue_ops::init::{
-    self, Context, Options, Plan,
+    self, Context, InitOptions, Plan,
     hooks::{self, Hook},
 };
 use segue_store::{
@@ -150,7 +150,7 @@ async fn write(
 ) -> Result<Plan, Failure> {
     let args = args.clone();
     let TlsArgs { tls_ca, tls_certificate, tls_key } = args.tls;
-    let options = Options {
+    let options = InitOptions {
         store,
         username: args.username,
         password_file: args.password_file,

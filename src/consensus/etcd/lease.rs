@@ -14,12 +14,12 @@ use tokio::{
 use super::{
     RETRY_INTERVAL,
     cache::{KeyCache, Lease},
+    duplicate_id::DuplicateId,
     gateway::{Channel, Gateway, GatewayError, code},
     messages::{
         Base64Bytes, Compare, Int64Text, KeyValue, LeaseGrantRequest, LeaseIdRequest, LeaseResponse,
         LeaseRevokeResponse, PutRequest, RangeRequest, RequestOp, TxnRequest, TxnResponse,
     },
-    namesake::Namesake,
 };
 
 /// Minimum interval between status reports, because etcd keeps every version until it is compacted.
@@ -50,7 +50,7 @@ pub(super) struct LeaseKeeper {
     /// Revision of this node's key when it was last read or written, or 0 if the key does not exist.
     key_revision: i64,
     /// Another sidecar that was seen holding this node's key.
-    namesake: Option<Namesake>,
+    duplicate_id: Option<DuplicateId>,
     log_throttle: LogThrottle,
 }
 
@@ -82,7 +82,7 @@ impl LeaseKeeper {
             own_report,
             last_written: None,
             key_revision: 0,
-            namesake: None,
+            duplicate_id: None,
             log_throttle: LogThrottle::default(),
         }
     }
@@ -175,7 +175,7 @@ impl LeaseKeeper {
     /// Writes this node's key unless another sidecar holds it. Returns whether the key was written.
     async fn write_key(&mut self, report: &Bytes, lease: i64) -> Result<bool, GatewayError> {
         let key = self.cache.keys().node(&self.own);
-        let may_write = !self.namesake.as_ref().is_some_and(|other| other.keeps_key(Instant::now()));
+        let may_write = !self.duplicate_id.as_ref().is_some_and(|other| other.keeps_key(Instant::now()));
         loop {
             let value = Base64Bytes(report.clone());
             let put = RequestOp::RequestPut(PutRequest { key: key.clone(), value, lease: Int64Text(lease) });
@@ -185,7 +185,7 @@ impl LeaseKeeper {
             let Some(done) = self.transact(compare, success, find).await? else { return Ok(false) };
             if done.succeeded {
                 if may_write {
-                    (self.key_revision, self.namesake) = (done.header.revision.0, None);
+                    (self.key_revision, self.duplicate_id) = (done.header.revision.0, None);
                     self.cache.admit();
                 }
                 return Ok(may_write);
@@ -202,9 +202,9 @@ impl LeaseKeeper {
 
     /// Withdraws from the cluster because another sidecar has written this node's key.
     async fn stand_back(&mut self, found: &KeyValue) {
-        let namesake = Namesake::seen(self.namesake.take(), found, Instant::now());
-        let why = namesake.refusal(&String::from_utf8_lossy(&found.key.0));
-        self.namesake = Some(namesake);
+        let duplicate_id = DuplicateId::seen(self.duplicate_id.take(), found, Instant::now());
+        let why = duplicate_id.refusal(&String::from_utf8_lossy(&found.key.0));
+        self.duplicate_id = Some(duplicate_id);
         if let Some(unsaid) = self.log_throttle.allow(&why.to_string(), std::time::Instant::now()) {
             tracing::warn!(unsaid, "this sidecar has dropped out of the mesh: {why}");
         }

@@ -24,17 +24,17 @@
 //! | `watcher` | keeps both copies up to date |
 //! | `log` | the leader's batches and snapshots |
 //! | `lease` | this sidecar's lease, status report and leader campaign |
-//! | `namesake` | detects another sidecar that holds this node's key |
+//! | `duplicate_id` | detects another sidecar that holds this node's key |
 //! | `proposer` | applies entries to the state |
 
 mod cache;
+mod duplicate_id;
 mod gateway;
 mod history;
 mod keys;
 mod lease;
 mod log;
 mod messages;
-mod namesake;
 mod proposer;
 mod replica;
 mod watcher;

@@ -36,7 +36,7 @@ const PAUSE_TIME_MAX: Duration = Duration::from_secs(3);
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
 
 /// Options of `segue hand-over`; its help describes them.
-pub struct Options {
+pub struct HandOverOptions {
     pub to: Option<StoreAddress>,
     pub time_max: Duration,
     /// Once this is set, the current attempt is the last. It is not cut short, because that could leave no master.
@@ -57,7 +57,11 @@ pub enum Outcome {
 ///
 /// # Errors
 /// The role has not moved in time, or clients don't reach the new master yet.
-pub async fn run(driver: DriverOptions, options: &Options, progress: &Progress) -> Result<Outcome, Error> {
+pub async fn run(
+    driver: DriverOptions,
+    options: &HandOverOptions,
+    progress: &Progress,
+) -> Result<Outcome, Error> {
     let driver = RedisDriver::new(driver);
     driver.sentinels.set_login(options.sentinel_login.as_ref());
     let own = driver.directory.own_options().await.map_err(Error::failed)?;
@@ -76,7 +80,7 @@ pub async fn run(driver: DriverOptions, options: &Options, progress: &Progress) 
 struct HandOver<'a> {
     driver: &'a RedisDriver,
     own: &'a ConnectOptions,
-    options: &'a Options,
+    options: &'a HandOverOptions,
     progress: &'a Progress,
     state: Mutex<State>,
 }

@@ -23,7 +23,6 @@ pub mod legacy;
 pub mod node;
 mod pool;
 mod probe;
-pub mod rehearsal;
 pub mod rehearse;
 mod replicas;
 pub mod rights;

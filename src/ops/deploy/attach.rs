@@ -3,7 +3,7 @@
 use segue_config::{ADMIN_DEFAULT, StoreAddress};
 
 use super::{
-    Destination, Host, Options, Shell, access,
+    DeployOptions, Destination, Host, Shell, access,
     members::{Member, Members},
     naming::instance_in,
     node::Neighbour,
@@ -16,7 +16,11 @@ use crate::{
 };
 
 /// Returns the nodes in a config on the first host. There are none if it has no config.
-pub fn hosts(first: &Destination, options: &Options, questions: &dyn Questions) -> Result<Vec<Host>, Error> {
+pub fn hosts(
+    first: &Destination,
+    options: &DeployOptions,
+    questions: &dyn Questions,
+) -> Result<Vec<Host>, Error> {
     let mut shell = Shell::open(first, &[], questions.is_interactive())?;
     shell.become_root(&mut None, questions)?;
     let Some(members) = read_config(&mut shell, options.port)? else { return Ok(Vec::new()) };

@@ -9,7 +9,7 @@ use segue_config::StoreAddress;
 use serde::de::DeserializeOwned;
 
 use super::{
-    Cluster, Options,
+    Cluster, DeployOptions,
     members::Members,
     node::{Found, Inspection, Login, Neighbour, Request, Search, Server},
     routes::Routes,
@@ -71,7 +71,7 @@ impl Visited {
 }
 
 pub struct Discovery<'a> {
-    pub options: &'a Options,
+    pub options: &'a DeployOptions,
     pub known: Option<&'a Cluster>,
     pub binary: &'a [u8],
     pub checksum: &'a str,

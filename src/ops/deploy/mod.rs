@@ -67,7 +67,7 @@ pub use ssh::{Destination, Shell};
 pub use tunnel::{LastingTunnel, Tunnel};
 
 /// Options of `segue deploy`; its help describes them.
-pub struct Options {
+pub struct DeployOptions {
     pub host: Option<String>,
     pub port: Option<u16>,
     pub user: Option<String>,
@@ -82,7 +82,7 @@ pub struct Options {
     pub home: Option<PathBuf>,
 }
 
-impl Options {
+impl DeployOptions {
     /// Returns the hosts of `--witness`, which commas separate.
     fn witnesses(&self) -> impl Iterator<Item = &str> {
         self.witness.iter().flat_map(|hosts| hosts.split(',')).map(str::trim).filter(|host| !host.is_empty())
@@ -182,7 +182,7 @@ struct Job {
 ///
 /// # Errors
 /// A host refuses the login or lacks something.
-pub fn plan(options: &Options, context: &Context<'_>, progress: &Progress) -> Result<Intent, Error> {
+pub fn plan(options: &DeployOptions, context: &Context<'_>, progress: &Progress) -> Result<Intent, Error> {
     if let Some((_, host)) = options.witnesses().find_map(|witness| witness.split_once('@')) {
         return Err(Error::invalid(format_args!(
             "--witness takes a host, such as {host}; give the user with --ssh"
@@ -273,7 +273,7 @@ fn all_remembered(inventory: &Inventory) -> impl Iterator<Item = Cluster> {
 }
 
 /// Returns the cluster that the options most likely refer to, if it was deployed before. Several may share a host.
-fn remembered(options: &Options) -> Result<Option<Cluster>, Error> {
+fn remembered(options: &DeployOptions) -> Result<Option<Cluster>, Error> {
     let (inventory, name) = (&options.inventory, options.cluster.as_ref());
     let Some(host) = &options.host else { return inventory.get(name.map(String::as_str)).map(Some) };
     let is_meant = |node: &Host| {
@@ -287,7 +287,7 @@ fn remembered(options: &Options) -> Result<Option<Cluster>, Error> {
 }
 
 /// Returns the cluster that was deployed before with one of these nodes.
-fn remembered_with(options: &Options, nodes: &[Named]) -> Option<Cluster> {
+fn remembered_with(options: &DeployOptions, nodes: &[Named]) -> Option<Cluster> {
     let is_found = |known: &Host| {
         nodes.iter().any(|Named { address, host, .. }| {
             let is_loopback = address.parse().is_ok_and(|ip: std::net::IpAddr| ip.is_loopback());
@@ -308,7 +308,7 @@ fn remembered_with(options: &Options, nodes: &[Named]) -> Option<Cluster> {
 }
 
 /// Returns the cluster without its nodes. A new one is named after its first host, and after its port if that name is taken.
-fn identify(options: &Options, known: Option<&Cluster>, first: &Destination) -> Result<Cluster, Error> {
+fn identify(options: &DeployOptions, known: Option<&Cluster>, first: &Destination) -> Result<Cluster, Error> {
     let taken = options.inventory.names();
     let numbered = (2..).map(|number| format!("{}-{number}", first.host));
     let mut candidates = [first.host.clone()]

@@ -70,7 +70,7 @@ const WITNESS: &str = "w1";
 const SET_UP: &str = "set-up.sh";
 
 /// Options of `segue init`; its help describes them.
-pub struct Options {
+pub struct InitOptions {
     pub store: StoreAddress,
     pub username: Option<String>,
     pub password_file: Option<PathBuf>,
@@ -113,7 +113,7 @@ pub struct Context<'a> {
 ///
 /// # Errors
 /// A server can't be reached, an option is missing, or the directory can't be written.
-pub async fn run(options: &Options, context: &Context<'_>) -> Result<Plan, Error> {
+pub async fn run(options: &InitOptions, context: &Context<'_>) -> Result<Plan, Error> {
     let Context { probe, questions, wording, .. } = *context;
     if options.out.exists() {
         return Err(Error::failed(format_args!(
@@ -144,7 +144,7 @@ pub async fn run(options: &Options, context: &Context<'_>) -> Result<Plan, Error
     Ok(plan)
 }
 
-fn credentials(options: &Options, file: &Path) -> Result<Credentials, Error> {
+fn credentials(options: &InitOptions, file: &Path) -> Result<Credentials, Error> {
     let password = password(file)?;
     Ok(Credentials { username: options.username.clone(), password_file: file.to_owned(), password })
 }
@@ -199,7 +199,7 @@ pub struct PlannedNode {
 
 impl Plan {
     pub(crate) fn new(
-        options: &Options,
+        options: &InitOptions,
         nodes: Vec<Node>,
         access: Access,
         context: &Context<'_>,
@@ -457,7 +457,7 @@ fn check_starter(starter: Starter, nodes: &[Node], wording: &Wording, hooks: &st
 }
 
 /// Finds out how the servers are started. Where they don't report it, the operator is asked.
-fn starter(options: &Options, nodes: &[Node], shares_host: bool, context: &Context<'_>) -> Starter {
+fn starter(options: &InitOptions, nodes: &[Node], shares_host: bool, context: &Context<'_>) -> Starter {
     let Some(first) = nodes.first() else { return Starter::Unknown };
     let starter = match context.recipes.starter(first, options.program.as_deref()) {
         // A package has one program and one unit for all servers of a host.
@@ -475,7 +475,7 @@ fn starter(options: &Options, nodes: &[Node], shares_host: bool, context: &Conte
 
 /// Chooses how servers reach each other through the sidecars.
 fn way(
-    options: &Options,
+    options: &InitOptions,
     nodes: &[Node],
     starter: &Starter,
     has_shards: bool,

@@ -19,12 +19,12 @@ use tokio::time::{Instant, sleep};
 use super::{
     gate::Gate,
     live::{Live, LoadWatch},
-    options::Options,
+    options::RehearseOptions,
     scratch::Scratch,
     sidecar::Sidecar,
     stage::Stage,
 };
-use crate::rehearsal::{self, Key};
+use crate::rehearse::commands::{self, Key};
 
 /// Time for which the scratch server receives writes between the two comparisons.
 const FOLLOW_TIME: Duration = Duration::from_secs(5);
@@ -61,7 +61,7 @@ pub struct Exact {
 }
 
 pub async fn run(
-    options: &Options,
+    options: &RehearseOptions,
     live: &Live,
     load: &LoadWatch,
     scratch: &Scratch,
@@ -69,7 +69,7 @@ pub async fn run(
     stage: &mut Stage,
 ) -> Result<Compared, Error> {
     let login = live.options.credentials.as_ref();
-    let followed = rehearsal::follow(&scratch.options, &sidecar.link, login).await;
+    let followed = commands::follow(&scratch.options, &sidecar.link, login).await;
     followed.map_err(|error| stage.failure(&error.to_string()))?;
     let snapshot_bytes = sync(load, &scratch.options, &Source::Sidecar(sidecar), stage).await?;
     let writes = humantime::format_duration(FOLLOW_TIME);
@@ -130,7 +130,7 @@ pub async fn sync(
         stage.check()?;
         let (sent, refusals) = source.state().await?;
         // While it loads, the server may answer late.
-        let sync = rehearsal::sync(store).await.ok();
+        let sync = commands::sync(store).await.ok();
         if sync.is_some_and(|sync| sync.is_complete) {
             return Ok(sent);
         }
@@ -151,16 +151,16 @@ pub async fn sync(
 }
 
 async fn compare(
-    options: &Options,
+    options: &RehearseOptions,
     live: &Live,
     scratch: &Scratch,
     stage: &mut Stage,
-) -> Result<rehearsal::Comparison, Error> {
+) -> Result<commands::Comparison, Error> {
     let target = payload_target(&options.to);
     let is_lost =
         |kind: &str, value: Option<&[u8]>| target.as_ref().is_some_and(|target| is_lost(target, kind, value));
     let keys = usize::try_from(options.keys).unwrap_or(usize::MAX);
-    let compared = rehearsal::compare_unless(&scratch.options, &live.options, keys, Some(&is_lost)).await;
+    let compared = commands::compare_unless(&scratch.options, &live.options, keys, Some(&is_lost)).await;
     stage.check()?;
     let mut compared = compared.map_err(Error::failed)?;
     if let Some(databases) = scratch.databases {

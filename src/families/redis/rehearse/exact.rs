@@ -26,13 +26,13 @@ use tokio::{
 use super::{
     comparison::{Compared, Exact, Source, sync},
     live::LoadWatch,
-    options::Options,
+    options::RehearseOptions,
     reference::Reference,
     scratch::Scratch,
     sidecar::Sidecar,
     stage::Stage,
 };
-use crate::rehearsal::{self, Dumped, Key, Position, Reader};
+use crate::rehearse::commands::{self, Dumped, Key, Position, Reader};
 
 /// Number of times that newly written keys are compared, and the time of writes before each.
 const SAMPLES: usize = 2;
@@ -53,7 +53,7 @@ const DIFFERING_TOGETHER_MAX: usize = DIFFERENCES_KEPT_MAX / 2;
 /// Time for a scratch server to answer. A busy host delays it.
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(60);
 /// Number of differing keys that the report names. Further ones are counted.
-const NAMED_MAX: usize = rehearsal::KEYS_MAX;
+const NAMED_MAX: usize = commands::KEYS_MAX;
 /// Number of keys with losses that are remembered by name. Values that still have lost content explain themselves.
 const LOSSES_NAMED_MAX: usize = 100_000;
 /// Time after which a differing key is compared again, because a part of it may have expired between the two readings.
@@ -64,7 +64,7 @@ const EXPIRY_PERIOD: Duration = Duration::from_millis(20);
 /// # Errors
 /// A server does not sync or does not answer, or the reference server can't keep up with the writes.
 pub async fn run(
-    options: &Options,
+    options: &RehearseOptions,
     load: &LoadWatch,
     scratch: &Scratch,
     reference: &Reference,
@@ -73,17 +73,18 @@ pub async fn run(
 ) -> Result<Compared, Error> {
     let (first, second) = (&reference.store.options, &scratch.options);
     let snapshot_bytes = sync(load, first, &Source::Gate(&reference.gate), stage).await?;
-    let followed = rehearsal::follow(second, &sidecar.link, first.credentials.as_ref()).await;
+    let followed = commands::follow(second, &sidecar.link, first.credentials.as_ref()).await;
     followed.map_err(|error| stage.failure(&error.to_string()))?;
     sync(load, second, &Source::Sidecar(sidecar), stage).await?;
     stage.step("it is in sync; comparing all keys".to_owned());
     let patient = |store: &ConnectOptions| ConnectOptions { limit: ANSWER_TIME_MAX, ..store.clone() };
     let (first, second) = (&patient(first), &patient(second));
     let connections = (
-        rehearsal::connect_blocking(first).map_err(Error::failed)?,
-        rehearsal::connect_blocking(second).map_err(Error::failed)?,
+        commands::connect_blocking(first).map_err(Error::failed)?,
+        commands::connect_blocking(second).map_err(Error::failed)?,
     );
-    let comparer = Comparer::open(connections.0, connections.1, segue_compare::Options { field_ttls: true });
+    let comparer =
+        Comparer::open(connections.0, connections.1, segue_compare::Options { field_ttls: true });
     let mut comparer = comparer.map_err(|error| Error::failed(format_args!("{error:#}")))?;
     // The scratch server may receive a command that much later.
     comparer.accept_later_expiry(SETTLE_TIME_MAX);
@@ -192,7 +193,7 @@ impl Examiner<'_> {
     async fn compare_written(&mut self, keys_max: usize, databases_max: Option<u64>) -> Result<u64, Error> {
         self.release().await?;
         let options = self.reference.store.options.clone();
-        let mut writing = spawn_blocking(move || rehearsal::written_keys(&options, FOLLOW_TIME, keys_max));
+        let mut writing = spawn_blocking(move || commands::written_keys(&options, FOLLOW_TIME, keys_max));
         let written = loop {
             tokio::select! {
                 written = &mut writing => break written.map_err(Error::failed)?.map_err(Error::failed)?,

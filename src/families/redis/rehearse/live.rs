@@ -16,7 +16,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 use crate::{
     RedisProbe,
-    rehearsal::{self, Load},
+    rehearse::commands::{self, Load},
 };
 
 const LOAD_PERIOD: Duration = Duration::from_millis(250);
@@ -70,12 +70,12 @@ impl Live {
                  this on the node of a replica"
             )));
         }
-        if let Some(grant) = rehearsal::missing_grant(&options).await.map_err(Error::failed)? {
+        if let Some(grant) = commands::missing_grant(&options).await.map_err(Error::failed)? {
             return Err(Error::failed(format_args!(
                 "the user of the config may not replicate from {address}; let it: {grant}"
             )));
         }
-        let load = rehearsal::load(&options).await.map_err(Error::failed)?;
+        let load = commands::load(&options).await.map_err(Error::failed)?;
         let version = version.version.clone();
         Ok(Self { is_master: description.is_master, options, release, version, load })
     }
@@ -138,7 +138,7 @@ impl LoadWatch {
         let (store, seen) = (store.clone(), Arc::new(Mutex::new(Load::default())));
         let shared = seen.clone();
         let watching = tokio::spawn(async move {
-            rehearsal::watch_load(&store, LOAD_PERIOD, |load| {
+            commands::watch_load(&store, LOAD_PERIOD, |load| {
                 let mut seen = shared.lock();
                 *seen = Load { process_bytes: load.process_bytes.max(seen.process_bytes), ..load };
             })

@@ -16,6 +16,7 @@
 //! | this file | the order of events |
 //! | `options` | the options |
 //! | `live` | the live server: whether it can be followed, and what it bears |
+//! | [`commands`] | the commands that are sent to the servers |
 //! | `gate` | holds back the stream of the live server |
 //! | `reference` | finds the program of the reference server, and starts it |
 //! | `stage` | the temporary directory, and the programs that run there |
@@ -25,6 +26,7 @@
 //! | `comparison` | waits for a sync; without a reference server, compares with the live one |
 //! | `report` | the result |
 
+pub mod commands;
 mod comparison;
 mod exact;
 mod gate;
@@ -50,7 +52,7 @@ use self::{
     stage::{Stage, free_ports},
 };
 pub use self::{
-    options::Options,
+    options::RehearseOptions,
     report::{Difference, LiveReport, LossCount, Report},
     scratch::{ScratchCommand, parse_command},
 };
@@ -60,7 +62,7 @@ pub use self::{
 /// # Errors
 /// The scratch server is unsuitable, or it can't replicate from the live one.
 pub async fn run(
-    options: &Options,
+    options: &RehearseOptions,
     config: &Config,
     servers: &Servers,
     directory: Option<NodeDirectory>,
@@ -98,7 +100,7 @@ pub async fn run(
 }
 
 async fn rehearse(
-    options: &Options,
+    options: &RehearseOptions,
     config: &Config,
     live: &Live,
     choice: Option<&Choice>,

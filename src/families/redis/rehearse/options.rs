@@ -6,7 +6,7 @@ use segue_core::Release;
 
 use super::scratch::ScratchCommand;
 
-pub struct Options {
+pub struct RehearseOptions {
     pub to: Release,
     pub scratch: ScratchCommand,
     pub reference: Option<ScratchCommand>,

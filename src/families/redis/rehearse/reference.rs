@@ -12,11 +12,11 @@ use tokio::{process::Command, time::timeout};
 use super::{
     gate::Gate,
     live::Live,
-    options::Options,
+    options::RehearseOptions,
     scratch::{self, Scratch, ScratchCommand, Wanted},
     stage::Stage,
 };
-use crate::rehearsal;
+use crate::rehearse::commands;
 
 const NAME: &str = "the reference server";
 const OPTION: &str = "--reference";
@@ -37,11 +37,11 @@ pub struct Choice {
 
 impl Choice {
     /// Returns the operator's command, or the program of the live server if this host has it. The error says why there is none.
-    pub async fn find(options: &Options, config: &Config, live: &Live) -> Result<Self, String> {
+    pub async fn find(options: &RehearseOptions, config: &Config, live: &Live) -> Result<Self, String> {
         if let Some(command) = &options.reference {
             return Ok(Self { command: command.clone(), is_demanded: true });
         }
-        let program = rehearsal::program(&live.options).await.map_err(|error| error.to_string())?;
+        let program = commands::program(&live.options).await.map_err(|error| error.to_string())?;
         let path = match program.path {
             Some(path) if prints_version(&path, &live.version).await => path,
             reported => configured_program(config, live).await.ok_or_else(|| match reported {
@@ -92,7 +92,7 @@ impl Choice {
             folder: "reference",
         };
         let store = scratch::start(&wanted, config, port, stage).await?;
-        let missing = rehearsal::missing_command(&live.options, &store.options).await;
+        let missing = commands::missing_command(&live.options, &store.options).await;
         if let Some(command) = missing.map_err(|error| stage.failure(&error.to_string()))? {
             return Err(Error::failed(format_args!(
                 "{NAME} has no command \"{command}\" like that of the live server, which has renamed it or loads a module: start it \
@@ -103,8 +103,8 @@ impl Choice {
         let gate = gate.map_err(|error| Error::failed(format_args!("cannot listen on loopback: {error}")))?;
         let login = live.options.credentials.as_ref();
         let followed = async {
-            rehearsal::prepare_reference(&store.options).await?;
-            rehearsal::follow(&store.options, &gate.address, login).await
+            commands::prepare_reference(&store.options).await?;
+            commands::follow(&store.options, &gate.address, login).await
         };
         followed.await.map_err(|error| stage.failure(&error.to_string()))?;
         Ok(Reference { store, gate })

@@ -10,7 +10,7 @@ use segue_store::driver::{ConnectOptions, Probe};
 use tokio::time::{Instant, sleep};
 
 use super::stage::Stage;
-use crate::{RedisProbe, rehearsal};
+use crate::{RedisProbe, rehearse::commands};
 
 /// Option that names the command of the older release.
 pub const OPTION: &str = "--scratch";
@@ -119,11 +119,11 @@ pub async fn start(
     let password = secret::random().map_err(Error::failed)?;
     let password_file = stage.folder().join(format!("{}.password", wanted.folder));
     std::fs::write(&password_file, password.reveal()).map_err(Error::cannot("write", &password_file))?;
-    rehearsal::protect(&open, &password).await.map_err(|error| stage.failure(&error.to_string()))?;
+    commands::protect(&open, &password).await.map_err(|error| stage.failure(&error.to_string()))?;
     let credentials = Some(Credentials { username: None, password_file, password });
     let options = ConnectOptions { credentials, ..open };
     stage.set_login(&options);
-    rehearsal::expect_pauses(&options).await.map_err(|error| stage.failure(&error.to_string()))?;
+    commands::expect_pauses(&options).await.map_err(|error| stage.failure(&error.to_string()))?;
     Ok(Scratch { options, version, databases })
 }
 

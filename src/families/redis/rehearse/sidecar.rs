@@ -17,7 +17,7 @@ use segue_ops::{
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
-use super::{options::Options, scratch::Scratch, stage::Stage};
+use super::{options::RehearseOptions, scratch::Scratch, stage::Stage};
 
 const START_TIME_MAX: Duration = Duration::from_secs(60);
 const POLL_PERIOD: Duration = Duration::from_millis(100);
@@ -33,7 +33,7 @@ pub struct Sidecar {
 /// # Errors
 /// It does not start.
 pub async fn start(
-    options: &Options,
+    options: &RehearseOptions,
     config: &Config,
     reference: Option<&Scratch>,
     scratch: &Scratch,
@@ -77,7 +77,7 @@ impl Sidecar {
 /// Returns the content of the config file: the reference server or else the live one, as the node's own file describes it, and
 /// everything else for this rehearsal.
 fn settings(
-    options: &Options,
+    options: &RehearseOptions,
     config: &Config,
     reference: Option<&Scratch>,
     scratch: &Scratch,

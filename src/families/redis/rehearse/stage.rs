@@ -18,7 +18,7 @@ use tokio::{
     time::{Instant, sleep},
 };
 
-use crate::rehearsal;
+use crate::rehearse::commands;
 
 /// Part of a program's output that an error shows: the last lines, from the last bytes.
 const SHOWN_LINES_MAX: usize = 8;
@@ -176,7 +176,7 @@ impl Program {
         let Some(store) = &self.store else { return };
         let is_detached = matches!(self.child.try_wait(), Ok(Some(status)) if status.success());
         let until = Instant::now() + if is_detached { DETACHED_TIME_MAX } else { Duration::ZERO };
-        while !rehearsal::shut_down(store).await && Instant::now() < until {
+        while !commands::shut_down(store).await && Instant::now() < until {
             sleep(DETACHED_POLL_PERIOD).await;
         }
     }

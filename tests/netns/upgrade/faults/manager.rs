@@ -10,7 +10,7 @@ use segue_lab::{
 
 use super::{
     super::{limits::limit, sentinels::Sentinels},
-    blow::{Fault, Injection},
+    injection::{Fault, Injection},
 };
 
 /// Times by which clients may wait longer during an upgrade than for the manager's own failover: on an idle machine, and under

@@ -8,7 +8,7 @@
 //!
 //! Where Sentinels or a cluster replace a master by themselves, clients may wait as long as for that, and a little longer: [`manager`].
 
-mod blow;
+mod injection;
 mod manager;
 mod soak;
 
@@ -30,7 +30,7 @@ use segue_lab::{
 use serde_json::Value;
 
 use super::{agreement::Agreement, confirmed::ConfirmedWriter, sentinels::Sentinels, shards, under_load};
-use blow::{Fault, Injection};
+use injection::{Fault, Injection};
 use manager::Manager;
 
 /// Steps that can be pending, and a phase in which all nodes wait.

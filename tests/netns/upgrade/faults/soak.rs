@@ -23,7 +23,7 @@ use serde_json::Value;
 use super::{
     super::{disk::disks, history_under_load},
     DURABLE, LEAD_TIME_MAX,
-    blow::{Fault, Injection},
+    injection::{Fault, Injection},
 };
 
 /// Time after which no further upgrade starts, if `SEGUE_SOAK` names none.

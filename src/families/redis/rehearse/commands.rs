@@ -9,8 +9,8 @@ use redis::{IntoConnectionInfo as _, Value, from_redis_value};
 use segue_config::{Credentials, Secret, StoreAddress};
 use segue_store::driver::{ConnectOptions, DriverError};
 
-pub use super::compare::{Comparison, IsExpected, KEYS_MAX, Key, compare_unless};
-use super::{
+pub use crate::compare::{Comparison, IsExpected, KEYS_MAX, Key, compare_unless};
+use crate::{
     compare::is_measurable,
     connection::{Connection, StoreError, connect, not_yet},
     info::Info,

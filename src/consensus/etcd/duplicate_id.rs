@@ -18,7 +18,7 @@ const FREE_TIME_MIN: Duration = Duration::from_secs(600);
 const LIVING_WRITES: u32 = 2;
 
 #[derive(Debug)]
-pub(super) struct Namesake {
+pub(super) struct DuplicateId {
     /// Revision of the namesake's latest write.
     revision: i64,
     /// Number of writes observed since the namesake was first seen.
@@ -28,7 +28,7 @@ pub(super) struct Namesake {
     store: Option<String>,
 }
 
-impl Namesake {
+impl DuplicateId {
     /// Records a sighting of the other sidecar that wrote `key`. `before` is the previous sighting, if any.
     pub fn seen(before: Option<Self>, key: &KeyValue, now: Instant) -> Self {
         let revision = key.mod_revision.0;
@@ -76,7 +76,7 @@ mod tests {
     fn only_a_sidecar_that_goes_on_writing_keeps_the_key() {
         let (now, mut found) = (Instant::now(), None);
         for (revision, lives) in [(5, false), (5, false), (6, false), (6, false), (9, true)] {
-            let namesake = Namesake::seen(found, &key(revision), now);
+            let namesake = DuplicateId::seen(found, &key(revision), now);
             assert_eq!((namesake.lives(), namesake.keeps_key(now)), (lives, lives), "{revision}");
             let refusal = namesake.refusal("/segue/lab/nodes/n1");
             assert_eq!(matches!(refusal, ProposeError::Failed(_)), lives, "{refusal}");
