@@ -116,7 +116,8 @@ struct Attempt {
 
 impl Mover<'_> {
     async fn run(&self, switchover: &Switchover) -> Result<Moved, StepError> {
-        let (&Self { agent, target, ref own, .. }, Switchover { to, dial, .. }) = (self, switchover);
+        let &Self { agent, target, ref own, .. } = self;
+        let Switchover { to, dial, .. } = switchover;
         let StepContext { driver, transaction, .. } = self.context;
         if transaction.topology.has_shards() {
             // A role that has moved already may leave the cluster unsettled for a moment.
@@ -125,23 +126,41 @@ impl Mover<'_> {
             }
             return Ok(shards::cluster(&**driver)?.fail_over(to, self).await.map(|()| Moved::default())?);
         }
-        // The driver would fence a sidecar that is correcting the roles.
-        let is_held = transaction.is_held(target) || transaction.is_held(&agent.node);
-        let is_continued = !agent.is_fenced(transaction) && own.follows.as_ref().is_none_or(|it| it == dial);
-        let is_ready = match own.is_master {
-            _ if is_held || own.follows == Some(parking_address()) => false,
-            true => !transaction.topology.is_master(target) && !driver.status_of(to).await?.is_master,
-            false if agent.followed_node(own).is_some_and(|source| source != *target) => false,
-            false => is_continued || driver.status_of(to).await?.is_master,
-        };
-        if !is_ready {
+        if !self.are_roles_as_expected(switchover).await? {
             return Err(StepError::not_yet("the sidecars are correcting the roles of the servers"));
-        } else if own.is_master {
+        }
+        if own.is_master {
             agent.check_dial(target, dial).await.map_err(StepError::NotYet)?;
             // Not earlier, because an election would delay the sidecars that are restoring a master.
             agent.yield_leadership().await;
         }
         driver.switch_over(switchover, self).await
+    }
+
+    /// Returns whether the switchover can begin, or be completed. In any other situation, a sidecar is correcting the roles, and the
+    /// driver would interrupt it by closing its sessions.
+    async fn are_roles_as_expected(
+        &self,
+        Switchover { to, dial, .. }: &Switchover,
+    ) -> Result<bool, StepError> {
+        let &Self { agent, target, ref own, .. } = self;
+        let StepContext { driver, transaction, .. } = self.context;
+        let is_held = transaction.is_held(target) || transaction.is_held(&agent.node);
+        let is_parked = own.follows == Some(parking_address());
+        if is_held || is_parked {
+            return Ok(false);
+        }
+        if own.is_master {
+            // A new attempt must not begin while the successor is a second master.
+            return Ok(!transaction.topology.is_master(target) && !driver.status_of(to).await?.is_master);
+        }
+        if agent.followed_node(own).is_some_and(|source| source != *target) {
+            return Ok(false);
+        }
+        // An earlier attempt has demoted this server. Without a commit point, only this sidecar can promote the successor.
+        let must_finish =
+            !agent.is_fenced(transaction) && own.follows.as_ref().is_none_or(|source| source == dial);
+        Ok(must_finish || driver.status_of(to).await?.is_master)
     }
 
     /// Renews the lease if nobody else claims the role and the sidecars confirm the term, by a claim or by the

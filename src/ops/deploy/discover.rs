@@ -70,21 +70,46 @@ impl Visited {
     }
 }
 
+/// The binary of Segue that is deployed.
+pub struct Binary {
+    pub content: Vec<u8>,
+    /// Its SHA-256, in hexadecimal.
+    pub checksum: String,
+}
+
 pub struct Discovery<'a> {
-    pub options: &'a DeployOptions,
-    pub known: Option<&'a Cluster>,
-    pub binary: &'a [u8],
-    pub checksum: &'a str,
-    pub questions: &'a dyn Questions,
-    pub progress: &'a Progress,
-    pub sudo_password: Option<String>,
+    options: &'a DeployOptions,
+    known: Option<&'a Cluster>,
+    binary: &'a Binary,
+    questions: &'a dyn Questions,
+    progress: &'a Progress,
+    sudo_password: Option<String>,
     /// True once a host with a sidecar's config has been visited.
     pub has_met_sidecar: bool,
     /// The binary that an earlier visit has uploaded to each host.
-    pub uploads: BTreeMap<String, String>,
+    uploads: BTreeMap<String, String>,
 }
 
-impl Discovery<'_> {
+impl<'a> Discovery<'a> {
+    pub fn new(
+        options: &'a DeployOptions,
+        known: Option<&'a Cluster>,
+        binary: &'a Binary,
+        questions: &'a dyn Questions,
+        progress: &'a Progress,
+    ) -> Self {
+        Self {
+            options,
+            known,
+            binary,
+            questions,
+            progress,
+            sudo_password: None,
+            has_met_sidecar: false,
+            uploads: BTreeMap::new(),
+        }
+    }
+
     /// `likely_port` is that of a server that was deployed on the first host.
     pub fn run(
         &mut self,
@@ -225,45 +250,49 @@ impl Discovery<'_> {
                     members: members.unwrap_or_default(),
                 });
             }
-            let typed = search
-                .may_guess
-                .then(|| self.questions.ask_secretly(&format!("Password of the server on {destination}:")));
-            let Some(password) = typed.flatten() else {
-                let why = match (&self.options.password_file, search.may_guess) {
-                    (Some(file), _) => {
-                        format!("rejects the password in {}: correct that file or --username", file.display())
-                    }
-                    (None, true) => {
-                        "needs a password that is not in its config: specify it with --password-file"
-                            .to_owned()
-                    }
-                    (None, false) => {
-                        "rejects the login: specify one that all servers accept with --password-file"
-                            .to_owned()
-                    }
-                };
-                return Err(Error::failed(format_args!("the server on {destination} {why}")));
-            };
-            (search.logins, search.may_guess) =
-                (vec![Some(Login { username: self.options.username.clone(), password })], false);
+            let password = self.ask_password(destination, search.may_guess)?;
+            search.logins = vec![Some(Login { username: self.options.username.clone(), password })];
+            search.may_guess = false;
         }
+    }
+
+    /// Prompts for the password of a server that has rejected every login, if the operator hasn't given one yet.
+    fn ask_password(&self, destination: &Destination, has_only_guessed: bool) -> Result<String, Error> {
+        if has_only_guessed
+            && let Some(password) =
+                self.questions.ask_secretly(&format!("Password of the server on {destination}:"))
+        {
+            return Ok(password);
+        }
+        let why = match &self.options.password_file {
+            Some(file) => {
+                format!("rejects the password in {}: correct that file or --username", file.display())
+            }
+            None if has_only_guessed => {
+                "needs a password that is not in its config: specify it with --password-file".to_owned()
+            }
+            None => "rejects the login: specify one that all servers accept with --password-file".to_owned(),
+        };
+        Err(Error::failed(format_args!("the server on {destination} {why}")))
     }
 
     /// Uploads the binary unless the host has it already, or has a package of Segue.
     fn provide(&self, shell: &mut Shell) -> Result<Option<String>, Error> {
         let host = shell.destination.clone();
-        if shell.run(&format!("sha256sum {PROGRAM}"))?.stdout.starts_with(self.checksum) {
+        if shell.run(&format!("sha256sum {PROGRAM}"))?.stdout.starts_with(&self.binary.checksum) {
             return Ok(None);
         }
         if shell.run(&format!("dpkg-query --search {PROGRAM} || rpm -qf {PROGRAM}"))?.code == 0 {
             let has_remote = shell.run(&format!("{PROGRAM} remote --help"))?.code == 0;
             (self.progress)(Event::Step(format!("{host} keeps its package of Segue")));
-            let outdated = || {
-                Error::failed(format_args!("the package of Segue on {host} is too old: update or remove it"))
-            };
-            return has_remote.then_some(None).ok_or_else(outdated);
+            if !has_remote {
+                return Err(Error::failed(format_args!(
+                    "the package of Segue on {host} is too old: update or remove it"
+                )));
+            }
+            return Ok(None);
         }
-        let upload = shell.upload(self.binary, "/usr/bin")?;
+        let upload = shell.upload(&self.binary.content, "/usr/bin")?;
         let tried = shell.run(&format!("uname -m; {} --version", quote(&upload)))?;
         if tried.code != 0 {
             return Err(Error::failed(format_args!(

@@ -306,44 +306,59 @@ fn install(
 ) -> Result<()> {
     // An interrupted deployment may still be running here.
     let _lock = set_up::lock_host()?;
-    let (directory, group) = (&PathBuf::from(instance.directory()), set_up::add_user()?);
-    set_up::create_directory(directory)?;
-    let stale = stale_file(instance);
-    for (name, text) in files {
-        let (file, is_reloaded) =
-            (directory.join(name), [keys::CERTIFICATE_FILE, keys::KEY_FILE].contains(&&**name));
-        if fs::read(&file).ok().as_deref() != Some(text.as_bytes()) && !is_reloaded {
-            fs::write(&stale, "")?;
-        }
-        set_up::place(&file, text.as_bytes(), group)?;
-    }
+    write_files(instance, files)?;
     let config = instance.config();
     run(tool(PROGRAM, &["check", "--config"]).arg(&config))?;
     let intercepts =
         set_up::enable(instance, sample)? && !Path::new(&instance.drop_in(set_up::WITHHELD)).exists();
+
     let unit = Unit(instance.unit("segue.service"));
     let pid = unit.property("MainPID")?;
-    let is_current =
+    let runs_this_binary =
         fs::read_link(format!("/proc/{pid}/exe")).is_ok_and(|running| running == Path::new(PROGRAM));
+    let stale = stale_file(instance);
     if pid == "0" {
         unit.control(&["restart"])
             .with_context(|| format!("the sidecar doesn't start: {}", unit.journal()))?;
-    } else if !is_current || stale.exists() {
-        unit.control(&["kill", "--kill-who=main", "--signal=SIGUSR2"])?;
-        let until = Instant::now() + TAKEOVER_TIME_MAX;
-        while unit.property("MainPID")? == pid {
-            ensure!(
-                Instant::now() < until,
-                "the new sidecar doesn't start, and the old one continues: {}",
-                unit.journal()
-            );
-            thread::sleep(POLL_PERIOD);
+    } else if !runs_this_binary || stale.exists() {
+        replace_sidecar(&unit, &pid)?;
+        if intercepts {
+            run(tool(PROGRAM, &["intercept", "install", "--config"]).arg(&config))?;
         }
-        intercepts
-            .then(|| run(tool(PROGRAM, &["intercept", "install", "--config"]).arg(&config)))
-            .transpose()?;
     }
     Ok(segue_base::atomic_file::remove(&stale)?)
+}
+
+/// Writes a sidecar's files, and marks it as stale if one that it doesn't reload by itself has changed.
+fn write_files(instance: Instance, files: &[(String, String)]) -> Result<()> {
+    let directory = PathBuf::from(instance.directory());
+    let group = set_up::add_user()?;
+    set_up::create_directory(&directory)?;
+    for (name, text) in files {
+        let file = directory.join(name);
+        let is_reloaded = [keys::CERTIFICATE_FILE, keys::KEY_FILE].contains(&&**name);
+        let has_changed = fs::read(&file).ok().as_deref() != Some(text.as_bytes());
+        if has_changed && !is_reloaded {
+            fs::write(stale_file(instance), "")?;
+        }
+        set_up::place(&file, text.as_bytes(), group)?;
+    }
+    Ok(())
+}
+
+/// Has the running sidecar hand its sockets to a new process, and waits for that.
+fn replace_sidecar(unit: &Unit, old_pid: &str) -> Result<()> {
+    unit.control(&["kill", "--kill-who=main", "--signal=SIGUSR2"])?;
+    let deadline = Instant::now() + TAKEOVER_TIME_MAX;
+    while unit.property("MainPID")? == old_pid {
+        ensure!(
+            Instant::now() < deadline,
+            "the new sidecar doesn't start, and the old one continues: {}",
+            unit.journal()
+        );
+        thread::sleep(POLL_PERIOD);
+    }
+    Ok(())
 }
 
 /// Returns whether a package of Segue stays installed. Otherwise the binary goes with the host's last sidecar, and last of all,
