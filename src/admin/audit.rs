@@ -50,7 +50,8 @@ fn commands(state: &State) -> Vec<AuditEntry> {
         let author = forced_by.unwrap_or(author);
         let named = author.strip_suffix(')').and_then(|author| author.split_once(" ("));
         let (who, why) = named.map_or((author, None), |(who, why)| (who, Some(why.to_owned())));
-        let (who, what) = (who.to_owned(), what.to_owned());
+        let who = who.to_owned();
+        let what = what.to_owned();
         AuditEntry { at_unix_s: at_ms / 1000, who, what, why, forced: forced_by.is_some() }
     };
     operator_commands(state).map(entry).collect()

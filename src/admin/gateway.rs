@@ -67,7 +67,8 @@ impl Gateway {
 
     /// Serves requests until this future is dropped.
     pub async fn serve(self: Arc<Self>, listener: TcpListener) {
-        let (places, never) = (Places::new(CONNECTIONS_MAX), CancellationToken::new());
+        let places = Places::new(CONNECTIONS_MAX);
+        let never = CancellationToken::new();
         while let Some((stream, place)) = places.accept(&listener, &never, "a browser's").await {
             let gateway = Arc::clone(&self);
             tokio::spawn(async move {

@@ -74,8 +74,10 @@ static TABLES: LazyLock<Tables> = LazyLock::new(Tables::new);
 
 impl Tables {
     fn new() -> Self {
-        let (mut releases, mut rules) = (BTreeMap::new(), BTreeMap::new());
-        let (mut refused_losses, mut losses) = (BTreeMap::new(), BTreeMap::new());
+        let mut releases = BTreeMap::new();
+        let mut rules = BTreeMap::new();
+        let mut refused_losses = BTreeMap::new();
+        let mut losses = BTreeMap::new();
         let mut add = |kind: &'static str| {
             let refused = advice::for_refused_loss(kind).or_else(|| advice::for_refusal("loss"));
             refused_losses.extend(refused.map(|remedy| (kind, remedy)));

@@ -94,7 +94,9 @@ pub async fn serve(
     let connections = TaskTracker::new();
     let challenge = Challenge::random().ok();
     while let Some((stream, place)) = places.accept(&listener, &stop, "an admin").await {
-        let (sidecar, stop, challenge) = (Arc::clone(&sidecar), stop.clone(), challenge.clone());
+        let sidecar = Arc::clone(&sidecar);
+        let stop = stop.clone();
+        let challenge = challenge.clone();
         connections.spawn(async move {
             let streams = AtomicBool::new(false);
             let serve = serve_connection(stream, challenge, routes, &*sidecar, &stop, &place, &streams);

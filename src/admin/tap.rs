@@ -55,7 +55,8 @@ pub(super) fn open(
 }
 
 fn parse(query: &str) -> Result<(TapFilter, bool), String> {
-    let (mut filter, mut shows_values) = (TapFilter::default(), false);
+    let mut filter = TapFilter::default();
+    let mut shows_values = false;
     for (name, value) in form_urlencoded::parse(query.as_bytes()) {
         match (&*name, &*value) {
             ("link", id) => {

@@ -101,7 +101,8 @@ pub(super) async fn status(sidecar: &dyn AdminBackend) -> Result<Answer, ApiErro
     let mut status =
         status::status(&control.node(), &control.state(), &control.consensus_status(), control.now());
     control.add_reported(&mut status.nodes);
-    let (managers, rehearsal) = (control.managers(), sidecar.rehearsal());
+    let managers = control.managers();
+    let rehearsal = sidecar.rehearsal();
     Ok(json(StatusCode::OK, &UpgradeStatus { managers, rehearsal, ..status }))
 }
 

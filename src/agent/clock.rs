@@ -117,7 +117,8 @@ impl Agent {
         let state = self.state();
         let Some(running) = state.running().filter(|running| running.follows_servers()) else { return };
         let is_first = !self.has_compared_clock.swap(true, Relaxed);
-        let (at, time_of_day) = (self.now(), self.clock.time_of_day());
+        let at = self.now();
+        let time_of_day = self.clock.time_of_day();
         let has_drifted = running.time_of_day(at).0.abs_diff(time_of_day.0) > DRIFT_MS_MAX;
         if has_drifted
             && (is_first || self.leads())

@@ -179,13 +179,15 @@ impl UpgradeControl for Agent {
             .return_master
             .unwrap_or(config.upgrade.as_ref().is_some_and(|upgrade| upgrade.return_master));
         let is_replica = |node: &PeerName| topology.members.contains_key(node) && !topology.is_master(node);
-        let reports = self.idle_reports().into_iter().filter(|it| it.is_fresh && !topology.has_shards());
-        let follows: BTreeMap<_, _> = reports.filter_map(|it| Some((it.node, it.report.follows?))).collect();
+        let reports =
+            self.idle_reports().into_iter().filter(|received| received.is_fresh && !topology.has_shards());
+        let follows: BTreeMap<_, _> =
+            reports.filter_map(|received| Some((received.node, received.report.follows?))).collect();
         // A chain counts only if it leads to the master.
         let leads_up = |node| {
-            std::iter::successors(Some(node), |it| follows.get(*it))
+            std::iter::successors(Some(node), |current| follows.get(*current))
                 .take(follows.len() + 1)
-                .any(|it| topology.is_master(it))
+                .any(|source| topology.is_master(source))
         };
         let chained =
             follows.iter().filter(|(node, source)| is_replica(node) && is_replica(source) && leads_up(*node));
@@ -211,7 +213,10 @@ impl UpgradeControl for Agent {
     }
 
     fn tallies(&self) -> BTreeMap<PeerName, Tally> {
-        self.idle_reports().into_iter().filter_map(|it| Some((it.node, it.report.traffic?.tally?))).collect()
+        self.idle_reports()
+            .into_iter()
+            .filter_map(|received| Some((received.node, received.report.traffic?.tally?)))
+            .collect()
     }
 
     fn lacking(&self) -> Vec<PeerName> {

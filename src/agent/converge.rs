@@ -71,7 +71,7 @@ impl Agent {
             // An operator's hooks may be slow or have side effects, so they are repeated only for a server that is seen running.
             let hooks = &context.upgrade.hooks;
             let is_built_in =
-                [&hooks.stop, &hooks.set_aside, &hooks.install].iter().all(|it| it.is_built_in());
+                [&hooks.stop, &hooks.set_aside, &hooks.install].iter().all(|hook| hook.is_built_in());
             let is_master = context.transaction.topology.is_master(&self.node);
             let may_have_changed = !run.follows_last_step && is_built_in && !is_master;
             return may_have_changed.then(|| "the node may have changed since its last step".to_owned());

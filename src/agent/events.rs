@@ -47,7 +47,7 @@ fn is_responsible(agent: &Agent, transaction: &segue_upgrade::transaction::Trans
 async fn deliver(agent: &Agent, event: &Event) {
     let config = agent.config();
     let Some((hooks, hook)) =
-        config.upgrade.as_ref().and_then(|it| Some((&it.hooks, it.hooks.event.as_ref()?)))
+        config.upgrade.as_ref().and_then(|upgrade| Some((&upgrade.hooks, upgrade.hooks.event.as_ref()?)))
     else {
         return;
     };

@@ -138,7 +138,10 @@ impl Agent {
         output: Vec<String>,
     ) {
         while self.is_pending(action) {
-            let (at, id, outcome, output) = (self.now(), action.id, outcome.clone(), output.clone());
+            let at = self.now();
+            let id = action.id;
+            let outcome = outcome.clone();
+            let output = output.clone();
             let entry = match code.filter(|_| self.state().format >= format::CODES) {
                 Some(code) => Entry::Obstructed { at, id, outcome, output, code },
                 None => Entry::Ended { at, id, outcome, output },

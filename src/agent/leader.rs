@@ -36,7 +36,9 @@ const TIME_PERIOD: Duration = Duration::from_secs(60);
 const TRANSFER_TIME_MAX: Duration = Duration::from_secs(5);
 
 pub async fn run(agent: Arc<Agent>) {
-    let (mut observer, mut running_since, mut moved) = (Observer::default(), None, None);
+    let mut observer = Observer::default();
+    let mut running_since = None;
+    let mut moved = None;
     loop {
         agent.clock.sleep(PERIOD).await;
         let state = agent.state();
@@ -49,7 +51,8 @@ pub async fn run(agent: Arc<Agent>) {
             agent.yield_leadership().await;
         }
         agent.report_clock().await;
-        let (now, moves) = (agent.clock.now(), running.topology.master_moves);
+        let now = agent.clock.now();
+        let moves = running.topology.master_moves;
         moved.take_if(|(known, _)| *known != moves);
         // The other nodes report every second only once they know of the transaction.
         let is_known = now - *running_since.get_or_insert(now) > REPORT_AGE_MAX;
@@ -143,7 +146,8 @@ impl Observer {
     /// Returns the topology as an entry if it is to be proposed: at once after a relevant change, else with new offsets every
     /// few seconds.
     pub fn observe(&mut self, round: &Round<'_>, state: &State, now: Instant) -> Option<Entry> {
-        let (running, reports) = (state.running()?, round.reports);
+        let running = state.running()?;
+        let reports = round.reports;
         let mut topology = topology(reports, state, round.lag_bytes_max, round.at);
         shards::place(&mut topology, round.shards, Some(&running.topology));
         if state.format >= format::MANAGERS {
@@ -237,9 +241,10 @@ pub fn topology(reports: &[ReceivedReport], state: &State, lag_bytes_max: u64, n
     if let Some(running) = running {
         // The last report of a node that is down still counts.
         let losses = |count: fn(&NodeReport) -> u64| {
-            let counts =
-                reports.iter().filter(|it| it.report.transaction == running.id && count(&it.report) > 0);
-            counts.map(|it| (it.node.clone(), count(&it.report))).collect()
+            let counts = reports
+                .iter()
+                .filter(|received| received.report.transaction == running.id && count(&received.report) > 0);
+            counts.map(|received| (received.node.clone(), count(&received.report))).collect()
         };
         topology.losses = losses(|report| report.losses);
         // Sidecars of earlier levels don't know this field, and must come to the same state.
@@ -254,10 +259,13 @@ pub fn topology(reports: &[ReceivedReport], state: &State, lag_bytes_max: u64, n
 
 /// Marks the nodes that host a part of a manager. Those marked `before` stay so, because a part that is being upgraded is silent.
 pub fn mark_manager_hosts(topology: &mut Topology, reports: &[ReceivedReport], before: Option<&Topology>) {
-    let hosts = reports.iter().filter(|it| it.report.store.as_ref().is_some_and(|store| store.hosts_manager));
+    let hosts = reports
+        .iter()
+        .filter(|received| received.report.store.as_ref().is_some_and(|store| store.hosts_manager));
     let hosts: BTreeSet<_> = hosts.map(|received| &received.node).collect();
     for (name, member) in &mut topology.members {
-        member.hosts_manager = hosts.contains(name) || before.is_some_and(|it| it.hosts_manager(name));
+        member.hosts_manager =
+            hosts.contains(name) || before.is_some_and(|earlier| earlier.hosts_manager(name));
     }
 }
 

@@ -35,7 +35,8 @@ impl Agent {
     pub fn new(options: AgentOptions) -> Arc<Self> {
         let AgentOptions { relay, consensus, driver, search_path, losses, metrics } = options;
         let driver = driver.map(|driver| Arc::new(Foreign(driver)) as _);
-        let (environment, clock) = (Arc::new(Sidecar(relay)), Arc::new(SystemClock));
+        let environment = Arc::new(Sidecar(relay));
+        let clock = Arc::new(SystemClock);
         Self::with(AgentParts { environment, clock, consensus, driver, search_path, losses, metrics })
     }
 }

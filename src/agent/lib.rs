@@ -233,7 +233,8 @@ impl Agent {
     /// Returns the loops that make up a running agent. They need no particular runtime.
     #[doc(hidden)]
     pub fn tasks(self: &Arc<Self>) -> Vec<Pin<Box<dyn Future<Output = ()> + Send>>> {
-        let (applying, watching) = (self.clone(), self.clone());
+        let applying = self.clone();
+        let watching = self.clone();
         vec![
             Box::pin(report::report_loop(self.clone())),
             Box::pin(report::watch_store(self.clone())),

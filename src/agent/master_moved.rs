@@ -64,7 +64,11 @@ impl NewMasterRecord {
 
     /// Returns why the hook has not succeeded since this node's server became master, if it has not.
     pub fn obstacle(&self, own: &StoreStatus) -> Option<String> {
-        let pending = self.newest.lock().clone().filter(|it| own.is_master && it.replication_id.is_none())?;
+        let pending = self
+            .newest
+            .lock()
+            .clone()
+            .filter(|promotion| own.is_master && promotion.replication_id.is_none())?;
         let failed = pending.failure.map(|(why, _)| format!("failed: {why}"));
         Some(format!("the hook master_moved {}", failed.as_deref().unwrap_or("has not ended yet")))
     }
@@ -102,17 +106,22 @@ impl RoleListener for Agent {
     async fn promoted(&self, known_as: Option<StoreAddress>) {
         let Some(driver) = self.driver.as_ref().filter(|_| self.is_interested()) else { return };
         let Ok(own) = driver.status().await else { return };
-        let (record, turn) = (&self.new_master, self.new_master.turn.clone().lock_owned().await);
+        let record = &self.new_master;
+        let turn = self.new_master.turn.clone().lock_owned().await;
         if !own.is_master {
             let follows = own.follows.map(|source| source.to_string());
             return record.save(turn, Promotion { follows, ..Promotion::default() });
         }
-        let (state, replication_id) = (self.state(), own.replication_id);
+        let state = self.state();
+        let replication_id = own.replication_id;
         let newest = record.newest.lock().clone();
-        let held_in = state.transaction.as_ref().filter(|it| it.is_held(&self.node) && known_as.is_none());
+        let held_in = state
+            .transaction
+            .as_ref()
+            .filter(|transaction| transaction.is_held(&self.node) && known_as.is_none());
         let is_new = match newest.as_ref().map(|newest| &newest.replication_id) {
             // The switchover can still be undone. Its notice comes only after the commit.
-            _ if held_in.is_some_and(|it| !it.topology.is_master(&self.node)) => return,
+            _ if held_in.is_some_and(|transaction| !transaction.topology.is_master(&self.node)) => return,
             // Without a record, the sidecar is new here, and clients find the master already.
             None => false,
             Some(None) => true,
@@ -146,7 +155,7 @@ impl Agent {
         let hook = hooks.master_moved.as_ref()?;
         let followed = followed.and_then(|followed| followed.parse::<StoreAddress>().ok());
         // The old master is named by its own address, not by that of a link to it.
-        let old = followed.map(|it| config.peer_at(&it).map_or(it, |peer| peer.store.clone()));
+        let old = followed.map(|address| config.peer_at(&address).map_or(address, |peer| peer.store.clone()));
         let new = known_as.or_else(|| Some(reachable_from(config.node.store.as_ref()?, old.as_ref())));
         let value = |placeholder| match placeholder {
             Placeholder::OldMaster => old.as_ref().map(ToString::to_string),
@@ -193,7 +202,7 @@ impl Agent {
         }
         let received = self.idle_reports().into_iter().find(|received| received.node == *master);
         let report = received.map(|received| received.report).unwrap_or_default();
-        let why = match report.problems.iter().find(|it| it.reason == NodeProblem::CLIENTS_MISLED) {
+        let why = match report.problems.iter().find(|problem| problem.reason == NodeProblem::CLIENTS_MISLED) {
             Some(problem) => problem.detail.clone(),
             // Only a report from after the move tells that there is no problem. Each promotion begins another replication ID.
             None if transaction.topology.master_moves > 0 && upgrade.hooks.master_moved.is_some() => {

@@ -66,7 +66,8 @@ impl Agent {
             run.output.push(format!("the rights of the server's users are not compared: {error}"));
             Vec::new()
         });
-        let (transaction, version) = (context.transaction.id, Some(own.version.clone()));
+        let transaction = context.transaction.id;
+        let version = Some(own.version.clone());
         self.record_settings(
             OldStore { transaction, files, rights, version, settings: Settings::new() },
             run,

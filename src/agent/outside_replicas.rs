@@ -35,7 +35,8 @@ impl Agent {
         // Behind a sidecar that hides their addresses, only the relay knows the replicas. It names one that is no peer by its address.
         let links = self.environment.replication_status().links.into_iter();
         let relayed = links.filter_map(|link| link.replica?.parse::<SocketAddr>().ok());
-        *self.outside_replicas.lock() = own.iter().copied().chain(relayed).map(|it| it.to_string()).collect();
+        *self.outside_replicas.lock() =
+            own.iter().copied().chain(relayed).map(|address| address.to_string()).collect();
 
         let hosts: BTreeSet<_> = own.iter().chain(&of_master).map(SocketAddr::ip).collect();
         if hosts.is_empty() {

@@ -141,7 +141,8 @@ impl Agent {
         let roles = roles(&config, sources, Some(master).filter(|_| may_lead), Some(&transaction.to), true);
         let Readiness { notes, obstacles } = upkeep.readiness(&roles).await?;
         run.output.extend(notes);
-        let problems: Vec<_> = obstacles.iter().map(|it| format!("{}; {}", it.problem, it.remedy)).collect();
+        let problems: Vec<_> =
+            obstacles.iter().map(|obstacle| format!("{}; {}", obstacle.problem, obstacle.remedy)).collect();
         if problems.is_empty() {
             Ok(())
         } else {

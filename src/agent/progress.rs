@@ -14,7 +14,8 @@ impl Agent {
     /// Returns an action's deadline, which progress may have extended.
     pub(super) fn deadline(&self, action: &Action) -> Timestamp {
         let state = self.state();
-        let agreed = state.running().and_then(|running| running.unfinished().find(|it| it.id == action.id));
+        let agreed =
+            state.running().and_then(|running| running.unfinished().find(|agreed| agreed.id == action.id));
         agreed.map_or(action.deadline, |agreed| agreed.deadline)
     }
 
@@ -45,7 +46,9 @@ impl Agent {
         };
         let source = running.upstream_of(&self.node).and_then(|source| self.store_of(source));
         let data_dir = self.config().upgrade.as_ref().and_then(|upgrade| upgrade.data_dir.clone());
-        let (mut furthest, mut first_seen, mut totals) = (BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
+        let mut furthest = BTreeMap::new();
+        let mut first_seen = BTreeMap::new();
+        let mut totals = BTreeMap::new();
         let mut reported_at = self.clock.now();
         *self.host_activity.lock() = None;
         loop {

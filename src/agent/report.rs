@@ -196,7 +196,9 @@ impl Agent {
             number: config.node.number,
             ..last.clone()
         };
-        let (at, mut servers, mut master) = (self.clock.uptime(), BTreeMap::new(), None);
+        let at = self.clock.uptime();
+        let mut servers = BTreeMap::new();
+        let mut master = None;
         // The master is asked first, so that this node's server does not seem to be behind when it is not.
         if let Some(peer) = self.master_of(state).and_then(|master| config.peer(&master)) {
             master =

@@ -101,13 +101,15 @@ impl RoleLoop<'_> {
     async fn follow(&self, before: &View, master: &PeerName) -> Result {
         let (&Self { agent, driver, .. }, transaction) = (self, &before.transaction);
         let Some(dial) = agent.dial(master) else { return Ok(()) };
-        let mut session = OptionFuture::from(driver.fencing().map(|it| it.open(None))).await.transpose()?;
+        let mut session =
+            OptionFuture::from(driver.fencing().map(|fencing| fencing.open(None))).await.transpose()?;
         let view =
             agent.observe(driver, transaction.topology.master().filter(|_| !before.is_complete)).await?;
         require(roles::still_holds(&view, &self.memory, &Action::Follow(master.clone())))?;
         agent.confirm(transaction).await?;
         agent.check_lease(view.at)?;
-        let demoted = session.as_mut().map_or_else(|| driver.follow(&dial), |it| it.follow(&dial)).await?;
+        let demoted =
+            session.as_mut().map_or_else(|| driver.follow(&dial), |opened| opened.follow(&dial)).await?;
         if let Some(mut session) = session.filter(|_| transaction.is_held(&agent.node)) {
             session.release().await?;
             agent.change_role(transaction, 0, RoleChange::Release(agent.node.clone())).await?;
@@ -137,7 +139,8 @@ impl RoleLoop<'_> {
         for (node, server) in view.servers.iter_mut().filter(|_| driver.fencing().is_some()) {
             server.take_if(|server| !server.is_master && !sessions.contains_key(node));
         }
-        let (transaction, action) = (&view.transaction, Action::Promote(master.clone()));
+        let transaction = &view.transaction;
+        let action = Action::Promote(master.clone());
         require(transaction.term() == term && roles::still_holds(&view, &self.memory, &action))?;
         agent.appoint(transaction, master).await?;
         agent.check_lease(view.at)?;
@@ -194,7 +197,8 @@ impl RoleLoop<'_> {
             _ => "all that answer are replicas".to_owned(),
         };
         let is_out = peer.is_some() || *situation != Situation::Steady && self.outage.length() >= TIMERS.poll;
-        let (reason, detail) = (NodeProblem::NO_MASTER.into(), format!("no server accepts writes: {why}"));
+        let reason = NodeProblem::NO_MASTER.into();
+        let detail = format!("no server accepts writes: {why}");
         let mut report = self.agent.role_report.lock();
         report.problem = is_out.then_some(NodeProblem { reason, peer, detail });
         report.is_urgent = matches!(situation, Situation::Ring(_));
@@ -205,7 +209,8 @@ impl RoleLoop<'_> {
 impl Agent {
     /// Queries the managers, and all servers or only this node's and one more.
     pub(super) async fn observe(&self, driver: &dyn Store, only: Option<&PeerName>) -> Result<View> {
-        let (state, at) = (self.state(), self.clock.uptime());
+        let state = self.state();
+        let at = self.clock.uptime();
         let nodes: Vec<&PeerName> = match (only, state.running()) {
             (Some(other), _) => vec![&self.node, other],
             (None, Some(running)) => running.topology.members.keys().collect(),
@@ -222,7 +227,7 @@ impl Agent {
         let answers = (servers.into_iter().collect(), verdict.unwrap_or_else(|| heard(driver)));
         let mut view = self.view(&state, at, answers, only.is_none()).ok_or_else(outdated)?;
         // Only an election among different histories needs to know how they are related.
-        let histories: BTreeSet<_> = view.servers.values().flatten().map(|it| &it.history).collect();
+        let histories: BTreeSet<_> = view.servers.values().flatten().map(|server| &server.history).collect();
         if histories.len() > 1 && view.serving().next().is_none() {
             let ask = async |(node, server): (&PeerName, &mut Option<Server>)| {
                 let (Some(server), store) = (server, self.store_of(node)) else { return };
@@ -243,11 +248,14 @@ impl Agent {
 
     /// Translates addresses into nodes. `state` and `at` are from before the queries. Returns `None` before the first upgrade.
     pub(super) fn view(&self, state: &State, at: Duration, got: Answers, is_complete: bool) -> Option<View> {
-        let (transaction, config, (answers, verdict)) = (state.transaction.clone()?, self.config(), got);
+        let transaction = state.transaction.clone()?;
+        let config = self.config();
+        let (answers, verdict) = got;
         // Only a server's own sidecar knows where the addresses of its links lead.
         let reports = (is_complete && transaction.phase.is_over()).then(|| self.idle_reports());
-        let fresh = reports.into_iter().flatten().filter(|it| it.is_fresh);
-        let mut sources: BTreeMap<_, _> = fresh.map(|it| (it.node, it.report.follows)).collect();
+        let fresh = reports.into_iter().flatten().filter(|received| received.is_fresh);
+        let mut sources: BTreeMap<_, _> =
+            fresh.map(|received| (received.node, received.report.follows)).collect();
         let own = answers.get(&self.node).and_then(Option::as_ref);
         sources.insert(self.node.clone(), own.and_then(|own| self.followed_node(own)));
         let server = |node: &PeerName, status: &StoreStatus| Server {
@@ -267,7 +275,8 @@ impl Agent {
             let node = by_run.map(|(node, _)| node).or(is_own.then_some(&self.node)).cloned();
             Manager { master: node.or_else(|| node_at(&config, master.as_ref()?)), epoch, is_busy }
         });
-        let servers = answers.iter().map(|(node, it)| (node.clone(), it.as_ref().map(|it| server(node, it))));
+        let servers =
+            answers.iter().map(|(node, it)| (node.clone(), it.as_ref().map(|status| server(node, status))));
         let routes = [self.upstream(&transaction), verdict.and_then(|verdict| verdict.master)];
         Some(View {
             node: self.node.clone(),
@@ -276,7 +285,8 @@ impl Agent {
             manager,
             is_fenced: self.is_fenced(&transaction),
             is_routed: own.is_some_and(|own| own.follows.is_some() && routes.contains(&own.follows)),
-            possible_successor: own.and_then(|it| self.switchovers.successor(&transaction, &self.node, it)),
+            possible_successor: own
+                .and_then(|status| self.switchovers.successor(&transaction, &self.node, status)),
             pause_time_max: config.upgrade.as_ref().map_or(Duration::ZERO, |upgrade| upgrade.pause_time_max),
             transaction,
             at,
@@ -284,12 +294,15 @@ impl Agent {
     }
 
     pub(super) fn is_fenced(&self, transaction: &Transaction) -> bool {
-        transaction.authority().is_some() && self.driver.as_ref().is_some_and(|it| it.fencing().is_some())
+        transaction.authority().is_some()
+            && self.driver.as_ref().is_some_and(|driver| driver.fencing().is_some())
     }
 
     /// Proposes a change of the roles, which takes effect only so many `terms` after the term of `seen`.
     pub(super) async fn change_role(&self, seen: &Transaction, terms: u64, change: RoleChange) -> Result {
-        let (at, transaction, term) = (self.now(), seen.id, seen.term() + terms);
+        let at = self.now();
+        let transaction = seen.id;
+        let term = seen.term() + terms;
         require(self.propose(Entry::Role { at, transaction, term, change }).await == Ok(EntryResponse::Done))
     }
 
@@ -301,7 +314,7 @@ impl Agent {
             return self.confirm(seen).await;
         }
         let state = self.state();
-        let running = state.running().filter(|it| it.role_epoch() == seen.role_epoch());
+        let running = state.running().filter(|running| running.role_epoch() == seen.role_epoch());
         let mut topology = running.ok_or_else(outdated)?.topology.clone();
         topology.set_master(master);
         topology.seen_at = self.now();
@@ -328,6 +341,7 @@ impl Agent {
 /// Returns what the managers have announced by themselves, which costs no query.
 pub fn heard(driver: &dyn Store) -> Option<Verdict> {
     let newest = driver.managers().known().into_iter().max_by_key(|manager| manager.epoch)?;
-    let (master, is_own) = (Some(newest.master), newest.names_own_store);
+    let master = Some(newest.master);
+    let is_own = newest.names_own_store;
     Some(Verdict { master, is_own, epoch: newest.epoch, ..Verdict::default() })
 }

@@ -63,7 +63,7 @@ pub fn place(topology: &mut Topology, shards: &[Shard], before: Option<&Topology
         let (number, master) = places.get(name).copied().unzip();
         member.shard = match before {
             None => number,
-            Some(before) => master.and_then(|it| before.shard_of(it)).or_else(|| before.shard_of(name)),
+            Some(before) => master.and_then(|name| before.shard_of(name)).or_else(|| before.shard_of(name)),
         };
     }
 }

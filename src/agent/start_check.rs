@@ -50,7 +50,8 @@ impl Agent {
         own: &StoreStatus,
         run: &mut StepRun<'_>,
     ) -> Result<(), StepError> {
-        let (old, generation) = (&context.transaction.from, self.target_generation(&context.transaction));
+        let old = &context.transaction.from;
+        let generation = self.target_generation(&context.transaction);
         let runs_old = self.check_release(context, own, Generation::Old).is_ok();
         OptionFuture::from(self.upkeep().map(|upkeep| upkeep.release_backlog())).await.transpose()?;
         match (generation, &context.upgrade.hooks.check_start) {

@@ -493,7 +493,8 @@ impl Agent {
         context: &'a StepContext,
         action: &'a Action,
     ) -> impl Fn() -> Duration + Sync + 'a {
-        let (left, deadline) = (self.time_left(action).unwrap_or_default(), self.deadline(action));
+        let left = self.time_left(action).unwrap_or_default();
+        let deadline = self.deadline(action);
         let Upgrade { hooks, fixed_limits, host, .. } = &context.upgrade;
         // A host is bound only by the step's limit.
         let own = if host.is_some() && !fixed_limits.hook { Duration::MAX } else { hooks.time_max };

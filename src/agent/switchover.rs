@@ -75,7 +75,9 @@ impl Agent {
     /// Checks that this node's server could replicate from another node at this address.
     pub(super) async fn check_dial(&self, peer: &PeerName, dial: &StoreAddress) -> Result<(), Cause> {
         let Err(error) = self.environment.try_dial(dial).await else { return Ok(()) };
-        let (node, peer, dial) = (self.node.clone(), peer.clone(), dial.clone());
+        let node = self.node.clone();
+        let peer = peer.clone();
+        let dial = dial.clone();
         Err(match (segue_base::net::is_blocked(&error), error.to_string()) {
             (true, error) => Cause::DialBlocked { node, peer, dial, error },
             (false, error) => Cause::DialSilent { node, peer, dial, error },
@@ -84,7 +86,8 @@ impl Agent {
 
     /// Tells all sidecars for how long writes were paused, if that is the longest time and all of them know such an entry.
     pub(super) async fn record_pause(&self, pause: Duration) {
-        let (state, pause_ms) = (self.state(), u64::try_from(pause.as_millis()).unwrap_or(u64::MAX));
+        let state = self.state();
+        let pause_ms = u64::try_from(pause.as_millis()).unwrap_or(u64::MAX);
         let longest_ms = state.running().and_then(|running| running.longest_pause_ms);
         if Some(pause_ms) > longest_ms && state.format >= format::PAUSES {
             let _logged = self.propose(Entry::Paused { at: self.now(), pause_ms }).await;
@@ -198,7 +201,8 @@ impl Agreement for Mover<'_> {
     }
 
     async fn end(&self, is_released: bool) {
-        let (target, own) = (self.target.clone(), self.agent.node.clone());
+        let target = self.target.clone();
+        let own = self.agent.node.clone();
         self.change(if is_released { RoleChange::Release(target) } else { RoleChange::Appoint(own) }).await;
     }
 }

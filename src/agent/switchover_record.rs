@@ -41,7 +41,8 @@ impl SwitchoverRecord {
 
     /// Records that the role is about to move to `to`. The record is on disk when this returns.
     pub fn record(&self, running: &Transaction, to: &PeerName, own: &StoreStatus) -> io::Result<()> {
-        let (moves, run_id) = (running.topology.master_moves, own.run_id.clone());
+        let moves = running.topology.master_moves;
+        let run_id = own.run_id.clone();
         let record = Record { transaction: running.id, moves, to: to.clone(), run_id };
         let mut newest = self.newest.lock();
         if newest.as_ref() != Some(&record) {

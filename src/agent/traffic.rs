@@ -79,12 +79,15 @@ impl Agent {
 }
 
 pub fn add_replication(nodes: &mut [UpgradeNode], reports: &[ReceivedReport]) {
-    let reports: BTreeMap<_, _> =
-        reports.iter().filter(|it| it.is_fresh).map(|it| (&*it.node, &it.report)).collect();
+    let reports: BTreeMap<_, _> = reports
+        .iter()
+        .filter(|received| received.is_fresh)
+        .map(|received| (&*received.node, &received.report))
+        .collect();
     let replication = |id: &str| {
         let report = reports.get(id)?;
-        let (store, traffic) =
-            (report.store.as_ref().filter(|store| store.error.is_none())?, report.traffic.as_ref()?);
+        let store = report.store.as_ref().filter(|store| store.error.is_none())?;
+        let traffic = report.traffic.as_ref()?;
         let of_source = report.follows.as_deref().and_then(|source| reports.get(source)?.traffic.as_ref());
         let link = if store.link_up { link_state(id, traffic, of_source) } else { LinkState::Down };
         Some(Replication {
@@ -100,8 +103,11 @@ pub fn add_replication(nodes: &mut [UpgradeNode], reports: &[ReceivedReport]) {
 
 /// Either sidecar may carry a link, and either may translate it.
 fn link_state(replica: &str, own: &Traffic, of_source: Option<&Traffic>) -> LinkState {
-    let translates =
-        [Some(own), of_source].into_iter().flatten().filter_map(|it| it.replicas.get(replica)).max();
+    let translates = [Some(own), of_source]
+        .into_iter()
+        .flatten()
+        .filter_map(|traffic| traffic.replicas.get(replica))
+        .max();
     match (translates, of_source) {
         (Some(true), _) => LinkState::Translated,
         (Some(false), Some(_)) => LinkState::PassedThrough,

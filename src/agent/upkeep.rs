@@ -28,7 +28,7 @@ struct WriteRate {
 impl WriteRate {
     fn sample(&mut self, report: &NodeReport, now: Instant) {
         let Some(store) =
-            report.store.as_ref().filter(|it| it.error.is_none() && (it.is_master || it.link_up))
+            report.store.as_ref().filter(|store| store.error.is_none() && (store.is_master || store.link_up))
         else {
             self.last = None;
             return;
@@ -47,15 +47,18 @@ impl WriteRate {
 
 pub async fn run(agent: Arc<Agent>) {
     let Some(upkeep) = agent.upkeep() else { return };
-    let (mut states, mut rate) = (agent.consensus.state(), WriteRate::default());
+    let mut states = agent.consensus.state();
+    let mut rate = WriteRate::default();
     let (mut persisted, mut completed, mut failed_at) = (None, None, None);
     while !matches!(agent.clock.timeout(PERIOD, states.changed()).await, Some(Err(_))) {
         let (state, Some(report)) = (agent.state(), agent.own_report.borrow().clone()) else { continue };
         rate.sample(&report, agent.clock.now());
-        let transaction =
-            state.transaction.as_ref().filter(|it| agent.is_current() && !it.is_changing(&agent.node));
+        let transaction = state
+            .transaction
+            .as_ref()
+            .filter(|transaction| agent.is_current() && !transaction.is_changing(&agent.node));
         let (Some(transaction), Some(store)) =
-            (transaction, report.store.as_ref().filter(|it| it.error.is_none()))
+            (transaction, report.store.as_ref().filter(|store| store.error.is_none()))
         else {
             continue;
         };
@@ -148,7 +151,7 @@ impl Agent {
             .config()
             .upgrade
             .iter()
-            .flat_map(|it| &it.ignore_settings)
+            .flat_map(|upgrade| &upgrade.ignore_settings)
             .any(|name| name == "repl-backlog-size");
         if !is_ignored && let Some(bytes) = upkeep.reserve_backlog(bytes_per_s, is_calm).await? {
             tracing::info!(

@@ -92,7 +92,8 @@ pub type Limit<'a> = &'a (dyn Fn() -> Duration + Sync);
 
 /// Awaits `task`, and returns `None` if the timeout expires first.
 pub async fn within<T>(limit: Limit<'_>, task: impl Future<Output = T>) -> Option<T> {
-    let (start, mut task) = (tokio::time::Instant::now(), std::pin::pin!(task));
+    let start = tokio::time::Instant::now();
+    let mut task = std::pin::pin!(task);
     loop {
         let left = limit().checked_sub(start.elapsed()).filter(|left| !left.is_zero())?;
         if let Ok(done) = timeout(left, &mut task).await {
@@ -246,7 +247,8 @@ struct Output {
 
 impl Output {
     fn from_child(child: &mut Child) -> Self {
-        let (stdout, stderr) = (child.stdout.take(), child.stderr.take());
+        let stdout = child.stdout.take();
+        let stderr = child.stderr.take();
         Self { stdout, stderr, lines: OutputTail::default(), errors: OutputTail::default() }
     }
 
@@ -279,7 +281,8 @@ impl Output {
     /// Drains the pipes so that none of the hook's own output is lost. Returns the combined output lines and the last lines of
     /// stderr.
     fn finish(mut self) -> (Vec<String>, Vec<String>) {
-        let (stdout, stderr) = (self.stdout.as_ref().map(AsFd::as_fd), self.stderr.as_ref().map(AsFd::as_fd));
+        let stdout = self.stdout.as_ref().map(AsFd::as_fd);
+        let stderr = self.stderr.as_ref().map(AsFd::as_fd);
         let mut buffer = [0; READ_BYTES];
         for (pipe, is_error) in [(stdout, false), (stderr, true)] {
             let Some(pipe) = pipe else { continue };

@@ -125,8 +125,9 @@ pub async fn run(args: DeployArgs, operator: Operator, program: PathBuf) -> Resu
     };
     let inventory = options.inventory.clone();
     let plan = move || {
-        let (probe, wording, questions) =
-            (init::probe()?, RedisFamily.wording(), Prompts::new(operator.asks));
+        let probe = init::probe()?;
+        let wording = RedisFamily.wording();
+        let questions = Prompts::new(operator.asks);
         let intent = deploy::plan(
             &options,
             &init::context(&*probe, &wording, &[], &questions),
@@ -151,7 +152,8 @@ pub async fn run(args: DeployArgs, operator: Operator, program: PathBuf) -> Resu
             return print(&attachment_text(&cluster, &reason, args.dry_run, args.json));
         }
     };
-    let (name, nodes) = (deployment.cluster.name.clone(), deployment.nodes.clone());
+    let name = deployment.cluster.name.clone();
+    let nodes = deployment.nodes.clone();
     if args.dry_run {
         return print(&if args.json {
             format!("{:#}\n", json!({ "cluster": name, "nodes": nodes }))
@@ -219,7 +221,7 @@ fn plan_text(deployment: &Deployment) -> String {
     let mut text = format!(
         "\ncluster {}\n{}\n",
         deployment.cluster.name,
-        table(["NODE", "HOST", "ROLE", "RELEASE", "PLAN"].map(|it| (it, Align::Left)), &rows)
+        table(["NODE", "HOST", "ROLE", "RELEASE", "PLAN"].map(|header| (header, Align::Left)), &rows)
     );
     if deployment.nodes.iter().any(|node| node.changes.contains(&Change::Install)) {
         text += &installation_text(&deployment.plan);
@@ -236,7 +238,8 @@ fn plan_text(deployment: &Deployment) -> String {
                  that [admin] token_file in the sidecar's config specifies.\n";
     }
     if let Some(upgrade) = &deployment.upgrade {
-        let (from, to) = (escape_control(&upgrade.from), escape_control(&upgrade.to));
+        let from = escape_control(&upgrade.from);
+        let to = escape_control(&upgrade.to);
         text += &format!("The upgrade from {from} to {to} is open, and new nodes join it.\n");
     }
     if rows.len() == 2 {
@@ -327,7 +330,8 @@ async fn remove_except(args: RemoveArgs, skipped: Vec<String>, operator: Operato
     let mut hosts: Vec<_> =
         cluster.hosts.iter().filter(|host| !skipped.contains(host)).map(|host| &*host.ssh.host).collect();
     hosts.dedup();
-    let (name, hosts) = (cluster.name.clone(), hosts.join(", "));
+    let name = cluster.name.clone();
+    let hosts = hosts.join(", ");
     if !args.json {
         print(&format!("cluster {name}: removing Segue from {hosts}\n"))?;
     }

@@ -70,7 +70,8 @@ pub async fn run(args: ForgetArgs, given: &ArgMatches, operator: &Operator) -> R
             first.ssh.host,
             deploy::manual_removal(&instances)
         ));
-        let (inventory, asks) = (Inventory(operator.clusters.clone()), operator.asks);
+        let inventory = Inventory(operator.clusters.clone());
+        let asks = operator.asks;
         let lost = lost.clone();
         let edit_configs = move || {
             let lost: Vec<_> = lost.iter().collect();
@@ -119,7 +120,8 @@ fn remaining_steps(status: &UpgradeStatus) -> Vec<String> {
 }
 
 fn report(nodes: &[&str], steps: &[String], as_json: bool) -> Result<(), Failure> {
-    let (node, verb) = (nodes.join(", "), if nodes.len() == 1 { "is" } else { "are" });
+    let node = nodes.join(", ");
+    let verb = if nodes.len() == 1 { "is" } else { "are" };
     if as_json {
         return print(&format!("{:#}\n", json!({ "done": true, "node": node, "next": steps })));
     }

@@ -93,20 +93,23 @@ impl Target {
     /// # Errors
     /// The cluster is unknown or ambiguous.
     pub fn of(given: &ArgMatches, operator: &Operator) -> Result<Option<Self>, Failure> {
-        let (mut name, mut own) = ("", given);
+        let mut name = "";
+        let mut own = given;
         while let Some(inner) = own.subcommand() {
             (name, own) = inner;
         }
         let value = |id| own.try_get_one::<String>(id).ok().flatten();
-        let is_given =
-            |id: &str| own.ids().any(|it| it == id) && own.value_source(id) == Some(ValueSource::CommandLine);
-        let (inventory, cluster, node) =
-            (Inventory(operator.clusters.clone()), value("cluster"), value("node"));
+        let is_given = |id: &str| {
+            own.ids().any(|given| given == id) && own.value_source(id) == Some(ValueSource::CommandLine)
+        };
+        let inventory = Inventory(operator.clusters.clone());
+        let cluster = value("cluster");
+        let node = value("node");
         let definition = command();
         let subcommand = given.subcommand_name().and_then(|name| definition.find_subcommand(name));
         let subcommand = subcommand.map(|outer| outer.find_subcommand(name).unwrap_or(outer));
         let has_option = |id: &str| {
-            subcommand.is_some_and(|it| it.get_arguments().any(|argument| argument.get_id() == id))
+            subcommand.is_some_and(|command| command.get_arguments().any(|argument| argument.get_id() == id))
         };
         let applies = has_option("cluster") && has_option("config");
         let is_local = is_given("admin")
@@ -266,7 +269,8 @@ async fn warn_if_open(connection: &Connection<'_>) {
     let sidecar = connection.sidecar().without_token();
     let Ok(status) = client::get(&sidecar, "/v1/status").await else { return };
     if status["node"]["version"] == "0.3.0" && client::may_change(&sidecar).await.is_ok_and(|may| may) {
-        let (host, exposure) = (&connection.host.ssh.host, admin::exposure(ADMIN_DEFAULT));
+        let host = &connection.host.ssh.host;
+        let exposure = admin::exposure(ADMIN_DEFAULT);
         progress::notify(&format!("warning: {host}: {exposure}; {}", admin::OPEN_REMEDY));
     }
 }
@@ -310,12 +314,20 @@ pub(super) fn print_findings(findings: &[Finding], nodes: usize, json: bool) -> 
 }
 
 fn problems(findings: &[Finding]) -> String {
-    let (mut text, mut shown) = (String::new(), BTreeSet::new());
+    let mut text = String::new();
+    let mut shown = BTreeSet::new();
     for (outcome, label) in [(Outcome::Note, "note"), (Outcome::Failed, "FAILED")] {
-        for finding in findings.iter().filter(|it| it.result == outcome && shown.insert((label, &it.text))) {
-            let same = findings.iter().filter(|it| it.result == outcome && it.text == finding.text);
-            let places = same.map(|it| {
-                if it.from == it.node { it.node.clone() } else { format!("{} → {}", it.from, it.node) }
+        for finding in findings
+            .iter()
+            .filter(|finding| finding.result == outcome && shown.insert((label, &finding.text)))
+        {
+            let same = findings.iter().filter(|other| other.result == outcome && other.text == finding.text);
+            let places = same.map(|other| {
+                if other.from == other.node {
+                    other.node.clone()
+                } else {
+                    format!("{} → {}", other.from, other.node)
+                }
             });
             text += &format!(
                 "{label} {}: {}\n",
@@ -345,7 +357,7 @@ mod tests {
         let operator =
             Operator { user: None, home: None, clusters, asks: false, has_display: false, terminal };
         let is_remote = |line: &str| {
-            Target::of(&command().get_matches_from(line.split(' ')), &operator).map(|it| it.is_some())
+            Target::of(&command().get_matches_from(line.split(' ')), &operator).map(|target| target.is_some())
         };
         assert_eq!(is_remote("segue status"), Ok(false));
         assert!(is_remote("segue status --cluster a").is_err());

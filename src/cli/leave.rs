@@ -45,7 +45,8 @@ pub async fn run(args: &LeaveArgs, protocols: &[KnownProtocol<'_>]) -> Result<()
     let config = Config::load(file, protocols)?;
     let servers = store_access::servers(&config);
     let messages = Arc::new(Mutex::new(Vec::new()));
-    let (steps, as_json) = (messages.clone(), args.json);
+    let steps = messages.clone();
+    let as_json = args.json;
     let progress: Progress = Arc::new(move |event| match event {
         Event::Step(step) if as_json => steps.lock().push(step),
         // The last message reports an unwritable stdout.

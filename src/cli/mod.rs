@@ -253,8 +253,8 @@ impl RunArgs {
     /// # Errors
     /// There are both such flags and `--config`.
     pub fn lacks_config(&self, is_in_pod: bool) -> Result<bool, Failure> {
-        let (has_flags, is_default) =
-            (self.pod != Default::default(), self.config.config == Path::new(SYSTEM_CONFIG));
+        let has_flags = self.pod != Default::default();
+        let is_default = self.config.config == Path::new(SYSTEM_CONFIG);
         if has_flags && !is_default {
             return Err(segue_ops::Error::invalid(
                 "--config can't be combined with the options for a sidecar without one",

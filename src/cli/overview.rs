@@ -40,7 +40,7 @@ pub(super) fn of_cluster(cluster: &UpgradeStatus, own: &Status, now_unix_s: u64)
     }
     let rows: Vec<_> = listed.into_iter().take(ROWS_MAX).map(|node| row(node, is_mixed)).collect();
     let [node, server, role, release, replication] =
-        ["NODE", "SERVER", "ROLE", "RELEASE", "REPLICATION"].map(|it| (it, Align::Left));
+        ["NODE", "SERVER", "ROLE", "RELEASE", "REPLICATION"].map(|header| (header, Align::Left));
     text += &format!("\n{}", table([node, server, role, release, ("LAG", Align::Right), replication], &rows));
     if nodes.len() > ROWS_MAX {
         text += &format!("and {} more: segue upgrade status --details\n", nodes.len() - ROWS_MAX);
@@ -59,7 +59,8 @@ pub(super) fn of_cluster(cluster: &UpgradeStatus, own: &Status, now_unix_s: u64)
     if cluster.transaction.as_ref().is_some_and(|transaction| transaction.phase == "upgraded") {
         text += "next: segue upgrade finalize, or segue upgrade rollback\n";
     }
-    let (id, translation) = (escape_control(&own.node.id), &own.translation);
+    let id = escape_control(&own.node.id);
+    let translation = &own.translation;
     text += &format!(
         "translation on {id}: {}\n{}",
         render::settings(translation),
@@ -72,8 +73,10 @@ pub(super) fn of_cluster(cluster: &UpgradeStatus, own: &Status, now_unix_s: u64)
         let name = escape_control(&limit.limit);
         text += &format!("the limit {name} was hit {times} on {id}; see segue status --details\n");
     }
-    let recent =
-        own.refusals.iter().filter(|it| now_unix_s.saturating_sub(it.at_unix_s) <= REFUSAL_AGE_S_MAX);
+    let recent = own
+        .refusals
+        .iter()
+        .filter(|refusal| now_unix_s.saturating_sub(refusal.at_unix_s) <= REFUSAL_AGE_S_MAX);
     let refusals: String =
         recent.take(REFUSALS_MAX).map(|refusal| render::refusal(refusal, now_unix_s)).collect();
     if refusals.is_empty() { fit(&text) } else { format!("{}refused by {id}:\n{refusals}", fit(&text)) }
@@ -87,9 +90,9 @@ pub(super) fn of_node(status: Status, now_unix_s: u64) -> String {
 fn attention(mut status: Status, now_unix_s: u64) -> Status {
     status.links.retain(|link| !matches!(&*link.verdict, "client" | "handshake"));
     status.limits.retain(|limit| limit.hits > 0);
-    status
-        .certificates
-        .retain(|it| it.ends_at_unix_s.saturating_sub_unsigned(render::RENEWAL_TIME_S + now_unix_s) <= 0);
+    status.certificates.retain(|certificate| {
+        certificate.ends_at_unix_s.saturating_sub_unsigned(render::RENEWAL_TIME_S + now_unix_s) <= 0
+    });
     status
 }
 
@@ -101,7 +104,7 @@ fn link(node: &UpgradeNode) -> Option<LinkState> {
 fn row(node: &UpgradeNode, is_mixed: bool) -> [String; 6] {
     let known = |text: Option<&str>| text.map_or_else(|| "-".to_owned(), escape_control);
     let replication = node.replication.as_ref();
-    let source = replication.and_then(|it| it.source.as_deref()).or(node.follows.as_deref());
+    let source = replication.and_then(|state| state.source.as_deref()).or(node.follows.as_deref());
     let source = source.map(|source| format!("{}, ", escape_control(source))).unwrap_or_default();
     let state = match link(node) {
         _ if !node.reachable => "doesn't answer".to_owned(),
@@ -119,7 +122,7 @@ fn row(node: &UpgradeNode, is_mixed: bool) -> [String; 6] {
         NodeRole::Witness => "witness",
         NodeRole::Unknown => "-",
     };
-    let lag = replication.and_then(|it| it.lag_bytes).map(|bytes| format!("{:.0}", BinaryBytes(bytes)));
+    let lag = replication.and_then(|state| state.lag_bytes).map(|bytes| format!("{:.0}", BinaryBytes(bytes)));
     [
         escape_control(&node.id),
         known(node.store.as_deref()),

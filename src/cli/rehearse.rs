@@ -88,7 +88,8 @@ pub async fn run(
     let RehearseArgs { config, to, scratch, reference, keys, dir, json } = args.clone();
     let options = RehearseOptions { to, scratch, reference, keys, dir, program: program.to_owned() };
     let config = Config::load(&config.config, protocols)?;
-    let (servers, directory) = (store_access::servers(&config), store_access::directory(&config)?);
+    let servers = store_access::servers(&config);
+    let directory = store_access::directory(&config)?;
     let interrupted = async {
         Error::Failed(match shutdown_signal().await {
             Ok(()) => "interrupted".to_owned(),
@@ -110,7 +111,8 @@ pub async fn run(
 /// # Errors
 /// There has been no upgrade, or the old release can't be obtained.
 pub async fn defaults(given: &ArgMatches, protocols: &[KnownProtocol<'_>]) -> Result<Vec<String>, Failure> {
-    let (mut arguments, to) = (Vec::new(), given.get_one::<Release>("to").cloned());
+    let mut arguments = Vec::new();
+    let to = given.get_one::<Release>("to").cloned();
     if to.is_some() && given.contains_id("scratch") {
         return Ok(arguments);
     }
@@ -155,7 +157,8 @@ fn text(report: &Report) -> String {
     let LiveReport { store, release, fork_us, memory_before_bytes, memory_peak_bytes, copied_bytes } =
         &report.live;
     let fork_ms = Duration::from_micros(*fork_us).as_secs_f64() * 1000.0;
-    let (before, peak) = (BinaryBytes(*memory_before_bytes), BinaryBytes(*memory_peak_bytes));
+    let before = BinaryBytes(*memory_before_bytes);
+    let peak = BinaryBytes(*memory_peak_bytes);
     let reference = report.reference.as_deref().map_or_else(|| "none".to_owned(), escape_control);
     let keys = match report.written_keys {
         Some(written) => format!("{}, all; {written} again after writes", report.keys),

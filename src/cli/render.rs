@@ -163,7 +163,8 @@ fn pin(translation: &TranslationStatus) -> String {
     let Some(PinStatus { release, who, in_force, orphaned, exceeded_by }) = &translation.spoken else {
         return String::new();
     };
-    let (release, who) = (escape_control(release), escape_control(who));
+    let release = escape_control(release);
+    let who = escape_control(who);
     if let Some(content) = exceeded_by {
         return format!(
             ", no longer pinned to {release} by {who}, which can't hold {}: a rollback would lose it, and all such \
@@ -369,7 +370,9 @@ pub(super) fn refusal(refusal: &RefusalStatus, now_unix_s: u64) -> String {
     let RefusalStatus { at_unix_s, listen, peer, reason, detail, count } = refusal;
     let ago = seconds(now_unix_s.saturating_sub(*at_unix_s));
     let peer = peer.as_deref().map(|peer| format!(" with {}", escape_control(peer))).unwrap_or_default();
-    let (listen, reason, detail) = (escape_control(listen), escape_control(reason), escape_control(detail));
+    let listen = escape_control(listen);
+    let reason = escape_control(reason);
+    let detail = escape_control(detail);
     let times = if *count > 1 { format!(", {count} times") } else { String::new() };
     let mut text = format!("  {ago} ago, {listen}{peer}: {reason}{times}\n    {detail}\n");
     if let Some(advice) = advice::for_refused_link(&reason, &detail) {

@@ -65,7 +65,8 @@ impl Row {
 /// Returns the matrix of all pairs, or of those with one sender or receiver.
 #[must_use]
 pub fn rows(protocol: &dyn Protocol, from: Option<&Release>, to: Option<&Release>) -> Vec<Row> {
-    let (senders, receivers) = (selected(protocol, from), selected(protocol, to));
+    let senders = selected(protocol, from);
+    let receivers = selected(protocol, to);
     let row = |from: &Release| {
         let with = |(label, _): (&str, &str)| {
             let has = |to: &&Release| protocol.verdict(from, to).label() == label;
@@ -195,7 +196,8 @@ const fn effect(policy: LossPolicy) -> &'static str {
 
 /// Returns the selected pairs. The changes are included if there is only one.
 fn as_json(args: &VerdictsArgs, protocol: &dyn Protocol) -> Value {
-    let (senders, receivers) = (selected(protocol, args.from.as_ref()), selected(protocol, args.to.as_ref()));
+    let senders = selected(protocol, args.from.as_ref());
+    let receivers = selected(protocol, args.to.as_ref());
     let is_one_pair = args.from.is_some() && args.to.is_some();
     let pair = |from: &Release, to: &Release| {
         let verdict = protocol.verdict(from, to);

@@ -162,7 +162,8 @@ pub struct AdminClient {
 impl AdminClient {
     pub(super) fn new(raw: RawAdmin, folder: &Path, state_dir: &Path) -> Self {
         // A client that may use the socket needs neither.
-        let (token_file, mut ignored) = (raw.token_file, Problems::default());
+        let token_file = raw.token_file;
+        let mut ignored = Problems::default();
         Self {
             listen: raw.listen.map_or(ADMIN_DEFAULT, |listen| listen.value),
             socket: socket(raw.socket, folder, state_dir),

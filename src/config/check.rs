@@ -271,7 +271,8 @@ fn node(
         });
     }
     let number = raw.number;
-    let (username, password_file) = (raw.sentinel_username.take(), raw.sentinel_password_file.take());
+    let username = raw.sentinel_username.take();
+    let password_file = raw.sentinel_password_file.take();
     let sentinel_login =
         credentials(username, password_file, "sentinel_password_file", context.folder, problems);
     let Peer { id, store, bus_port, release, credentials, tls, .. } = store(raw, context, problems)?;

@@ -204,7 +204,8 @@ impl<'i> Section<'i> {
         range: std::ops::RangeInclusive<u64>,
         problems: &mut Problems,
     ) -> Option<Vec<u64>> {
-        let (low, high) = (range.start(), range.end());
+        let low = range.start();
+        let high = range.end();
         let expected = format!("expected an array of {unit} from {low} to {high}");
         self.array(key, |value| whole_number(value).filter(|n| range.contains(n)).ok_or(&expected), problems)
     }

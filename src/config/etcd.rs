@@ -75,8 +75,9 @@ pub(super) fn read(mut section: Section<'_>, problems: &mut Problems) -> RawEtcd
     let line = section.line();
     let endpoints = section.texts("etcd", "the URLs of etcd's members", str::parse, problems);
     let mut file = |key| section.text(key, "the path of a file in PEM", non_empty, problems);
-    let (ca_file, certificate_file, key_file) =
-        (file("etcd_ca_file"), file("etcd_certificate_file"), file("etcd_key_file"));
+    let ca_file = file("etcd_ca_file");
+    let certificate_file = file("etcd_certificate_file");
+    let key_file = file("etcd_key_file");
     let lease = section.number("etcd_lease_s", "seconds", LEASE_S, problems);
     let raw = RawEtcd {
         line,

@@ -27,8 +27,10 @@ pub(super) fn read(mut section: Section<'_>, problems: &mut Problems) -> Option<
         }
         section.texts(key, EXPECTED, |argument| Ok::<_, String>(argument.to_owned()), problems)
     };
-    let (see, follow, switch, compare) =
-        (command("see"), command("follow"), command("switch"), command("compare"));
+    let see = command("see");
+    let follow = command("follow");
+    let switch = command("switch");
+    let compare = command("compare");
     section.finish(problems);
     let time_max = time_max.map_or(TIME_MAX_DEFAULT, |time| time.value);
     match ExecCommands::new(see?, follow?, switch?, compare?, time_max) {

@@ -47,10 +47,11 @@ pub(super) fn read(mut section: Section<'_>, problems: &mut Problems) -> Option<
         Some(is_directory) if !is_directory.value => Some(HostKind::Packages),
         Some(_) => section
             .required_text("program", PROGRAM, program, problems)
-            .map(|it| HostKind::Directory(it.value)),
+            .map(|located| HostKind::Directory(located.value)),
         None => section.text("program", PROGRAM, program, problems).and(None),
     };
-    let socket = section.text("socket", "the path of a socket", non_empty, problems).map(|it| it.value);
+    let socket =
+        section.text("socket", "the path of a socket", non_empty, problems).map(|located| located.value);
     section.finish(problems);
     Some(RawHost { kind: kind?, socket })
 }

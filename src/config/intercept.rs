@@ -277,7 +277,8 @@ pub(super) fn check(
         ports.into_iter().collect()
     };
     let outbound_ports = raw.outbound_ports.clone().unwrap_or_else(|| of_peers(&store_port));
-    let (mut inbound_bus_ports, mut outbound_bus_ports) = (Vec::new(), Vec::new());
+    let mut inbound_bus_ports = Vec::new();
+    let mut outbound_bus_ports = Vec::new();
     if raw.bus {
         inbound_bus_ports.extend(node.and_then(&bus_port));
         if !outbound_ports.is_empty() {

@@ -85,7 +85,8 @@ pub(super) fn check(
 ) -> Option<Mesh> {
     let has_tls = raw.tls.is_some();
     let keys = raw.tls.map(|raw| tls::check(raw, folder, problems));
-    let (listen, node) = (raw.listen?, node?);
+    let listen = raw.listen?;
+    let node = node?;
     let mut members = vec![MeshMember {
         id: node.id.as_ref()?.value.clone(),
         address: listen.value.into(),

@@ -46,12 +46,16 @@ pub(super) fn read_optional_files(
 fn read_files(section: &mut Section<'_>, auth_clients: AuthClients, problems: &mut Problems) -> RawTls {
     let mut file =
         |key| section.required_text(key, "the path of a file in PEM", super::value::non_empty, problems);
-    let (certificate_file, key_file, ca_file) = (file("certificate_file"), file("key_file"), file("ca_file"));
+    let certificate_file = file("certificate_file");
+    let key_file = file("key_file");
+    let ca_file = file("ca_file");
     RawTls { certificate_file, key_file, ca_file, auth_clients, verify_name: None }
 }
 
 pub(super) fn check(raw: RawTls, folder: &Path, problems: &mut Problems) -> Option<Keys> {
-    let (certificate, key, ca) = (raw.certificate_file?, raw.key_file?, raw.ca_file?);
+    let certificate = raw.certificate_file?;
+    let key = raw.key_file?;
+    let ca = raw.ca_file?;
     let options = TlsOptions {
         files: Files {
             certificate: folder.join(&certificate.value),

@@ -315,9 +315,14 @@ fn read_hooks(
         }
         hook
     };
-    let (stop, install, start, set_aside) = (hook("stop"), hook("install"), hook("start"), hook("set_aside"));
-    let (check_start, save_snapshot) = (hook(CHECK_START), hook(SAVE_SNAPSHOT));
-    let (master_moved, event) = (hook(MASTER_MOVED), hook(EVENT));
+    let stop = hook("stop");
+    let install = hook("install");
+    let start = hook("start");
+    let set_aside = hook("set_aside");
+    let check_start = hook(CHECK_START);
+    let save_snapshot = hook(SAVE_SNAPSHOT);
+    let master_moved = hook(MASTER_MOVED);
+    let event = hook(EVENT);
     let time_max = section.text("time_max", TIME_EXPECTED, time::time, problems);
     section.finish(problems);
     let names_master = |start: &Hook| {

@@ -38,7 +38,8 @@ impl Account {
     /// # Errors
     /// One of them doesn't exist.
     pub fn named(user: &str, group: &str) -> Result<Self> {
-        let (uid, gid) = (accounts::uid(user), accounts::gid(group));
+        let uid = accounts::uid(user);
+        let gid = accounts::gid(group);
         Ok(Self {
             uid: uid.map_err(|why| anyhow!(why))?,
             gid: gid.map_err(|why| anyhow!(why))?,
@@ -52,7 +53,8 @@ impl Account {
     /// The error of `work`.
     pub fn run<T: Send>(&self, work: impl FnOnce() -> Result<T> + Send) -> Result<T> {
         let switch = || {
-            let (uid, gid) = (Uid::from_raw(self.uid), Gid::from_raw(self.gid));
+            let uid = Uid::from_raw(self.uid);
+            let gid = Gid::from_raw(self.gid);
             set_thread_groups(&self.groups.iter().copied().map(Gid::from_raw).collect::<Vec<_>>())?;
             set_thread_res_gid(gid, gid, gid)?;
             set_thread_res_uid(uid, uid, uid)
@@ -101,8 +103,9 @@ impl Account {
         is_trusted: bool,
         write: impl FnOnce(&Path) -> io::Result<()> + Send,
     ) -> Result<()> {
-        let is_roots =
-            |path: &Path| fs::metadata(path).is_ok_and(|it| it.uid() == 0 && it.mode() & 0o022 == 0);
+        let is_roots = |path: &Path| {
+            fs::metadata(path).is_ok_and(|metadata| metadata.uid() == 0 && metadata.mode() & 0o022 == 0)
+        };
         let real = fs::canonicalize(file).unwrap_or_else(|_| file.to_owned());
         let written = match is_trusted && file.ancestors().chain(real.ancestors()).all(is_roots) {
             true => write(&real).map_err(Into::into),
@@ -116,7 +119,8 @@ impl Account {
 /// Replaces a file atomically and keeps its owner and mode. Where its directory is read-only or the file is a mount point, it is
 /// overwritten instead.
 fn replace(file: &Path, content: &[u8]) -> io::Result<()> {
-    let (directory, old) = (file.parent().unwrap_or(Path::new("/")), fs::metadata(file).ok());
+    let directory = file.parent().unwrap_or(Path::new("/"));
+    let old = fs::metadata(file).ok();
     let atomically = |old: Option<&Metadata>| {
         let mut new = tempfile::NamedTempFile::new_in(directory)?;
         new.write_all(content)?;

@@ -15,7 +15,10 @@ pub fn candidates(template: &str, product: &str, relatives: &[&str], version: &s
         let mut spellings = vec![renamed, part.to_owned()];
         spellings.dedup();
         let extend = |start: &String| {
-            spellings.iter().map(|it| format!("{start}/{}", glob::Pattern::escape(it))).collect::<Vec<_>>()
+            spellings
+                .iter()
+                .map(|spelling| format!("{start}/{}", glob::Pattern::escape(spelling)))
+                .collect::<Vec<_>>()
         };
         patterns = patterns.iter().flat_map(extend).collect();
     }

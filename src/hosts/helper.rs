@@ -175,7 +175,8 @@ impl Reporter {
         let send = |event: &Event| {
             drop(writeln!(io::stdout(), "{}", serde_json::to_string(event).unwrap_or_default()))
         };
-        let (reporter, mut line) = (Self::new(send), String::new());
+        let reporter = Self::new(send);
+        let mut line = String::new();
         let read = io::stdin().lock().take(REQUEST_BYTES_MAX).read_line(&mut line);
         let is_abandoned = reporter.is_abandoned.clone();
         std::thread::spawn(move || {

@@ -41,8 +41,9 @@ impl Process {
         let mut sockets = listeners();
         sockets.retain(|_, own| own.port() == port);
         let mut candidates = hint.and_then(Self::of).into_iter().chain(Self::all());
-        (!sockets.is_empty())
-            .then(|| candidates.find(|it| it.files().any(|(_, file)| sockets.contains_key(&file))))?
+        (!sockets.is_empty()).then(|| {
+            candidates.find(|process| process.files().any(|(_, file)| sockets.contains_key(&file)))
+        })?
     }
 
     /// Returns the TCP addresses at which the process can be reached in this network namespace.

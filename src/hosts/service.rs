@@ -52,8 +52,9 @@ impl Service {
     /// # Errors
     /// The process has exited.
     pub fn of(process: Process, port: u16) -> Result<Self> {
-        let (account, unit, output) =
-            (process.account()?, Unit::of(process), process.link("fd/1").filter(|file| file.is_file()));
+        let account = process.account()?;
+        let unit = Unit::of(process);
+        let output = process.link("fd/1").filter(|file| file.is_file());
         Ok(Self {
             properties: unit.is_none().then(|| Properties::of(process)),
             account,
@@ -70,7 +71,8 @@ impl Service {
     /// # Errors
     /// It lacks the rights.
     pub fn check_rights(&self) -> Result<()> {
-        let (Self { account, unit, .. }, own) = (self, Account::own().uid);
+        let Self { account, unit, .. } = self;
+        let own = Account::own().uid;
         let remedy = "run the sidecar with segue.service and segue-host.socket (segue init --systemd)";
         if let Some(Unit(name)) = &unit {
             ensure!(own == 0, "the server runs under the unit {name}, which only root can restart: {remedy}");

@@ -139,10 +139,10 @@ impl Unit {
     /// The user doesn't exist.
     pub fn account(&self) -> Result<Account> {
         let user =
-            Some(self.property("User")?).filter(|it| !it.is_empty()).unwrap_or_else(|| "root".to_owned());
+            Some(self.property("User")?).filter(|name| !name.is_empty()).unwrap_or_else(|| "root".to_owned());
         Account::named(
             &user,
-            &Some(self.property("Group")?).filter(|it| !it.is_empty()).unwrap_or(user.clone()),
+            &Some(self.property("Group")?).filter(|name| !name.is_empty()).unwrap_or(user.clone()),
         )
     }
 

@@ -53,7 +53,8 @@ fn change(config: &Config, wanted: &[SocketAddr]) -> Result<bool, InterceptError
 }
 
 fn record(config: &Config, addresses: &[SocketAddr]) -> Result<(), InterceptError> {
-    let (dir, file) = (&config.state.dir, config.state.dir.join(FILE));
+    let dir = &config.state.dir;
+    let file = config.state.dir.join(FILE);
     let written = if addresses.is_empty() {
         atomic_file::remove(&file)
     } else {

@@ -151,8 +151,10 @@ impl Plan {
     /// Writes the chain for the server's replies. The sidecar connects to the server using the peer's address, so the replies
     /// must be routed back to the sidecar instead of the peer. They are identified by their conntrack mark.
     fn write_reply_chain(&self, text: &mut String, table: Table<'_>) -> fmt::Result {
-        let (own, delivery) = (self.matches(&Match::Own, Direction::Outbound), self.delivery_mark);
-        let (mask, others) = (self.mark_mask(), !self.mark_mask());
+        let own = self.matches(&Match::Own, Direction::Outbound);
+        let delivery = self.delivery_mark;
+        let mask = self.mark_mask();
+        let others = !self.mark_mask();
         let after = table.after();
         writeln!(
             text,

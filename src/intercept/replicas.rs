@@ -30,7 +30,7 @@ fn plan_with(config: &Config, hosts: &[IpAddr]) -> Option<Plan> {
     if let Some(intercept) = config.intercept.as_mut().filter(|_| includes_clients) {
         intercept.include.clear();
     }
-    if let Some(intercept) = config.intercept.as_mut().filter(|it| !it.include.is_empty()) {
+    if let Some(intercept) = config.intercept.as_mut().filter(|intercept| !intercept.include.is_empty()) {
         let added = hosts.iter().filter(|host| !intercept.include.iter().any(|range| range.contains(**host)));
         let added: Vec<Cidr> = added.filter_map(|host| host.to_string().parse().ok()).collect();
         intercept.include.extend(added);
@@ -44,7 +44,8 @@ fn plan_with(config: &Config, hosts: &[IpAddr]) -> Option<Plan> {
 /// # Errors
 /// The rules can't be replaced, or the state directory can't be written.
 pub fn include(config: &Config, hosts: &BTreeSet<IpAddr>) -> Result<Vec<IpAddr>, InterceptError> {
-    let (before, dir) = (remembered(config), &config.state.dir);
+    let before = remembered(config);
+    let dir = &config.state.dir;
     let (all, added) = extended(config, before, hosts);
     let Some(plan) = plan_with(config, &all).filter(|_| !added.is_empty()) else { return Ok(Vec::new()) };
     let replace = || {
@@ -57,11 +58,11 @@ pub fn include(config: &Config, hosts: &BTreeSet<IpAddr>) -> Result<Vec<IpAddr>,
 
 /// Merges `hosts` into the remembered list. Returns the updated list and the newly added hosts.
 fn extended(config: &Config, mut all: Vec<IpAddr>, hosts: &BTreeSet<IpAddr>) -> (Vec<IpAddr>, Vec<IpAddr>) {
-    let Some(intercept) = config.intercept.as_ref().filter(|it| !it.include.is_empty()) else {
+    let Some(intercept) = config.intercept.as_ref().filter(|intercept| !intercept.include.is_empty()) else {
         return (all, Vec::new());
     };
     let is_listed =
-        |host: IpAddr| intercept.include.iter().chain(&intercept.exclude).any(|it| it.contains(host));
+        |host: IpAddr| intercept.include.iter().chain(&intercept.exclude).any(|range| range.contains(host));
     let added: Vec<_> =
         hosts.iter().copied().filter(|host| !is_listed(*host) && !all.contains(host)).collect();
     all.extend(&added);

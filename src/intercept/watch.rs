@@ -131,7 +131,8 @@ impl Monitor {
         let mut monitor = Command::new("nft");
         monitor.arg("monitor").stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::null());
         let mut monitor = monitor.spawn().ok();
-        let (output, table) = (monitor.as_mut().and_then(|monitor| monitor.stdout.take()), table.to_owned());
+        let output = monitor.as_mut().and_then(|monitor| monitor.stdout.take());
+        let table = table.to_owned();
         thread::spawn(move || {
             let lines = output.map(BufReader::new).into_iter().flat_map(BufRead::lines).map_while(Result::ok);
             let is_removal = |line: &String| {
@@ -184,7 +185,8 @@ impl<'a> Watch<'a> {
         read_plan: &'a dyn Fn() -> Option<Plan>,
         tell: &'a dyn Fn(&str),
     ) -> Self {
-        let (last_failure, standby) = (String::new(), Standby::default());
+        let last_failure = String::new();
+        let standby = Standby::default();
         Self {
             plan,
             state_dir,

@@ -295,7 +295,8 @@ async fn check_dependents(config: &Config, progress: &Progress) -> Result<(), Er
             list(&intercepted)
         )));
     }
-    let (node, mut left) = (&config.node.id, Vec::new());
+    let node = &config.node.id;
+    let mut left = Vec::new();
     if !replicas.is_empty() {
         left.push(format!(
             "these still replicate through the sidecar of {node}: {}; run segue leave on their nodes first, then here again",

@@ -28,7 +28,8 @@ All values reset when the sidecar starts. Servers, upgrades and the mesh have me
 
 #[test]
 fn the_page_is_current() {
-    let (mut page, collectors) = (INTRODUCTION.to_owned(), collectors());
+    let mut page = INTRODUCTION.to_owned();
+    let collectors = collectors();
     for title in ["Server", "Upgrade", "Links", "Configuration and state", "Mesh", "Process"] {
         let members = collectors.iter().filter(|collector| section(&collector.desc()[0].fq_name) == title);
         let rows = members.map(|collector| row(&**collector));
@@ -115,7 +116,8 @@ fn type_of(collector: &dyn Collector) -> &'static str {
 }
 
 fn row(collector: &dyn Collector) -> [String; 5] {
-    let (description, families) = (collector.desc()[0], collector.collect());
+    let description = collector.desc()[0];
+    let families = collector.collect();
     let (name, help) = (&description.fq_name, &description.help);
     let kind = type_of(collector);
     let label = |label: &String| {

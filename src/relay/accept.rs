@@ -66,7 +66,8 @@ async fn run(
         }
     };
     let kind = Arc::new(kind);
-    let (links, mut arrivals) = (TaskTracker::new(), Arrivals::default());
+    let links = TaskTracker::new();
+    let mut arrivals = Arrivals::default();
     loop {
         let accepted = tokio::select! {
             // `stop` comes first: connections that arrive after it belong to another listener or process.
@@ -124,7 +125,8 @@ async fn handle_connection(
     let ticket = if carries { Box::pin(Ticket::get(&context)).await } else { None };
     let established = Box::pin(establish(&context, &kind, dialer, dialer_address)).await;
     let Some((mut link, mut route, mut streams)) = established else { return };
-    let (mut undecided, mut unread) = (Some(undecided), BytesMut::new());
+    let mut undecided = Some(undecided);
+    let mut unread = BytesMut::new();
     if let Some(ticket) = ticket {
         undecided = None;
         match Box::pin(connection::run(&context, &mut link, &mut route, &mut streams, ticket)).await {

@@ -175,7 +175,8 @@ impl Admission {
         &self,
         limits: &config::Limits,
     ) -> Result<(LinkPermit<'_>, LinkPermit<'_>), (Limit, String)> {
-        let (links_max, undecided_links_max) = (self.links_max(limits), limits.undecided_links_max);
+        let links_max = self.links_max(limits);
+        let undecided_links_max = limits.undecided_links_max;
         if self.buffers.is_full() {
             let bytes_max = self.buffers.bytes_max();
             let detail = format!("all links together buffer limits.held_bytes_total_max = {bytes_max} bytes");
@@ -254,7 +255,8 @@ pub struct OverdraftPermit {
 
 impl BufferBudget {
     pub fn new(bytes_max: usize) -> Self {
-        let (bytes, is_overdrawn) = (AtomicUsize::new(0), AtomicBool::new(false));
+        let bytes = AtomicUsize::new(0);
+        let is_overdrawn = AtomicBool::new(false);
         Self { bytes, bytes_max: AtomicUsize::new(bytes_max), is_overdrawn }
     }
 

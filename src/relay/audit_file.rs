@@ -60,7 +60,8 @@ impl AuditFile {
     /// # Errors
     /// A file exists but can't be read.
     pub fn newest(&self, entries_max: usize) -> io::Result<(Vec<TranslationAuditEntry>, bool)> {
-        let (mut entries, mut is_cut) = (Vec::new(), false);
+        let mut entries = Vec::new();
+        let mut is_cut = false;
         for path in [&self.path, &self.older()] {
             if is_cut || entries.len() > entries_max {
                 break;

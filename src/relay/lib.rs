@@ -218,7 +218,8 @@ impl RelayContext {
     /// # Errors
     /// The filter refers to an unknown peer, rule or link, or too many taps are already open.
     pub fn tap(&self, filter: TapFilter, shows_values: bool) -> Result<Tap, String> {
-        let (peers, rules) = (self.peer_names(), self.protocol().rules());
+        let peers = self.peer_names();
+        let rules = self.protocol().rules();
         if let Some(peer) = filter.peer.as_ref().filter(|peer| !peers.iter().any(|known| **known == ***peer))
         {
             return Err(format!("peer = \"{peer}\": expected {}", settings::one_of(&peers)));
@@ -308,7 +309,8 @@ impl RelayContext {
     /// Returns whether `replica` replicates from the local server through this sidecar. Returns `None` if that can't be
     /// determined, because no replica is connected or one of the connected replicas isn't a configured peer.
     pub fn carries(&self, replica: &PeerName) -> Option<bool> {
-        let (own, links) = (self.directory.own_name(), self.links.all());
+        let own = self.directory.own_name();
+        let links = self.links.all();
         let names = links.iter().filter(|link| link.is_replication()).map(|link| link.names());
         let dialers: Vec<_> =
             names.filter(|[_, master]| master.as_ref() == Some(own)).map(|[dialer, _]| dialer).collect();
@@ -323,7 +325,8 @@ impl RelayContext {
 
     /// Returns each peer's latest refusal, unless it is older than `age_max` or the peer has successfully reconnected since.
     pub fn refused_peers(&self, age_max: Duration) -> Vec<RefusalStatus> {
-        let (own, links) = (self.directory.own_name(), self.links.all());
+        let own = self.directory.own_name();
+        let links = self.links.all();
         self.sessions.refusals.of_peers(age_max, Instant::now(), |peer, listen, refused_at| {
             links.iter().any(|link| {
                 link.accepted() > refused_at

@@ -83,7 +83,8 @@ pub fn count_for_rollback(context: &RelayContext, link: &Link, shadowed: &Shadow
 
 /// Records what an operator's shadow translation would have done.
 pub fn count_shadowed(context: &RelayContext, link: &Link, shadowed: Shadowed) {
-    let (metrics, peer) = (&context.metrics, link.peer(context.directory.own_name()));
+    let metrics = &context.metrics;
+    let peer = link.peer(context.directory.own_name());
     match shadowed {
         Shadowed::Translated(rule) => metrics.shadow_messages.with_label_values(&[rule]).inc(),
         Shadowed::Lost(loss) => {

@@ -382,10 +382,8 @@ impl<'a, 's> SessionPump<'a, 's> {
             ReadBudget::Shared if link.buffers.is_full() => PRESSURE_READ_BYTES,
             _ => READ_BYTES_MAX,
         };
-        let (dialer_reads, listener_reads) = (
-            may_read && dialer.reads(listener, queue_bytes_max),
-            may_read && listener.reads(dialer, queue_bytes_max),
-        );
+        let dialer_reads = may_read && dialer.reads(listener, queue_bytes_max);
+        let listener_reads = may_read && listener.reads(dialer, queue_bytes_max);
         let listener_writes = listener.writes() || listener.closes(dialer);
         let dialer_writes = dialer.writes();
         let gathers = link.snapshot_under_way.load(Relaxed);

@@ -207,7 +207,8 @@ impl Changes {
             |link: &&config::Link| !after.links.contains(link) || target(before, link) != target(after, link);
         let is_same = |peer: &config::Peer| {
             after.peer(&peer.id).is_some_and(|after| {
-                let (credentials, dial) = (peer.credentials.clone(), peer.dial.clone());
+                let credentials = peer.credentials.clone();
+                let dial = peer.dial.clone();
                 config::Peer { credentials, dial, ..after.clone() } == *peer
             })
         };

@@ -244,7 +244,8 @@ impl Route {
             (LinkTarget::Peer(peer), true) => (directory.bus_of(peer), peer),
             (LinkTarget::Master, _) => return Err(RouteError::NoMaster),
         };
-        let (target, label) = (target.ok_or(RouteError::PeerGone)?, label.clone());
+        let target = target.ok_or(RouteError::PeerGone)?;
+        let label = label.clone();
         if let Some(stranger) = stranger {
             Box::pin(stranger.check(context, &label)).await?;
         }
@@ -290,7 +291,8 @@ impl Stranger {
         if link.listen.ip().is_loopback() || link.bus || config.authenticates_dialers(link) {
             return Ok(None);
         }
-        let (from, to) = (dialer.peer_addr()?.ip().to_canonical(), dialer.local_addr()?.ip().to_canonical());
+        let from = dialer.peer_addr()?.ip().to_canonical();
+        let to = dialer.local_addr()?.ip().to_canonical();
         Ok((!from.is_loopback() && from != to).then_some(Self { from, to }))
     }
 

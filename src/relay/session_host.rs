@@ -63,7 +63,8 @@ pub struct SessionHost {
 impl SessionHost {
     pub fn new(context: Arc<RelayContext>, id: u64, configured: config::Link, hides_dialer: bool) -> Self {
         let settings = context.sessions.translation.settings();
-        let (main_link, journal) = (OnceLock::new(), Mutex::default());
+        let main_link = OnceLock::new();
+        let journal = Mutex::default();
         Self {
             context,
             id,

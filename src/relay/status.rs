@@ -99,7 +99,8 @@ pub fn translation(context: &RelayContext) -> TranslationStatus {
 fn limits(context: &RelayContext) -> Vec<LimitStatus> {
     context.report_pipes();
     let limits = &context.config().limits;
-    let (admission, pipes) = (&context.admission, context.admission.pipes.in_use());
+    let admission = &context.admission;
+    let pipes = context.admission.pipes.in_use();
     let status = |limit: Limit| {
         let (max, used) = match limit {
             Limit::Links => (limits.links_max, Some(admission.open.acquired())),
@@ -172,7 +173,8 @@ fn report_certificates(context: &RelayContext) {
 }
 
 pub fn replication_status(context: &RelayContext) -> ReplicationStatus {
-    let (mut links, mut outdated) = (Vec::new(), 0_usize);
+    let mut links = Vec::new();
+    let mut outdated = 0_usize;
     for link in context.links.all() {
         let is_outdated = is_outdated(context, &link);
         outdated = outdated.saturating_add(is_outdated.into());

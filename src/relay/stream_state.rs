@@ -203,7 +203,8 @@ fn take_frame(file: &mut Bytes) -> Option<Bytes> {
     if file.len() < FRAME_HEAD_BYTES {
         return None;
     }
-    let (len, checksum) = (file.get_u32() as usize, file.get_u64());
+    let len = file.get_u32() as usize;
+    let checksum = file.get_u64();
     let content = (file.len() >= len).then(|| file.split_to(len))?;
     (crc_fast::checksum(Crc64Nvme, &content) == checksum).then_some(content)
 }

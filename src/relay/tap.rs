@@ -82,7 +82,8 @@ impl Taps {
                 "{TAPS_MAX} others watch the links already, which is the limit: end one of them"
             ));
         }
-        let ((sender, messages), dropped) = (mpsc::channel(QUEUE_MESSAGES_MAX), Arc::default());
+        let (sender, messages) = mpsc::channel(QUEUE_MESSAGES_MAX);
+        let dropped = Arc::default();
         open.push(OpenTap { filter, messages: sender, dropped: Arc::clone(&dropped) });
         self.is_open.store(true, Relaxed);
         Ok(Tap { messages, dropped, shows_values, ended })

@@ -210,7 +210,8 @@ fn dependants(context: &RelayContext) -> Vec<PeerName> {
 
 /// Returns the connected peers whose links have dropped content that an older server can't hold.
 pub fn lacking(context: &RelayContext) -> Vec<PeerName> {
-    let (own, lost) = (context.directory.own_name(), context.sessions.losses.peers());
+    let own = context.directory.own_name();
+    let lost = context.sessions.losses.peers();
     let links = context.links.all();
     let mut peers: Vec<_> = links
         .iter()

@@ -155,7 +155,8 @@ impl Translation {
         let peer = |peer: &PeerName| {
             let TranslationSettings { mode, loss, without_rules } = inner.settings.of(Some(peer));
             let [mode_ends, loss_ends] = inner.settings.ends(Some(peer), now);
-            let (mode, loss) = (mode.to_string(), loss.label().to_owned());
+            let mode = mode.to_string();
+            let loss = loss.label().to_owned();
             let rules_end = inner.settings.rules_end(Some(peer), now);
             PeerTranslation {
                 peer: peer.to_string(),

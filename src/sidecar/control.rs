@@ -40,7 +40,8 @@ impl Control {
                 });
                 let mut tasks: Vec<_> = servers.collect();
                 tasks.push(tokio::spawn({
-                    let (handle, stop) = (handle.clone(), stop.clone());
+                    let handle = handle.clone();
+                    let stop = stop.clone();
                     async move {
                         // Without a listener, the reason is logged already.
                         let Ok(listener) = local.await else { return };

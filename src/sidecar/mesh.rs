@@ -106,7 +106,8 @@ impl MeshSupervisor {
 
     async fn start(&self, handle: &SidecarHandle) -> Result<Arc<dyn Consensus<State>>, String> {
         let config = handle.relay.config();
-        let (node, metrics) = (config.node.id.clone(), self.metrics.clone());
+        let node = config.node.id.clone();
+        let metrics = self.metrics.clone();
         let runtime = Handle::current();
         match &self.backend {
             MeshBackend::Raft(mesh, listener) => {

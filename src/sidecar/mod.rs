@@ -130,7 +130,8 @@ pub(crate) fn run_with(options: SidecarOptions, additions: Additions, origin: Or
 async fn serve(options: SidecarOptions, additions: Additions, origin: Origin) -> Result<(), Failure> {
     let mut signals = Signals::new().map_err(Failure::failed)?;
     let SidecarOptions { config, notifier, .. } = options;
-    let (node, state_dir) = (config.node.id.clone(), config.state.dir.clone());
+    let node = config.node.id.clone();
+    let state_dir = config.state.dir.clone();
     // While this process has the lock, the guard keeps the interception rules.
     let process_metrics = ProcessMetrics::new().map_err(Failure::failed)?;
     let repairs = process_metrics.intercept_repairs.clone();
@@ -195,7 +196,8 @@ async fn serve(options: SidecarOptions, additions: Additions, origin: Origin) ->
         agent_metrics: mesh.as_ref().map(|mesh| mesh.agent_metrics.clone()),
         process_metrics,
     });
-    let (stop, control_stop) = (CancellationToken::new(), CancellationToken::new());
+    let stop = CancellationToken::new();
+    let control_stop = CancellationToken::new();
     let (local, receive_local) = oneshot::channel();
     let control =
         Control::start(control_listeners, receive_local, mesh, handle.clone(), control_stop.clone());
@@ -225,8 +227,8 @@ async fn serve(options: SidecarOptions, additions: Additions, origin: Origin) ->
     notifier.ready();
     tracing::info!(node = &*node, version = env!("CARGO_PKG_VERSION"), "sidecar started");
 
-    let (replaced, watched) =
-        (CancellationToken::new(), std::env::var_os("WATCHDOG_USEC").map(|_| notifier.clone()));
+    let replaced = CancellationToken::new();
+    let watched = std::env::var_os("WATCHDOG_USEC").map(|_| notifier.clone());
     let heartbeat = tokio::spawn(beat(handle.relay.clone(), run_lock, watched, replaced.clone()));
 
     let end = wait_for_end(&mut signals, &mut successors, &handle, &options.program).await;

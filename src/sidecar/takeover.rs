@@ -104,7 +104,8 @@ impl ControlSocket {
                 () = stop.cancelled() => break,
                 accepted = self.listener.accept() => accepted,
             };
-            let (sockets, notifier) = (sockets.clone(), notifier.clone());
+            let sockets = sockets.clone();
+            let notifier = notifier.clone();
             let takeover = tokio::task::spawn_blocking(move || {
                 let (stream, _) = accepted?;
                 hand_over(&stream.into_std()?, &sockets, &notifier, READY_TIME_MAX)

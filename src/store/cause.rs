@@ -225,7 +225,8 @@ impl Cause {
                 format!("the server is {behind} bytes behind its master (lag_bytes_max = {max})")
             }
             Self::KeysDiffer { keys, is_upgraded } => {
-                let (when, listed) = (if *is_upgraded { "after" } else { "before" }, first(keys).join(", "));
+                let when = if *is_upgraded { "after" } else { "before" };
+                let listed = first(keys).join(", ");
                 format!(
                     "{} keys differ from the master's {when} the upgrade of the node: {listed}",
                     keys.len()

@@ -229,7 +229,8 @@ impl NodeDirectory {
     /// its `dial` port, which cluster nodes announce as their own.
     pub fn by_address(&self, ip: IpAddr, port: Option<u16>) -> Option<PeerName> {
         let nodes = self.nodes.load();
-        let has_port = |peer: &&Node| port.is_none_or(|port| peer.addresses().any(|it| it.port() == port));
+        let has_port =
+            |peer: &&Node| port.is_none_or(|port| peer.addresses().any(|address| address.port() == port));
         let mut found =
             nodes.peers.iter().filter(|peer| self.hosts.is_at(peer.store.host(), ip)).filter(has_port);
         let first = found.next()?;
@@ -252,16 +253,27 @@ impl NodeDirectory {
     /// address.
     pub async fn as_configured(&self, address: StoreAddress) -> StoreAddress {
         let nodes = self.nodes.load_full();
-        let known: Vec<_> =
-            nodes.all().flat_map(Node::addresses).filter(|it| it.port() == address.port()).collect();
+        let known: Vec<_> = nodes
+            .all()
+            .flat_map(Node::addresses)
+            .filter(|candidate| candidate.port() == address.port())
+            .collect();
         if known.is_empty() || known.contains(&&address) {
             return address;
         }
         self.hosts
-            .resolve(known.iter().copied().chain([&address]).map(|it| it.host().to_owned()).collect())
+            .resolve(
+                known
+                    .iter()
+                    .copied()
+                    .chain([&address])
+                    .map(|candidate| candidate.host().to_owned())
+                    .collect(),
+            )
             .await;
         let ips = self.hosts.addresses(address.host());
-        let found = known.into_iter().find(|it| ips.iter().any(|ip| self.hosts.is_at(it.host(), *ip)));
+        let found =
+            known.into_iter().find(|candidate| ips.iter().any(|ip| self.hosts.is_at(candidate.host(), *ip)));
         found.cloned().unwrap_or(address)
     }
 
@@ -272,14 +284,15 @@ impl NodeDirectory {
         nodes
             .peers
             .iter()
-            .find(|peer| peer.addresses().any(|it| *it == address))
+            .find(|peer| peer.addresses().any(|own| *own == address))
             .map(|peer| peer.name.clone())
     }
 
     /// Like [`Self::release_at`], but for a server that replicates from the local server or that the local server has dialled. If
     /// it requires a login, this node's credentials are used for it from now on.
     pub async fn release_of_peer(&self, address: SocketAddr) -> Option<ResolvedRelease> {
-        let (store, tls) = (address.into(), self.uses_tls(&address.to_string().into(), address.port()));
+        let store = address.into();
+        let tls = self.uses_tls(&address.to_string().into(), address.port());
         if let Some(probe) = self.probe.as_ref().filter(|_| self.own_login().is_some()) {
             match probe.identify(&self.options(&store, None, tls).await).await {
                 Err(DriverError::NoLogin(_)) => self.share_login(&store),
@@ -329,7 +342,8 @@ impl NodeDirectory {
         let own = self.nodes.load().own.clone();
         match own.map(|own| own.release) {
             Some(ReleaseSetting::Fixed(release)) if self.last_known(&self.own_name).is_none() => {
-                let (source, unasked) = (ReleaseSource::Config, Capabilities::default());
+                let source = ReleaseSource::Config;
+                let unasked = Capabilities::default();
                 let known = ResolvedRelease::new(&*self.protocol, release, source, unasked);
                 self.record_release(&self.own_name, known);
             }
@@ -461,7 +475,8 @@ impl NodeDirectory {
     /// either query fails.
     pub async fn share_offsets(&self, one: &PeerName, other: &PeerName) -> bool {
         let id = async |name: &PeerName| {
-            let (store, probe) = (self.named_store(name)?, self.probe.as_ref()?);
+            let store = self.named_store(name)?;
+            let probe = self.probe.as_ref()?;
             probe.replication_id(&self.connect_options(&store).await).await.ok()
         };
         let (one, other) = tokio::join!(id(one), id(other));
@@ -500,7 +515,8 @@ impl NodeDirectory {
     /// Queries whether a replica rejects writes made by its master's scripts, and returns the reason. Returns `None` if it
     /// executes them or the query fails.
     pub async fn script_refusal(&self, name: &PeerName) -> Option<String> {
-        let (store, probe) = (self.named_store(name)?, self.probe.as_ref()?);
+        let store = self.named_store(name)?;
+        let probe = self.probe.as_ref()?;
         let asked = probe.script_refusal(&self.connect_options(&store).await).await;
         asked.unwrap_or_else(|error| {
             tracing::warn!(%error, "cannot check whether a replica executes scripts");
@@ -582,7 +598,8 @@ impl NodeDirectory {
             (nodes.mark, nodes.probe_timeout)
         };
         let keys = if tls { self.tls.keys().await } else { None };
-        let (address, credentials) = (address.clone(), credentials.cloned());
+        let address = address.clone();
+        let credentials = credentials.cloned();
         ConnectOptions { address, credentials, keys, mark, limit, bytes_max: None }
     }
 

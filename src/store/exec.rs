@@ -407,7 +407,8 @@ async fn read_output(
     control: &(dyn SwitchoverControl + '_),
 ) -> Result<String, String> {
     let mut lines = BufReader::new(stdout.take(OUTPUT_BYTES_MAX + 1));
-    let (mut output, mut bytes) = (String::new(), 0_u64);
+    let mut output = String::new();
+    let mut bytes = 0_u64;
     loop {
         let start = output.len();
         let read = lines.read_line(&mut output).await.map_err(|error| error.to_string())?;

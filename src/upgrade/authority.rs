@@ -65,7 +65,11 @@ impl Transaction {
     /// Returns a value that changes whenever a decision about the roles may be outdated.
     #[must_use]
     pub fn role_epoch(&self) -> (u64, u64, Option<ActionId>) {
-        (self.id, self.term(), self.move_action().filter(|_| self.authority.is_none()).map(|it| it.id))
+        (
+            self.id,
+            self.term(),
+            self.move_action().filter(|_| self.authority.is_none()).map(|action| action.id),
+        )
     }
 
     /// Applies a change that was decided in `term`. Returns false if it is outdated.

@@ -142,7 +142,7 @@ impl Transaction {
     /// Returns whether a node's server is known to run another release than that of a generation.
     pub(super) fn runs_other_than(&self, node: &PeerName, generation: Generation) -> bool {
         let Some(observed) = &self.observed else { return false };
-        let runs = observed.reported.get(node).map(|it| classify(&it.0, &self.from, &self.to));
+        let runs = observed.reported.get(node).map(|reported| classify(&reported.0, &self.from, &self.to));
         match runs.unwrap_or(Runs::Known(self.generation(node))) {
             Runs::Known(known) => known != generation,
             Runs::Other => true,
@@ -152,8 +152,8 @@ impl Transaction {
 
     /// Notes a node's new record. The next entry with a time takes it up.
     pub(super) fn on_register(&mut self, record: &NodeRecord, before: Option<&NodeRecord>) {
-        let is_news =
-            !self.nodes.contains_key(&record.node) || before.is_none_or(|it| it.release != record.release);
+        let is_news = !self.nodes.contains_key(&record.node)
+            || before.is_none_or(|earlier| earlier.release != record.release);
         let release = record.release.as_ref().and_then(|release| release.parse().ok());
         if let (Some(observed), Some(release), true) = (&mut self.observed, release, is_news) {
             observed.reported.insert(record.node.clone(), NamedRelease(release));
@@ -187,7 +187,7 @@ impl Transaction {
     pub(super) fn follow_releases(&mut self, index: &mut Index) {
         let Self { observed: Some(observed), nodes, .. } = self else { return };
         let is_changing =
-            |node: &NodeState| node.progress.is_some_and(|it| node.touched || !it.is_untouched());
+            |node: &NodeState| node.progress.is_some_and(|progress| node.touched || !progress.is_untouched());
         let (kept, due) = std::mem::take(&mut observed.reported)
             .into_iter()
             .partition::<BTreeMap<_, _>, _>(|(name, _)| nodes.get(name).is_some_and(is_changing));
@@ -203,7 +203,8 @@ impl Transaction {
     }
 
     fn follow_change(&mut self, name: &PeerName, release: Release) {
-        let (runs, before) = (classify(&release, &self.from, &self.to), self.generation(name));
+        let runs = classify(&release, &self.from, &self.to);
+        let before = self.generation(name);
         let original = self.original(name);
         let Self { observed: Some(observed), nodes, .. } = self else { return };
         let Some(node) = nodes.get_mut(name) else { return };

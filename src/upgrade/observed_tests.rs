@@ -158,7 +158,8 @@ fn a_mixed_cluster_goes_to_either_release_and_back_to_what_it_was() {
         assert_eq!(cluster.phase(), ("upgraded", None));
         cluster.command(ROLLBACK);
         assert_eq!(cluster.restarted_nodes().len(), changed.len());
-        let releases: Vec<_> = cluster.state.nodes.values().filter_map(|it| it.release.as_deref()).collect();
+        let releases: Vec<_> =
+            cluster.state.nodes.values().filter_map(|node| node.release.as_deref()).collect();
         assert_eq!((cluster.phase().0, &*releases), ("rolled-back", &[NEW, NEW, OLD][..]));
     }
     let third = Cluster::running(&[NEW, OLD]).start("valkey-8.1", UpgradeStrategy::default());
@@ -211,7 +212,10 @@ fn finalize_is_refused_until_a_lost_node_is_dropped() {
     cluster.restarted_nodes();
     assert_eq!(cluster.phase(), ("done", None));
     let commands = report(&cluster.state, &[].into()).unwrap().commands;
-    assert!(commands.iter().any(|it| it.who == "operator" && it.command == "forget n3"), "{commands:?}");
+    assert!(
+        commands.iter().any(|given| given.who == "operator" && given.command == "forget n3"),
+        "{commands:?}"
+    );
 }
 
 #[test]

@@ -65,7 +65,7 @@ impl Transaction {
     #[must_use]
     pub fn keeps_role(&self, node: &PeerName) -> bool {
         self.strategy.master_restart.is_some()
-            || self.options().is_some_and(|it| it.empty_masters.contains(node))
+            || self.options().is_some_and(|options| options.empty_masters.contains(node))
     }
 
     /// Returns the replica that a node replicated from when the upgrade began.
@@ -84,7 +84,8 @@ impl Transaction {
     /// Records that an action has advanced, and restarts its time limit unless the operator has fixed that.
     pub(super) fn progress(&mut self, id: ActionId, text: String, now: Timestamp) {
         let follows_servers = self.follows_servers();
-        let pending = self.pending.iter_mut().find(|it| it.action.id == id && it.action.deadline > now);
+        let pending =
+            self.pending.iter_mut().find(|pending| pending.action.id == id && pending.action.deadline > now);
         let (Some(pending), Some(options)) = (pending, &self.options) else { return };
         let (follows_progress, time_max) = match pending.action.step.is_gate() {
             true => (options.gates_follow_progress, self.strategy.gate_time_max),

@@ -95,7 +95,8 @@ fn divide(nodes: &[&PeerName], size: usize, topology: &Topology) -> Vec<Vec<Peer
 
 /// Takes the first batch of up to `size` nodes out of a queue. The other nodes keep their order.
 pub(super) fn take_batch(queue: &mut VecDeque<PeerName>, size: usize, topology: &Topology) -> Vec<PeerName> {
-    let (mut batch, mut refused) = (Batch::default(), Vec::new());
+    let mut batch = Batch::default();
+    let mut refused = Vec::new();
     while batch.nodes.len() < size
         && let Some(node) = queue.pop_front()
     {

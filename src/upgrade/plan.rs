@@ -156,8 +156,10 @@ impl Transaction {
         (options, observed): (Option<Box<Options>>, Option<Box<Observed>>),
         now: Timestamp,
     ) -> Result<(Self, Vec<Action>), Rejected> {
-        let original = |name: &PeerName| observed.as_ref().map_or(Generation::Old, |it| it.original(name));
-        let is_empty = |name: &PeerName| options.as_ref().is_some_and(|it| it.empty_masters.contains(name));
+        let original =
+            |name: &PeerName| observed.as_ref().map_or(Generation::Old, |observed| observed.original(name));
+        let is_empty =
+            |name: &PeerName| options.as_ref().is_some_and(|options| options.empty_masters.contains(name));
         check_masters(&topology, &strategy, |master| {
             is_empty(master) || original(master) == Generation::New
         })?;
@@ -505,7 +507,9 @@ impl Transaction {
         let node = self.nodes.get(name)?;
         let has_served = node.generation == Generation::New
             || node.progress.is_some_and(|progress| progress.serves_again());
-        let (master, from, to) = (name.clone(), self.from.clone(), self.to.clone());
+        let master = name.clone();
+        let from = self.from.clone();
+        let to = self.to.clone();
         match (has_served, self.may_serve(name)) {
             (true, _) => Some(Rejected::NoReturn { master, from, to }),
             (false, true) => Some(Rejected::Starting { master, from, to }),

@@ -28,7 +28,8 @@ fn up_to_date(tally: &Tally, release: Option<&str>) -> Tally {
 #[must_use]
 pub fn report(state: &State, tallies: &BTreeMap<PeerName, Tally>) -> Option<Report> {
     let transaction = state.transaction.as_ref()?;
-    let (id, status) = (transaction.id, transaction_status(transaction, state, transaction.started_at));
+    let id = transaction.id;
+    let status = transaction_status(transaction, state, transaction.started_at);
     let journal = || state.journal.iter().filter(|line| line.transaction == id);
     let commands = journal().filter_map(|line| {
         let (who, command) = line.command()?;
@@ -105,9 +106,9 @@ pub fn events(before: Option<&Transaction>, now: &Transaction, at: Timestamp) ->
     let pause = now
         .paused
         .as_ref()
-        .filter(|_| !now.phase.is_over() && before.is_none_or(|it| it.paused != now.paused));
+        .filter(|_| !now.phase.is_over() && before.is_none_or(|earlier| earlier.paused != now.paused));
     let end = match now.phase {
-        _ if before.is_some_and(|it| it.phase.is_over()) => None,
+        _ if before.is_some_and(|earlier| earlier.phase.is_over()) => None,
         Phase::Done => Some((EventKind::Done, "is finalized")),
         Phase::Failed { .. } => Some((EventKind::Failed, "has failed")),
         Phase::RolledBack { .. } => Some((EventKind::RolledBack, "was rolled back")),
@@ -124,10 +125,12 @@ pub fn events(before: Option<&Transaction>, now: &Transaction, at: Timestamp) ->
         let pause = pause.filter(|_| event == EventKind::Paused);
         let reason =
             pause.map(|pause| &*pause.why).or(now.phase.reason().filter(|_| event != EventKind::Started));
-        let (id, from, to) = (now.id, now.from.to_string(), now.to.to_string());
+        let id = now.id;
+        let from = now.from.to_string();
+        let to = now.to.to_string();
         let text = format!(
             "Upgrade {id} from {from} to {to} {words}{}",
-            reason.map(|it| format!(": {it}")).unwrap_or_default()
+            reason.map(|reason| format!(": {reason}")).unwrap_or_default()
         );
         let node = pause.and_then(|pause| pause.node.as_ref()).map(ToString::to_string);
         Event { event, at_ms: at.0, id, from, to, node, reason: reason.map(str::to_owned), text }
@@ -145,7 +148,8 @@ mod tests {
 
     #[test]
     fn a_version_from_before_the_last_restart_is_not_reported() {
-        let [version_before, version_after] = ["redis-7.0.15", "redis-8.0.2"].map(|it| Some(it.to_owned()));
+        let [version_before, version_after] =
+            ["redis-7.0.15", "redis-8.0.2"].map(|version| Some(version.to_owned()));
         let tally = Tally { version_before, version_after, ..Tally::default() };
         let after = |release| up_to_date(&tally, release).version_after;
         assert_eq!(after(Some("redis-7.0")), tally.version_before);
@@ -163,7 +167,7 @@ mod tests {
                 .0;
         let at = |phase| Transaction { phase, ..begun.clone() };
         let kinds = |before, now: &_| {
-            events(before, now, Timestamp(1)).into_iter().map(|it| it.event).collect::<Vec<_>>()
+            events(before, now, Timestamp(1)).into_iter().map(|event| event.event).collect::<Vec<_>>()
         };
         let (mut paused, done, failed) =
             (begun.clone(), at(Phase::Done), at(Phase::Failed { reason: "no room".to_owned() }));

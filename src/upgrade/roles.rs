@@ -156,7 +156,8 @@ pub struct Memory {
 /// Decides what this sidecar does about the roles. `now` is the host's uptime.
 pub fn decide(view: &View, memory: &mut Memory, now: Duration) -> (Situation, Option<Action>) {
     memory.observe(view, now);
-    let (finding, term) = (diagnose(view, memory), view.transaction.term());
+    let finding = diagnose(view, memory);
+    let term = view.transaction.term();
     if finding.0 == Situation::Unclear {
         return (Situation::Unclear, None);
     }
@@ -219,7 +220,8 @@ fn diagnose(view: &View, memory: &Memory) -> Finding {
 
 /// Diagnoses a cluster whose agreed master is a master, although it may still be held.
 fn with_master(view: &View, memory: &Memory, agreed: &PeerName) -> Finding {
-    let (named, is_busy) = (view.named().filter(|named| *named != agreed), view.is_busy());
+    let named = view.named().filter(|named| *named != agreed);
+    let is_busy = view.is_busy();
     let is_behind = named.is_some() && view.decided().is_none();
     if !is_behind && named.is_some_and(|named| view.server(named).is_none()) {
         return (Situation::ManagerBusy, None);
@@ -269,7 +271,8 @@ fn with_master(view: &View, memory: &Memory, agreed: &PeerName) -> Finding {
 
 /// Diagnoses a cluster whose agreed master is a replica or silent.
 fn without_master(view: &View, memory: &Memory, agreed: &PeerName) -> Finding {
-    let (transaction, master) = (&view.transaction, view.server(agreed));
+    let transaction = &view.transaction;
+    let master = view.server(agreed);
     if view.is_busy() {
         return (Situation::ManagerBusy, None);
     }
@@ -301,8 +304,9 @@ fn without_master(view: &View, memory: &Memory, agreed: &PeerName) -> Finding {
         }
         (.., None) => (Situation::MasterSilent, None),
         (.., Some(master)) => {
-            let is_committed =
-                transaction.authority().is_some_and(|it| it.held.get(agreed) == Some(&master.run));
+            let is_committed = transaction
+                .authority()
+                .is_some_and(|authority| authority.held.get(agreed) == Some(&master.run));
             let may_restore = view.is_fenced || view.node == *agreed;
             let promote = Some((Action::Promote(agreed.clone()), TIMERS.takeover));
             if master.is_parked && view.named().is_none_or(|named| named == agreed) {
@@ -351,7 +355,8 @@ fn elect(view: &View, agreed: &PeerName, kind: fn(Option<PeerName>) -> Situation
     let loaded = |node: &PeerName| view.server(node).filter(|server| !server.is_loading);
     // The upgrade stops a server while the master and the other replicas go on, so one of those has at least its data.
     let is_spare = |node: &PeerName| node != agreed && transaction.keeps_down(node);
-    let has_replica = view.servers.keys().any(|it| it != agreed && !is_spare(it) && loaded(it).is_some());
+    let has_replica =
+        view.servers.keys().any(|other| other != agreed && !is_spare(other) && loaded(other).is_some());
     let is_needed = |node: &&PeerName| loaded(node).is_none() && !(has_replica && is_spare(node));
     if let Some(missing) = view.servers.keys().find(is_needed) {
         return (kind(Some(missing.clone())), None);
@@ -359,8 +364,10 @@ fn elect(view: &View, agreed: &PeerName, kind: fn(Option<PeerName>) -> Situation
     let candidates: Vec<_> = view.servers.keys().filter_map(|node| Some((node, loaded(node)?))).collect();
     // An unfenced switchover points the old master at the successor before it promotes that. Only the old master's sidecar
     // knows, and it can tell the others only while the transaction runs.
-    let source =
-        view.server(agreed).filter(|_| !transaction.phase.is_over()).and_then(|it| it.follows.as_ref());
+    let source = view
+        .server(agreed)
+        .filter(|_| !transaction.phase.is_over())
+        .and_then(|server| server.follows.as_ref());
     let moved_to = view.possible_successor.as_ref().filter(|successor| source == Some(successor));
     let action = newest(&candidates, view.decided().or(moved_to).unwrap_or(agreed)).and_then(|newest| {
         // Older sidecars expect a server to be promoted by its own sidecar, or by that of the manager's master.
@@ -395,7 +402,7 @@ impl View {
     #[must_use]
     pub fn is_involved(&self) -> bool {
         self.transaction.topology.is_master(&self.node)
-            || self.own().is_some_and(|it| it.is_master || it.is_parked)
+            || self.own().is_some_and(|server| server.is_master || server.is_parked)
     }
 
     #[must_use]
@@ -477,7 +484,8 @@ impl View {
 
     /// Returns whether this node's server replicates from a ring: a path with more steps than servers passes one twice.
     fn leads_to_ring(&self) -> bool {
-        let source = |node: &&PeerName| self.server(node).filter(|it| !it.is_master)?.follows.as_ref();
+        let source =
+            |node: &&PeerName| self.server(node).filter(|server| !server.is_master)?.follows.as_ref();
         std::iter::successors(Some(&self.node), source).nth(self.servers.len() + 1).is_some()
     }
 }

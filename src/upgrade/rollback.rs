@@ -30,7 +30,8 @@ impl Transaction {
         self.pending.retain(|pending| pending.action.step == Step::MoveMaster);
         for (name, node) in &mut self.nodes {
             node.blocked = None;
-            let began_old = self.observed.as_ref().is_none_or(|it| it.original(name) == Generation::Old);
+            let began_old =
+                self.observed.as_ref().is_none_or(|observed| observed.original(name) == Generation::Old);
             if began_old && node.progress.is_some_and(|progress| progress.to == Generation::New) {
                 node.progress = node.touched.then_some(NodeProgress::new(Generation::Old));
             }

@@ -166,8 +166,9 @@ impl Transaction {
         };
         let shard = index.shard_of(node, &self.topology);
         let is_done = |name: &PeerName| self.generation(name) == progress.to;
-        let returns =
-            |name: &PeerName| is_done(name) && self.options().is_some_and(|it| it.return_to.contains(name));
+        let returns = |name: &PeerName| {
+            is_done(name) && self.options().is_some_and(|options| options.return_to.contains(name))
+        };
         let original = self.topology.elect(shard, |name| is_free(name) && returns(name), |_| false);
         original.or_else(|| self.topology.elect(shard, is_free, is_done))
     }

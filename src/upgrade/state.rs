@@ -230,7 +230,9 @@ impl StateMachine for State {
         }
         match entry {
             Entry::Register(node) => {
-                if let Some(running) = self.transaction.as_mut().filter(|it| !it.phase.is_over()) {
+                if let Some(running) =
+                    self.transaction.as_mut().filter(|transaction| !transaction.phase.is_over())
+                {
                     running.on_register(&node, self.nodes.get(&node.node));
                 }
                 self.nodes.insert(node.node.clone(), node);
@@ -489,7 +491,8 @@ impl State {
                 start_or_forget(silent)
             ));
         }
-        let (text, time_of_day) = (format!("{who}: {}", command.label()), self.time_of_day(at));
+        let text = format!("{who}: {}", command.label());
+        let time_of_day = self.time_of_day(at);
         let response = self.change(at, |transaction| match transaction.command(command, at) {
             Ok(_) => EntryResponse::Done,
             Err(why) => EntryResponse::Rejected(why.to_string()),
@@ -617,7 +620,8 @@ impl State {
         else {
             return no_transaction();
         };
-        let (phase, paused) = (transaction.phase.label(), transaction.paused.clone());
+        let phase = transaction.phase.label();
+        let paused = transaction.paused.clone();
         let response = change(transaction);
         let at = transaction.time_of_day(at);
         let news = transaction.observed.as_mut().map(|observed| std::mem::take(&mut observed.news));

@@ -66,7 +66,7 @@ pub fn plan(transaction: &Transaction, state: &State) -> PlanStatus {
         absences_ms: transaction
             .options()
             .iter()
-            .flat_map(|it| &it.absences_ms)
+            .flat_map(|options| &options.absences_ms)
             .map(|(node, ms)| (node.to_string(), *ms))
             .collect(),
         no_return_after: transaction.one_way_master().map(ToString::to_string),
@@ -97,7 +97,8 @@ fn planned_shards(topology: &Topology, state: &State) -> Vec<PlannedShard> {
     let away: Option<Duration> = steps.map(|step| durations.average(*step)).sum();
     let shards = topology.shards();
     let planned = |(shard, master): (Option<u32>, Option<&PeerName>)| {
-        let (shard, master) = (shard?, master?);
+        let shard = shard?;
+        let master = master?;
         let replicas = shards.get(&Some(shard))?.iter().filter(|name| *name != master);
         let replicas: Vec<_> = replicas.map(ToString::to_string).collect();
         let lacks_spare = replicas.len() == 1;

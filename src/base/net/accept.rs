@@ -95,7 +95,8 @@ impl Places {
             is_needed.cancel();
         }
         let permit = Arc::clone(&self.permits).acquire_owned().await.ok()?;
-        let (silence, is_needed) = ((false, self.silences.fetch_add(1, Relaxed)), CancellationToken::new());
+        let silence = (false, self.silences.fetch_add(1, Relaxed));
+        let is_needed = CancellationToken::new();
         self.silent().insert(silence, is_needed.clone());
         Some(Place { places: self.clone(), silence: Mutex::new(silence), is_needed, _permit: permit })
     }

@@ -59,7 +59,8 @@ pub struct PooledPipe<'a> {
 impl PipePool {
     #[must_use]
     pub const fn new(pipes_max: usize) -> Self {
-        let (pipes_max, refused) = (AtomicUsize::new(pipes_max), AtomicU64::new(0));
+        let pipes_max = AtomicUsize::new(pipes_max);
+        let refused = AtomicU64::new(0);
         Self { pipes_max, refused, pipes: Mutex::new(PoolState { idle: Vec::new(), in_use: 0 }) }
     }
 

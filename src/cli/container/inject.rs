@@ -63,7 +63,7 @@ pub fn run(args: &InjectArgs) -> Result<(), Failure> {
     let read = if file == Path::new("-") {
         io::stdin().read_to_end(&mut bytes)
     } else {
-        std::fs::File::open(file).and_then(|mut it| it.read_to_end(&mut bytes))
+        std::fs::File::open(file).and_then(|mut opened| opened.read_to_end(&mut bytes))
     };
     read.map_err(Error::cannot("read", file))?;
     let text = String::from_utf8(bytes).ok().filter(|text| !text.contains('\0'));

@@ -141,7 +141,7 @@ pub async fn ready(
                 status
                     .refusals
                     .iter()
-                    .max_by_key(|it| it.at_unix_s)
+                    .max_by_key(|refusal| refusal.at_unix_s)
                     .map(|it| format!("; last refusal: {}", it.detail)),
             ),
             Err(_) => *reason += &format!("; the sidecar of {} does not answer", config.node.id),
@@ -175,7 +175,8 @@ pub async fn hand_over(
         .map(Arc::new);
     let append =
         move |text: &str| drop(log.as_deref().map(|mut log| writeln!(log, "segue hand-over: {text}")));
-    let (shown, logged) = (progress::on_stderr(), append.clone());
+    let shown = progress::on_stderr();
+    let logged = append.clone();
     let progress: Progress = Arc::new(move |event| {
         if let Event::Step(text) | Event::Warning(text) = &event {
             logged(text);

@@ -96,10 +96,12 @@ impl PodArgs {
             .mode(0o700)
             .create(dir)
             .map_err(Error::cannot("create", dir))?;
-        let (access, progress) = (self.access(environment)?, progress::on_stderr());
+        let access = self.access(environment)?;
+        let progress = progress::on_stderr();
         access.warnings.iter().for_each(|warning| progress(Event::Warning(warning.clone())));
 
-        let (store, port) = (access.address.to_string(), access.address.port());
+        let store = access.address.to_string();
+        let port = access.address.port();
         let id: String =
             environment("SEGUE_POD").map_or("local".into(), |pod| pod.chars().take(63).collect());
         let mut node = toml! { id = id protocol = PROTOCOL store = store };

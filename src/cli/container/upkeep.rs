@@ -72,7 +72,8 @@ async fn hold_lock(dir: Option<String>) {
 
 /// Uses whichever of the container's logins works. While none does, links pass unchanged, as they would without Segue.
 async fn keep_login(live: &LiveConfig, args: &PodArgs, environment: fn(&str) -> Option<String>) {
-    let (mut applied, mut warn_at) = (None, Some(Instant::now() + super::SERVER_WAIT));
+    let mut applied = None;
+    let mut warn_at = Some(Instant::now() + super::SERVER_WAIT);
     while let Ok(own) = live.directory.own_options().await {
         let Ok(access) = args.access(&environment) else {
             tokio::time::sleep(LOGIN_PERIOD).await;

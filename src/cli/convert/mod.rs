@@ -70,7 +70,8 @@ fn text_report(args: &ConvertArgs, report: &Report) -> String {
     let Report {
         copied, read_bytes, written_bytes, losses, cut_off, ignored_bytes, highest_database, ..
     } = report;
-    let (read, written) = (BinaryBytes(*read_bytes), BinaryBytes(*written_bytes));
+    let read = BinaryBytes(*read_bytes);
+    let written = BinaryBytes(*written_bytes);
     let out = args.output.display();
     let mut text = format!("{out}: {written} for {}, from {read}\n{losses}", args.to);
     if *copied {

@@ -90,8 +90,8 @@ pub fn read(file: &Path, sender: Side, port: Option<u16>, sink: Sink<'_>) -> Res
     let connection = Connection { number: 0, ends: None, has_start: true };
     loop {
         let bytes = input.fill_buf().map_err(unreadable)?;
-        let (length, event) =
-            (bytes.len(), if bytes.is_empty() { Event::Closed } else { Event::Sent(sender, bytes) });
+        let length = bytes.len();
+        let event = if bytes.is_empty() { Event::Closed } else { Event::Sent(sender, bytes) };
         if sink(&connection, event).is_break() || length == 0 {
             drop(input);
             return Ok(is_cut);
@@ -209,8 +209,8 @@ impl Streams<'_> {
             }
             LaxNetSlice::Arp(_) => return ControlFlow::Continue(()),
         };
-        let (from, to) =
-            (SocketAddr::new(from, tcp.source_port()), SocketAddr::new(to, tcp.destination_port()));
+        let from = SocketAddr::new(from, tcp.source_port());
+        let to = SocketAddr::new(to, tcp.destination_port());
         match self.port.is_none_or(|port| [from.port(), to.port()].contains(&port)) {
             true => self.segment(from, to, &tcp),
             false => ControlFlow::Continue(()),
@@ -218,7 +218,8 @@ impl Streams<'_> {
     }
 
     fn segment(&mut self, from: SocketAddr, to: SocketAddr, tcp: &TcpSlice<'_>) -> ControlFlow<()> {
-        let (key, dials) = ([from.min(to), from.max(to)], tcp.syn() && !tcp.ack());
+        let key = [from.min(to), from.max(to)];
+        let dials = tcp.syn() && !tcp.ack();
         let sequence = tcp.sequence_number().wrapping_add(tcp.syn().into());
         // The same ports may serve another connection later.
         if dials
@@ -243,7 +244,8 @@ impl Streams<'_> {
         if stream.is_closed || tcp.payload().is_empty() && !tcp.syn() && !tcp.fin() {
             return ControlFlow::Continue(());
         }
-        let (connection, sent) = (&stream.connection, &mut stream.sent[usize::from(!is_dialer)]);
+        let connection = &stream.connection;
+        let sent = &mut stream.sent[usize::from(!is_dialer)];
         sent.has_finished |= tcp.fin();
         sent.take(sequence, tcp.payload(), &mut self.early_bytes, |bytes| {
             (self.sink)(connection, Event::Sent(side, bytes))

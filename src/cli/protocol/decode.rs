@@ -41,7 +41,8 @@ pub(super) fn run(args: &DecodeArgs) -> Result<(), Failure> {
     if printed?.is_break() {
         return Ok(());
     }
-    let (mut output, file) = (decoding.output, args.capture.display());
+    let mut output = decoding.output;
+    let file = args.capture.display();
     if read == Ok(true) {
         output.note(None, None, &format!("{file} is truncated; the capture may still be running"));
     }
@@ -140,12 +141,14 @@ impl Link<'_> {
 
     /// Decodes the held segments, from the first message boundary of each end on. Returns the memory that they took.
     fn release(&mut self, output: &mut Output) -> usize {
-        let (held, mut skipping) = (std::mem::take(&mut self.held), [0; 2]);
+        let held = std::mem::take(&mut self.held);
+        let mut skipping = [0; 2];
         for (from, (skipped, skipping)) in
             Side::BOTH.into_iter().zip(self.skipped.iter_mut().zip(&mut skipping))
         {
             let Some(before) = *skipped else { continue };
-            let (mut bytes, mut ends) = (Vec::new(), Vec::new());
+            let mut bytes = Vec::new();
+            let mut ends = Vec::new();
             for (_, segment) in held.iter().filter(|(side, _)| *side == from) {
                 bytes.extend_from_slice(segment);
                 ends.push(bytes.len());
@@ -238,7 +241,8 @@ fn line(message: &Decoded) -> String {
 
 fn line_json(connection: &str, message: &Decoded) -> String {
     let Decoded { from, position, bytes, name, part, value, release, remarks, .. } = message;
-    let (mut wrong_checksums, mut undescribed) = (Vec::new(), Vec::new());
+    let mut wrong_checksums = Vec::new();
+    let mut undescribed = Vec::new();
     for remark in remarks {
         match remark {
             Remark::WrongChecksum { field, sent, computed } => {

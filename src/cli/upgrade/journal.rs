@@ -278,7 +278,8 @@ pub(super) mod tests {
     use super::*;
 
     pub fn of_step(at_ms: u64, node: &str, text: &str) -> JournalLine {
-        let (node, action) = (Some(node.to_owned()), Some("1.1.1".to_owned()));
+        let node = Some(node.to_owned());
+        let action = Some("1.1.1".to_owned());
         JournalLine { at_ms, transaction: 1, node, action, text: text.to_owned() }
     }
 

@@ -99,7 +99,7 @@ pub(in crate::cli) fn lone_masters(nodes: &[UpgradeNode]) -> impl Iterator<Item 
 pub(super) fn missing_successors(status: &UpgradeStatus) -> Vec<Cause> {
     let is_moving = |node: &&UpgradeNode| {
         let next =
-            node.part.as_ref().and_then(|part| part.steps.iter().find(|it| it.state != StepState::Done));
+            node.part.as_ref().and_then(|part| part.steps.iter().find(|step| step.state != StepState::Done));
         next.is_some_and(|next| next.step == Step::MoveMaster.label())
     };
     let cause = |node: &UpgradeNode| {
@@ -168,7 +168,8 @@ fn explain(node: &str, NodeProblem { reason, peer, detail }: &NodeProblem) -> (S
         return (escape_control(detail), remedy.to_owned());
     }
     let remedy = advice::for_refused_link(reason, detail).unwrap_or("see segue status there");
-    let (reason, detail) = (escape_control(reason), escape_control(detail));
+    let reason = escape_control(reason);
+    let detail = escape_control(detail);
     (format!("The sidecar of {node} refuses links of {peer} ({reason}): {detail}"), remedy.to_owned())
 }
 
@@ -181,7 +182,8 @@ pub(super) fn loop_of_stores(nodes: &[UpgradeNode]) -> Option<(String, String)> 
     let follows: BTreeMap<_, _> =
         nodes.iter().filter_map(|node| Some((&node.id, node.follows.as_ref()?))).collect();
     let way = |from| std::iter::successors(Some(from), |id: &&String| follows.get(id).copied());
-    let (mut visited, mut in_circle) = (BTreeSet::new(), BTreeSet::new());
+    let mut visited = BTreeSet::new();
+    let mut in_circle = BTreeSet::new();
     for node in nodes {
         let new: Vec<_> = way(&node.id).take_while(|id| visited.insert(*id)).collect();
         // A way that runs into itself is a circle from there on.
@@ -254,7 +256,7 @@ mod tests {
         let moving =
             status.nodes.iter().find_map(|node| node.part.clone().filter(|part| part.heading.is_some()));
         let mut moving = moving.unwrap();
-        moving.steps.retain(|it| it.step == Step::MoveMaster.label());
+        moving.steps.retain(|step| step.step == Step::MoveMaster.label());
         moving.steps[0].state = StepState::Ahead;
         status.nodes[0].part = Some(moving);
         assert!(missing_successors(&status).is_empty());

@@ -45,8 +45,9 @@ pub(super) fn records(status: &UpgradeStatus) -> String {
     let now = status.at_ms;
     let mut text = String::new();
     if let Some(change) = status.translations.first() {
-        let (mode, loss, who) =
-            (escape_control(&change.mode), escape_control(&change.loss), escape_control(&change.who));
+        let mode = escape_control(&change.mode);
+        let loss = escape_control(&change.loss);
+        let who = escape_control(&change.who);
         let ago = seconds((now / 1000).saturating_sub(change.at_unix_s));
         let time = match change.for_s {
             Some(time_s) if change.over => format!(", for {}, now expired", seconds(time_s)),
@@ -96,7 +97,9 @@ pub(in crate::cli) fn headline(status: &UpgradeStatus) -> String {
         return "no upgrade was started yet; list the steps of one with segue upgrade plan --to RELEASE"
             .to_owned();
     };
-    let (id, from, to) = (transaction.id, escape_control(&transaction.from), escape_control(&transaction.to));
+    let id = transaction.id;
+    let from = escape_control(&transaction.from);
+    let to = escape_control(&transaction.to);
     let mut text = format!("upgrade {id}, {from} to {to}: {}", escape_control(&transaction.phase));
     if let Some(reason) = &transaction.reason {
         text += &format!(" ({})", escape_control(reason));
@@ -293,7 +296,8 @@ fn next(transaction: &TransactionStatus) -> Option<String> {
 /// Describes the operator's choice once all nodes are upgraded.
 fn decision(status: &UpgradeStatus) -> Option<(String, String)> {
     let transaction = status.transaction.as_ref().filter(|transaction| transaction.phase == "upgraded")?;
-    let (from, to) = (escape_control(&transaction.from), escape_control(&transaction.to));
+    let from = escape_control(&transaction.from);
+    let to = escape_control(&transaction.to);
     let state = if let Some(running) = other_releases(status, &transaction.to) {
         format!("the nodes were upgraded, but now {running}")
     } else if transaction.rollback_only > 0 {
@@ -322,7 +326,8 @@ fn blocked_nodes(status: &UpgradeStatus, transaction: &TransactionStatus) -> Vec
     for node in &status.nodes {
         let Some(progress) = &node.part else { continue };
         let Some(blocked) = &progress.blocked else { continue };
-        let (id, reason) = (escape_control(&node.id), escape_control(blocked));
+        let id = escape_control(&node.id);
+        let reason = escape_control(blocked);
         let code = causes::of_node(transaction, &node.id, blocked).unwrap_or(Code::StepFailed).label();
         let down = if node.reachable { "" } else { ", and its server is down" };
         if progress.heading.as_deref() == Some("old") {
@@ -369,7 +374,8 @@ pub(super) fn progress(transaction: &TransactionStatus) -> Option<String> {
     if transaction.over {
         return None;
     }
-    let (done, all) = (transaction.steps_done, transaction.steps_done + transaction.steps_ahead);
+    let done = transaction.steps_done;
+    let all = transaction.steps_done + transaction.steps_ahead;
     let about = if transaction.left_is_at_least { "at least" } else { "about" };
     let left = transaction.left_ms.map(|left| left.div_ceil(1000)).filter(|left| *left > 0);
     let left = left.map(|left| format!(", {about} {} left", seconds(left))).unwrap_or_default();
@@ -383,7 +389,8 @@ fn is_slow(step: &PendingStatus, status: &UpgradeStatus) -> bool {
 /// Describes a step that is under way. The reason of a short wait would look like an error, so it is optional.
 fn pending(pending: &PendingStatus, status: &UpgradeStatus, shows_wait: bool) -> String {
     let PendingStatus { node, step, attempt, claimed, waits_for, asked_at_ms, deadline_ms, .. } = pending;
-    let (elapsed, left) = (since(*asked_at_ms, status.at_ms), since(status.at_ms, *deadline_ms));
+    let elapsed = since(*asked_at_ms, status.at_ms);
+    let left = since(status.at_ms, *deadline_ms);
     let mut text = format!("{node}: {step}, {elapsed} so far, times out in {left}");
     if *attempt > 1 {
         text += &format!("; attempt {attempt}");
@@ -402,7 +409,8 @@ fn pending(pending: &PendingStatus, status: &UpgradeStatus, shows_wait: bool) ->
 /// Describes the result of an upgrade that is over.
 pub(super) fn end(status: &UpgradeStatus) -> Option<String> {
     let transaction = status.transaction.as_ref()?;
-    let (from, to) = (escape_control(&transaction.from), escape_control(&transaction.to));
+    let from = escape_control(&transaction.from);
+    let to = escape_control(&transaction.to);
     // The journal notes each change of the phase in a line that ends with its label.
     let is_end = |line: &&JournalLine| {
         line.transaction == transaction.id && line.node.is_none() && line.text.ends_with(&transaction.phase)
@@ -437,8 +445,9 @@ pub(super) fn end(status: &UpgradeStatus) -> Option<String> {
 
 /// Describes what the servers run, such as `redis-7.0 runs on n1, and redis-8.0 on n2`. Returns `None` if that is the expected release.
 fn other_releases(status: &UpgradeStatus, expected: &str) -> Option<String> {
-    let short =
-        |name: &str| name.parse::<Release>().map_or_else(|_| name.to_owned(), |it| it.short().to_string());
+    let short = |name: &str| {
+        name.parse::<Release>().map_or_else(|_| name.to_owned(), |release| release.short().to_string())
+    };
     let mut nodes: BTreeMap<String, Vec<&String>> = BTreeMap::new();
     for node in &status.nodes {
         if let Some(release) = &node.release {
@@ -634,7 +643,8 @@ pub(super) fn rehearsal(status: &UpgradeStatus) -> String {
     let Some((node, last)) = own.chain(reported).max_by_key(|(_, found)| found.at_ms) else {
         return String::new();
     };
-    let (ago, release) = (since(last.at_ms, status.at_ms), escape_control(&last.release));
+    let ago = since(last.at_ms, status.at_ms);
+    let release = escape_control(&last.release);
     format!(
         "last rehearsal on {}, {ago} ago, to {release}: {}\n",
         escape_control(node),

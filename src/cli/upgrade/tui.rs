@@ -229,7 +229,8 @@ fn bar(node: &UpgradeNode) -> String {
 
 #[allow(clippy::cast_precision_loss, reason = "the gauge needs no more precision")]
 fn gauge(transaction: &TransactionStatus, is_paused: bool, paint: Paint) -> Gauge<'static> {
-    let (done, all) = (transaction.steps_done, transaction.steps_done + transaction.steps_ahead);
+    let done = transaction.steps_done;
+    let all = transaction.steps_done + transaction.steps_ahead;
     let ratio = if all == 0 { 1.0 } else { done as f64 / all as f64 };
     Gauge::default()
         .ratio(ratio.clamp(0.0, 1.0))

@@ -136,7 +136,8 @@ impl View {
         if !self.is_brief(nodes) {
             return plan::by_node(plan);
         }
-        let (from, to) = (escape_control(&plan.from), escape_control(&plan.to));
+        let from = escape_control(&plan.from);
+        let to = escape_control(&plan.to);
         let largest = plan.batches.iter().map(Vec::len).max().unwrap_or_default();
         let mut text = format!(
             "upgrade from {from} to {to}\n{nodes} nodes in {} batches of up to {largest}, {} steps\norder: {}\n",

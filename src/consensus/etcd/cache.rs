@@ -367,7 +367,9 @@ impl KeyCache {
             }
             return false;
         };
-        let (lease, mod_revision, now) = (kv.lease.0, kv.mod_revision.0, Instant::now());
+        let lease = kv.lease.0;
+        let mod_revision = kv.mod_revision.0;
+        let now = Instant::now();
         let was_unreachable = cached.nodes.get(name).is_none_or(|node| node.lease == 0);
         match cached.nodes.get_mut(name) {
             Some(node) if node.mod_revision >= mod_revision => (node.lease, node.confirmed) = (lease, now),

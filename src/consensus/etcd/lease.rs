@@ -66,7 +66,8 @@ impl LeaseKeeper {
         gateway: Arc<Gateway>,
         own_report: watch::Receiver<Bytes>,
     ) -> Self {
-        let (channel, lease_time) = (gateway.channel(), gateway.settings().lease);
+        let channel = gateway.channel();
+        let lease_time = gateway.settings().lease;
         let last_lease = atomic_file::read_json_or_log(
             &folder.join(LEASE_FILE),
             "the last lease in etcd is unknown: after a crash, this sidecar takes part once that lease has ended",
@@ -253,7 +254,8 @@ impl LeaseKeeper {
 pub(super) async fn revoke(cache: &KeyCache, gateway: &Arc<Gateway>) {
     let Some(lease) = cache.lease() else { return };
     cache.set_lease(None);
-    let (mut channel, request) = (gateway.channel(), LeaseIdRequest { id: Int64Text(lease.id) });
+    let mut channel = gateway.channel();
+    let request = LeaseIdRequest { id: Int64Text(lease.id) };
     match timeout(REVOKE_TIME_MAX, channel.call::<LeaseRevokeResponse>("/v3/lease/revoke", &request)).await {
         Ok(Ok(_)) => {}
         Ok(Err(error)) => tracing::debug!("cannot revoke the lease; it will expire: {error}"),

@@ -74,7 +74,8 @@ impl<M: StateMachine> LogKeeper<M> {
 
     /// Appends each proposal exactly once, in the order etcd received them, to the log that was started at revision `begun`.
     async fn append(&self, begun: i64) -> Result<Infallible, WatchError> {
-        let (mut channel, keys) = (self.0.gateway.channel(), self.0.cache.keys());
+        let mut channel = self.0.gateway.channel();
+        let keys = self.0.cache.keys();
         let all = channel.range(&keys.proposals()).await?;
         let last = all.kvs.iter().find(|kv| keys.key(&kv.key) == Some(Key::Position));
         let mut position = last.map_or(Ok(0), |kv| read::<i64>(kv, &kv.value.0))?.max(begun);
@@ -83,7 +84,9 @@ impl<M: StateMachine> LogKeeper<M> {
         let mut watch = self.0.watch(channel, &request).await?;
         let mut waiting = all.kvs;
         waiting.sort_by_key(|kv| kv.mod_revision.0);
-        let (mut waiting, mut batch, mut due) = (waiting.into_iter(), Vec::new(), Instant::now());
+        let mut waiting = waiting.into_iter();
+        let mut batch = Vec::new();
+        let mut due = Instant::now();
         loop {
             if batch.len() < BATCH_BYTES_FULL {
                 if let Some(kv) = waiting.next() {

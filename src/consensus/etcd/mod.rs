@@ -145,7 +145,8 @@ async fn supervise<M: StateMachine>(
     let queue = Arc::new(tokio::sync::Mutex::new(queue));
     loop {
         let restored = gateway.history.restored.notified();
-        let (expiring, mut tasks) = (cache.clone(), JoinSet::new());
+        let expiring = cache.clone();
+        let mut tasks = JoinSet::new();
         tasks.spawn(async move { expiring.expire_leadership().await });
         tasks.spawn(watcher.clone().run());
         tasks.spawn(LogKeeper(watcher.clone()).run());

@@ -114,7 +114,8 @@ impl<M: StateMachine> Proposer<M> {
         entry: &M::Entry,
         base: &VersionedState<M>,
     ) -> Result<Option<M::Response>, ProposeError> {
-        let (keys, is_large) = (self.cache.keys(), self.cache.is_large());
+        let keys = self.cache.keys();
+        let is_large = self.cache.is_large();
         let mut state = M::clone(&base.state);
         let response = state.apply(entry.clone());
         let mut stored = Bytes::from(encode(&state)?);

@@ -73,7 +73,8 @@ impl<M> VersionedState<M> {
 
 impl<M: StateMachine> Replica<M> {
     pub fn new(own: PeerName, keys: Keys) -> Self {
-        let (state, response) = (watch::Sender::default(), watch::Sender::new(None));
+        let state = watch::Sender::default();
+        let response = watch::Sender::new(None);
         Self { own, keys, known: Mutex::default(), state, response }
     }
 
@@ -236,7 +237,8 @@ impl<M: StateMachine> Replica<M> {
 /// Parses JSON from etcd. `kv` identifies the key and revision in the error message.
 pub(super) fn read<T: DeserializeOwned>(kv: &KeyValue, json: &[u8]) -> Result<T, Unreadable> {
     serde_json::from_slice(json).map_err(|error| {
-        let (key, revision) = (String::from_utf8_lossy(&kv.key.0), kv.mod_revision.0);
+        let key = String::from_utf8_lossy(&kv.key.0);
+        let revision = kv.mod_revision.0;
         Unreadable(unreadable(
             format_args!("the agreed state in etcd at {key} (revision {revision})"),
             &error,

@@ -120,7 +120,8 @@ impl<M: StateMachine> Watcher<M> {
     /// Watches the agreed state until it has to be reloaded. If `resumes` is set and the state is stored as a log, continues from
     /// the last applied batch.
     async fn follow_state(&self, resumes: bool) -> Result<(), WatchError> {
-        let (mut channel, keys) = (self.gateway.channel(), self.cache.keys());
+        let mut channel = self.gateway.channel();
+        let keys = self.cache.keys();
         // A restored log lacks the last applied batch, even if its revision has caught up.
         let last_batch = RangeRequest::one(&keys.batch(self.replica.base().position));
         let last_batch = CountRequest { range: last_batch, count_only: true };
@@ -164,7 +165,8 @@ impl<M: StateMachine> Watcher<M> {
     }
 
     async fn follow_leader(&self) -> Result<Infallible, WatchError> {
-        let (mut channel, range) = (self.gateway.channel(), RangeRequest::one(&self.cache.keys().leader()));
+        let mut channel = self.gateway.channel();
+        let range = RangeRequest::one(&self.cache.keys().leader());
         let mut found = channel.range(&range).await?;
         self.cache.refresh_leader(found.header.revision.0, found.kvs.pop());
         self.cache.set_watched(Watched::Leader, true);
@@ -198,7 +200,8 @@ impl<M: StateMachine> Watcher<M> {
     }
 
     async fn follow_nodes(&self) -> Result<Infallible, WatchError> {
-        let (mut channel, range) = (self.gateway.channel(), self.cache.keys().nodes());
+        let mut channel = self.gateway.channel();
+        let range = self.cache.keys().nodes();
         let all = channel.range(&range).await?;
         self.cache.follow_nodes(all.kvs);
         let mut watch = self.watch(channel, &WatchRequest::after(range, all.header.revision.0)).await?;

@@ -85,7 +85,8 @@ impl Client {
         metrics: Metrics,
     ) -> Self {
         let members = members.map(|(id, address)| (id, Member { address, idle: Mutex::default() })).collect();
-        let (connections, stop) = (TaskTracker::new(), CancellationToken::new());
+        let connections = TaskTracker::new();
+        let stop = CancellationToken::new();
         Self { node, mesh: Arc::default(), members, tls, verify_name, metrics, connections, stop }
     }
 

@@ -56,7 +56,8 @@ pub async fn run(member: Arc<Member>, other: Id) {
     let mut sent_at: Option<Instant> = None;
     loop {
         let is_tick = {
-            let (tick, changed) = (pin!(ticks.tick()), pin!(own_report.changed()));
+            let tick = pin!(ticks.tick());
+            let changed = pin!(own_report.changed());
             tokio::select! {
                 _ = tick => true,
                 changed = changed => changed.is_err(),

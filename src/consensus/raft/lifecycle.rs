@@ -69,7 +69,8 @@ impl Member {
         let storage = LogStorage::open(&folder, node).await?;
         let lacks_entries = AtomicBool::new(storage.lacks_entries().await?);
         let applied = AppliedState::<M>::load(storage.clone()).await?;
-        let (state, position) = (applied.state(), applied.position());
+        let state = applied.state();
+        let position = applied.position();
         let network = Network { client: client.clone(), backoff: timing.heartbeat };
         let raft = Raft::new(node, Arc::new(config(&timing)?), network, storage.clone(), applied).await;
         let raft =

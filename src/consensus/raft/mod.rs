@@ -67,7 +67,8 @@ impl RaftOptions {
     /// Builds the options from a config, or returns `None` if the config has no mesh.
     #[must_use]
     pub fn of(config: &Config, listener: TcpListener, metrics: Metrics) -> Option<Self> {
-        let (node, folder) = (config.node.id.clone(), config.state.dir.join(FOLDER));
+        let node = config.node.id.clone();
+        let folder = config.state.dir.join(FOLDER);
         Some(Self { node, mesh: config.mesh.clone()?, listener, folder, metrics })
     }
 }

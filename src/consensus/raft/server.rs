@@ -58,7 +58,8 @@ pub async fn serve(listener: TcpListener, member: Arc<Member>, stop: Cancellatio
     let places = Places::new(CONNECTIONS_MAX);
     let connections = TaskTracker::new();
     while let Some((stream, place)) = places.accept(&listener, &stop, "a mesh").await {
-        let (member, stop) = (member.clone(), stop.clone());
+        let member = member.clone();
+        let stop = stop.clone();
         connections.spawn(async move {
             tokio::select! {
                 () = serve_connection(stream, &member, &place) => {}
@@ -231,7 +232,8 @@ fn identify_caller(
 /// effect here. A sidecar that hasn't joined a mesh yet accepts only the mesh that it finds at its own configured peer addresses.
 async fn check_same_mesh(request: &Request<Incoming>, caller: Id, member: &Member) -> Result<(), RpcError> {
     let theirs = request.headers().get(MESH_HEADER).and_then(|mesh| mesh.to_str().ok()?.parse().ok());
-    let (own, theirs) = (member.client.mesh().load(Relaxed), theirs.unwrap_or(0_u64));
+    let own = member.client.mesh().load(Relaxed);
+    let theirs = theirs.unwrap_or(0_u64);
     let why = match (own, theirs) {
         _ if own == theirs => return Ok(()),
         (0, _) if member.is_in_mesh(caller, theirs).await => return Ok(()),

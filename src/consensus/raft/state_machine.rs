@@ -44,7 +44,8 @@ impl<M: StateMachine> AppliedState<M> {
             }
             None => Default::default(),
         };
-        let (state, position) = (watch::Sender::new(Arc::new(state)), watch::Sender::new(last));
+        let state = watch::Sender::new(Arc::new(state));
+        let position = watch::Sender::new(last);
         Ok(Self { storage, state, position, membership })
     }
 

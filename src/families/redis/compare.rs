@@ -83,7 +83,8 @@ pub async fn compare_unless(
     keys: usize,
     is_expected: Option<IsExpected<'_>>,
 ) -> Result<Comparison, DriverError> {
-    let (mut own_connection, mut master_connection) = (connect(own).await?, connect(master).await?);
+    let mut own_connection = connect(own).await?;
+    let mut master_connection = connect(master).await?;
     for (store, connection) in [(own, &mut own_connection), (master, &mut master_connection)] {
         let info = connection.info().await.map_err(not_yet(store))?;
         // A replica of a cluster sends clients to its master, unless they ask for this.
@@ -102,7 +103,8 @@ pub async fn compare_unless(
         for keys in differing.chunks(READ_MAX) {
             let before = read(&mut master_connection, keys).await.map_err(not_yet(master))?;
             let own_values = read(&mut own_connection, keys).await.map_err(not_yet(own))?;
-            let (mut unequal, mut values) = (Vec::new(), Vec::new());
+            let mut unequal = Vec::new();
+            let mut values = Vec::new();
             for (key, (own, before)) in keys.iter().zip(own_values.into_iter().zip(before)) {
                 if !own.equals(&before) {
                     unequal.push(key.clone());
@@ -174,7 +176,8 @@ async fn sample(store: &mut Connection, keys: usize) -> Result<BTreeSet<(u64, Ve
 
 /// Returns the keys of a database that had at most [`KEYS_MAX`] of them, or `None` if the server does not let the user list them.
 async fn list(store: &mut Connection, db: u64) -> Result<Option<Vec<Vec<u8>>>, StoreError> {
-    let (mut names, mut cursor) = (Vec::new(), 0_u64);
+    let mut names = Vec::new();
+    let mut cursor = 0_u64;
     loop {
         let mut next = redis::pipe();
         next.cmd("SELECT").arg(db).ignore().cmd("SCAN").arg(cursor).arg("COUNT").arg(LISTED_MAX);
@@ -199,7 +202,8 @@ pub(crate) const fn is_measurable(kind: &str, ttl_ms: i64) -> bool {
 
 /// Reads keys, and returns a value for each of them.
 async fn read(store: &mut Connection, keys: &[Key]) -> Result<Vec<StoredValue>, StoreError> {
-    let (mut describe, mut measure) = (redis::pipe(), redis::pipe());
+    let mut describe = redis::pipe();
+    let mut measure = redis::pipe();
     for Key { db, name } in keys {
         describe.cmd("SELECT").arg(db).cmd("TYPE").arg(name).cmd("PTTL").arg(name);
     }
@@ -214,8 +218,10 @@ async fn read(store: &mut Connection, keys: &[Key]) -> Result<Vec<StoredValue>, 
     }
     let sizes: Vec<Option<u64>> =
         if measure.is_empty() { Vec::new() } else { store.ask_all(&measure).await? };
-    let (mut sizes, mut values) = (sizes.into_iter(), Vec::with_capacity(keys.len()));
-    let (mut group, mut group_bytes) = (Vec::new(), 0_u64);
+    let mut sizes = sizes.into_iter();
+    let mut values = Vec::with_capacity(keys.len());
+    let mut group = Vec::new();
+    let mut group_bytes = 0_u64;
     for (key, mut value) in keys.iter().zip(described) {
         value.bytes = is_read(key, &value).then(|| sizes.next()).flatten().flatten();
         let bytes = value.readable_bytes().unwrap_or(0);

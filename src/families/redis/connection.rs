@@ -196,7 +196,8 @@ async fn open_subscription(options: &ConnectOptions) -> Result<(PubSub, AnswerLi
 }
 
 fn rejected(login: &Credentials) -> StoreError {
-    let (user, password) = (login.username.as_deref().unwrap_or("default"), login.password.reveal());
+    let user = login.username.as_deref().unwrap_or("default");
+    let password = login.password.reveal();
     let hint =
         if password.trim() == password { "" } else { ", which begins or ends with a blank or an empty line" };
     StoreError::Login(format!("the server rejects the password of the user {user}{hint}"))
@@ -276,7 +277,8 @@ pub async fn same_address(one: &StoreAddress, other: &StoreAddress) -> bool {
         let found = tokio::net::lookup_host(address.to_string()).await;
         found.map(|found| found.map(|at| at.ip().to_canonical()).collect()).unwrap_or_default()
     };
-    let (one, other) = (resolve(one).await, resolve(other).await);
+    let one = resolve(one).await;
+    let other = resolve(other).await;
     one.iter().any(|ip| other.contains(ip))
 }
 
@@ -328,7 +330,8 @@ pub mod tests {
         let store = tokio::spawn(async move {
             let (mut stream, _) = listener.accept().await.unwrap();
             stream.write_all(b"$500000000\r\n").await.unwrap();
-            let (piece, mut sent_bytes) = (vec![b'x'; 1 << 20], 0);
+            let piece = vec![b'x'; 1 << 20];
+            let mut sent_bytes = 0;
             while sent_bytes < 4 * ANSWER_BYTES_MAX && stream.write_all(&piece).await.is_ok() {
                 sent_bytes += piece.len() as u64;
             }

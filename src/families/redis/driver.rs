@@ -268,8 +268,8 @@ impl Store for RedisDriver {
     }
 
     async fn compare(&self, master: &StoreAddress, keys: usize) -> Result<Vec<String>, DriverError> {
-        let (own, master) =
-            (self.directory.own_options().await?, self.directory.connect_options(master).await);
+        let own = self.directory.own_options().await?;
+        let master = self.directory.connect_options(master).await;
         compare::compare(&own, &master, keys).await
     }
 }

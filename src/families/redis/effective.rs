@@ -188,7 +188,7 @@ pub fn differences(before: &Settings, now: &Settings, ignored: &[String]) -> Set
 }
 
 pub fn is_ignored(name: &str, ignored: &[String]) -> bool {
-    ignored.iter().any(|it| it == name || portable_name(it) == name)
+    ignored.iter().any(|entry| entry == name || portable_name(entry) == name)
 }
 
 pub fn names(settings: &Settings) -> String {

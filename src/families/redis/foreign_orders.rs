@@ -81,7 +81,8 @@ impl ForeignOrders {
             let mut ask = redis::pipe();
             ask.cmd("INFO").arg("replication").cmd("INFO").arg("commandstats");
             let (replication, stats): (String, String) = store.ask_all(&ask).await?;
-            let (replication, stats) = (Info::from(replication), Info::from(stats));
+            let replication = Info::from(replication);
+            let stats = Info::from(stats);
             let is_order = |name: &str| matches!(name, "replicaof" | "slaveof");
             let orders = stats.calls().into_iter().filter(|(name, _)| is_order(name)).map(|(_, calls)| calls);
             let orders: u64 = orders.sum();
@@ -92,7 +93,8 @@ impl ForeignOrders {
                 None
             };
             let follows = replication.follows().filter(|_| !replication.is_master());
-            let (own, switchovers) = (self.own.load(Relaxed), self.switchovers.load(Relaxed));
+            let own = self.own.load(Relaxed);
+            let switchovers = self.switchovers.load(Relaxed);
             self.note(Count { orders, own, switchovers, follows }, from);
             tokio::time::sleep(PERIOD).await;
         }

@@ -213,7 +213,7 @@ impl HandOver<'_> {
             false => master
                 .replicas()
                 .iter()
-                .filter_map(|it| StoreAddress::from_parts(&it.ip, &it.port.to_string()))
+                .filter_map(|replica| StoreAddress::from_parts(&replica.ip, &replica.port.to_string()))
                 .collect(),
         };
         let query = async |address: StoreAddress| {
@@ -247,8 +247,9 @@ async fn read_when_free(options: &ConnectOptions, until: Instant) -> Result<Info
 /// Chooses by priority, as Sentinel does, and then the replica that started last. In a rollout, that one has been replaced already,
 /// so the role moves only once.
 fn successor(replicas: &[(StoreAddress, Info)]) -> Option<StoreAddress> {
-    let eligible =
-        replicas.iter().filter(|(_, info)| info.status().is_some_and(|it| it.link_up && !it.is_reserve));
+    let eligible = replicas
+        .iter()
+        .filter(|(_, info)| info.status().is_some_and(|status| status.link_up && !status.is_reserve));
     let best =
         eligible.min_by_key(|(_, info)| (info.number("slave_priority"), info.number("uptime_in_seconds")));
     best.map(|(address, _)| address.clone())
@@ -326,7 +327,7 @@ mod tests {
             replica(4, "up", 9, 8),
             replica(5, "up", 9, 5),
         ];
-        assert_eq!(successor(&all).map(|it| it.port()), Some(5));
+        assert_eq!(successor(&all).map(|address| address.port()), Some(5));
         assert_eq!(successor(&all[..2]), None);
     }
 }

@@ -91,8 +91,10 @@ async fn store_behind(config: &Config, own: &StoreAddress, address: &StoreAddres
 /// Returns what to do if those who watch the master know it by a sidecar's address.
 fn watched_link(manager: &Manager, store: &StoreAddress) -> String {
     let Manager { description, group, master, .. } = manager;
-    let (who, group) = (escape_control(description), escape_control(group));
-    let (host, port) = (store.host(), store.port());
+    let who = escape_control(description);
+    let group = escape_control(group);
+    let host = store.host();
+    let port = store.port();
     format!(
         "{who} know the master as {master}, which is the address of a sidecar: without Segue, they would send clients there, \
          and could not replace the master. First let every server announce its own address; segue leave tells how. Then note \

@@ -169,7 +169,7 @@ impl Probe for RedisProbe {
             let (host, port) = info
                 .get(&format!("master{number}"))?
                 .split(',')
-                .find_map(|it| it.strip_prefix("address="))?
+                .find_map(|field| field.strip_prefix("address="))?
                 .rsplit_once(':')?;
             StoreAddress::from_parts(host, port)
         };
@@ -305,7 +305,8 @@ async fn ask_protection(options: &ConnectOptions) -> Result<Option<bool>, StoreE
         let settings = connection.ask::<HashMap<String, String>>(&ask).await?;
         Ok::<_, StoreError>(settings.get(name).cloned().unwrap_or_default())
     };
-    let (mode, bind) = (setting("protected-mode").await?, setting("bind").await?);
+    let mode = setting("protected-mode").await?;
+    let bind = setting("bind").await?;
     match &*mode {
         "no" => Ok(Some(false)),
         "yes" => {

@@ -114,8 +114,8 @@ pub async fn survey(options: &ConnectOptions, compares_keys: bool) -> Result<Sur
         commands.extend(READING_COMMANDS);
     }
     let missing = missing_rights(store, &commands).await.map_err(failed)?;
-    let (missing_rights, grant) =
-        (missing.iter().map(ToString::to_string).collect(), remedy(options, &missing));
+    let missing_rights = missing.iter().map(ToString::to_string).collect();
+    let grant = remedy(options, &missing);
     Ok(Survey { missing_rights, grant, sentinels, clock_ahead_ms })
 }
 
@@ -155,7 +155,8 @@ pub fn listed(missing: &[Missing]) -> String {
 
 /// Returns what an operator does about missing rights and commands.
 pub fn remedy(options: &ConnectOptions, missing: &[Missing]) -> String {
-    let (mut rights, mut names) = (Vec::new(), Vec::new());
+    let mut rights = Vec::new();
+    let mut names = Vec::new();
     for missing in missing {
         match missing {
             Missing::Right(right) => rights.push(right.clone()),

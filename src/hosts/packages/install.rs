@@ -54,7 +54,8 @@ impl Packages {
             Manager::Apt => self.install_with_apt()?,
             Manager::Dnf => self.install_with_dnf()?,
         }
-        let (names, version) = (self.names.join(", "), &self.version);
+        let names = self.names.join(", ");
+        let version = &self.version;
         ensure!(self.are_installed()?, "{names} is not at version {version} after its installation");
         Ok(())
     }

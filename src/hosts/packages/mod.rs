@@ -64,10 +64,14 @@ impl Packages {
             };
         let name = name.split(':').next().unwrap_or_default();
         let installed = manager.installed()?;
-        let [_, source, version] =
-            installed.iter().find(|it| it[0] == name).with_context(|| format!("{name} is not installed"))?;
-        let siblings =
-            installed.iter().filter(|it| it[0] != name && it[1] == *source).map(|it| it[0].clone());
+        let [_, source, version] = installed
+            .iter()
+            .find(|package| package[0] == name)
+            .with_context(|| format!("{name} is not installed"))?;
+        let siblings = installed
+            .iter()
+            .filter(|package| package[0] != name && package[1] == *source)
+            .map(|package| package[0].clone());
         Ok(Self {
             manager,
             names: [name.to_owned()].into_iter().chain(siblings).collect(),
@@ -80,8 +84,8 @@ impl Packages {
     /// # Errors
     /// No repository has such a version.
     pub fn available(&self, renamed: impl Fn(&str) -> String, number: &str) -> Result<Self> {
-        let (manager, mut names) =
-            (self.manager, self.names.iter().map(|name| renamed(name)).collect::<Vec<_>>());
+        let manager = self.manager;
+        let mut names = self.names.iter().map(|name| renamed(name)).collect::<Vec<_>>();
         let server = names.first().cloned().unwrap_or_default();
         let newest =
             || anyhow::Ok(manager.versions(&server)?.into_iter().find(|version| has_number(version, number)));
@@ -103,7 +107,8 @@ impl Packages {
         };
         // Another product may split its packages differently.
         names.retain(|name| {
-            self.names.contains(name) || manager.versions(name).is_ok_and(|it| it.contains(&version))
+            self.names.contains(name)
+                || manager.versions(name).is_ok_and(|versions| versions.contains(&version))
         });
         Ok(Self { manager, names, version })
     }
@@ -114,7 +119,10 @@ impl Packages {
     /// The package database can't be read.
     pub fn are_installed(&self) -> Result<bool> {
         let installed = self.manager.installed()?;
-        Ok(self.names.iter().all(|name| installed.iter().any(|it| it[0] == *name && it[2] == self.version)))
+        Ok(self
+            .names
+            .iter()
+            .all(|name| installed.iter().any(|package| package[0] == *name && package[2] == self.version)))
     }
 
     fn directory_name(&self) -> String {
@@ -172,7 +180,9 @@ impl Packages {
             self.manager.unpack_all(&package_files(into), &into.join(ROOT))
         };
         create(&directory, download).with_context(|| {
-            let (names, version, directory) = (self.names.join(", "), &self.version, directory.display());
+            let names = self.names.join(", ");
+            let version = &self.version;
+            let directory = directory.display();
             format!("cannot download {names} {version}; add a repository that has them, or copy their files to {directory}")
         })
     }
@@ -226,7 +236,9 @@ pub fn library_path(root: &Path) -> String {
 
 fn package_files(directory: &Path) -> Vec<PathBuf> {
     let files = fs::read_dir(directory).into_iter().flatten().flatten().map(|entry| entry.path());
-    files.filter(|file| file.extension().is_some_and(|it| it == "deb" || it == "rpm")).collect()
+    files
+        .filter(|file| file.extension().is_some_and(|extension| extension == "deb" || extension == "rpm"))
+        .collect()
 }
 
 /// Replaces a directory with one that `fill` has completed and that is on disk. A failure leaves nothing behind.
@@ -291,7 +303,7 @@ impl Manager {
         ]))?;
         let mut versions: Vec<_> = listed.split_whitespace().map(str::to_owned).collect();
         let numbers = |version: &String| {
-            version.split(|c: char| !c.is_ascii_digit()).filter_map(|it| it.parse().ok()).collect()
+            version.split(|c: char| !c.is_ascii_digit()).filter_map(|number| number.parse().ok()).collect()
         };
         versions.sort_by_cached_key::<std::cmp::Reverse<Vec<u64>>, _>(|version| {
             std::cmp::Reverse(numbers(version))

@@ -53,7 +53,8 @@ pub fn section(config: &Path, program: &str) -> Result<(PathBuf, Vec<u8>, Range<
 
 /// Reads the main file and its includes, which can't include others.
 fn files(config: &Path) -> Vec<(PathBuf, Vec<u8>)> {
-    let (main, here) = (fs::read(config).unwrap_or_default(), config.parent().unwrap_or(config));
+    let main = fs::read(config).unwrap_or_default();
+    let here = config.parent().unwrap_or(config);
     let include = sections(&main).into_iter().find(|(name, _)| name == "include");
     let include = String::from_utf8_lossy(include.and_then(|(_, part)| main.get(part)).unwrap_or_default())
         .into_owned();

@@ -43,7 +43,9 @@ pub async fn check(
         {
             Ok(Readiness { notes, obstacles }) => {
                 notes.iter().for_each(|note| findings.note("roles", node, note, NO_ACTION));
-                obstacles.iter().for_each(|it| findings.failed("roles", node, &it.problem, &it.remedy));
+                obstacles
+                    .iter()
+                    .for_each(|obstacle| findings.failed("roles", node, &obstacle.problem, &obstacle.remedy));
                 if obstacles.is_empty() {
                     findings.ok(
                         "roles",
@@ -113,7 +115,7 @@ async fn shard(config: &Config, driver: &dyn Store) -> (Vec<PeerName>, Option<Pe
     if let Some(cluster) = driver.cluster() {
         let mut shards = cluster.shards(&nodes).await.unwrap_or_default().into_iter();
         if let Some(shard) =
-            shards.find(|it| it.master == config.node.id || it.replicas.contains(&config.node.id))
+            shards.find(|shard| shard.master == config.node.id || shard.replicas.contains(&config.node.id))
         {
             return (shard.replicas, Some(shard.master));
         }

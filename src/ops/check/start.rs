@@ -46,7 +46,8 @@ pub fn check_master(config: &Config, servers: &[Seen], to: Option<&Release>, fin
     };
     let topology = Topology { members: (0..).zip(servers).map(member).collect(), ..Topology::default() };
     let is_upgraded = |node: &PeerName| {
-        let release = servers.iter().find(|server| server.node == *node).and_then(|it| it.release.as_ref());
+        let release =
+            servers.iter().find(|server| server.node == *node).and_then(|server| server.release.as_ref());
         // Without a target, the master of a mixed cluster may be where it should be.
         release.is_some_and(|release| match to {
             Some(to) => release.belongs_to(to),

@@ -194,8 +194,8 @@ impl<'a> Discovery<'a> {
             return Ok(start);
         };
         let is_here = start.has_address_of(master) || master.ips.iter().any(IpAddr::is_loopback);
-        let (destination, likely_port) =
-            (if is_here { first } else { self.route(routes, master) }, master.port);
+        let destination = if is_here { first } else { self.route(routes, master) };
+        let likely_port = master.port;
         // Its upload ends with its shell.
         drop(start);
         self.uploads.clear();

@@ -46,7 +46,9 @@ pub struct Finding {
 
 impl Finding {
     pub(super) fn failure(node: &str, check: &str, text: String) -> Self {
-        let (from, node, check) = (node.to_owned(), node.to_owned(), check.to_owned());
+        let from = node.to_owned();
+        let node = node.to_owned();
+        let check = check.to_owned();
         Self { from, check, node, result: Outcome::Failed, text, remedy: None }
     }
 
@@ -70,7 +72,9 @@ impl Fleet {
     /// Logs in to one host after the other, because each may prompt. Also returns a finding for each host that refuses.
     #[must_use]
     pub fn open(hosts: &[&Host], questions: &dyn Questions) -> (Self, Vec<Finding>) {
-        let (mut shells, mut failures, mut password) = (Vec::new(), Vec::new(), None);
+        let mut shells = Vec::new();
+        let mut failures = Vec::new();
+        let mut password = None;
         for Host { id, ssh, instance, .. } in hosts {
             let shell = Shell::open(ssh, &[], questions.is_interactive());
             match shell.and_then(|mut shell| shell.become_root(&mut password, questions).map(|()| shell)) {
@@ -116,7 +120,7 @@ impl Fleet {
                     {
                         checks.push(Finding::open_admin(id));
                     }
-                    checks.into_iter().map(|it| Finding { from: id.to_owned(), ..it }).collect()
+                    checks.into_iter().map(|finding| Finding { from: id.to_owned(), ..finding }).collect()
                 }
                 Err(why) => {
                     vec![Finding::failure(id, "sidecar", format!("{why}; run segue deploy to repair it"))]
@@ -151,7 +155,8 @@ impl Fleet {
 
     /// Waits until the mesh has a leader, and every node is reachable and ready. Returns false after the timeout.
     fn await_nodes(&mut self, time_max: Duration, is_ready: fn(&UpgradeNode) -> bool) -> bool {
-        let (until, count) = (Instant::now() + time_max, self.0.len());
+        let until = Instant::now() + time_max;
+        let count = self.0.len();
         let are_ready = |status: UpgradeStatus| {
             let ready = status.nodes.iter().filter(|node| node.reachable && is_ready(node));
             status.mesh.leader.is_some() && ready.count() >= count

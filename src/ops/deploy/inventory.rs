@@ -92,7 +92,8 @@ impl Cluster {
         let name = self.id_of(name);
         let by_host = || self.hosts.iter().find(|host| host.ssh.host == name || host.address == name);
         let by_address = || {
-            let ips: Vec<_> = (name, 0).to_socket_addrs().ok()?.map(|it| it.ip().to_string()).collect();
+            let ips: Vec<_> =
+                (name, 0).to_socket_addrs().ok()?.map(|address| address.ip().to_string()).collect();
             self.hosts.iter().find(|host| ips.contains(&host.address) || ips.contains(&host.ssh.host))
         };
         self.hosts.iter().find(|host| host.id == name).or_else(by_host).or_else(by_address)
@@ -168,7 +169,7 @@ impl Inventory {
             )),
             (Some(name), _) => names
                 .iter()
-                .find(|it| *it == name)
+                .find(|known| *known == name)
                 .ok_or_else(|| format!("there is no cluster {name}, only {known}")),
         };
         let name = name.map_err(Error::Invalid)?.clone();

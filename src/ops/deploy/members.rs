@@ -73,16 +73,19 @@ impl Members {
 
 /// Adds the peers that only the `fresh` config has to an `existing` one, and intercepts their hosts too.
 pub fn add_joined(existing: &str, fresh: &str) -> Result<String> {
-    let (old, new) = (Members::parse(existing)?, Members::parse(fresh)?);
+    let old = Members::parse(existing)?;
+    let new = Members::parse(fresh)?;
     let tables = fresh.split("\n\n").filter(|table| table.starts_with("[[peer]]"));
     let joined = tables.zip(&new.peer).filter(|(_, peer)| old.peer.iter().all(|known| known.id != peer.id));
     let joined: String = joined.map(|(table, _)| format!("\n{table}\n")).collect();
     let mut text = existing.to_owned();
     // An empty list includes everybody.
-    if let (Some(include), Some(all)) = (old.include().filter(|it| !it.get_ref().is_empty()), new.include())
+    if let (Some(include), Some(all)) =
+        (old.include().filter(|include| !include.get_ref().is_empty()), new.include())
         && !joined.is_empty()
     {
-        let (span, mut hosts) = (include.span(), include.into_inner());
+        let span = include.span();
+        let mut hosts = include.into_inner();
         let missing: Vec<_> = all.into_inner().into_iter().filter(|host| !hosts.contains(host)).collect();
         hosts.extend(missing);
         text.replace_range(span, &Value::from(hosts).to_string());

@@ -246,8 +246,8 @@ fn new_instance(found: &Found, search: &Search, is_first: bool) -> Instance {
         Found::Server(server) if !is_first || !server.others.is_empty() => Instance(Some(server.port)),
         Found::Nothing if !is_first => {
             // A witness is named after its cluster's port, or the next number that is free.
-            let (first, taken) =
-                (search.cluster.first().map_or(1, StoreAddress::port), Instance::installed());
+            let first = search.cluster.first().map_or(1, StoreAddress::port);
+            let taken = Instance::installed();
             let is_free = |port: &u16| !taken.contains(&Instance(Some(*port))) && !is_listened_on(*port);
             Instance((first..=u16::MAX).find(is_free))
         }

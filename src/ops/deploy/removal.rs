@@ -147,10 +147,8 @@ fn leave(
     let output = if skipped.is_empty() {
         shell.run(&format!("{PROGRAM} leave {options} --config {}", instance.config()))?
     } else {
-        let (text, file) = (
-            quote(&config_without(shell, skipped, remaining)?),
-            format!("{}/{LEAVE_FILE}", instance.directory()),
-        );
+        let text = quote(&config_without(shell, skipped, remaining)?);
+        let file = format!("{}/{LEAVE_FILE}", instance.directory());
         shell.succeed(&format!("(umask 077 && printf %s {text} >{file})"))?;
         let output = shell.run(&format!("{PROGRAM} leave {options} --config {file}"))?;
         shell.succeed(&format!("rm {file}"))?;

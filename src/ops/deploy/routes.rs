@@ -48,7 +48,8 @@ impl Routes {
         }
         let known = names.iter().find(|name| run(&mut tool("ssh-keygen", &["-F", name])).is_ok());
         let plain = Destination { host: known.unwrap_or(&neighbour.host).clone(), user, jump: None };
-        let (own, mut first) = (settings(&plain), settings(&self.first));
+        let own = settings(&plain);
+        let mut first = settings(&self.first);
         if own.contains_key("proxyjump") || own.contains_key("proxycommand") {
             return plain;
         }
@@ -78,7 +79,8 @@ fn read_aliases(file: &Path, home: &Path, depth: usize, aliases: &mut Vec<String
             }
             Some("include") if depth > 0 => {
                 let path = |word: &str| {
-                    word.strip_prefix("~/").map_or_else(|| home.join(".ssh").join(word), |it| home.join(it))
+                    word.strip_prefix("~/")
+                        .map_or_else(|| home.join(".ssh").join(word), |relative| home.join(relative))
                 };
                 let files: Vec<PathBuf> = words
                     .flat_map(|word| glob::glob(&path(word).to_string_lossy()))

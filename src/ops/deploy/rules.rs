@@ -22,7 +22,8 @@ pub fn are_withheld(shell: &mut Shell) -> Result<bool, Error> {
 }
 
 fn install(shell: &mut Shell) -> Result<(), Error> {
-    let (config, file) = (shell.instance.config(), shell.instance.drop_in(WITHHELD));
+    let config = shell.instance.config();
+    let file = shell.instance.drop_in(WITHHELD);
     shell.succeed(&format!(
         "{PROGRAM} intercept install --config {config} && rm {file} && systemctl daemon-reload"
     ))

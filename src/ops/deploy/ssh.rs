@@ -88,7 +88,8 @@ impl Shell {
     /// The message has the reason from ssh, and a remedy.
     pub fn open(destination: &Destination, options: &[&str], may_prompt: bool) -> Result<Self, Error> {
         let settings = OPTIONS.into_iter().chain((!may_prompt).then_some("BatchMode=yes"));
-        let options: Vec<_> = settings.flat_map(|it| ["-o", it]).chain(options.iter().copied()).collect();
+        let options: Vec<_> =
+            settings.flat_map(|setting| ["-o", setting]).chain(options.iter().copied()).collect();
         Self::start(destination.command(&options).arg("sh"), destination)
     }
 
@@ -108,7 +109,9 @@ impl Shell {
             let _partial = errors.read_to_end(&mut bytes);
             String::from_utf8_lossy(&bytes).into_owned()
         });
-        let (destination, input, output) = (destination.clone(), ssh.stdin.take(), BufReader::new(output));
+        let destination = destination.clone();
+        let input = ssh.stdin.take();
+        let output = BufReader::new(output);
         let mut shell = Self {
             destination,
             instance: Instance::default(),
@@ -180,7 +183,8 @@ impl Shell {
         );
         let mut exchange = || {
             self.send(&mut line.as_bytes())?;
-            let (mut stdout, rest) = (self.receive()?, self.receive()?);
+            let mut stdout = self.receive()?;
+            let rest = self.receive()?;
             stdout.pop();
             let (code, stderr) = rest.split_once('\n').unwrap_or_default();
             io::Result::Ok(Output {

@@ -121,7 +121,8 @@ pub struct Member {
 
 impl Member {
     pub fn witness(id: String, host: String, ports: Ports) -> Self {
-        let (addresses, instance) = (Vec::new(), Instance::default());
+        let addresses = Vec::new();
+        let instance = Instance::default();
         Self {
             id,
             store: None,
@@ -316,7 +317,8 @@ impl Content<'_> {
                     writeln!(text, "store_user = {}", quoted(self.own.user.as_ref().unwrap_or(store_user)))?;
                 }
                 if self.own.ports.slot > 0 {
-                    let ([inbound, outbound], mark) = (self.own.ports.intercepting(), self.own.ports.mark());
+                    let [inbound, outbound] = self.own.ports.intercepting();
+                    let mark = self.own.ports.mark();
                     writeln!(
                         text,
                         "inbound_listen_port = {inbound}\noutbound_listen_port = {outbound}\nmark = {mark}"

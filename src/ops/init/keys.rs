@@ -64,7 +64,8 @@ impl MeshCa {
             let file = folder.join(name);
             fs::read_to_string(&file).map_err(|error| failed(&file, &error))
         };
-        let (key, certificate) = (text(CA_KEY_FILE)?, text(CA_FILE)?);
+        let key = text(CA_KEY_FILE)?;
+        let certificate = text(CA_FILE)?;
         let key = KeyPair::from_pem(&key).map_err(|_| {
             Error::failed(format_args!("{} has no private key in PEM", folder.join(CA_KEY_FILE).display()))
         })?;

@@ -136,7 +136,8 @@ impl<'a> Exchange<'a> {
         unread: BytesMut,
         release: Option<&segue_core::Release>,
     ) {
-        let (mut out, now) = (Output::default(), self.started.elapsed());
+        let mut out = Output::default();
+        let now = self.started.elapsed();
         match replayed {
             Some(part) => self.carrier.attach_standby(part, release, now, &mut out),
             None => self.carrier.attach(release, now, &mut out),

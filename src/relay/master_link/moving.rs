@@ -244,7 +244,8 @@ impl<'a> Move<'a> {
     /// Returns whether this connection is idle and can put off moving until the roster wakes it. The old master closes all idle
     /// connections at once, and moving them all at that moment would delay the busy ones.
     fn can_wait_for_call(&mut self, cx: &mut Context<'_>, mover: &Mover<'a, '_>, to: &Master) -> bool {
-        let (exchange, carrier) = (&*mover.exchange, mover.exchange.carrier());
+        let exchange = &*mover.exchange;
+        let carrier = mover.exchange.carrier();
         let is_idle = matches!(carrier.standing(), Standing::Idle | Standing::Detached)
             && (!carrier.is_listening() || self.feed == Feed::InPlace && !is_blocked(exchange))
             && !exchange.has_held_input()

@@ -33,7 +33,8 @@ impl Saved {
 
 /// Merges the scripts in memory with those in the file, updating both.
 pub async fn synchronize(memory: &Arc<SharedMemory>, dir: &Path) {
-    let (memory, dir) = (memory.clone(), dir.to_owned());
+    let memory = memory.clone();
+    let dir = dir.to_owned();
     if let Ok(Err(error)) = tokio::task::spawn_blocking(move || merge(&memory, &dir)).await {
         tracing::warn!(%error, "the clients' scripts can't be saved, so a later sidecar can't load them on a new master");
     }

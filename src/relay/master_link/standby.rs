@@ -67,7 +67,8 @@ impl<'a> Slot<'a> {
     /// Starts connecting to `node` and replaying the session's settings there.
     pub fn open(node: PeerName, target: Target<'a>, carrier: &dyn Carrier) -> Self {
         let Target { context, link, stranger, permit } = target;
-        let (replay, is_paced) = (carrier.replay(Part::Settings), permit.is_some());
+        let replay = carrier.replay(Part::Settings);
+        let is_paced = permit.is_some();
         let open = async move {
             let _turn = if is_paced { context.carried.handshakes.acquire().await.ok() } else { None };
             let unreachable =

@@ -81,7 +81,8 @@ async fn follow(context: &RelayContext, master: &PeerName) {
 
 /// Waits until `master` loses its role outside of a switchover that is being followed.
 async fn await_change(context: &RelayContext, master: &PeerName) {
-    let (mut bytes, mut checked) = (0, Instant::now());
+    let mut bytes = 0;
+    let mut checked = Instant::now();
     loop {
         sleep(CHECK_PERIOD).await;
         let links = links(context);

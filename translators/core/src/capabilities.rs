@@ -104,7 +104,8 @@ impl Capabilities {
     #[must_use]
     pub fn lacking(&self, other: &Self, all: &[&Capability]) -> Vec<String> {
         let compared = all.iter().filter_map(|capability| {
-            let (own, others) = (self.0.get(capability.name)?, other.0.get(capability.name)?);
+            let own = self.0.get(capability.name)?;
+            let others = other.0.get(capability.name)?;
             Some(capability.lacking?(own, others))
         });
         compared.flatten().collect()

@@ -172,8 +172,8 @@ impl<'a> Decoder<'a> {
     fn try_message(&self, from: Side, bytes: &[u8]) -> Result<Option<Tried>, ()> {
         let release = self.releases[usize::from(from == Side::Listener)];
         let plan = self.description.plan(release, release, from);
-        let (piece, limits) =
-            (&plan.message, &Limits { held_bytes_max: MESSAGE_BYTES_MAX, ..Limits::default() });
+        let piece = &plan.message;
+        let limits = &Limits { held_bytes_max: MESSAGE_BYTES_MAX, ..Limits::default() };
         let scene = Scene { plan, piece, limits, on_loss: LossPolicy::Refuse, is_fixed: true };
         let found = length(&scene, &mut Memories::default(), bytes).map_err(drop)?;
         let Some(message) = found.and_then(|length| bytes.get(..length)) else { return Ok(None) };
@@ -210,7 +210,8 @@ impl<'a> Decoder<'a> {
                 return Ok(Some(None));
             }
             Some(Unframed::Values { at, is_first }) => {
-                let (part, plan) = (&description.model.unframed[*at], &plan.unframed[*at]);
+                let part = &description.model.unframed[*at];
+                let plan = &plan.unframed[*at];
                 if !*is_first && stream.input.starts_with(&part.until) {
                     stream.unframed = None;
                     stream.skip(part.until.len());

@@ -45,7 +45,8 @@ pub fn diff(old: &Described, new: &Described) -> Vec<Difference> {
             continue;
         };
         for side in Side::BOTH {
-            let (old, new) = (outline(&before.model, at, side), outline(&now.model, there, side));
+            let old = outline(&before.model, at, side);
+            let new = outline(&now.model, there, side);
             let places =
                 [0, 1].map(|naming| BTreeMap::from_iter(new.iter().map(|form| (&form[naming].place, form))));
             let same_place =
@@ -67,7 +68,8 @@ pub fn diff(old: &Described, new: &Described) -> Vec<Difference> {
             for (message, before) in shown(old) {
                 let now = new.get(&message).cloned().unwrap_or_else(|| "unknown".to_owned());
                 if before != now {
-                    let (from, to) = ((*from).clone(), (*to).clone());
+                    let from = (*from).clone();
+                    let to = (*to).clone();
                     found.push(Difference::Translation { from, to, message, before, now });
                 }
             }

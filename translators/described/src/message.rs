@@ -124,7 +124,8 @@ pub fn judge(
         Err(Stop::Incomplete(_)) => return Ok(Outcome::Wait(total).into()),
         Err(Stop::Failed(failure)) => return Err(*failure),
     };
-    let (losses, announced) = (std::mem::take(&mut run.losses), run.announced);
+    let losses = std::mem::take(&mut run.losses);
+    let announced = run.announced;
     if let Some(key) = answer {
         asked.take(key);
     }

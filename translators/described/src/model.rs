@@ -312,7 +312,8 @@ impl Model {
             let part = |case: &Content| if let Content::Part(kind) = case { Some(*kind) } else { None };
             field.content.cases().into_iter().filter_map(part).collect()
         };
-        let (mut kinds, mut found) = (vec![from], Vec::new());
+        let mut kinds = vec![from];
+        let mut found = Vec::new();
         for name in names {
             let mut inner = Vec::new();
             for kind in kinds {

@@ -123,7 +123,10 @@ impl<'a> Reader<'a> {
             Repeat::Count(count) => (Some(self.number(count, *range)?), None),
             Repeat::Until(until) => (None, Some(until)),
         };
-        let (mut values, mut read, mut empty, mut is_last) = (Vec::new(), 0, 0, false);
+        let mut values = Vec::new();
+        let mut read = 0;
+        let mut empty = 0;
+        let mut is_last = false;
         while !is_last && count.map_or(until.is_some() || range.begin < range.end, |count| read < count) {
             let begin = range.begin;
             let mut element = self.element(field, range)?;

@@ -392,7 +392,8 @@ impl DescribedSession {
             && out.is_tapped()
         {
             let direction = &self.directions[index(from)];
-            let (piece, slots) = (direction.piece(plan), &direction.memories.body.slots);
+            let piece = direction.piece(plan);
+            let slots = &direction.memories.body.slots;
             let words = |release, request: Slot, message: &[u8]| {
                 let request = slots[usize::from(request)];
                 tapped_words(&self.description, piece, release, from, request, message)
@@ -425,7 +426,8 @@ impl DescribedSession {
         let description = &self.description;
         let all = 0..description.releases().len();
         let known = |release: Option<usize>| release.map_or(all.clone(), |release| release..release + 1);
-        let (senders, receivers) = (known(self.ends[index(from)].release), known(self.target(from.other())));
+        let senders = known(self.ends[index(from)].release);
+        let receivers = known(self.target(from.other()));
         let side = if self.ends[index(from)].release.is_none() { from } else { from.other() };
         let refused = FaultKind::Refused(Refusal::UnknownRelease { side });
         let direction = &mut self.directions[index(from)];
@@ -442,7 +444,8 @@ impl DescribedSession {
                     on_loss: LossPolicy::Refuse,
                     is_fixed: self.ends[index(from)].is_fixed,
                 };
-                let (mut own, mut asked) = (Questions::default(), Questions::default());
+                let mut own = Questions::default();
+                let mut asked = Questions::default();
                 let judged =
                     judge(&scene, &mut direction.memories, &mut own, &mut asked, input, &mut BytesMut::new());
                 let judged = match judged {

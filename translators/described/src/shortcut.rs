@@ -359,7 +359,8 @@ impl GuardFinder<'_> {
     /// Returns the guards for messages with the `known` values, or `None` if such messages can change in ways that guards can't
     /// detect.
     fn find((length, constants): (Length, &Constants), body: &[Op], known: &Known) -> Option<Guards> {
-        let (guards, own_constants) = (Vec::new(), Vec::new());
+        let guards = Vec::new();
+        let own_constants = Vec::new();
         let mut found = GuardFinder { known, length, constants, offset: Some(0), guards, own_constants };
         found.follow(body, true)?;
         let mut guards = found.guards.into_iter();

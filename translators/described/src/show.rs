@@ -49,7 +49,8 @@ impl fmt::Display for ShownChange {
 #[must_use]
 pub fn show(protocol: &Described, from: &Release, to: &Release) -> Option<Vec<ShownMessage>> {
     let description = &*protocol.0;
-    let (sender, receiver) = (description.position(from)?, description.position(to)?);
+    let sender = description.position(from)?;
+    let receiver = description.position(to)?;
     let mut shown: Vec<ShownMessage> = Vec::new();
     for side in Side::BOTH {
         for (name, changes) in messages(description, sender, receiver, side) {

@@ -433,7 +433,8 @@ impl Run<'_> {
     #[inline(always)]
     fn patch(&mut self, register: Register, number: NumberType, value: u64) -> Option<()> {
         let spot = self.spots[register % REGISTERS_MAX];
-        let (word, bytes) = (number.store(value)?, usize::from(number.bytes));
+        let word = number.store(value)?;
+        let bytes = usize::from(number.bytes);
         self.out.get_mut(spot..spot + bytes)?.copy_from_slice(word.get(..bytes)?);
         Some(())
     }

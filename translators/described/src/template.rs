@@ -209,7 +209,8 @@ impl Fields {
     /// Widens or narrows a number. Added bytes are zero, and removed bytes must be zero.
     fn resize(&mut self, read: NumberType, write: NumberType) {
         let common = read.bytes.min(write.bytes);
-        let (surplus, missing) = (usize::from(read.bytes - common), usize::from(write.bytes - common));
+        let surplus = usize::from(read.bytes - common);
+        let missing = usize::from(write.bytes - common);
         if read.is_little {
             self.copy(common.into());
         }
@@ -312,7 +313,8 @@ impl List {
 /// Copies `bytes` bytes from the input to the output, and returns the new output offset.
 #[inline(always)]
 fn copy(input: &[u8], at: usize, bytes: usize, out: &mut [u8], to: usize) -> Option<usize> {
-    let (from, place) = (input.get(at..)?, out.get_mut(to..)?);
+    let from = input.get(at..)?;
+    let place = out.get_mut(to..)?;
     match (from.first_chunk::<BLOCK_BYTES>(), place.first_chunk_mut()) {
         (Some(block), Some(place)) if bytes <= BLOCK_BYTES => *place = *block,
         _ => place.get_mut(..bytes)?.copy_from_slice(from.get(..bytes)?),

@@ -33,7 +33,8 @@ macro_rules! of_all_commands {
         &{
             let mut found = [None; COUNT];
             walk(&mut found);
-            let (mut all, mut at) = ([found[0].unwrap(); COUNT], 0);
+            let mut all = [found[0].unwrap(); COUNT];
+            let mut at = 0;
             while at < COUNT {
                 all[at] = found[at].unwrap();
                 at += 1;

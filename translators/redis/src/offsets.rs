@@ -250,14 +250,18 @@ impl OffsetMap {
         if saved.len() < HEAD_BYTES || saved.get_u8() != SAVED_VERSION {
             return None;
         }
-        let (replica, master, acknowledged) = (saved.get_u64(), saved.get_u64(), saved.get_u64());
+        let replica = saved.get_u64();
+        let master = saved.get_u64();
+        let acknowledged = saved.get_u64();
         let count = saved.get_u32() as usize;
         if count == 0 || saved.len() < count.checked_mul(MARK_BYTES)? {
             return None;
         }
         let mut marks = VecDeque::new();
         for _ in 0..count {
-            let (replica_there, master_there, run) = (saved.get_u64(), saved.get_u64(), saved.get_u8());
+            let replica_there = saved.get_u64();
+            let master_there = saved.get_u64();
+            let run = saved.get_u8();
             let mark = Mark {
                 replica: replica_there,
                 master: master_there,
@@ -291,7 +295,9 @@ impl OffsetMap {
         if saved.len() < STEP_BYTES {
             return None;
         }
-        let (kind, replica, master) = (saved.get_u8(), saved.get_u64(), saved.get_u64());
+        let kind = saved.get_u8();
+        let replica = saved.get_u64();
+        let master = saved.get_u64();
         let given = replica.checked_sub(self.replica)?;
         let taken = master.checked_sub(self.master)?;
         match kind {

@@ -49,7 +49,8 @@ pub async fn fail_over(
     [own_options, replica_options]: [&ConnectOptions; 2],
     control: &(dyn SwitchoverControl + '_),
 ) -> Result<(), DriverError> {
-    let (own, mut replica) = (connect(own_options).await?, connect(replica_options).await?);
+    let own = connect(own_options).await?;
+    let mut replica = connect(replica_options).await?;
     let timeout_ms =
         replica.announced("cluster-manual-failover-timeout").await.and_then(|ms| ms.parse::<u32>().ok());
     let time_max =
@@ -66,7 +67,8 @@ pub async fn fail_over(
 
 impl Pair<'_> {
     async fn move_role(&mut self) -> Result<(), DriverError> {
-        let (own_view, view) = (read_view(self.own_options).await?, read_view(self.replica_options).await?);
+        let own_view = read_view(self.own_options).await?;
+        let view = read_view(self.replica_options).await?;
         let followed = view.myself().and_then(|replica| replica.follows.as_deref());
         // Asked to take over, the replica of another shard would move the role there.
         if followed.is_none() || followed != own_view.myself().map(|own| &*own.id) {
@@ -155,7 +157,7 @@ impl Pair<'_> {
             self.resume_writes().await;
         } else if !read_view(self.replica_options)
             .await
-            .is_ok_and(|view| view.myself().is_some_and(|it| it.follows.is_none()))
+            .is_ok_and(|view| view.myself().is_some_and(|own| own.follows.is_none()))
         {
             self.unmoved_at = started + time_max;
         }

@@ -56,7 +56,8 @@ pub fn problem(answers: &BTreeMap<PeerName, Answer>, limits: ClusterLimits) -> O
 }
 
 fn problem_at(answer: &Answer, limits: ClusterLimits) -> Option<String> {
-    let (known, nodes) = (answer.view.nodes.len(), limits.nodes);
+    let known = answer.view.nodes.len();
+    let nodes = limits.nodes;
     if known != nodes {
         return Some(format!(
             "it knows {known} nodes of the cluster, and {nodes} have a sidecar in this mesh; give each node a sidecar, and \

@@ -70,8 +70,14 @@ impl NodeLine {
     /// Parses a line: ID, address, flags, master, last ping and pong, epoch, state of the bus link, slots.
     fn parse(line: &str) -> Option<Self> {
         let mut fields = line.split_ascii_whitespace();
-        let (id, address, flags, master) = (fields.next()?, fields.next()?, fields.next()?, fields.next()?);
-        let (_ping, _pong, _epoch, link) = (fields.next()?, fields.next()?, fields.next()?, fields.next()?);
+        let id = fields.next()?;
+        let address = fields.next()?;
+        let flags = fields.next()?;
+        let master = fields.next()?;
+        let _ping = fields.next()?;
+        let _pong = fields.next()?;
+        let _epoch = fields.next()?;
+        let link = fields.next()?;
         let slots: Vec<_> = fields.collect();
         // Behind `@` are the port of the bus and, from 7.0 on, a host name and more.
         let (host, port) = address.split('@').next()?.rsplit_once(':')?;

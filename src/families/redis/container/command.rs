@@ -152,7 +152,7 @@ impl ServerCommand {
         self.settings
             .get(name)
             .filter(|value| !value.is_empty())
-            .map(|it| String::from_utf8_lossy(it).into_owned())
+            .map(|value| String::from_utf8_lossy(value).into_owned())
     }
 
     /// Returns the directory that the options specify absolutely, or else `default`.
@@ -179,8 +179,9 @@ impl ServerCommand {
     /// The given password file can't be read.
     pub fn access(&self, given: Given<'_>, environment: Environment<'_>) -> Result<Access, Error> {
         let Given { address, user, password_file } = given;
-        let variable =
-            |name: &str| ["REDIS", "VALKEY"].iter().find_map(|it| environment(&format!("{it}_{name}")));
+        let variable = |name: &str| {
+            ["REDIS", "VALKEY"].iter().find_map(|product| environment(&format!("{product}_{name}")))
+        };
         let setting = |option: &str, name: &str| self.text(option).or_else(|| variable(name));
         // Kubernetes sets REDIS_PORT to a URL if a service is called redis.
         let port = |text: Option<String>| text?.parse::<u16>().ok().filter(|port| *port != 0);
@@ -212,7 +213,7 @@ impl ServerCommand {
                 (
                     "auth_clients",
                     setting("tls-auth-clients", "TLS_AUTH_CLIENTS")
-                        .map_or("yes".into(), |it| it.to_lowercase()),
+                        .map_or("yes".into(), |value| value.to_lowercase()),
                 ),
             ])
         };
@@ -287,7 +288,9 @@ mod tests {
     }
 
     fn access(words: &[&str], variables: &[(&str, &str)]) -> Result<Access, Error> {
-        let environment = |name: &str| variables.iter().find(|it| it.0 == name).map(|it| it.1.to_owned());
+        let environment = |name: &str| {
+            variables.iter().find(|variable| variable.0 == name).map(|variable| variable.1.to_owned())
+        };
         parse(words, "/".as_ref()).access(Given::default(), &environment)
     }
 
@@ -372,9 +375,9 @@ mod tests {
             vec![("VALKEY_TLS_ENABLED", "yes"), ("VALKEY_TLS_CERT_FILE", "c"), ("VALKEY_TLS_KEY_FILE", "k")];
         assert!(access(&[], &tls).unwrap().warnings[0].ends_with("set REDIS_TLS_CA_FILE"));
         tls.push(("VALKEY_TLS_CA_FILE", "a"));
-        assert_eq!(access(&[], &tls).unwrap().tls.unwrap().map(|it| it.1), ["c", "k", "a", "yes"]);
+        assert_eq!(access(&[], &tls).unwrap().tls.unwrap().map(|setting| setting.1), ["c", "k", "a", "yes"]);
         assert_eq!(access(&["--tls-port", "7000"], &tls).unwrap().tls, None, "replicas use the plain port");
-        let variable = |name: &str| tls.iter().find(|it| it.0 == name).map(|it| it.1.to_owned());
+        let variable = |name: &str| tls.iter().find(|entry| entry.0 == name).map(|entry| entry.1.to_owned());
         let given = Given { address: "db1:7000".parse().ok(), ..Given::default() };
         let given = parse(&[], "/".as_ref()).access(given, &variable).unwrap();
         assert!(given.tls.is_some(), "the password would be sent in the clear");
@@ -383,7 +386,7 @@ mod tests {
     proptest! {
         #[test]
         fn an_option_keeps_its_value_whatever_precedes_it(before in prop::collection::vec("(--)?[a-z -]{0,6}", 0..5), value in "[a-z]\\PC{0,9}") {
-            let words: Vec<&str> = ["redis-server"].into_iter().chain(before.iter().map(|it| &**it)).chain(["--requirepass", &value]).collect();
+            let words: Vec<&str> = ["redis-server"].into_iter().chain(before.iter().map(|word| &**word)).chain(["--requirepass", &value]).collect();
             prop_assert_eq!(parse(&words, "/nowhere".as_ref()).text("requirepass"), Some(value.clone()));
         }
     }

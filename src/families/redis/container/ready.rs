@@ -61,8 +61,9 @@ pub async fn check(own: &ConnectOptions) -> Readiness {
 /// Judges a replica that lacks its master's data.
 fn judge(replica: &Info, master: &Master) -> Readiness {
     let address = replica.follows().map(|address| address.to_string()).unwrap_or_default();
-    let release =
-        |info: &Info| info.version().map(|it| format!("{} {}", it.store, it.version)).unwrap_or_default();
+    let release = |info: &Info| {
+        info.version().map(|version| format!("{} {}", version.store, version.version)).unwrap_or_default()
+    };
     let is_starting = replica.number("uptime_in_seconds") < MASTER_WAIT.as_secs();
     match master {
         _ if replica.is_set("loading") => Readiness::NotReady("the replica is loading its data".to_owned()),

@@ -67,10 +67,12 @@ impl Inspector<'_> {
     /// Feeds all parts, and appends the end of each one whose keys it skips to `tails`.
     fn read(&self, path: &Path, rewriter: &mut Rewriter, tails: &mut Vec<u8>) -> Result<(), Stop> {
         let unreadable = |error| Stop::Unreadable(Error::cannot("read", path)(error));
-        let (mut output, mut losses) = (BytesMut::new(), Vec::new());
+        let mut output = BytesMut::new();
+        let mut losses = Vec::new();
         let source = Source::open_log(path, self.log_name).map_err(Stop::Unreadable)?;
         'parts: for Part { mut reader, path, .. } in source.parts {
-            let (mut input, skips_keys) = (BytesMut::new(), (self.skips_keys_of)(&path));
+            let mut input = BytesMut::new();
+            let skips_keys = (self.skips_keys_of)(&path);
             while !read_chunk(&mut reader, &mut input).map_err(unreadable)?.is_empty() {
                 rewriter.feed(&mut input, &mut output, &mut losses)?;
                 output.clear();

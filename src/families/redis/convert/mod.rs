@@ -86,7 +86,8 @@ pub async fn run(options: &Options, interrupted: impl Future, progress: &Progres
 
 /// Selects the translation between the two releases.
 fn work(options: &Options) -> Result<Work, Error> {
-    let (policy, limits) = (options.loss, Limits::default());
+    let policy = options.loss;
+    let limits = Limits::default();
     let store = target_store(options);
     let Some(from) = &options.from else {
         let mut target = payload_target(&options.to).ok_or_else(|| unknown("--to", &options.to))?;

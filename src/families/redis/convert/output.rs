@@ -105,7 +105,8 @@ impl Output {
             model.map_or(Ok(()), |model| copy_permissions(&file, model, path, progress))?;
             Ok(file)
         };
-        let (mut files, mut sinks) = (Vec::new(), Vec::new());
+        let mut files = Vec::new();
+        let mut sinks = Vec::new();
         for (file, part) in folder.manifest.loaded().zip(parts) {
             let file = create(OsStr::from_bytes(&file.name), part.metadata.as_ref())?;
             sinks.push(Sink::to(&file).map_err(unwritable)?);
@@ -114,7 +115,8 @@ impl Output {
         let mut manifest = create(&folder.manifest_name, Some(&folder.manifest_metadata))?;
         manifest.write_all(folder.manifest.text().as_bytes()).map_err(unwritable)?;
         files.push(manifest);
-        let (model, path) = (folder.metadata.clone(), path.to_owned());
+        let model = folder.metadata.clone();
+        let path = path.to_owned();
         Ok((Self::Folder { temporary, files, model, path }, sinks))
     }
 
@@ -206,7 +208,9 @@ pub fn copy_permissions(
         && fchown(file, Some(model.uid()), Some(model.gid())).is_err()
         && current.uid() != model.uid()
     {
-        let (path, uid, gid) = (path.display(), model.uid(), model.gid());
+        let path = path.display();
+        let uid = model.uid();
+        let gid = model.gid();
         progress(Event::Warning(format!(
             "cannot give {path} to user {uid} and group {gid}: not permitted; check that the server can read it"
         )));

@@ -38,8 +38,10 @@ impl Preview<'_> {
 
         let failed = |error: io::Error| Error::failed(format_args!("cannot get a snapshot: {error}"));
         let mut stream = request_snapshot(server).await.map_err(failed)?;
-        let (mut input, mut output) = (BytesMut::new(), BytesMut::new());
-        let (mut losses, mut summary) = (Vec::new(), LossSummary::default());
+        let mut input = BytesMut::new();
+        let mut output = BytesMut::new();
+        let mut losses = Vec::new();
+        let mut summary = LossSummary::default();
         loop {
             input.reserve(CHUNK_BYTES);
             if in_time(stream.read_buf(&mut input)).await.map_err(failed)? == 0 {
@@ -62,7 +64,9 @@ impl Preview<'_> {
     pub fn of_file(&self, file: &Path, log_name: &Path) -> Result<Vec<String>, Error> {
         let rewriter = aof::Rewriter::new(self.from, self.to, LossPolicy::Degrade, Limits::default());
         let mut rewriter = rewriter.ok_or_else(|| self.unknown())?.for_store(&self.store()).or_rdb();
-        let (mut output, mut losses, mut summary) = (BytesMut::new(), Vec::new(), LossSummary::default());
+        let mut output = BytesMut::new();
+        let mut losses = Vec::new();
+        let mut summary = LossSummary::default();
         for mut part in Source::open_log(file, log_name)?.parts {
             let mut input = BytesMut::new();
             while !read_chunk(&mut part.reader, &mut input).map_err(Error::cannot("read", file))?.is_empty() {

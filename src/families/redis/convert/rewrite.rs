@@ -83,7 +83,8 @@ impl Job {
     /// Converts one part into the sink with this index.
     fn convert(&mut self, mut part: Part, sink: usize, report: &mut Report) -> Result<(), Error> {
         let Some(sink) = self.sinks.get_mut(sink) else { return Ok(()) };
-        let (mut input, mut output) = (BytesMut::new(), BytesMut::new());
+        let mut input = BytesMut::new();
+        let mut output = BytesMut::new();
         let mut losses = Vec::new();
         let mut read_bytes = 0u64;
         let [mut original, mut result] = [(); 2].map(|()| Digest::new(CrcAlgorithm::Crc64Nvme));

@@ -72,7 +72,8 @@ impl Source {
         read.map_err(Error::cannot("read", manifest_path))?;
         let manifest = Manifest::parse(&text)
             .map_err(|fault| Error::failed(format_args!("{}: {fault}", manifest_path.display())))?;
-        let (mut parts, mut bytes) = (Vec::new(), 0u64);
+        let mut parts = Vec::new();
+        let mut bytes = 0u64;
         for file in manifest.loaded() {
             let name = OsStr::from_bytes(&file.name);
             let path = path.join(name);

@@ -198,7 +198,7 @@ impl ConfigFiles {
     /// Returns the arguments of an option's last line, separated by spaces.
     #[must_use]
     pub fn value(&self, name: &str) -> Option<Word> {
-        Some(self.directives().filter(|it| it.name == name).last()?.arguments().join(&b' '))
+        Some(self.directives().filter(|line| line.name == name).last()?.arguments().join(&b' '))
     }
 
     #[must_use]
@@ -224,7 +224,8 @@ impl ConfigFiles {
 
     /// Adds a line to the end of the main file, where it overrides all others.
     pub fn append(&mut self, words: &[Word]) {
-        let (line, end) = (self.line(0, words), self.line(0, &[]));
+        let line = self.line(0, words);
+        let end = self.line(0, &[]);
         let lines = &mut self.files[0].lines;
         if let Some(last) =
             lines.iter_mut().rfind(|line| !line.is_empty()).filter(|line| !line.ends_with(b"\n"))
@@ -242,9 +243,9 @@ impl ConfigFiles {
         let words = [&[name.into()], arguments].concat();
         let last = self
             .directives()
-            .filter(|it| it.name == name)
+            .filter(|line| line.name == name)
             .last()
-            .map(|it| (it.at, it.arguments() == arguments));
+            .map(|line| (line.at, line.arguments() == arguments));
         match last {
             Some((_, true)) => {}
             Some((at @ (0, _), false)) => self.put(at, self.line(0, &words)),
@@ -306,15 +307,15 @@ mod tests {
         let mut files = ConfigFiles::read(&main, dir.path()).unwrap();
         files.set("maxmemory", &["2".into()]);
         files.set("hz", &["a b".into()]);
-        files.edit(|it| if it.name == "lookahead" { Edit::CommentOut } else { Edit::Keep });
-        let changed: Vec<_> = files.contents().filter(|it| it.2).map(|it| it.1).collect();
+        files.edit(|line| if line.name == "lookahead" { Edit::CommentOut } else { Edit::Keep });
+        let changed: Vec<_> = files.contents().filter(|file| file.2).map(|file| file.1).collect();
         assert_eq!(
             changed,
             [b"# caf\xe9\r\nmaxmemory 2\r\ninclude c*.conf\r\n# \tlookahead 8\r\nhz \"a b\"\r\n"]
         );
         let edits = files.take_edits();
         files.revert(&edits);
-        assert!(files.contents().all(|it| !it.2));
+        assert!(files.contents().all(|file| !file.2));
     }
 
     #[test]

@@ -70,7 +70,7 @@ impl DataFiles {
             let is_wanted = |name: &str| name.ends_with(extension) && !name.starts_with("temp-");
             let files = entries(dir).filter(|file| is_wanted(&file.file_name().to_string_lossy()));
             files
-                .max_by_key(|file| file.metadata().and_then(|it| it.modified()).ok())
+                .max_by_key(|file| file.metadata().and_then(|metadata| metadata.modified()).ok())
                 .map(|file| PathBuf::from(file.file_name()))
         };
         let mut files = Self::of(settings);
@@ -244,7 +244,8 @@ impl DataFiles {
         skipped_save: bool,
         reporter: &Reporter,
     ) -> Result<()> {
-        let (snapshot, append_only) = (dir.join(&self.snapshot), self.append_only(dir));
+        let snapshot = dir.join(&self.snapshot);
+        let append_only = self.append_only(dir);
         if !self.needs_snapshot(writer, reader) && !append_only.is_empty() {
             return self.fit(dir, Some(writer), reader, false, reporter).map(drop);
         }
@@ -336,10 +337,13 @@ fn rewrite(
     work: Work,
     reporter: &Reporter,
 ) -> Result<()> {
-    let (input, output, to, modules) =
-        (input.to_owned(), output.to_owned(), to.clone(), vec!["all".to_owned()]);
-    let (total_bytes, done, sink) =
-        (fs::metadata(&input).ok().map(|file| file.len()), AtomicU64::new(0), reporter.clone());
+    let input = input.to_owned();
+    let output = output.to_owned();
+    let to = to.clone();
+    let modules = vec!["all".to_owned()];
+    let total_bytes = fs::metadata(&input).ok().map(|file| file.len());
+    let done = AtomicU64::new(0);
+    let sink = reporter.clone();
     let options = convert::Options {
         to,
         from: from.cloned(),

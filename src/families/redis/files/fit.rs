@@ -43,7 +43,9 @@ impl ConfigFiles {
                     words[0] = name.into();
                     return Edit::Replace(words);
                 }
-                name if dropped.iter().any(|it| it == name) || settings::lacks_option(level, name) => {
+                name if dropped.iter().any(|option| option == name)
+                    || settings::lacks_option(level, name) =>
+                {
                     name.to_owned()
                 }
                 name if settings::lacks_option(level, &line.keyword(0)) => {
@@ -63,7 +65,7 @@ impl ConfigFiles {
         self.fit(level, &[]);
         let has_channel_rule = |word: &Word| word.starts_with(b"&") || word.ends_with(b"channels");
         let needs_default =
-            self.directives().any(|it| it.name == "user" && !it.words.iter().any(has_channel_rule));
+            self.directives().any(|line| line.name == "user" && !line.words.iter().any(has_channel_rule));
         if needs_default
             && !settings::lacks_option(level, "acl-pubsub-default")
             && self.value("acl-pubsub-default").is_none()
@@ -75,7 +77,8 @@ impl ConfigFiles {
     /// Makes the server start as a replica of `master`, or else as a master. A node of a cluster has its role in `nodes.conf`.
     pub fn set_role(&mut self, master: Option<&StoreAddress>) {
         let arguments = master.map(|master| [master.host().into(), master.port().to_string().into()]);
-        let (main, mut is_set) = (self.main().to_owned(), false);
+        let main = self.main().to_owned();
+        let mut is_set = false;
         self.edit(|line| match &arguments {
             _ if line.name != "replicaof" => Edit::Keep,
             None if line.file == main => Edit::Remove,
@@ -98,8 +101,11 @@ impl ConfigFiles {
     pub fn set_value(&mut self, name: &str, value: &[u8]) {
         let words: Vec<Word> = value.split(|byte| *byte == b' ').map(Word::from).collect();
         let mut add = |lines: Vec<&[Word]>| {
-            let present: Vec<_> =
-                self.directives().filter(|it| it.name == name).map(|it| it.arguments().to_vec()).collect();
+            let present: Vec<_> = self
+                .directives()
+                .filter(|line| line.name == name)
+                .map(|line| line.arguments().to_vec())
+                .collect();
             if !present.iter().map(Vec::as_slice).collect::<Vec<_>>().ends_with(&lines) {
                 lines.iter().for_each(|arguments| self.append(&[&[name.into()], *arguments].concat()));
             }
@@ -146,7 +152,8 @@ fn is_about_removed_command(rule: &str, level: StoreVersion) -> bool {
 fn fit_user(words: Vec<Word>, level: StoreVersion, left_out: &mut Vec<String>) -> Edit {
     /// Rules that every newer release writes, and that restrict nothing.
     const IMPLIED: [&str; 5] = ["&*", "allchannels", "alldbs", "sanitize-payload", "skip-sanitize-payload"];
-    let (mut kept, mut is_in_selector) = (Vec::new(), false);
+    let mut kept = Vec::new();
+    let mut is_in_selector = false;
     for (index, word) in words.iter().enumerate() {
         let rule = String::from_utf8_lossy(word);
         if index >= 2 && is_about_removed_command(&rule, level) {

@@ -58,7 +58,7 @@ mod tests {
         fn the_writer_is_read_from_a_complete_head_only(minor in 0..20u8, cut in 0..30usize, product in "redis|valkey") {
             let (name, version) = (format!("{product}-ver"), format!("9.{minor}.1"));
             let head = [b"REDIS0012\xfa", &[name.len() as u8][..], name.as_bytes(), &[version.len() as u8], version.as_bytes()].concat();
-            prop_assert_eq!(in_head(&head).map(|it| it.short().to_string()), Some(format!("{product}-9.{minor}")));
+            prop_assert_eq!(in_head(&head).map(|release| release.short().to_string()), Some(format!("{product}-9.{minor}")));
             prop_assert_eq!(in_head(&head[..cut.min(head.len() - 1)]), None);
         }
     }

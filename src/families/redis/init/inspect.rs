@@ -139,10 +139,11 @@ async fn log_in(
     sentinels: &[Process],
     others: Vec<Vec<u16>>,
 ) -> Result<Found> {
-    let (settings, account) = (Settings::of(process)?, process.account()?);
+    let settings = Settings::of(process)?;
+    let account = process.account()?;
     let uses_tls = ["tls-replication", "tls-cluster"]
         .iter()
-        .any(|name| settings.get(name).is_some_and(|it| it.eq_ignore_ascii_case("yes")));
+        .any(|name| settings.get(name).is_some_and(|value| value.eq_ignore_ascii_case("yes")));
     let port = settings
         .get(if uses_tls { "tls-port" } else { "port" })
         .and_then(|port| port.parse().ok())
@@ -152,7 +153,8 @@ async fn log_in(
         .with_context(|| format!("the server doesn't listen on port {port}, which its config specifies"))?;
     // The server's user controls these paths, so root doesn't read them.
     let read_keys = || {
-        let (certificate, key) = (settings.path("tls-cert-file")?, settings.path("tls-key-file")?);
+        let certificate = settings.path("tls-cert-file")?;
+        let key = settings.path("tls-key-file")?;
         let keys = tls::keys(&Files { certificate, key, ca: settings.path("tls-ca-cert-file")? })?;
         Ok((tls::copies(&keys)?.into_iter().map(|(name, text, _)| (name, text)).collect(), keys))
     };
@@ -181,7 +183,8 @@ async fn log_in(
             described => {
                 let description =
                     described.with_context(|| format!("the server at {address} doesn't answer"))?;
-                let (user, tls_files) = (user_name(account.uid), tls_files.unwrap_or_default());
+                let user = user_name(account.uid);
+                let tls_files = tls_files.unwrap_or_default();
                 return Ok(Found::Server(Box::new(Server {
                     description,
                     port,

@@ -84,7 +84,8 @@ impl Build {
 
     /// Returns whether a binary on disk is this build.
     pub fn is_at(&self, program: &Path, account: &Account) -> bool {
-        Self::identify(program, None, account).is_ok_and(|it| it.version == self.version && it.id == self.id)
+        Self::identify(program, None, account)
+            .is_ok_and(|found| found.version == self.version && found.id == self.id)
     }
 
     pub fn fetch(&self) -> Result<()> {
@@ -126,7 +127,8 @@ pub fn release_of(server: &Info) -> Result<Release> {
 /// Returns the build of a running server.
 pub fn running(kind: &HostKind, running: &Running) -> Result<Build> {
     let Running { server, info, .. } = running;
-    let (version, account) = (info.version().context("its INFO has no version")?, &server.service.account);
+    let version = info.version().context("its INFO has no version")?;
+    let account = &server.service.account;
     let is_running = |build: &Build| build.is_run_by(info);
     let name = format!("{}-{}", version.store, version.version);
     let HostKind::Directory(template) = kind else {
@@ -199,7 +201,7 @@ pub fn in_directory(template: &str, release: &Release, account: &Account) -> Res
     let is_wanted = |build: &Build| build.belongs_to(release);
     let programs = directory::candidates(template, release.store(), &PRODUCTS, &number(&release.short()));
     let (builds, errors): (Vec<_>, Vec<_>) =
-        programs.iter().map(|it| Build::identify(it, None, account)).partition(Result::is_ok);
+        programs.iter().map(|program| Build::identify(program, None, account)).partition(Result::is_ok);
     builds.into_iter().flatten().filter(is_wanted).rev().max_by_key(Build::numbers).with_context(|| {
         let expected = renamed(template, release.store()).replace(VERSION, &number(release));
         let broken =

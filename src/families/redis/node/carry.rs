@@ -83,8 +83,9 @@ impl Node<'_> {
         earlier: Option<(&Settings, &[LineEdit])>,
     ) -> Result<Changes> {
         let Running { server, files, effective: live, .. } = running;
-        let (account, ignored, level) =
-            (&server.service.account, &self.upgrade.ignore_settings, target.level()?);
+        let account = &server.service.account;
+        let ignored = &self.upgrade.ignore_settings;
+        let level = target.level()?;
         let given = command_line(running, target)?;
         // These two settings define users.
         let logins = ["requirepass", "acl-pubsub-default"]
@@ -124,7 +125,8 @@ impl Node<'_> {
                 changes.settings.extend(lost);
                 continue;
             }
-            let (name, config) = (target.name(), server.config.display());
+            let name = target.name();
+            let config = server.config.display();
             let problems = shortfalls(live, &got, &lost, ignored);
             if earlier.is_none() && !problems.is_empty() {
                 bail!(
@@ -178,7 +180,8 @@ fn command_line(running: &Running, target: &Build) -> Result<Vec<Vec<Word>>> {
 
 /// Returns the users and modules that a restart would lose, given what the files define.
 fn unsaved(running: &Running, saved: &Effective, ignored: &[String]) -> Result<Changes> {
-    let (live, mut changes) = (&running.effective, Changes::default());
+    let live = &running.effective;
+    let mut changes = Changes::default();
     if let (Some(now), Some(saved)) = (&live.users, &saved.users) {
         let differs = |name: &&String| {
             !acl::is_same(now.get(*name), saved.get(*name)) && !is_ignored(&format!("user {name}"), ignored)

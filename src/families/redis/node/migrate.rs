@@ -188,15 +188,17 @@ pub fn take_over(
         create_dir(dir, &server.product, new)?;
     }
     for name in data.map(|data| data.all(&left.dir)).unwrap_or_default() {
-        let (from, to) =
-            (left.dir.join(&name), moved(&server.dir.join(&name), &left.product, &server.product));
+        let from = left.dir.join(&name);
+        let to = moved(&server.dir.join(&name), &left.product, &server.product);
         let to = if name.is_absolute() { to } else { server.dir.join(&name) };
         // Root moves only what the old user could have moved.
         if fs::symlink_metadata(&from)?.uid() == old.uid {
             to.parent().map(|dir| create_dir(dir, &server.product, new)).transpose()?;
             fs::rename(&from, &to)
                 .with_context(|| format!("cannot move {} to {}", from.display(), to.display()))?;
-            to.ancestors().take_while(|it| *it != server.dir).try_for_each(|path| give(path, old, new))?;
+            to.ancestors()
+                .take_while(|ancestor| *ancestor != server.dir)
+                .try_for_each(|path| give(path, old, new))?;
         }
     }
     let is_in_place = left.dir == server.dir && data.is_some();
@@ -228,7 +230,8 @@ fn create_dir(dir: &Path, product: &str, account: &Account) -> Result<()> {
 /// Passes what the old user or group owns of a file to the new one.
 fn give(path: &Path, old: &Account, new: &Account) -> Result<()> {
     let Ok(file) = fs::symlink_metadata(path) else { return Ok(()) };
-    let (uid, gid) = ((file.uid() == old.uid).then_some(new.uid), (file.gid() == old.gid).then_some(new.gid));
+    let uid = (file.uid() == old.uid).then_some(new.uid);
+    let gid = (file.gid() == old.gid).then_some(new.gid);
     if old.uid == 0 || (uid, gid) == (None, None) {
         return Ok(());
     }

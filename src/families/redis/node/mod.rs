@@ -210,7 +210,8 @@ impl Node<'_> {
     }
 
     async fn check(&self) -> Result<()> {
-        let (mut running, hooks) = (self.observe().await?, &self.upgrade.hooks);
+        let mut running = self.observe().await?;
+        let hooks = &self.upgrade.hooks;
         if hooks.stop.is_built_in() || hooks.start.is_built_in() {
             self.check_supervisor(&running.server)?;
             running.check_control()?;
@@ -263,7 +264,8 @@ impl Node<'_> {
     }
 
     async fn prepare(&self) -> Result<()> {
-        let (mut record, mut running) = (self.record().await?, self.observe().await?);
+        let mut record = self.record().await?;
+        let mut running = self.observe().await?;
         if record.moving.is_some() {
             // A boot has started the server in the place that it is leaving.
             return Ok(());
@@ -300,7 +302,8 @@ impl Node<'_> {
 
     /// Records the edits with which the target has what the running server has.
     async fn plan_changes(&self, record: &mut Record, running: &Running, current: &Build) -> Result<()> {
-        let (old, new) = (record.old.build.clone(), record.new.build.clone());
+        let old = record.old.build.clone();
+        let new = record.new.build.clone();
         if self.request.is_rollback {
             record.old.changes =
                 self.carry(running, current, &old, Some((&record.before, &record.edits))).await?;
@@ -337,13 +340,15 @@ impl Node<'_> {
             return self.serve_again(record, why).await;
         }
 
-        let (Side { build, changes }, server) = (record.target(self.request), record.server()?.clone());
+        let Side { build, changes } = record.target(self.request);
+        let server = record.server()?.clone();
         let level = build.level()?;
         let mut files = server.read()?;
         let edits =
             changes.apply(&mut files, level, if self.request.is_rollback { &record.edits } else { &[] }).0;
         server.write(&files)?;
-        let (account, nodes) = (&server.service.account, server.dir.join(&record.data.nodes));
+        let account = &server.service.account;
+        let nodes = server.dir.join(&record.data.nodes);
         if let Ok(text) = account.run(|| Ok(fs::read_to_string(&nodes)?))
             && let Some(fitted) = Some(fit_nodes(&text, level)).filter(|fitted| *fitted != text)
         {
@@ -359,8 +364,10 @@ impl Node<'_> {
     }
 
     fn fit_data(&self, record: &mut Record) -> Result<()> {
-        let (writer, reader) = (record.writer()?, record.target(self.request).build.release()?);
-        let (Server { dir, service, .. }, data) = (record.server()?, &record.data);
+        let writer = record.writer()?;
+        let reader = record.target(self.request).build.release()?;
+        let Server { dir, service, .. } = record.server()?;
+        let data = &record.data;
         if self.has_only_copy(record) {
             let fitted = service
                 .account
@@ -386,7 +393,8 @@ impl Node<'_> {
         if !self.has_only_copy(&record) || !self.request.is_rollback {
             return Err(why);
         }
-        let (writer, new) = (record.writer()?, record.new.build.clone());
+        let writer = record.writer()?;
+        let new = record.new.build.clone();
         if !self.upgrade.hooks.start.is_built_in() || new.release()? != writer {
             bail!("{why:#}, so start it with {writer} again");
         }
@@ -428,10 +436,11 @@ impl Node<'_> {
 /// Checks that the host has room for two more snapshots, and memory for the pages that change while the server saves.
 fn check_room(running: &Running) -> Result<()> {
     const MIB: u64 = 1 << 20;
-    let (dir, used) = (&running.server.dir, running.info.number("used_memory"));
+    let dir = &running.server.dir;
+    let used = running.info.number("used_memory");
     let disk = rustix::fs::statvfs(dir).with_context(|| format!("cannot examine {}", dir.display()))?;
-    let (free, needed) =
-        (disk.f_bavail.saturating_mul(disk.f_frsize), running.snapshot_bytes().saturating_mul(2));
+    let free = disk.f_bavail.saturating_mul(disk.f_frsize);
+    let needed = running.snapshot_bytes().saturating_mul(2);
     ensure!(
         free >= needed,
         "{} has {} MiB free, and the snapshots need {} MiB: make room",
@@ -439,7 +448,8 @@ fn check_room(running: &Running) -> Result<()> {
         free / MIB,
         needed / MIB
     );
-    let (available, needed) = (available_bytes().unwrap_or(u64::MAX), used / 10);
+    let available = available_bytes().unwrap_or(u64::MAX);
+    let needed = used / 10;
     ensure!(
         available >= needed,
         "{} MiB of memory are available, and saving needs {} MiB: free some",

@@ -79,7 +79,8 @@ pub fn find(own: Option<&Server>, known: &[Unit]) -> Result<Vec<Neighbour>> {
         if ports.is_empty() || is_own || is_sentinel(process) || process.program() != file_id(&program) {
             continue;
         }
-        let (unit, port) = (process.service().map(Unit), ports.into_iter().min());
+        let unit = process.service().map(Unit);
+        let port = ports.into_iter().min();
         match found.iter_mut().find(|other| other.port == port || other.unit.is_some() && other.unit == unit)
         {
             Some(listed) => listed.port = port,

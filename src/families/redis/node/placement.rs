@@ -40,7 +40,8 @@ impl Node<'_> {
     /// Checks that a build can be put in place without harm to other servers, and notes how.
     pub(super) fn check_placement(&self, server: &Server, build: &Build) -> Result<()> {
         let dependents = self.dependents(server, &[], build)?;
-        let (others, program) = (neighbours::list(&dependents), build.program.display());
+        let others = neighbours::list(&dependents);
+        let program = build.program.display();
         let hooks = &self.upgrade.hooks;
         match dependents.first() {
             None => {}
@@ -67,7 +68,8 @@ impl Node<'_> {
 
     /// Makes sure that the target build is on disk.
     pub(super) fn provide_build(&self, record: &mut Record) -> Result<()> {
-        let (server, build) = (record.server()?, record.target(self.request).build.clone());
+        let server = record.server()?;
+        let build = record.target(self.request).build.clone();
         let Some(packages) = &build.packages else { return Ok(()) };
         // Another product's packages have the unit and the user to which the server moves.
         let keeps_clients_waiting =

@@ -58,7 +58,9 @@ async fn save_snapshot(
         } else if !is_busy {
             has_begun = match server.ask::<String>(redis::Cmd::new().arg(bgsave)).await {
                 Err(StoreError::Redis(error))
-                    if ["in progress", "is active"].iter().any(|it| error.to_string().contains(it)) =>
+                    if ["in progress", "is active"]
+                        .iter()
+                        .any(|phrase| error.to_string().contains(phrase)) =>
                 {
                     false
                 }
@@ -86,7 +88,8 @@ pub async fn keep_snapshot(
     reporter: &Reporter,
 ) -> Result<()> {
     save_snapshot(server, bgsave, data, dir, reporter).await?;
-    let (saved, kept) = (dir.join(&data.snapshot), dir.join(data.backup()));
+    let saved = dir.join(&data.snapshot);
+    let kept = dir.join(data.backup());
     let link = || {
         atomic_file::remove(&kept)
             .and_then(|()| fs::hard_link(&saved, &kept).or_else(|_| fs::copy(&saved, &kept).map(drop)))
@@ -110,10 +113,12 @@ impl Node<'_> {
 
     pub(super) async fn snapshot(&self) -> Result<()> {
         let mut running = self.observe().await?;
-        let (data, release, is_stray) =
-            (running.data(), release_of(&running.info)?, running.keeps_no_snapshot());
+        let data = running.data();
+        let release = release_of(&running.info)?;
+        let is_stray = running.keeps_no_snapshot();
         let server = &running.server;
-        let (account, kept) = (&server.service.account, server.dir.join(data.backup()));
+        let account = &server.service.account;
+        let kept = server.dir.join(data.backup());
         let bgsave = running.files.config.command("BGSAVE");
         let saved =
             keep_snapshot(&mut running.connection, &bgsave, &data, &server.dir, account, self.reporter).await;
@@ -135,7 +140,9 @@ impl Node<'_> {
     /// Returns whether a server without save points can get to `target` by a conversion of its append-only files, which is several
     /// times faster than a save.
     pub(super) fn can_skip_save(&self, running: &Running, target: &Build) -> Result<bool> {
-        let (data, writer, reader) = (running.data(), release_of(&running.info)?, target.release()?);
+        let data = running.data();
+        let writer = release_of(&running.info)?;
+        let reader = target.release()?;
         let never_saves = running.effective.has_config && running.effective.text("save").is_empty();
         if !never_saves
             || !data.needs_snapshot(&writer, &reader)
@@ -149,7 +156,9 @@ impl Node<'_> {
 
     /// Checks that a server without a master keeps its data when it restarts as `target`.
     pub(super) async fn check_survival(&self, running: &mut Running, target: &Build) -> Result<()> {
-        let (data, writer, reader) = (running.data(), release_of(&running.info)?, target.release()?);
+        let data = running.data();
+        let writer = release_of(&running.info)?;
+        let reader = target.release()?;
         if !data.needs_snapshot(&writer, &reader) {
             return Ok(());
         }
@@ -169,7 +178,8 @@ impl Node<'_> {
         if releases::reads_snapshots(&writer, &reader) {
             return Ok(());
         }
-        let (is_stray, bgsave) = (running.keeps_no_snapshot(), running.files.config.command("BGSAVE"));
+        let is_stray = running.keeps_no_snapshot();
+        let bgsave = running.files.config.command("BGSAVE");
         let (dir, account) = (&running.server.dir, &running.server.service.account);
         save_snapshot(&mut running.connection, &bgsave, &data, dir, self.reporter).await?;
         let snapshot = dir.join(&data.snapshot);
@@ -217,20 +227,22 @@ impl Node<'_> {
         if let Ok(mut connection) = Connection::open(&self.options).await {
             self.prepare_exit(&mut record, &mut connection).await?;
         }
-        let (server, snapshot) = (record.server()?, &record.data.snapshot);
+        let server = record.server()?;
+        let snapshot = &record.data.snapshot;
         let total_bytes = fs::metadata(server.dir.join(snapshot)).ok().map(|file| file.len());
         let process = Process::listening(server.service.port, None);
         // Something else may have started the server, under another unit.
         let observed = process.and_then(|process| Service::of(process, server.service.port).ok());
-        let service = observed.as_ref().filter(|it| it.unit.is_some()).unwrap_or(&server.service);
+        let service = observed.as_ref().filter(|running| running.unit.is_some()).unwrap_or(&server.service);
         if service.unit != server.service.unit {
             server.service.unit.as_ref().map(|unit| unit.control(&["stop"])).transpose()?;
         }
         service.request_stop(process)?;
-        if service.unit.is_some() && observed.as_ref().is_some_and(|it| it.unit.is_none()) {
+        if service.unit.is_some() && observed.as_ref().is_some_and(|running| running.unit.is_none()) {
             process.map(Process::terminate).transpose()?;
         }
-        let (mut asked_at, mut requests) = (Instant::now(), 1);
+        let mut asked_at = Instant::now();
+        let mut requests = 1;
         while !service.has_stopped(process)? {
             let saving = |done_bytes| Activity { work: Work::Saving, done_bytes, total_bytes };
             self.reporter.activity(written_bytes(&server.dir).map(saving));
@@ -288,7 +300,8 @@ impl Node<'_> {
             server.service.adopt_limits();
             launch = Some(server.service.launch(&build.program, &[&server.config], &more, &server.cwd)?);
         }
-        let (mut is_ready, mut process) = (false, None::<Process>);
+        let mut is_ready = false;
+        let mut process = None::<Process>;
         loop {
             match launch.as_ref().map(Launch::state).transpose()? {
                 Some(LaunchState::Exited) => {
@@ -310,8 +323,9 @@ impl Node<'_> {
                     && !file.ends_with(&record.data.nodes)
             };
             // Finding it reads the sockets and open files of the whole host.
-            process =
-                process.filter(|it| it.runs()).or_else(|| Process::listening(server.service.port, None));
+            process = process
+                .filter(|known| known.runs())
+                .or_else(|| Process::listening(server.service.port, None));
             let read = process.and_then(|process| process.position(is_data));
             self.reporter.activity(read.map(|(done_bytes, total)| Activity {
                 work: Work::Loading,
@@ -351,8 +365,8 @@ impl Node<'_> {
 
 /// Stops a Sentinel, and fits its file, which it rewrites for as long as it runs. Like the installation, this isn't abandoned.
 pub async fn stop_sentinel(sentinel: &Server, build: &Build, reporter: &Reporter) -> Result<()> {
-    let (process, until) =
-        (Process::listening(sentinel.service.port, None), Instant::now() + SENTINEL_TIME_MAX);
+    let process = Process::listening(sentinel.service.port, None);
+    let until = Instant::now() + SENTINEL_TIME_MAX;
     sentinel.service.request_stop(process)?;
     while !sentinel.service.has_stopped(process)? {
         ensure!(Instant::now() < until, "the Sentinel does not stop{}", sentinel.log_tail(""));

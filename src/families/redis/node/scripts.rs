@@ -44,7 +44,8 @@ pub async fn run(
     words: &[&str],
     connect: impl Fn(StoreAddress, Option<&Path>) -> Result<ConnectOptions>,
 ) -> Result<()> {
-    let (reporter, own) = (&Reporter::plain(), &Account::own());
+    let reporter = &Reporter::plain();
+    let own = &Account::own();
     let address = |host, port| {
         StoreAddress::from_parts(host, port).with_context(|| format!("{host} {port} is not an address"))
     };
@@ -86,7 +87,7 @@ pub async fn run(
             Err(Command::new(program).args(arguments).exec()).with_context(|| format!("cannot run {program}"))
         }
         ["store-process", _, "install", release, template] => {
-            program(release, template).map(|it| reporter.note(it.to_string_lossy()))
+            program(release, template).map(|path| reporter.note(path.to_string_lossy()))
         }
         ["store-process", _, "check", release, template, config] => {
             check_start(release, config, builds::in_directory(template, &release.parse()?, own)?, own).await
@@ -110,7 +111,8 @@ pub async fn run(
         }
         ["install-package", "install", release, package, _unit] => install(&release.parse()?, package),
         ["install-package", "check", release, package, config, user] => {
-            let (account, packages) = (Account::named(user, user)?, packages_of(&release.parse()?, package)?);
+            let account = Account::named(user, user)?;
+            let packages = packages_of(&release.parse()?, package)?;
             packages.fetch()?;
             check_start(
                 release,
@@ -209,7 +211,8 @@ fn fit_sentinel(release: &str, file: &Path) -> Result<()> {
 }
 
 fn set_aside(release: &Release, dir: &Path) -> Result<()> {
-    let (mut data, reporter) = (DataFiles::of(&Settings::new()), Reporter::plain());
+    let mut data = DataFiles::of(&Settings::new());
+    let reporter = Reporter::plain();
     data.appends = ["appendonly.aof", "appendonlydir"].iter().any(|name| dir.join(name).exists());
     // The conversion has a runtime of its own, which needs another thread.
     if let Fitted::Empty(why) = Account::own().run(|| data.fit(dir, None, release, false, &reporter))? {
@@ -219,7 +222,9 @@ fn set_aside(release: &Release, dir: &Path) -> Result<()> {
 }
 
 async fn save(release: &str, options: &ConnectOptions, dir: &str, check: Option<&str>) -> Result<()> {
-    let (mut server, reporter, own) = (Connection::open(options).await?, Reporter::plain(), Account::own());
+    let mut server = Connection::open(options).await?;
+    let reporter = Reporter::plain();
+    let own = Account::own();
     let config = config_command(&mut server).await?;
     let data = DataFiles::of(&read_settings(&mut server, &config).await?.0);
     keep_snapshot(&mut server, b"BGSAVE", &data, dir.as_ref(), &own, &reporter).await?;
@@ -243,14 +248,15 @@ fn packages_of(release: &Release, package: &str) -> Result<Packages> {
 }
 
 fn install(release: &Release, package: &str) -> Result<()> {
-    let (packages, product) = (packages_of(release, package)?, release.store());
+    let packages = packages_of(release, package)?;
+    let product = release.store();
     if packages.are_installed()? {
         return Ok(());
     }
     packages.install()?;
     Reporter::plain().note(format!("installed {} {}", packages.names.join(", "), packages.version));
-    let (unit, file) =
-        (format!("{product}-sentinel"), PathBuf::from(format!("/etc/{product}/sentinel.conf")));
+    let unit = format!("{product}-sentinel");
+    let file = PathBuf::from(format!("/etc/{product}/sentinel.conf"));
     systemctl(&["daemon-reload"])?;
     if file.exists() && systemctl(&["is-active", &unit]).is_ok() {
         systemctl(&["stop", &unit])?;

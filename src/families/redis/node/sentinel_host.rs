@@ -62,7 +62,8 @@ async fn switch(mut record: Record, record_file: &Path, reporter: &Reporter) -> 
     record.save(record_file)?;
 
     let installer = Installer { record_file, reporter, selects_server: false };
-    let (old, new) = (record.old.build.clone(), record.new.build.clone());
+    let old = record.old.build.clone();
+    let new = record.new.build.clone();
     let mut switch_to = async |build: &Build| {
         installer.complete_move(&mut record)?;
         installer.install_packages(&mut record, build)?;

@@ -76,8 +76,8 @@ impl Node<'_> {
     ) -> anyhow::Result<Option<Server>> {
         let Some((port, info)) = self.query(process).await else { anyhow::bail!("it refuses the login") };
         let (mut sentinel, files) = Server::describe(process, port, &info)?;
-        let (groups, has_same_build) =
-            (groups_of(&files, running.server.service.port), info.build_id() == running.info.build_id());
+        let groups = groups_of(&files, running.server.service.port);
+        let has_same_build = info.build_id() == running.info.build_id();
         if groups == Groups::OnlyOthers && (is_build_shared || !has_same_build) {
             return Ok(None);
         }

@@ -242,7 +242,8 @@ impl Server {
 /// Returns the last lines of a log file, without the process ID and the time of each.
 pub fn log_tail(file: &Path) -> Option<String> {
     let size = fs::metadata(file).ok().filter(fs::Metadata::is_file)?.len();
-    let (mut log, mut end) = (File::open(file).ok()?, Vec::new());
+    let mut log = File::open(file).ok()?;
+    let mut end = Vec::new();
     log.seek(SeekFrom::Start(size.saturating_sub(LOG_TAIL_BYTES))).ok()?;
     log.take(LOG_TAIL_BYTES).read_to_end(&mut end).ok()?;
     let text = String::from_utf8_lossy(&end);
@@ -271,7 +272,8 @@ fn up_to_cause(log: &str) -> Vec<&str> {
 
 impl Running {
     pub async fn observe(options: &ConnectOptions) -> Result<Self> {
-        let (address, port) = (&options.address, options.address.port());
+        let address = &options.address;
+        let port = options.address.port();
         let mut connection = Connection::open(options).await.with_context(|| address.to_string())?;
         let info = connection.info().await.with_context(|| address.to_string())?;
         let process = Process::listening(port, info.get("process_id").and_then(|pid| pid.parse().ok()));

@@ -119,7 +119,9 @@ fn write_config(
     extra: &[Vec<Word>],
     password: Option<&String>,
 ) -> Result<Vec<(PathBuf, usize)>> {
-    let (config, mut text, mut origins) = (&files.config, Vec::new(), Vec::new());
+    let config = &files.config;
+    let mut text = Vec::new();
+    let mut origins = Vec::new();
     let lines = config.directives().map(|line| (line.words, Some((line.file.to_owned(), line.line))));
     let (mut has_cluster, mut has_tls_bus) = (false, false);
     for (mut words, origin) in lines.chain(extra.iter().map(|words| (words.clone(), None))) {
@@ -180,7 +182,8 @@ fn refusal(
     dir: &Path,
 ) -> Refusal {
     let after = |mark: &str, ends: &[char]| log.split_once(mark)?.1.split(ends).next();
-    let (mut file, mut said) = (files.config.main(), log.replace(" | ", " "));
+    let mut file = files.config.main();
+    let mut said = log.replace(" | ", " ");
     if let Some(number) = after("at line ", &[' '])
         && let Some((origin, line)) =
             number.parse::<usize>().ok().and_then(|number| origins.get(number.checked_sub(1)?))

@@ -198,7 +198,8 @@ pub async fn missing_command(
     let is_sent =
         |(name, is_write): (String, bool)| (is_write && !OFTEN_DISABLED.contains(&&*name)).then_some(name);
     let writes: Vec<String> = commands.into_iter().filter_map(is_sent).collect();
-    let (found, others) = (are_known(live, &writes).await?, are_known(reference, &writes).await?);
+    let found = are_known(live, &writes).await?;
+    let others = are_known(reference, &writes).await?;
     let renamed = writes.into_iter().zip(found.into_iter().zip(others));
     Ok(renamed.into_iter().find_map(|(name, (found, other))| (!found && other).then_some(name)))
 }
@@ -298,7 +299,9 @@ impl Reader {
             measure.cmd("MEMORY").arg("USAGE").arg(key);
         }
         let mut sizes = self.connection.ask_all::<Vec<Option<u64>>>(&measure).await?.into_iter();
-        let (mut dumped, mut wanted, mut wanted_bytes) = (Vec::new(), Vec::new(), 0_u64);
+        let mut dumped = Vec::new();
+        let mut wanted = Vec::new();
+        let mut wanted_bytes = 0_u64;
         for (key, (kind, ttl_ms)) in keys.iter().zip(described) {
             let bytes =
                 if is_measurable(&kind, ttl_ms) { sizes.next().flatten().unwrap_or(0) } else { u64::MAX };

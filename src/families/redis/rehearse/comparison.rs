@@ -87,7 +87,8 @@ pub async fn run(
     let all = differing.len();
     differing.retain(|key| !losses.recent.iter().any(|loss| names(loss, key)));
     let explained = (last.expected + all - differing.len()) as u64;
-    let (keys, differing_total) = (last.keys as u64, differing.len() as u64);
+    let keys = last.keys as u64;
+    let differing_total = differing.len() as u64;
     Ok(Compared { snapshot_bytes, keys, explained, differing, differing_total, losses, exact: None })
 }
 
@@ -125,7 +126,8 @@ pub async fn sync(
     source: &Source<'_>,
     stage: &mut Stage,
 ) -> Result<u64, Error> {
-    let (mut last_progress, mut since) = (None, Instant::now());
+    let mut last_progress = None;
+    let mut since = Instant::now();
     loop {
         stage.check()?;
         let (sent, refusals) = source.state().await?;

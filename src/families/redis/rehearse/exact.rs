@@ -78,13 +78,13 @@ pub async fn run(
     sync(load, second, &Source::Sidecar(sidecar), stage).await?;
     stage.step("it is in sync; comparing all keys".to_owned());
     let patient = |store: &ConnectOptions| ConnectOptions { limit: ANSWER_TIME_MAX, ..store.clone() };
-    let (first, second) = (&patient(first), &patient(second));
+    let first = &patient(first);
+    let second = &patient(second);
     let connections = (
         commands::connect_blocking(first).map_err(Error::failed)?,
         commands::connect_blocking(second).map_err(Error::failed)?,
     );
-    let comparer =
-        Comparer::open(connections.0, connections.1, segue_compare::Options { field_ttls: true });
+    let comparer = Comparer::open(connections.0, connections.1, segue_compare::Options { field_ttls: true });
     let mut comparer = comparer.map_err(|error| Error::failed(format_args!("{error:#}")))?;
     // The scratch server may receive a command that much later.
     comparer.accept_later_expiry(SETTLE_TIME_MAX);

@@ -95,7 +95,8 @@ async fn accept(listener: TcpListener, live: ConnectOptions, shared: Arc<Shared>
         tokio::select! {
             accepted = listener.accept() => match accepted {
                 Ok((replica, _)) => {
-                    let (live, shared) = (live.clone(), shared.clone());
+                    let live = live.clone();
+                    let shared = shared.clone();
                     // A replica whose connection ends connects again, and reports that it is not in sync.
                     connections.spawn(async move { connect(replica, &live, &shared).await.is_ok() });
                 }
@@ -129,7 +130,8 @@ async fn pass(
     shared: &Shared,
 ) -> io::Result<()> {
     let mut gate = shared.is_closed.subscribe();
-    let (mut read, mut held) = (vec![0; READ_BYTES], BytesMut::new());
+    let mut read = vec![0; READ_BYTES];
+    let mut held = BytesMut::new();
     loop {
         let is_closed = *gate.borrow_and_update();
         if is_closed && held.len() >= HELD_BYTES_MAX {

@@ -135,7 +135,8 @@ pub struct LoadWatch {
 
 impl LoadWatch {
     pub fn start(store: &ConnectOptions) -> Self {
-        let (store, seen) = (store.clone(), Arc::new(Mutex::new(Load::default())));
+        let store = store.clone();
+        let seen = Arc::new(Mutex::new(Load::default()));
         let shared = seen.clone();
         let watching = tokio::spawn(async move {
             commands::watch_load(&store, LOAD_PERIOD, |load| {

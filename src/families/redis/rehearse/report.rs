@@ -126,7 +126,8 @@ impl Report {
 
     /// Describes what the older release would lack, if it is anything.
     pub fn shortfall(&self) -> Option<String> {
-        let (differences, losses) = (self.differences_total, lost(&self.losses));
+        let differences = self.differences_total;
+        let losses = lost(&self.losses);
         (!self.ok).then(|| {
             format!("{} would not hold everything: {differences} keys differ, {losses} losses", self.release)
         })
@@ -149,7 +150,8 @@ fn losses(compared: &Compared) -> Vec<LossCount> {
             });
             keys
         });
-        let (kind, grade) = (counted.kind.clone(), counted.grade.clone());
+        let kind = counted.kind.clone();
+        let grade = counted.grade.clone();
         losses.push(LossCount { kind, grade, count: counted.count, keys, example });
     }
     // The comparison may come upon content that the sidecar has not counted.

@@ -46,7 +46,8 @@ pub async fn start(
         .map_err(Error::failed)?;
     std::fs::write(&file, text).map_err(Error::cannot("write", &file))?;
     // The copy of the data passes through this sidecar.
-    let (token, token_file) = (token::generate().map_err(Error::failed)?, stage.folder().join(TOKEN_FILE));
+    let token = token::generate().map_err(Error::failed)?;
+    let token_file = stage.folder().join(TOKEN_FILE);
     atomic_file::write(stage.folder(), &token_file, token.reveal().as_bytes())
         .map_err(Error::cannot("write", &token_file))?;
     let arguments = ["run", "--config", &file.display().to_string()].map(str::to_owned);

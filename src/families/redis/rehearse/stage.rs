@@ -128,7 +128,8 @@ impl Stage {
     pub fn check(&mut self) -> Result<(), Error> {
         for program in &mut self.programs {
             if let Ok(Some(status)) = program.child.try_wait() {
-                let (name, output) = (program.name, program.shown_output());
+                let name = program.name;
+                let output = program.shown_output();
                 return Err(Error::failed(format_args!("{name} has ended, {status}{output}")));
             }
         }

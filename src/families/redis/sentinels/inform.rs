@@ -292,7 +292,8 @@ pub(super) async fn open(
     group: &SentinelGroup,
     own: &ConnectOptions,
 ) -> Result<Connection, StoreError> {
-    let (address, bytes_max) = (hello.sentinel.clone(), Some(ANSWER_BYTES_MAX));
+    let address = hello.sentinel.clone();
+    let bytes_max = Some(ANSWER_BYTES_MAX);
     let options = ConnectOptions { address, credentials: None, bytes_max, ..own.clone() };
     let mut sentinel = Connection::open(&options).await?;
     let Some(login) = &group.login else { return Ok(sentinel) };

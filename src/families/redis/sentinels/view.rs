@@ -128,7 +128,9 @@ pub(super) fn query(subcommand: &str, group: &SentinelGroup) -> Cmd {
 pub(super) async fn views(group: &SentinelGroup, own: &ConnectOptions) -> Result<Vec<View>, String> {
     let mut queries = JoinSet::new();
     for hello in group.hellos().cloned() {
-        let (group, own, address) = (group.clone(), own.clone(), hello.sentinel.clone());
+        let group = group.clone();
+        let own = own.clone();
+        let address = hello.sentinel.clone();
         queries.spawn(async move {
             View::read(hello, &group, &own).await.map_err(|error| format!("{address}: {error}"))
         });

@@ -48,7 +48,8 @@ impl StorePair<'_> {
                 "the settings of the master and its successor aren't compared, because CONFIG GET fails"
             );
         }
-        let (mut differences, ignored) = (Vec::new(), self.control.ignored_settings());
+        let mut differences = Vec::new();
+        let ignored = self.control.ignored_settings();
         for ((name, of_master), of_successor) in names.iter().zip(of_master).zip(of_successor) {
             if let (Some(of_master), Some(of_successor)) = (of_master, of_successor)
                 && of_master != of_successor

@@ -203,7 +203,8 @@ impl Pair for StorePair<'_> {
         self.secondary.is_successor = true;
         self.postponement = Postponement::prepare(&mut self.own, &own, self.switchover.pause_time_max).await;
         OptionFuture::from(self.acknowledges_at.map(|at| sleep_until(at - LINKS_LEAD))).await;
-        let (run, time_max) = (secondary.get("run_id").unwrap_or_default(), self.switchover.pause_time_max);
+        let run = secondary.get("run_id").unwrap_or_default();
+        let time_max = self.switchover.pause_time_max;
         self.links.hold([&mut self.own.connection, &mut self.secondary.connection], run, time_max).await?;
         OptionFuture::from(self.acknowledges_at.map(sleep_until)).await;
         let point = self.pause_writes(&own, &secondary).await?;
@@ -272,8 +273,9 @@ impl Pair for StorePair<'_> {
     }
 
     async fn tell(&mut self) {
-        let (groups, known_as, successor) =
-            (self.shared.sentinels.groups(), &self.known_as, &mut self.secondary.connection);
+        let groups = self.shared.sentinels.groups();
+        let known_as = &self.known_as;
+        let successor = &mut self.secondary.connection;
         let told = sentinels::tell(&groups, successor, known_as).await;
         if let Err(error) = &told {
             tracing::warn!(%error, new_master = %known_as, "the Sentinels can't be informed of the new master");

@@ -69,7 +69,8 @@ impl WritePause {
 
     /// Returns for how long clients have waited, or will have when a pause that can't be lifted ends.
     pub fn time(&self) -> Duration {
-        let (elapsed, whole) = (self.started.elapsed(), self.until - self.started);
+        let elapsed = self.started.elapsed();
+        let whole = self.until - self.started;
         let elapsed = if self.is_demoted { elapsed } else { elapsed.min(whole) };
         if self.writes_only { elapsed } else { elapsed.max(whole) }
     }
@@ -144,8 +145,9 @@ pub struct ReplicaAddresses {
 
 impl ReplicaAddresses {
     pub async fn of(session: &mut RedisSession<'_>, dial: &StoreAddress) -> Self {
-        let (secondary, store, directory) =
-            (&mut session.connection, &session.options.address, session.shared.directory);
+        let secondary = &mut session.connection;
+        let store = &session.options.address;
+        let directory = session.shared.directory;
         let peers = directory.names().into_iter().filter_map(|name| directory.store_of(&name));
         let others: Vec<_> = peers.filter(|other| other != store).collect();
         // If the ACL forbids this, the server most likely announces the port that it listens on.
@@ -335,7 +337,8 @@ impl StorePair<'_> {
 
     /// Returns true if the replica has everything up to the offset of `master`.
     pub(super) async fn has_everything(&mut self, master: &ReplicationPoint) -> Result<bool, DriverError> {
-        let (secondary, addresses) = (self.secondary.info().await?, &self.addresses);
+        let secondary = self.secondary.info().await?;
+        let addresses = &self.addresses;
         let Some(offset) = master.offset else { return Ok(false) };
         if secondary.replication_id() == master.replication_id.as_deref() {
             return Ok(secondary.offset() >= Some(offset));

@@ -146,7 +146,8 @@ impl Session for RedisSession<'_> {
     }
 
     async fn announce(&mut self) -> Result<(), DriverError> {
-        let (watch, own) = (self.shared.sentinels, self.shared.directory.own_options().await?);
+        let watch = self.shared.sentinels;
+        let own = self.shared.directory.own_options().await?;
         let groups = watch.groups();
         let Some(group) = groups.first() else { return Ok(()) };
         let run_id = self.info().await?.get("run_id").unwrap_or_default().to_owned();

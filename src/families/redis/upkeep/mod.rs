@@ -136,7 +136,7 @@ impl Upkeep for RedisDriver {
         let bytes = |work, done, total| Activity {
             work,
             done_bytes: info.number(done),
-            total_bytes: Some(info.number(total)).filter(|it| *it > 1),
+            total_bytes: Some(info.number(total)).filter(|bytes| *bytes > 1),
         };
         let is_syncing = info.is_set("master_sync_in_progress");
         if info.is_set("loading") || info.is_set("async_loading") {
@@ -152,9 +152,9 @@ impl Upkeep for RedisDriver {
         // Releases before 6.2 report only what is left, which is negative while the size is unknown.
         let left =
             info.get("master_sync_left_bytes").and_then(|left| left.parse::<i64>().ok()).unwrap_or_default();
-        syncing.done_bytes = syncing
-            .done_bytes
-            .max(written.map_or(left.min(0).unsigned_abs().saturating_sub(1), |it| it.done_bytes));
+        syncing.done_bytes = syncing.done_bytes.max(
+            written.map_or(left.min(0).unsigned_abs().saturating_sub(1), |activity| activity.done_bytes),
+        );
         if syncing.done_bytes > 0 {
             return Some(syncing);
         }
@@ -170,7 +170,8 @@ impl Upkeep for RedisDriver {
         let options = self.directory.own_options().await?;
         let mut own = connect(&options).await?;
         let info = own.info().await.map_err(not_yet(&options))?;
-        let (present, original) = (info.number("repl_backlog_size"), self.unsaved().backlog_bytes);
+        let present = info.number("repl_backlog_size");
+        let original = self.unsaved().backlog_bytes;
         let size = backlog_bytes(&info, bytes_per_s, available_bytes().unwrap_or_default());
         // Before 7.0, a new size empties the backlog.
         let may_resize = info.is_since(7, 0) || is_calm && original.is_none();
@@ -208,7 +209,8 @@ impl Upkeep for RedisDriver {
     async fn persist_role(&self) -> Result<(), DriverError> {
         let options = self.directory.own_options().await?;
         let mut own = connect(&options).await?;
-        let (info, settings) = (own.info().await.map_err(not_yet(&options))?, self.settings().await?);
+        let info = own.info().await.map_err(not_yet(&options))?;
+        let settings = self.settings().await?;
         let Some(main) = info.get("config_file").filter(|file| !file.is_empty()) else { return Ok(()) };
         let dir = settings.get("dir").map_or(Path::new("/"), |dir| path_of(dir));
         // A file of that name on this host may belong to another server.
@@ -275,7 +277,8 @@ fn bytes_of(size: &[u8]) -> Option<u64> {
 
 /// Returns the progress of a background save, in bytes of memory.
 fn saved_share(info: &Info, work: Work) -> Option<Activity> {
-    let (total, keys) = (info.dataset_bytes(), info.number("current_save_keys_total"));
+    let total = info.dataset_bytes();
+    let keys = info.number("current_save_keys_total");
     let done = u128::from(total >> 20 << 20) * u128::from(info.number("current_save_keys_processed"));
     Some(Activity {
         work,

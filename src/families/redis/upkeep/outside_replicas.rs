@@ -39,5 +39,9 @@ pub async fn find(driver: &RedisDriver, server: Option<&StoreAddress>) -> Option
     let addresses = listed.into_iter().filter_map(|(ip, port)| Some(SocketAddr::new(ip.parse().ok()?, port)));
     let is_outside = |ip| !directory.any_at(ip) && !is_own_ip(ip);
     // A backup announces no port.
-    Some(addresses.filter(|it| it.port() != 0 && !it.ip().is_loopback() && is_outside(it.ip())).collect())
+    Some(
+        addresses
+            .filter(|address| address.port() != 0 && !address.ip().is_loopback() && is_outside(address.ip()))
+            .collect(),
+    )
 }

@@ -47,7 +47,8 @@ impl Described {
 
 pub async fn check(driver: &RedisDriver, roles: &Roles<'_>) -> Result<Readiness, DriverError> {
     let options = driver.directory.own_options().await?;
-    let (own, mut found) = (Described::read(&options).await?, Readiness::default());
+    let own = Described::read(&options).await?;
+    let mut found = Readiness::default();
     if roles.replaces.is_some() {
         check_switchover(&options, &own, roles, &mut found).await.map_err(not_yet(&options))?;
     }
@@ -212,7 +213,8 @@ fn compare(own: &Described, master: &Described, name: &str, ignored: &[String], 
             "add its loadmodule and restart the server".to_owned(),
         );
     }
-    let (limit, needed) = (own.info.number("maxmemory"), master.info.number("used_memory"));
+    let limit = own.info.number("maxmemory");
+    let needed = master.info.number("used_memory");
     if limit > 0 && limit < needed && limit != master.info.number("maxmemory") {
         let remedy = format!("run CONFIG SET maxmemory {}", there.text("maxmemory"));
         refuse("maxmemory", format!("its maxmemory is {limit} bytes, and {name} uses {needed}"), remedy);
@@ -222,7 +224,8 @@ fn compare(own: &Described, master: &Described, name: &str, ignored: &[String], 
         let problem = format!("its maxmemory-policy is {}, not {policy}", here.text("maxmemory-policy"));
         refuse("maxmemory-policy", problem, format!("run CONFIG SET maxmemory-policy {policy}"));
     }
-    let (clients_max, clients) = (here.text("maxclients"), master.info.number("connected_clients"));
+    let clients_max = here.text("maxclients");
+    let clients = master.info.number("connected_clients");
     if clients_max != there.text("maxclients") && clients_max.parse().is_ok_and(|max: u64| max < clients) {
         let problem = format!("its maxclients is {clients_max}, and {name} has {clients} clients");
         refuse("maxclients", problem, format!("run CONFIG SET maxclients {}", there.text("maxclients")));

@@ -46,7 +46,8 @@ impl Compiler<'_, '_> {
                 continue;
             }
             let kind = self.frame(view, at.frame).kind;
-            let is_certain = field.condition.as_ref().is_none_or(|it| self.known(view, kind, it).is_some());
+            let is_certain =
+                field.condition.as_ref().is_none_or(|condition| self.known(view, kind, condition).is_some());
             let (used, is_little) = &mut group.used[view as usize];
             let fits =
                 |number: &NumberType| *used == 0 || number.bytes == 0 && number.is_little == *is_little;
@@ -69,7 +70,8 @@ impl Compiler<'_, '_> {
     pub(super) fn end_bits(&mut self, group: &mut BitGroup) {
         let BitGroup { open: Some((_, place)), used } = std::mem::take(group) else { return };
         if let Some(view) = VIEWS.into_iter().find(|view| used[*view as usize].0 != 0) {
-            let (release, missing) = (self.release_name(view), 8 - used[view as usize].0);
+            let release = self.release_name(view);
+            let missing = 8 - used[view as usize].0;
             self.error(
                 place,
                 format!("the bit fields don't fill their last byte in {release}"),

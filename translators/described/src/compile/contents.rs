@@ -317,7 +317,9 @@ impl<'a> Compiler<'a, '_> {
         values.dedup();
         let ends = [(View::Source, source), (View::Target, target)];
         let mut bounds: Vec<Vec<Option<Bound>>> = Vec::new();
-        let (owned, before, mut optional) = (self.lengths.owned.clone(), self.optional, None);
+        let owned = self.lengths.owned.clone();
+        let before = self.optional;
+        let mut optional = None;
         let mut compile = |value, this: &mut Self| {
             let (source, target) = contents(value);
             let selected = std::mem::replace(&mut this.selected, value);
@@ -391,7 +393,8 @@ impl<'a> Compiler<'a, '_> {
             (one, other) if one.is_raw() && other.is_raw() => vec![Op::KeepRest],
             (one, other) => {
                 let field = self.field(View::Source, source.at);
-                let (from, to) = (self.release_name(View::Source), self.release_name(View::Target));
+                let from = self.release_name(View::Source);
+                let to = self.release_name(View::Target);
                 let [one, other] = [one, other].map(|content| self.describe(content));
                 let selected =
                     self.selected.map(|value| format!("for the value {value}, ")).unwrap_or_default();
@@ -474,8 +477,8 @@ impl<'a> Compiler<'a, '_> {
             }
             Content::Bytes | Content::Text | Content::TerminatedText => {
                 let mut bytes = self.default_bytes(View::Target, target.at);
-                let (rules, mut name) =
-                    (&self.field(View::Target, target.at).rules, self.name(View::Target, target.at));
+                let rules = &self.field(View::Target, target.at).rules;
+                let mut name = self.name(View::Target, target.at);
                 if let (Some(DefaultValue::Bytes(text)), false) = (&rules.default, rules.is_secret) {
                     name = format!("{name} = \"{}\"", text.escape_ascii()).into();
                 }

@@ -103,7 +103,9 @@ impl Lengths {
     /// Rewrites one of the receiver's expressions in terms of the sender's slots, wherever a value is copied unchanged.
     pub fn as_sent(&self, value: &Expr) -> Expr {
         value.map(&mut |operand| match operand {
-            Expr::Slot(slot) => Expr::Slot(self.written.get(slot).and_then(|it| it.source).unwrap_or(*slot)),
+            Expr::Slot(slot) => {
+                Expr::Slot(self.written.get(slot).and_then(|written| written.source).unwrap_or(*slot))
+            }
             Expr::Written => Expr::Read,
             operand => operand.clone(),
         })
@@ -130,8 +132,13 @@ impl Compiler<'_, '_> {
     /// Compares the receiver's size or count expression with the sender's. `is_raw` is true if the field holds bytes or text.
     pub(super) fn extent(&self, source: Option<&Expr>, target: Expr, is_raw: bool) -> Extent {
         let lengths = &self.lengths;
-        let unknown =
-            |slot| lengths.written.get(&slot).filter(|_| !lengths.owned.contains(&slot)).map(|it| it.number);
+        let unknown = |slot| {
+            lengths
+                .written
+                .get(&slot)
+                .filter(|_| !lengths.owned.contains(&slot))
+                .map(|written| written.number)
+        };
         let is_padding = is_raw && is_padding(&target);
         let solution =
             if is_padding || self.is_measure { None } else { solve(&target, Expr::Slot(RESULT), &unknown) };
@@ -199,17 +206,19 @@ impl Compiler<'_, '_> {
         });
         let is_right =
             initial == sent || sent.constant().is_some_and(|sent| constant(&initial, &[]) == Some(sent));
-        if is_right || length.has(&mut |operand| written(operand).is_some_and(|it| it.is_preset)) {
+        if is_right || length.has(&mut |operand| written(operand).is_some_and(|value| value.is_preset)) {
             return None;
         }
-        let (extent, owned) = (self.extent(Some(&sent), length, false), self.lengths.owned.clone());
+        let extent = self.extent(Some(&sent), length, false);
+        let owned = self.lengths.owned.clone();
         let back = extent.solution.is_some().then(|| self.back(extent, true, at, true));
         self.lengths.owned = owned;
         Some(Op::SetLength(back?, sent, self.name(View::Target, at)))
     }
 
     fn report_unwritable(&mut self, field: &Field, length: &Expr, is_count: bool) {
-        let (id, what) = (&field.id, if is_count { "count" } else { "size" });
+        let id = &field.id;
+        let what = if is_count { "count" } else { "size" };
         let releases =
             format!("from {} to {}", self.release_name(View::Source), self.release_name(View::Target));
         let (why, mend) = if length.slots().iter().any(|slot| self.lengths.owned.contains(slot)) {
@@ -245,7 +254,8 @@ impl Compiler<'_, '_> {
 
     /// Returns whether padding can be appended to a field without changing the meaning of its content.
     fn has_slack(&self, field: &Field) -> bool {
-        let (mut open, mut seen) = (vec![field], BTreeSet::new());
+        let mut open = vec![field];
+        let mut seen = BTreeSet::new();
         let (mut has_rest, mut has_checksum) = (false, false);
         while let Some(outer) = open.pop() {
             for case in outer.content.cases() {
@@ -253,7 +263,7 @@ impl Compiler<'_, '_> {
                 for field in self.model.types[*kind].fields.iter().filter(|_| !seen.contains(kind)) {
                     let until = if let Repeat::Until(until) = &field.repeat { Some(until) } else { None };
                     let is_rest = matches!(field.size, Size::ToEnd);
-                    if field.condition.iter().chain(until).any(|it| it.tests_end())
+                    if field.condition.iter().chain(until).any(|expression| expression.tests_end())
                         || matches!(field.repeat, Repeat::ToEnd)
                         || is_rest && !field.content.is_raw()
                     {

@@ -61,7 +61,8 @@ impl Compiler<'_, '_> {
             (None, _) if is_kept && element.iter().all(Op::is_opaque) => vec![Op::KeepRest],
             (Some(count), [Op::Keep(bytes)]) if is_kept => vec![Op::KeepList(count, *bytes)],
             (count, _) => {
-                let (is_dropped, name) = (target.is_none(), self.name(View::Source, source));
+                let is_dropped = target.is_none();
+                let name = self.name(View::Source, source);
                 let list = plan::Repeat { count, until, back, differs, element, skip, is_dropped, name };
                 vec![Op::Repeat(Box::new(list))]
             }

@@ -140,14 +140,17 @@ impl Outline<'_> {
 
     /// Describes those `-segue` keys of a field whose effect isn't fully covered by `show`.
     fn rules(&self, kind: usize, field: &Field) -> String {
-        let (rules, mut parts) = (&field.rules, vec![String::new()]);
+        let rules = &field.rules;
+        let mut parts = vec![String::new()];
         if let Some(checksum) = &rules.checksum {
             let fields = &self.compiler.model.types[kind].fields;
             let over = checksum.over.iter().filter(|at| self.is_present(kind, &fields[**at]));
             let over: Vec<String> = over.map(|at| self.name(kind, *at)).collect();
             parts.push(format!("{} over {}", checksum.algorithm.name(), over.join(", ")));
         }
-        if let Some(own) = rules.announced.iter().find(|it| it.release == self.compiler.releases[0]) {
+        if let Some(own) =
+            rules.announced.iter().find(|announced| announced.release == self.compiler.releases[0])
+        {
             parts.push(format!("{} to {} for this release", own.min, own.max));
         }
         if let Some(DefaultValue::Expression(value)) = &rules.default

@@ -61,8 +61,11 @@ impl<'a> Compiler<'a, '_> {
         let is_inserting = std::mem::take(&mut self.is_inserting);
         let fields = VIEWS.map(|view| self.present(view, frames[view as usize]));
         self.is_inserting = is_inserting;
-        let (covered, written) = (self.covered(frames), self.lengths.order.len());
-        let (mut ops, mut marks, mut bits) = (Vec::new(), Marks::new(), BitGroup::default());
+        let covered = self.covered(frames);
+        let written = self.lengths.order.len();
+        let mut ops = Vec::new();
+        let mut marks = Marks::new();
+        let mut bits = BitGroup::default();
         for (source, target) in self.align(&fields, frames) {
             let Some((view, at)) =
                 target.map(|at| (View::Target, at)).or(source.map(|at| (View::Source, at)))
@@ -209,7 +212,8 @@ impl<'a> Compiler<'a, '_> {
         }
         let reads = self.lengths.reads.len();
         let [sent, expected] = [(View::Source, source), (View::Target, target)].map(|(view, at)| {
-            let (frame, condition) = (at?.frame, self.field(view, at?).condition.as_ref()?);
+            let frame = at?.frame;
+            let condition = self.field(view, at?).condition.as_ref()?;
             let is_open = self.known(view, self.frame(view, frame).kind, condition).is_none();
             is_open.then(|| self.condition(view, frame, condition))
         });
@@ -219,11 +223,13 @@ impl<'a> Compiler<'a, '_> {
         // The field may be absent, so it owns no length for sure.
         let owned = self.lengths.owned.clone();
         let length = target.and_then(|at| self.own_length(View::Target, at));
-        let guarded =
-            length.as_ref().filter(|length| expected.as_ref().is_some_and(|it| is_guard(it, length)));
+        let guarded = length
+            .as_ref()
+            .filter(|length| expected.as_ref().is_some_and(|condition| is_guard(condition, length)));
         let sent_length =
             source.filter(|_| guarded.is_some()).and_then(|at| self.own_length(View::Source, at));
-        let sent_length = sent_length.filter(|length| sent.as_ref().is_some_and(|it| is_guard(it, length)));
+        let sent_length =
+            sent_length.filter(|length| sent.as_ref().is_some_and(|condition| is_guard(condition, length)));
         let absent =
             (sent_length.clone().or(source.is_none().then_some(Expr::Constant(0))), guarded.cloned(), target);
         let absent = if let (Some(sent), Some(length), Some(at)) = absent {
@@ -296,13 +302,15 @@ impl<'a> Compiler<'a, '_> {
             _ if settled.is_empty() => Cause::Content,
             _ => Cause::Length,
         };
-        let (mut dropped, mut inserted, name) = (Vec::new(), Vec::new(), self.name(View::Target, target));
+        let mut dropped = Vec::new();
+        let mut inserted = Vec::new();
+        let name = self.name(View::Target, target);
         let is_separate = self.is_separate;
         if !matches!(cause, Cause::OwnLength(_)) {
             self.is_separate = true;
             dropped = self.whole_field(Some(source), None);
-            let is_padding =
-                field.content.is_raw() && self.size(View::Target, target).is_some_and(|it| is_padding(&it));
+            let is_padding = field.content.is_raw()
+                && self.size(View::Target, target).is_some_and(|size| is_padding(&size));
             if cause == Cause::Length
                 && field.rules.default.is_none()
                 && !self.is_computed(field)
@@ -310,7 +318,8 @@ impl<'a> Compiler<'a, '_> {
             {
                 inserted.push(Op::Unfounded(name.clone()));
             } else {
-                let (owned, optional) = (self.lengths.owned.clone(), self.optional);
+                let owned = self.lengths.owned.clone();
+                let optional = self.optional;
                 self.is_inserting = true;
                 inserted = self.whole_field(None, Some(target));
                 (self.is_inserting, self.lengths.owned, self.optional) = (false, owned, optional);

@@ -26,7 +26,8 @@ impl Compiler<'_, '_> {
         read: NumberType,
         write: NumberType,
     ) -> Vec<Op> {
-        let (field, there) = (self.field(View::Source, source), self.field(View::Target, target));
+        let field = self.field(View::Source, source);
+        let there = self.field(View::Target, target);
         if read.is_float || write.is_float {
             if read.is_float != write.is_float || read.bytes != write.bytes {
                 self.error(
@@ -211,7 +212,8 @@ impl Compiler<'_, '_> {
     pub(super) fn number_of_receiver(&mut self, at: At, write: NumberType) -> Vec<Op> {
         let field = self.field(View::Target, at);
         let kind = self.kind_of_field(field);
-        let (value, is_computed) = (self.default_number(at, write), self.is_computed(field));
+        let value = self.default_number(at, write);
+        let is_computed = self.is_computed(field);
         let mut name = self.name(View::Target, at);
         if let Expr::Constant(value) = value {
             self.expect_fit(field, write, value);

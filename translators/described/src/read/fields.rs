@@ -388,8 +388,10 @@ impl Reader<'_, '_> {
             return self.expression(node).map(DefaultValue::Expression);
         }
         // An expression has a text in a second pair of quotes, which are not part of it.
-        let inner =
-            text.strip_prefix('"').and_then(|rest| rest.strip_suffix('"')).filter(|it| !it.contains('"'));
+        let inner = text
+            .strip_prefix('"')
+            .and_then(|rest| rest.strip_suffix('"'))
+            .filter(|inner| !inner.contains('"'));
         Some(DefaultValue::Bytes(inner.unwrap_or(text).into()))
     }
 

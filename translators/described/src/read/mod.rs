@@ -242,7 +242,10 @@ impl<'a> Reader<'a, '_> {
     fn answers(&mut self, node: &Node) -> Option<Answers> {
         keys::check(self.diagnostics, &keys::ANSWERS, node);
         let mut part = |key| node.get(key).map(|part| self.expression(part));
-        let (question, answer, by, kind) = (part("question"), part("answer"), part("by"), part("type"));
+        let question = part("question");
+        let answer = part("answer");
+        let by = part("by");
+        let kind = part("type");
         let Some(kind) = kind else {
             self.error(
                 node.place,
@@ -269,7 +272,8 @@ impl<'a> Reader<'a, '_> {
             );
             return None;
         };
-        let (after, bytes) = (self.expression(after)?, self.contents(until)?);
+        let after = self.expression(after)?;
+        let bytes = self.contents(until)?;
         let mut part = |key| {
             let node = node.get(key)?;
             let names: Vec<String> = node.text().unwrap_or_default().split("::").map(str::to_owned).collect();
@@ -283,7 +287,8 @@ impl<'a> Reader<'a, '_> {
             }
             found
         };
-        let (first, each) = (part("first"), part("each"));
+        let first = part("first");
+        let each = part("each");
         if first.is_some() && each.is_none() {
             self.error(
                 node.place,
@@ -347,7 +352,8 @@ impl<'a> Reader<'a, '_> {
     /// Reads `-segue-loss` and `-segue-omit`.
     fn loss_rule(&mut self, node: &Node) -> LossRule {
         let name = |node: &Node| node.text().filter(|name| is_label(name)).map(intern);
-        let (loss, omit) = (node.get("-segue-loss"), node.get("-segue-omit"));
+        let loss = node.get("-segue-loss");
+        let omit = node.get("-segue-omit");
         match (loss, omit) {
             (Some(_), Some(omit)) => {
                 self.error(

@@ -58,7 +58,8 @@ impl Run<'_> {
         };
         // Evaluated here, because it may depend on the position.
         let fit = if let Back::Fit(fit) = &sized.back { Some((fit, self.size(&fit.size))) } else { None };
-        let (begin, written) = (self.position, self.written());
+        let begin = self.position;
+        let written = self.written();
         self.advance(size)?;
         let outer = (self.begin, std::mem::replace(&mut self.end, self.position));
         (self.position, self.begin) = (begin, (begin, written));
@@ -164,8 +165,10 @@ impl Run<'_> {
     /// Translates one list element. Returns false if it was dropped because the receiver has no equivalent.
     fn element(&mut self, repeat: &Repeat) -> Result<bool, Stop> {
         let part = (self.position, self.begin, self.end);
-        let (copied, length, edits, had_doubt) =
-            (self.copied, self.out.len(), self.edits, self.doubt.is_some());
+        let copied = self.copied;
+        let length = self.out.len();
+        let edits = self.edits;
+        let had_doubt = self.doubt.is_some();
         match self.apply(&repeat.element) {
             Err(Stop::Gone) => {}
             applied => return applied.map(|()| true),

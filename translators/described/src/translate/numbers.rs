@@ -72,7 +72,9 @@ impl Run<'_> {
             return self.apply(ops);
         }
         self.flush()?;
-        let (begin, written, edits) = (self.position, self.out.len(), self.edits);
+        let begin = self.position;
+        let written = self.out.len();
+        let edits = self.edits;
         self.is_packing = true;
         let applied = self.apply(ops);
         (self.is_packing, self.bits_read, self.bits_written) = (false, 0, 0);
@@ -92,7 +94,8 @@ impl Run<'_> {
     }
 
     pub(super) fn number(&mut self, number: &Number) -> Result<(), Stop> {
-        let (begin, spot) = (self.position, self.written());
+        let begin = self.position;
+        let spot = self.written();
         let value = self.read(number.read)?;
         self.memory.slots[usize::from(number.source)] = value;
         let mut there = self.convert(number, value)?;

@@ -28,7 +28,7 @@ proptest! {
         for (release, message) in generated.translate(10) {
             let mut decoder = Decoder::new(&protocol, [Some(&RELEASES[release].parse().unwrap()), None]);
             let decoded = decoder.feed(Side::Dialer, &message.bytes).unwrap();
-            let found: Vec<_> = decoded.iter().map(|it| (it.bytes, it.value.to_json())).collect();
+            let found: Vec<_> = decoded.iter().map(|decoded| (decoded.bytes, decoded.value.to_json())).collect();
             prop_assert_eq!(found, [(message.bytes.len(), message.json)], "{}", generated.text);
         }
     }

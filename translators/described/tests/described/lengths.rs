@@ -169,7 +169,7 @@ fn check_refuses_what_cannot_be_written() {
     for (fields, line, message) in cases {
         let mistakes = read(fields).err().unwrap_or_default();
         assert!(
-            mistakes.iter().any(|it| it.place.line == line && it.message.contains(message)),
+            mistakes.iter().any(|mistake| mistake.place.line == line && mistake.message.contains(message)),
             "{fields}: {mistakes:#?}"
         );
     }

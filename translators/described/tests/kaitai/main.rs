@@ -93,7 +93,8 @@ fn the_official_tools_read_the_same() {
     for file in descriptions() {
         let module = file.file_stem().unwrap().to_str().unwrap();
         let cases = captured(&file, &read(&file));
-        let messages = || cases.iter().flat_map(|(case, messages)| messages.iter().map(move |it| (case, it)));
+        let messages =
+            || cases.iter().flat_map(|(case, messages)| messages.iter().map(move |message| (case, message)));
         let ask = |it: &Decoded| {
             question(module, it.part.as_deref(), (it.release_number, it.from, it.request), &it.raw)
         };
@@ -143,7 +144,7 @@ fn a_million_translations_are_read_by_the_official_tools() {
         (first..first + 1000).step_by(100).map(|seed| check_generated(seed..seed + 100, 250)).sum::<usize>()
     };
     let cases = std::thread::scope(|scope| {
-        [0, 1000].map(|first| scope.spawn(move || half(first))).map(|it| it.join().unwrap())
+        [0, 1000].map(|first| scope.spawn(move || half(first))).map(|thread| thread.join().unwrap())
     });
     assert_eq!(cases, [500_000; 2]);
 }

@@ -81,7 +81,8 @@ impl Familiar {
     /// Returns the length and form of the first command in `input`, if it matches a cached kind.
     fn first(&self, input: &[u8]) -> Option<(usize, Form)> {
         let Ok(Head::Command { argc, name, end }) = resp::head(input) else { return None };
-        let (mut rest, mut has_timed_option) = (input.get(end..)?, false);
+        let mut rest = input.get(end..)?;
+        let mut has_timed_option = false;
         for at in 1..argc {
             let argument;
             (argument, rest) = resp::split_argument(rest)?;

@@ -41,9 +41,11 @@ fn in_pieces(files: &[&[u8]], cut: usize, to: &Release, policy: LossPolicy) -> R
     if files.len() == 1 {
         rewriter = rewriter.or_rdb();
     }
-    let (mut outs, mut losses) = (Vec::new(), Vec::new());
+    let mut outs = Vec::new();
+    let mut losses = Vec::new();
     for file in files {
-        let (mut input, mut out) = (BytesMut::new(), BytesMut::new());
+        let mut input = BytesMut::new();
+        let mut out = BytesMut::new();
         for piece in file.chunks(cut) {
             input.extend_from_slice(piece);
             rewriter.feed(&mut input, &mut out, &mut losses)?;

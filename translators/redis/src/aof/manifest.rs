@@ -37,7 +37,8 @@ impl Manifest {
     /// [`FaultKind::Malformed`], including the line number, or [`FaultKind::TooLarge`].
     pub fn parse(text: &[u8]) -> Result<Self, FaultKind> {
         if text.len() > Self::BYTES_MAX {
-            let (limit, max) = ("manifest_bytes_max", Self::BYTES_MAX);
+            let limit = "manifest_bytes_max";
+            let max = Self::BYTES_MAX;
             return Err(FaultKind::TooLarge { what: "an AOF manifest", limit, max });
         }
         if text.starts_with(b"\xff\xfe") || text.starts_with(b"\xfe\xff") {

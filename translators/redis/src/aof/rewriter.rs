@@ -390,7 +390,8 @@ impl Rewriter {
     /// Returns whether a command can pass through regardless of its remaining arguments, or `None` if more input is needed to
     /// decide.
     fn passes(&self, name: &[u8], argc: u64, command: &[u8]) -> Result<Option<bool>, FaultKind> {
-        let (is_kept, name) = (self.names.is_kept(name), self.names.original(name));
+        let is_kept = self.names.is_kept(name);
+        let name = self.names.original(name);
         if is_special(name) || !is_kept || self.rules.needs_database(name, self.leaves_out()) {
             return Ok(Some(false));
         }
@@ -468,7 +469,8 @@ impl Rewriter {
         editor: &mut Editor<'_>,
         losses: &mut Vec<Loss>,
     ) -> Result<(), FaultKind> {
-        let (left_out, is_timed_set) = (self.leaves_out(), familiar::is_timed_set(&command));
+        let left_out = self.leaves_out();
+        let is_timed_set = familiar::is_timed_set(&command);
         let Rewritten { commands, rules, losses: lost, .. } =
             self.names.rewrite(&mut self.rules, command, &self.limits, self.in_transaction, left_out);
         if rules.is_empty() {

@@ -12,9 +12,11 @@ use super::RedisCarrier;
 /// Interprets `data` as a series of events. A byte below 4 selects a control call from the relay; any other byte encodes the side
 /// and length of the input chunk that follows it.
 pub fn fuzz(mut data: &[u8]) {
-    let (mut carrier, mut inputs) = (RedisCarrier::default(), [Vec::new(), Vec::new()]);
+    let mut carrier = RedisCarrier::default();
+    let mut inputs = [Vec::new(), Vec::new()];
     while let Some((&event, rest)) = data.split_first() {
-        let (out, now) = (&mut Output::default(), Duration::from_millis(data.len() as u64));
+        let out = &mut Output::default();
+        let now = Duration::from_millis(data.len() as u64);
         data = rest;
         match event {
             0 => carrier.set_pace([Pace::Normal, Pace::Urgent, Pace::Held][data.len() % 3]),

@@ -248,7 +248,8 @@ impl RedisCarrier {
             _ => {}
         }
         let (command, is_whole) = resp::words(kept.into());
-        let (bytes, is_queued) = (size(&command), self.transaction.is_some());
+        let bytes = size(&command);
+        let is_queued = self.transaction.is_some();
         match meaning(kind, command, is_whole, now) {
             Meaning::Script(script) => self.expect(Due::Script(script), bytes),
             Meaning::Blocks(blocking) if !is_queued && !has_prefix => {

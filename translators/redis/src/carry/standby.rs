@@ -28,7 +28,8 @@ pub fn withdrawal(state: &State) -> Replay {
 }
 
 fn encode(restoring: Vec<Restoring>, has_messages_as_arrays: bool) -> Replay {
-    let (mut commands, mut awaited) = (BytesMut::new(), VecDeque::new());
+    let mut commands = BytesMut::new();
+    let mut awaited = VecDeque::new();
     for Restoring { command, must_succeed } in restoring {
         resp::write(&mut commands, &command);
         awaited.push_back(Awaited { name: command.into_iter().next().unwrap_or_default(), must_succeed });

@@ -41,7 +41,9 @@ fn in_pieces(
     limits: Limits,
 ) -> (Result<(), FaultKind>, u64, BytesMut, Vec<Loss>) {
     let mut rewriter = Rewriter::new(target.clone(), policy, limits);
-    let (mut input, mut out, mut losses) = (BytesMut::new(), BytesMut::new(), Vec::new());
+    let mut input = BytesMut::new();
+    let mut out = BytesMut::new();
+    let mut losses = Vec::new();
     for piece in data.chunks(cut) {
         input.extend_from_slice(piece);
         match rewriter.feed(&mut input, &mut out, &mut losses) {

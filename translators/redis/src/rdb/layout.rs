@@ -302,7 +302,8 @@ pub const fn value(
     older: Fallback,
     body: &'static [Step],
 ) -> Item {
-    let (role, decided) = (Role::Value, DecidedBy::Code);
+    let role = Role::Value;
+    let decided = DecidedBy::Code;
     Item { code, codes: BOTH, name, role, since, older, decided, body }
 }
 

@@ -89,7 +89,8 @@ impl Decoder {
     /// Fast path: decodes as many complete instructions as possible. Returns false if the next instruction is incomplete, invalid
     /// or very long.
     fn decode_many(&mut self, packed: &mut &[u8], out: &mut Vec<u8>) -> bool {
-        let (before, room) = (out.len(), ROOM_BYTES_PER_BYTE * packed.len().min(WINDOW_BYTES));
+        let before = out.len();
+        let room = ROOM_BYTES_PER_BYTE * packed.len().min(WINDOW_BYTES);
         let end = before + usize::try_from(self.left).map_or(room, |left| left.min(room));
         out.resize(end, 0);
         let (mut from, mut to) = decode_short(packed, packed.len(), out, end, (0, before));
@@ -166,7 +167,8 @@ fn decode_short(
     while from < from_end && to < to_end {
         let Some(next) = input[from..].first_chunk::<SPARE_BYTES>() else { break };
         out[to..to + WIDE_BYTES].copy_from_slice(&next[1..=WIDE_BYTES]);
-        let (has_literals, last) = (next[0] < 32, usize::from(next[0] & 31));
+        let has_literals = next[0] < 32;
+        let last = usize::from(next[0] & 31);
         let read = select_unpredictable(has_literals, last + 2, 0);
         (from, to) = (from + read, to + select_unpredictable(has_literals, last + 1, 0));
         let [control, second, third] = [0, 1, 2].map(|at| usize::from(next[read + at]));

@@ -79,7 +79,8 @@ const FOOTER_BYTES: usize = 10;
 fn open(payload: &[u8]) -> Result<(&[u8], u16), FaultKind> {
     let (signed, crc) = payload.split_last_chunk().ok_or_else(|| malformed("shorter than its footer"))?;
     let (body, version) = signed.split_last_chunk().ok_or_else(|| malformed("shorter than its footer"))?;
-    let (sent, version) = (u64::from_le_bytes(*crc), u16::from_le_bytes(*version));
+    let sent = u64::from_le_bytes(*crc);
+    let version = u16::from_le_bytes(*version);
     if !versions::reads(version) {
         return Err(malformed(&format!("RDB version {version}")));
     }

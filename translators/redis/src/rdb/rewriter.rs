@@ -107,7 +107,9 @@ impl Rewriter {
         let before = out.len();
         if self.stage != Stage::Checksum && self.stage != Stage::Done {
             let mut editor = Editor::new(input, &mut self.deferred, out);
-            let (walk, stage, silence) = (&mut self.walk, &mut self.stage, &mut self.silence);
+            let walk = &mut self.walk;
+            let stage = &mut self.stage;
+            let silence = &mut self.silence;
             let scanned = scan(walk, stage, silence, self.position, &mut editor, losses);
             let consumed = editor.close();
             self.read.update(input.get(..consumed).unwrap_or_default());

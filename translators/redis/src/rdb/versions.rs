@@ -72,7 +72,8 @@ pub fn parse(header: &[u8; HEADER_BYTES]) -> Result<u16, String> {
     if form.versions.contains(&version) {
         return Ok(version);
     }
-    let (first, last) = (form.versions.start(), form.versions.end());
+    let first = form.versions.start();
+    let last = form.versions.end();
     Err(format!("{} version {version}; only versions {first} to {last} are known", form.magic))
 }
 

@@ -150,7 +150,9 @@ pub fn around_single(len: u64) -> Result<(Vec<u8>, [u8; 1]), Damage> {
 }
 
 fn list_head(total: u32, last: u32, count: u16) -> [u8; HEAD_BYTES] {
-    let ([a, b, c, d], [e, f, g, h], [i, j]) = (total.to_le_bytes(), last.to_le_bytes(), count.to_le_bytes());
+    let [a, b, c, d] = total.to_le_bytes();
+    let [e, f, g, h] = last.to_le_bytes();
+    let [i, j] = count.to_le_bytes();
     [a, b, c, d, e, f, g, h, i, j]
 }
 
@@ -181,7 +183,10 @@ pub(super) mod tests {
         let unsigned =
             |at: usize, size: usize| (le(at, size) as u64 & (u64::MAX >> (64 - 8 * size))) as usize;
         assert_eq!(unsigned(0, 4), blob.len());
-        let (mut at, mut before, mut last, mut entries) = (10, 0, 10, Vec::new());
+        let mut at = 10;
+        let mut before = 0;
+        let mut last = 10;
+        let mut entries = Vec::new();
         while blob[at] != 0xff {
             let start = at;
             if blob[at] == 254 {

@@ -74,7 +74,8 @@ pub fn is_known(release: &Release) -> bool {
 /// Returns the older of two releases, meaning the one that the other descends from. Returns `None` if either server is unknown or
 /// they are on different forks.
 pub fn older<'a>(a: &'a Release, b: &'a Release) -> Option<&'a Release> {
-    let (level_a, level_b) = (known::level(a)?, known::level(b)?);
+    let level_a = known::level(a)?;
+    let level_b = known::level(b)?;
     if level_b.descends_from(level_a) { Some(a) } else { level_a.descends_from(level_b).then_some(b) }
 }
 

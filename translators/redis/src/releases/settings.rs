@@ -142,14 +142,17 @@ fn introduced(table: &[(Since, &str)], is_it: impl Fn(&str) -> bool) -> Option<S
 /// Returns whether a release is known to reject this option. `option` must be lowercase.
 #[must_use]
 pub fn lacks_option(level: StoreVersion, option: &str) -> bool {
-    let since =
-        if option == "user" { Some(since::common(6, 0)) } else { introduced(OPTIONS, |it| it == option) };
+    let since = if option == "user" {
+        Some(since::common(6, 0))
+    } else {
+        introduced(OPTIONS, |known| known == option)
+    };
     since.is_some_and(|since| !since.has(level))
 }
 
 #[must_use]
 pub fn lacks_sentinel_option(level: StoreVersion, option: &str) -> bool {
-    introduced(SENTINEL_OPTIONS, |it| it == option).is_some_and(|since| !since.has(level))
+    introduced(SENTINEL_OPTIONS, |known| known == option).is_some_and(|since| !since.has(level))
 }
 
 #[must_use]
@@ -161,7 +164,7 @@ pub fn lacks_user_rule(level: StoreVersion, rule: &str) -> bool {
 /// all of them again.
 #[must_use]
 pub fn reads_node_field(level: StoreVersion, field: &str) -> bool {
-    introduced(NODE_FIELDS, |it| it == field).is_some_and(|since| since.has(level))
+    introduced(NODE_FIELDS, |known| known == field).is_some_and(|since| since.has(level))
 }
 
 /// Returns all version-specific options, each with the releases that support it.

@@ -156,7 +156,7 @@ fn store_circle(search: &Command, to: &mut Rewriting<'_>) {
     };
     let last = |words: &[&str]| options::of(search).find_map(|options| options.find_last(search, words));
     let has = |words: &[&str]| {
-        last(words).is_some_and(|place| words.first().is_some_and(|it| is_word(search, place.at, it)))
+        last(words).is_some_and(|place| words.first().is_some_and(|word| is_word(search, place.at, word)))
     };
     if has(&["ANY"]) {
         return lose_any(to, Some(destination));
@@ -252,8 +252,8 @@ fn search_store(search: &Command, to: &mut Rewriting<'_>) {
     };
     let latitude = latitude_at(search, find("FROMLONLAT").map(Place::value_at));
     let [east, north] = [1, 2].map(|at| angle(search, shape.at + at, shape.value_at()) / 2.0);
-    let (diagonal, corner) =
-        (east.hypot(north), 2.0 * ((east / 2.0).sin() / (latitude + north).cos()).asin());
+    let diagonal = east.hypot(north);
+    let corner = 2.0 * ((east / 2.0).sin() / (latitude + north).cos()).asin();
     if !(is_certain(latitude, diagonal) && corner <= diagonal / latitude.cos()) {
         return lose_wide(to, destination);
     }
@@ -285,7 +285,10 @@ fn lose_polygon(search: &Command, to: &mut Rewriting<'_>) {
 /// h unit) [ASC|DESC] [COUNT n [ANY]] [STOREDIST]`, with the options in any order.
 fn geosearchstore(search: &Command, to: &mut Rewriting<'_>) {
     let [_, destination, source, ..] = search.as_slice() else { return };
-    let (mut from, mut radius, mut options, mut store) = (Vec::new(), Vec::new(), Vec::new(), "STORE");
+    let mut from = Vec::new();
+    let mut radius = Vec::new();
+    let mut options = Vec::new();
+    let mut store = "STORE";
     let mut name = "GEORADIUS";
     let mut at = 3;
     while at < search.len() {

@@ -267,7 +267,9 @@ fn call(tokens: &[Token]) -> Option<Call> {
         [Token::Literal(only), ..] => return Some(Call { arguments: vec![only.clone()], is_open: false }),
         _ => return None,
     };
-    let (mut depth, mut start, mut arguments) = (0_usize, 0, Vec::new());
+    let mut depth = 0_usize;
+    let mut start = 0;
+    let mut arguments = Vec::new();
     for (at, token) in inner.iter().enumerate() {
         match token {
             Token::Sign(b'(' | b'{' | b'[') => depth += 1,

@@ -134,7 +134,8 @@ impl MissingKeys {
             |used: &&KeyUse| used.usage == Use::Replace || is_unexecuted && used.usage != Use::Read;
         let outdated: Vec<_> = uses.iter().filter(is_outdated).collect();
         let Some(first) = rewritten.losses.first() else { return };
-        let (kind, what) = (first.kind, first.what.clone());
+        let kind = first.kind;
+        let what = first.what.clone();
         for used in &outdated {
             if !rewritten.losses.iter().any(|lost| lost.key.as_ref() == Some(&used.key)) {
                 let key = Some(used.key.clone());
@@ -250,7 +251,8 @@ fn deletions(keys: &[&KeyUse]) -> Vec<Command> {
         }
     }
     let elsewhere = keys.iter().filter_map(|used| {
-        let (key, db) = (std::slice::from_ref(&used.key), used.db.clone()?);
+        let key = std::slice::from_ref(&used.key);
+        let db = used.db.clone()?;
         Some(eval(scripts::DELETE_IN_DATABASE, key, [db]))
     });
     let here = Some(delete).filter(|delete| delete.len() > 1);

@@ -225,7 +225,8 @@ impl Rules {
         for name in SCRIPTS {
             by_command.entry(name.as_bytes()).and_modify(|entry| entry.arguments_min = 2);
         }
-        let (judged_scripts, missing_keys) = (JudgedScripts::default(), MissingKeys::default());
+        let judged_scripts = JudgedScripts::default();
+        let missing_keys = MissingKeys::default();
         Self { pair, policy, judged_scripts, missing_keys, by_command, switched_off: Vec::new() }
     }
 

@@ -242,7 +242,8 @@ impl Names {
         if self.asked.is_empty() && has_original_names && !is_script {
             return rules.rewrite_in(command, limits, database_left_out);
         }
-        let (sent, mut command) = (command.clone(), command);
+        let sent = command.clone();
+        let mut command = command;
         let name = sent.first().cloned().unwrap_or_default();
         match (self.meaning(&name), command.first_mut()) {
             (Some(Meaning::Unknown { why, .. }), _) => {

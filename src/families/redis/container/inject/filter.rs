@@ -22,7 +22,8 @@ pub struct Filtered {
 /// # Errors
 /// A document is not YAML.
 pub fn filter(manifests: &str, image: &str, is_front: bool) -> Result<Filtered, Error> {
-    let (patch, mut filtered) = (patch(image), Filtered::default());
+    let patch = patch(image);
+    let mut filtered = Filtered::default();
     for (line, document) in documents(manifests.trim_start_matches('\u{feff}')) {
         let invalid =
             |error| Error::invalid(format_args!("the document at line {line} is not valid YAML: {error}"));
@@ -54,7 +55,8 @@ pub(super) fn to_yaml(value: &Value) -> Result<String, Error> {
 
 /// Splits a stream before each `---`, and returns each document with the number of its first line.
 fn documents(stream: &str) -> Vec<(usize, &str)> {
-    let (mut starts, mut offset) = (vec![(1, 0)], 0);
+    let mut starts = vec![(1, 0)];
+    let mut offset = 0;
     let line_end = if stream.contains('\n') { '\n' } else { '\r' };
     for (index, line) in stream.split_inclusive(line_end).enumerate() {
         let is_marker =
@@ -81,7 +83,7 @@ fn inject(resource: &mut Value, patch: &[Add], is_front: bool, warnings: &mut Ve
     let original = target.clone();
     let Some(pod) = Pod::of(&original, is_front) else { return 0 };
     for Add { path, value, .. } in
-        patch.iter().filter(|add| add.condition.is_none_or(|it| pod.value(it) == true))
+        patch.iter().filter(|add| add.condition.is_none_or(|condition| pod.value(condition) == true))
     {
         let path = format!("/spec{}", path.value(&pod).as_str().unwrap_or_default());
         let (parent, key) = path.rsplit_once('/').unwrap_or_default();
@@ -103,7 +105,7 @@ fn remove_injection(pod: &mut Value) {
             list.retain(|item| !item["name"].as_str().is_some_and(is_own));
         }
     };
-    let is_injected = items(&pod["spec"]["initContainers"]).iter().any(|it| it["name"] == INIT);
+    let is_injected = items(&pod["spec"]["initContainers"]).iter().any(|container| container["name"] == INIT);
     let Some(spec) = pod.get_mut("spec").filter(|_| is_injected) else { return };
     remove(spec, "initContainers");
     remove(spec, "volumes");
@@ -130,7 +132,7 @@ impl Term {
             Self::Object(fields) => fields
                 .iter()
                 .map(|(key, term)| (*key, term.value(pod)))
-                .filter(|it| !it.1.is_null())
+                .filter(|field| !field.1.is_null())
                 .collect(),
             Self::Join(parts) => {
                 let parts: Vec<_> = parts.iter().map(|part| part.value(pod)).collect();

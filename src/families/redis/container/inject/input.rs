@@ -154,9 +154,11 @@ impl<'a> Pod<'a> {
 
     /// Returns an input. A field that the pod lacks is null, unless the patch extends it.
     pub fn value(&self, input: Input) -> Value {
-        let (Self { pod, index, .. }, spec) = (self, &self.pod["spec"]);
+        let Self { pod, index, .. } = self;
+        let spec = &self.pod["spec"];
         let server = &spec["containers"][index];
-        let (hook, labels) = (&server["lifecycle"]["preStop"], &pod["metadata"]["labels"]);
+        let hook = &server["lifecycle"]["preStop"];
+        let labels = &pod["metadata"]["labels"];
         let object = |field: &Value| if field.is_object() { field.clone() } else { json!({}) };
         match input {
             Input::Volumes => items(&spec["volumes"]).into(),

@@ -37,10 +37,11 @@ pub(super) fn cel_index() -> String {
 
 /// Returns the two conditions of [`index`] for a container `c`.
 fn cel_conditions() -> [String; 2] {
-    let (name, port) =
-        (cel_annotation("container", "''"), cel_annotation("port", &format!("'{PORT_DEFAULT}'")));
+    let name = cel_annotation("container", "''");
+    let port = cel_annotation("port", &format!("'{PORT_DEFAULT}'"));
     let (products, variants) = (PRODUCTS.join("|"), VARIANTS.join("|"));
-    let (ports, command) = ("c.?ports.orValue([])", cel_command_line("c"));
+    let ports = "c.?ports.orValue([])";
+    let command = cel_command_line("c");
     [
         format!(
             "({name} != '' ? c.name == {name} : {} && {ports}.exists(p, string(p.containerPort) == {port}))",
@@ -91,11 +92,12 @@ fn port_option(command: &str) -> Option<u64> {
     let values = command.split("--port ").skip(1).filter(|rest| !rest.starts_with('0'));
     values
         .filter_map(|rest| rest.split(|letter: char| !letter.is_ascii_digit()).next())
-        .find_map(|it| it.parse().ok())
+        .find_map(|digits| digits.parse().ok())
 }
 
 pub(super) fn cel_port() -> String {
-    let (ports, name) = ("variables.server.?ports.orValue([])", cel_annotation("container", "''"));
+    let ports = "variables.server.?ports.orValue([])";
+    let name = cel_annotation("container", "''");
     let with_default = format!("({} + ' --port {PORT_DEFAULT}')", cel_command_line("variables.server"));
     let option = format!("{with_default}.find('--port [1-9][0-9]*').replace('--port ', '')");
     let is_default = format!("{name} != '' || {ports}.exists(p, p.containerPort == {PORT_DEFAULT})");

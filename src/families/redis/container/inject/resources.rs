@@ -21,14 +21,16 @@ const RESOURCES: [Resource; 2] = [
 
 pub(super) fn of_sidecar(pod: &Value, server: &Value) -> Value {
     let own = if pod["spec"]["resources"].is_object() { &Value::Null } else { &server["resources"] };
-    let (own_requests, own_limits) = (&own["requests"], &own["limits"]);
+    let own_requests = &own["requests"];
+    let own_limits = &own["limits"];
     let text = |quantity: &Value| quantity.as_str().map_or_else(|| quantity.to_string(), str::to_owned);
     // A request defaults to its limit.
     let is_guaranteed = RESOURCES.iter().all(|Resource { name, .. }| {
         !own_limits[name].is_null()
             && (own_requests[name].is_null() || text(&own_requests[name]) == text(&own_limits[name]))
     });
-    let (mut requests, mut limits) = (Map::new(), Map::new());
+    let mut requests = Map::new();
+    let mut limits = Map::new();
     for Resource { name, request, limit } in RESOURCES {
         let fixed = annotation(pod, name).filter(|text| !text.is_empty()).or(is_guaranteed.then_some(limit));
         let has_limit = !own_limits[name].is_null();
@@ -43,7 +45,8 @@ pub(super) fn of_sidecar(pod: &Value, server: &Value) -> Value {
 pub(super) fn cel() -> String {
     let own = |kind: &str, name: &str| format!("variables.server.?resources.?{kind}[?'{name}']");
     let is_fixed = |Resource { name, .. }: &Resource| {
-        let (request, limit) = (own("requests", name), own("limits", name));
+        let request = own("requests", name);
+        let limit = own("limits", name);
         format!("{limit}.hasValue() && {request}.orValue({limit}.value()) == {limit}.value()")
     };
     let is_guaranteed = RESOURCES.iter().map(is_fixed).collect::<Vec<_>>().join(" && ");
@@ -55,7 +58,8 @@ pub(super) fn cel() -> String {
             format!("{given} != '' ? {given} : (has(dyn(object.spec).resources) ? '' : ({like_server}))");
         format!("?'{name}': optional.ofNonZeroValue({value})")
     };
-    let (mut requests, mut limits) = (Vec::new(), Vec::new());
+    let mut requests = Vec::new();
+    let mut limits = Vec::new();
     for resource in &RESOURCES {
         let [has_request, has_limit] =
             ["requests", "limits"].map(|kind| own(kind, resource.name) + ".hasValue()");

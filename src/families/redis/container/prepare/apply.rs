@@ -77,7 +77,8 @@ pub(super) async fn stage(
     swap: &mut Swap<'_>,
     progress: &Progress,
 ) -> Result<Vec<String>, Error> {
-    let (stager, mut warnings) = (Stager { options, target, progress }, Vec::new());
+    let stager = Stager { options, target, progress };
+    let mut warnings = Vec::new();
     for conversion in conversions {
         match stager.stage_conversion(conversion, swap).await {
             Ok(own) => warnings.extend(own),
@@ -108,7 +109,8 @@ impl Stager<'_> {
         swap: &mut Swap<'_>,
     ) -> Result<Vec<String>, Error> {
         let Target { dir, release, .. } = self.target;
-        let (input, is_in_place) = (dir.join(&conversion.source), conversion.source == conversion.target);
+        let input = dir.join(&conversion.source);
+        let is_in_place = conversion.source == conversion.target;
         let mut replaced =
             [&conversion.target].into_iter().chain(&conversion.obsolete).map(|name| dir.join(name));
         if let Some(link) = replaced.find(|path| path.is_symlink()) {
@@ -123,7 +125,8 @@ impl Stager<'_> {
         check_space(dir, size_bytes.saturating_mul(GROWTH_PERCENT) / 100)?;
         let renamed =
             if is_in_place { String::new() } else { format!(" to {}", conversion.target.display()) };
-        let (name, size) = (input.display(), BinaryBytes(size_bytes));
+        let name = input.display();
+        let size = BinaryBytes(size_bytes);
         (self.progress)(Event::Step(format!("converting {name} ({size}){renamed} for {release}")));
 
         let staged = swap.stage(&conversion.target)?;
@@ -198,7 +201,8 @@ impl Stager<'_> {
     }
 
     fn stage_text(&self, edit: &TextEdit, swap: &mut Swap<'_>) -> Result<(), Error> {
-        let (original, staged) = (self.target.dir.join(&edit.name), swap.stage(&edit.name)?);
+        let original = self.target.dir.join(&edit.name);
+        let staged = swap.stage(&edit.name)?;
         let model = fs::metadata(&original).map_err(Error::cannot("read", &original))?;
         let mut file = File::create(&staged).map_err(Error::cannot("write", &staged))?;
         convert::copy_permissions(&file, &model, &original, self.progress)?;

@@ -139,7 +139,8 @@ impl<'a> Source<'a> {
 /// Returns the file from which a server that appends should start. It ignores the snapshot and the other layout, which therefore take
 /// the place of a log that is missing, or empty and older.
 fn choose_log<'a>(server: &Server, volume: &'a Volume) -> Option<Source<'a>> {
-    let (file, directory) = (volume.log_file.as_ref(), volume.log_directory.as_ref());
+    let file = volume.log_file.as_ref();
+    let directory = volume.log_directory.as_ref();
     let (loaded, other_layout) = match server.layout {
         Layout::Folder if directory.is_some() => (directory, file),
         Layout::Folder => (file, None),

@@ -155,7 +155,8 @@ impl Preparation<'_> {
 
     /// Reads the files on a thread of its own, so that a signal can interrupt that.
     async fn plan(&self) -> Result<Plan, Error> {
-        let (target, loss) = (self.target.clone(), self.options.loss);
+        let target = self.target.clone();
+        let loss = self.options.loss;
         let (sender, decision) = oneshot::channel();
         thread::spawn(move || {
             let decided = decide::decide(&target.server, &target.volume(), loss, |file| target.judge(file));

@@ -39,7 +39,8 @@ pub(super) fn lacking(mut types: Vec<String>, modules: &[PathBuf]) -> Vec<String
 }
 
 fn remove_contained(types: &mut Vec<String>, module: &Path) -> io::Result<()> {
-    let (mut file, mut window) = (File::open(module)?, Vec::new());
+    let mut file = File::open(module)?;
+    let mut window = Vec::new();
     while !types.is_empty() && file.by_ref().take(CHUNK_BYTES).read_to_end(&mut window)? > 0 {
         types.retain(|name| memchr::memmem::find(&window, name.as_bytes()).is_none());
         window.drain(..window.len().saturating_sub(TYPE_NAME_BYTES));

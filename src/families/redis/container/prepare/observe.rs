@@ -74,8 +74,8 @@ impl Target {
         };
         let dir = data_dir(options, &command, knowledge, progress)?;
         let build = identify(options.program.as_ref().or(command.program.as_ref()))?;
-        let (release, level) =
-            (build.release().map_err(Error::failed)?, build.level().map_err(Error::failed)?);
+        let release = build.release().map_err(Error::failed)?;
+        let level = build.level().map_err(Error::failed)?;
         let layout = aof::layout(&release)
             .ok_or_else(|| Error::failed(format_args!("Segue doesn't know {release}")))?;
 
@@ -154,7 +154,8 @@ impl Target {
 
     fn data_file(&self, name: &Path) -> Option<DataFile> {
         let Inspection { content, error } = self.inspect(name, |content| content.has_data);
-        let (path, has_data) = (self.dir.join(name), content.has_data || error.is_some());
+        let path = self.dir.join(name);
+        let has_data = content.has_data || error.is_some();
         let is_log = name != self.files().snapshot && (path.is_dir() || has_extension(&path, "aof"));
         // A server creates the first base when it starts, whatever the other files have.
         let mut saved = parts(&path).into_iter().filter(|part| !part.to_string_lossy().ends_with(FIRST_BASE));
@@ -238,7 +239,8 @@ fn data_dir(
     let own = if knowledge == Knowledge::Exact { &command.dir } else { command.data_dir(&options.dir) };
     let dir = own.canonicalize().map_err(Error::cannot("open", own))?;
     if !options.dir.canonicalize().is_ok_and(|given| dir.starts_with(given)) {
-        let (own, given) = (dir.display(), options.dir.display());
+        let own = dir.display();
+        let given = options.dir.display();
         progress(Event::Warning(format!("the server keeps its files in {own}, not in {given}")));
     }
     Ok(dir)

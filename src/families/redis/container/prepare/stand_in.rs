@@ -111,7 +111,9 @@ fn words(text: &str) -> impl Iterator<Item = &str> {
 
 /// Returns a command line and all scripts that it leads to, unless they exceed the limits.
 fn with_scripts(line: String, search_path: &OsStr) -> Option<Vec<String>> {
-    let (mut texts, mut seen, mut next) = (vec![line], BTreeSet::new(), 0);
+    let mut texts = vec![line];
+    let mut seen = BTreeSet::new();
+    let mut next = 0;
     while let Some(text) = texts.get(next).cloned() {
         // Within a script, other words are ordinary tools.
         let may_be_script = |word: &&str| next == 0 || word.contains('/') || word.ends_with(".sh");

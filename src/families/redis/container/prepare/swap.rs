@@ -54,7 +54,8 @@ impl<'a> Swap<'a> {
 
     /// Completes the renames that an interruption has left half done, and discards the others. Returns where the originals are.
     pub fn recover(dir: &Path) -> Result<Option<PathBuf>, Error> {
-        let (staging, file) = (dir.join(STAGING), dir.join(STAGING).join(PLAN));
+        let staging = dir.join(STAGING);
+        let file = dir.join(STAGING).join(PLAN);
         let Some(plan) = atomic_file::read_json::<Plan>(&file).map_err(Error::cannot("read", &file))? else {
             return Ok(None);
         };
@@ -101,9 +102,11 @@ impl<'a> Swap<'a> {
         if self.renames.is_empty() {
             return Ok(None);
         }
-        let (dir, staging) = (self.dir, self.dir.join(STAGING));
+        let dir = self.dir;
+        let staging = self.dir.join(STAGING);
         let plan = self.write_plan(release).map_err(Error::cannot("write", &staging))?;
-        let (originals, mut moves) = (dir.join(&plan.originals), Moves::default());
+        let originals = dir.join(&plan.originals);
+        let mut moves = Moves::default();
         for rename in &plan.renames {
             let Err(error) = rename.carry_out(dir, &originals, &mut moves) else { continue };
             let cause = explain(&dir.join(rename.old.as_ref().unwrap_or(&rename.new)), &error);
@@ -144,7 +147,9 @@ impl Drop for Swap<'_> {
 
 impl Rename {
     fn carry_out(&self, dir: &Path, originals: &Path, moves: &mut Moves) -> io::Result<()> {
-        let (staged, live, kept) = (staged(dir, &self.new), dir.join(&self.new), originals.join(&self.new));
+        let staged = staged(dir, &self.new);
+        let live = dir.join(&self.new);
+        let kept = originals.join(&self.new);
         match &self.old {
             Some(old) if *old != self.new => return moves.rename(&dir.join(old), &originals.join(old)),
             Some(_) => {
@@ -164,7 +169,9 @@ impl Rename {
 
     fn complete(&self, dir: &Path, originals: &Path, planned_at: Option<SystemTime>) -> Result<(), Error> {
         let Some(old) = &self.old else { return Ok(()) };
-        let (staged, live, kept) = (staged(dir, &self.new), dir.join(&self.new), originals.join(old));
+        let staged = staged(dir, &self.new);
+        let live = dir.join(&self.new);
+        let kept = originals.join(old);
         let is_written_since = |name: &Path| written_at(&dir.join(name)) > planned_at;
         let mut moves = Moves::default();
         if staged.exists() && kept.exists() {

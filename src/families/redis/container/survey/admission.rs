@@ -82,7 +82,8 @@ pub(super) fn check_quota(quota: &Value, sidecars: &[&Value]) -> Vec<Problem> {
         return Vec::new();
     }
     let check = |(name, [kind, resource]): (&str, [&str; 2])| {
-        let (hard, used) = (quota["status"]["hard"][name].as_str()?, quota["status"]["used"][name].as_str()?);
+        let hard = quota["status"]["hard"][name].as_str()?;
+        let used = quota["status"]["used"][name].as_str()?;
         let own: Vec<_> = sidecars.iter().filter_map(|sidecar| sidecar[kind][resource].as_str()).collect();
         let needed: f64 = own.iter().filter_map(|text| quantity(text)).sum();
         let is_exceeded = !own.is_empty() && quantity(used)? + needed > quantity(hard)? + TOLERANCE;

@@ -33,7 +33,8 @@ pub struct State {
 
 impl State {
     pub(super) fn of(info: &Info) -> Option<Self> {
-        let (status, version) = (info.status()?, info.version()?);
+        let status = info.status()?;
+        let version = info.version()?;
         Some(Self {
             role: if status.is_master { Role::Master } else { Role::Replica },
             release: format!("{}-{}", version.store, version.version),
@@ -73,7 +74,8 @@ pub async fn report(own: &ConnectOptions, question: Option<Question<'_>>) -> Res
     let Some(Question { to, modules, includes_memory, prepared_dir }) = question else { return Ok(report) };
     let from = info.version().and_then(|version| releases::recognize(&version.store, &version.version));
     let from = &from.ok_or_else(|| Error::failed("the server reports no version"))?;
-    let (preview, settings) = (Preview { from, to, modules }, file_settings(&mut server).await);
+    let preview = Preview { from, to, modules };
+    let settings = file_settings(&mut server).await;
     if includes_memory {
         report.losses_in_memory = preview.of_server(own).await?;
     }
@@ -82,7 +84,8 @@ pub async fn report(own: &ConnectOptions, question: Option<Question<'_>>) -> Res
     let misplaced = |fact: String| Error::failed(format_args!("{fact}: set the annotation segue/data-dir"));
     let used = settings.get("dir").map(|used| path_of(used));
     if let Some(used) = used.filter(|used| dir.canonicalize().ok().as_deref() != Some(used)) {
-        let (used, dir) = (used.display(), dir.display());
+        let used = used.display();
+        let dir = dir.display();
         return Err(misplaced(format!(
             "the server keeps its files in {used}, but Segue converts those in {dir}"
         )));

@@ -96,7 +96,8 @@ impl Problem {
 /// # Errors
 /// `kubectl` can't list the pods and workloads, or none has a server.
 pub fn run(kubectl: &Kubectl, target: Option<&Target>, progress: &Progress) -> Result<Survey, Error> {
-    let (all_pods, all_workloads) = (kubectl.list("pods")?, kubectl.list("statefulsets,deployments")?);
+    let all_pods = kubectl.list("pods")?;
+    let all_workloads = kubectl.list("statefulsets,deployments")?;
     let pods: Vec<_> = all_pods
         .iter()
         .filter(|pod| is_active(pod))
@@ -218,7 +219,8 @@ impl Surveyor<'_> {
     }
 
     fn add_server(&mut self, pod: &Value, summary: &Summary, injects: bool) {
-        let (name, object) = (name_of(pod), admission::label(pod));
+        let name = name_of(pod);
+        let object = admission::label(pod);
         let (state, why_without_state) = match status::why_not_running(pod, &summary.container) {
             Some(why) => {
                 let text = format!("its server is not running: {why}");
@@ -301,8 +303,8 @@ impl Surveyor<'_> {
         servers.sort_by_key(|(_, has_segue, state)| {
             (!has_segue, state.as_ref().is_none_or(|state| state.role != Role::Master))
         });
-        let (to, modules) =
-            (format!("--to={}", target.release), format!("--modules={}", target.modules.join(",")));
+        let to = format!("--to={}", target.release);
+        let modules = format!("--modules={}", target.modules.join(","));
         let mut checked = BTreeSet::new();
         for (name, has_segue, state) in servers {
             let object = format!("pod/{name}");

@@ -21,7 +21,8 @@ pub(super) fn why_not_running(pod: &Value, server: &str) -> Option<String> {
 
 /// Describes a container that has failed, or that can't be started.
 fn failure(container: &Value) -> Option<String> {
-    let (name, state) = (container["name"].as_str()?, &container["state"]);
+    let name = container["name"].as_str()?;
+    let state = &container["state"];
     if state["running"].is_object() || state["terminated"]["exitCode"] == 0 {
         return None;
     }

@@ -20,7 +20,8 @@ pub fn strings(pair: &mut Pair, key: &[u8]) -> Result<Option<String>> {
         let end = start.saturating_add(STRING_CHUNK_BYTES).saturating_sub(1);
         let (a, b): (Vec<u8>, Vec<u8>) = pair.both_one(cmd("GETRANGE").arg(key).arg(start).arg(end))?;
         if let Some(offset) = a.iter().zip(&b).position(|(a, b)| a != b) {
-            let (a, b) = (a.get(offset..).unwrap_or_default(), b.get(offset..).unwrap_or_default());
+            let a = a.get(offset..).unwrap_or_default();
+            let b = b.get(offset..).unwrap_or_default();
             let offset = start.saturating_add(offset);
             return Ok(Some(format!("string from byte {offset} on: {} against {}", show(a), show(b))));
         }
@@ -39,7 +40,8 @@ pub fn lists(pair: &mut Pair, key: &[u8]) -> Result<Option<String>> {
         let (a, b): (Vec<Vec<u8>>, Vec<Vec<u8>>) = pair.both_one(&range)?;
         if let Some(index) = a.iter().zip(&b).position(|(a, b)| a != b) {
             let (a, b) = (a.get(index).map(|a| show(a)), b.get(index).map(|b| show(b)));
-            let (a, b) = (a.unwrap_or_default(), b.unwrap_or_default());
+            let a = a.unwrap_or_default();
+            let b = b.unwrap_or_default();
             return Ok(Some(format!("list element {}: {a} against {b}", start.saturating_add(index))));
         }
     }
@@ -87,7 +89,9 @@ pub fn hashes(pair: &mut Pair, key: &[u8], field_ttls: bool) -> Result<Option<St
                 match second {
                     Some(second) if *first == second => {}
                     Some(second) => {
-                        let (field, first, second) = (show(field), show(first), show(&second));
+                        let field = show(field);
+                        let first = show(first);
+                        let second = show(&second);
                         return Ok(Some(format!("hash field {field}: {first} against {second}")));
                     }
                     None => return Ok(Some(format!("hash field {} only in the first server", show(field)))),
@@ -111,7 +115,8 @@ fn field_expiries(pair: &mut Pair, key: &[u8], fields: &[&Vec<u8>]) -> Result<Op
     let ask = |side: &mut super::pair::Side| -> Result<Vec<i64>> {
         if side.knows_field_expiretime { side.ask_one(command.clone()) } else { Ok(none.clone()) }
     };
-    let (first, second) = (ask(&mut pair.first)?, ask(&mut pair.second)?);
+    let first = ask(&mut pair.first)?;
+    let second = ask(&mut pair.second)?;
     let different = fields.iter().zip(first.iter().zip(&second)).find(|(_, (first, second))| first != second);
     Ok(different.map(|(field, (first, second))| {
         format!("expiry of hash field {}: {first} against {second} ms (-1: never)", show(field))
@@ -131,7 +136,8 @@ pub fn sorted_sets(pair: &mut Pair, key: &[u8]) -> Result<Option<String>> {
         // Scores are compared as numbers, because releases format the same number differently.
         let unequal = a.iter().zip(&b).find(|(a, b)| a != b);
         if let Some(((first, first_score), (second, second_score))) = unequal {
-            let (first, second) = (show(first), show(second));
+            let first = show(first);
+            let second = show(second);
             let what = format!("{first} at {first_score} against {second} at {second_score}");
             return Ok(Some(format!("sorted set: {what}")));
         }

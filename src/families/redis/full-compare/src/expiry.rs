@@ -40,7 +40,8 @@ impl Expiry {
             (Self::Never, _) | (_, Self::Never) => false,
             (Self::Exact(a), Self::Exact(b)) => a == b,
             _ => {
-                let ((a_from, a_to), (b_from, b_to)) = (self.bounds(), other.bounds());
+                let (a_from, a_to) = self.bounds();
+                let (b_from, b_to) = other.bounds();
                 a_from <= b_to && b_from <= a_to
             }
         }
@@ -52,7 +53,8 @@ impl Expiry {
         if matches!(self, Self::Never) || matches!(other, Self::Never) {
             return None;
         }
-        let ((from, to), (other_from, other_to)) = (self.bounds(), other.bounds());
+        let (from, to) = self.bounds();
+        let (other_from, other_to) = other.bounds();
         Some(if from > other_to {
             from.saturating_sub(other_to)
         } else {

@@ -142,7 +142,8 @@ fn compare_keys_of_first(
     options: Options,
     comparison: &mut Comparison,
 ) -> Result<()> {
-    let (first, second) = (key_infos(&mut pair.first, keys)?, key_infos(&mut pair.second, keys)?);
+    let first = key_infos(&mut pair.first, keys)?;
+    let second = key_infos(&mut pair.second, keys)?;
     let equal = small::equal(pair, keys, &first, &second, options.field_ttls)?;
     for (place, ((key, first), second)) in keys.iter().zip(first).zip(second).enumerate() {
         if first.kind == Kind::Absent {
@@ -171,7 +172,8 @@ fn find_keys_of_second(
     keys: &[Vec<u8>],
     comparison: &mut Comparison,
 ) -> Result<()> {
-    let (first, second) = (key_infos(&mut pair.first, keys)?, key_infos(&mut pair.second, keys)?);
+    let first = key_infos(&mut pair.first, keys)?;
+    let second = key_infos(&mut pair.second, keys)?;
     for ((key, first), second) in keys.iter().zip(first).zip(second) {
         let only_here = first.kind == Kind::Absent && second.kind != Kind::Absent;
         if only_here && !second.expiry.is_past_in(pair.later_ms_max) {
@@ -193,14 +195,16 @@ fn compare_key(
         return Ok(vec![What::OnlyInFirst]);
     }
     if first.kind != second.kind {
-        let (first, second) = (first.kind.label().to_owned(), second.kind.label().to_owned());
+        let first = first.kind.label().to_owned();
+        let second = second.kind.label().to_owned();
         return Ok(vec![What::Type { first, second }]);
     }
     let mut found = Vec::new();
     if !first.expiry.agrees(second.expiry) {
         // The bounds that were measured for a whole page can be too wide or, rarely, wrong by the time that the page
         // took. The key is therefore measured once more, alone.
-        let (first, second) = (pair.first.expiry(key)?, pair.second.expiry(key)?);
+        let first = pair.first.expiry(key)?;
+        let second = pair.second.expiry(key)?;
         if !first.agrees(second) {
             let later_ms = second.later_ms(first);
             if !later_ms.is_some_and(|later_ms| (1..=pair.later_ms_max).contains(&later_ms)) {

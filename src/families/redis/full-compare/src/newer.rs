@@ -20,7 +20,8 @@ pub fn vector_sets(pair: &mut Pair, key: &[u8]) -> Result<Option<String>> {
     let (first, second): (usize, usize) = pair.both_one(cmd("VCARD").arg(key))?;
     let (first_width, second_width): (usize, usize) = pair.both_one(cmd("VDIM").arg(key))?;
     if (first, first_width) != (second, second_width) {
-        let (first, second) = (format!("{first} of {first_width}"), format!("{second} of {second_width}"));
+        let first = format!("{first} of {first_width}");
+        let second = format!("{second} of {second_width}");
         return Ok(Some(format!("vector set with {first} against {second} components")));
     }
     // With a positive count, `VRANDMEMBER` returns each element once.
@@ -46,7 +47,8 @@ pub fn vector_sets(pair: &mut Pair, key: &[u8]) -> Result<Option<String>> {
         for (name, (a, b)) in chunk.iter().zip(attributes.into_iter().zip(other_attributes)) {
             let (a, b): (Option<Vec<u8>>, Option<Vec<u8>>) = (parse(a)?, parse(b)?);
             if a != b {
-                let (a, b) = (show(&a.unwrap_or_default()), show(&b.unwrap_or_default()));
+                let a = show(&a.unwrap_or_default());
+                let b = show(&b.unwrap_or_default());
                 return Ok(Some(format!("attributes of vector {}: {a} against {b}", show(name))));
             }
         }
@@ -68,7 +70,8 @@ pub fn arrays(pair: &mut Pair, key: &[u8]) -> Result<Option<String>> {
             cmd("ARSCAN").arg(key).arg(start).arg(u64::MAX - 1).arg("LIMIT").arg(ELEMENTS_PER_CHUNK).take();
         let (first, second): (Vec<Element>, Vec<Element>) = pair.both_one(&scan)?;
         if let Some((a, b)) = first.iter().zip(&second).find(|(a, b)| a != b) {
-            let (a, b) = (format!("{} at {}", show(&a.1), a.0), format!("{} at {}", show(&b.1), b.0));
+            let a = format!("{} at {}", show(&a.1), a.0);
+            let b = format!("{} at {}", show(&b.1), b.0);
             return Ok(Some(format!("array: {a} against {b}")));
         }
         match first.last() {

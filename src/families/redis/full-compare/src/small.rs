@@ -37,9 +37,10 @@ pub fn equal(
     let small = of_one_kind.into_iter().zip(usages).filter_map(|(key, usage)| is_small(usage).then_some(key));
     let small: Vec<_> = small.map(|(place, key, kind)| (place, key, kind, questions(kind, key))).collect();
     let asked: Vec<Cmd> = small.iter().flat_map(|(.., questions)| questions.iter().cloned()).collect();
-    let (mut first, mut second) =
-        (pair.first.ask_each(&asked)?.into_iter(), pair.second.ask_each(&asked)?.into_iter());
-    let (mut equal, mut hashes) = (BTreeSet::new(), Vec::new());
+    let mut first = pair.first.ask_each(&asked)?.into_iter();
+    let mut second = pair.second.ask_each(&asked)?.into_iter();
+    let mut equal = BTreeSet::new();
+    let mut hashes = Vec::new();
     for (place, key, kind, questions) in small {
         let first: Vec<Value> = first.by_ref().take(questions.len()).collect();
         let second: Vec<Value> = second.by_ref().take(questions.len()).collect();
@@ -58,7 +59,8 @@ pub fn equal(
         cmd("HPEXPIRETIME").arg(*key).arg("FIELDS").arg(names.len()).arg(names).take()
     };
     let asked: Vec<Cmd> = hashes.iter().map(expiries_of).collect();
-    let (first, second) = (expiries(&mut pair.first, &asked)?, expiries(&mut pair.second, &asked)?);
+    let first = expiries(&mut pair.first, &asked)?;
+    let second = expiries(&mut pair.second, &asked)?;
     let same = hashes.iter().zip(first.iter().zip(&second)).filter(|(_, (first, second))| first == second);
     equal.extend(same.map(|((place, ..), _)| *place));
     Ok(equal)

@@ -15,19 +15,22 @@ use super::pair::{Pair, Side, parse};
 const ENTRIES_PER_CHUNK: usize = 256;
 
 pub fn compare(pair: &mut Pair, key: &[u8]) -> Result<Option<String>> {
-    let (first, second) = (state(&mut pair.first, key)?, state(&mut pair.second, key)?);
+    let first = state(&mut pair.first, key)?;
+    let second = state(&mut pair.second, key)?;
     if first != second {
         return Ok(Some(format!("stream has {first} against {second}")));
     }
     if let Some(difference) = entries(pair, key)? {
         return Ok(Some(difference));
     }
-    let (first, second) = (groups(&mut pair.first, key)?, groups(&mut pair.second, key)?);
+    let first = groups(&mut pair.first, key)?;
+    let second = groups(&mut pair.second, key)?;
     if let Some(difference) = first_unequal("group", &first, &second) {
         return Ok(Some(difference));
     }
     for group in first.keys() {
-        let (a, b) = (consumers(&mut pair.first, key, group)?, consumers(&mut pair.second, key, group)?);
+        let a = consumers(&mut pair.first, key, group)?;
+        let b = consumers(&mut pair.second, key, group)?;
         if let Some(difference) = first_unequal("consumer", &a, &b) {
             return Ok(Some(format!("group {}: {difference}", show(group))));
         }
@@ -45,7 +48,8 @@ fn state(side: &mut Side, key: &[u8]) -> Result<String> {
 /// Describes the part of an answer to `XINFO STREAM` that every release reports.
 pub fn describe(answer: Value) -> Result<String> {
     let info = Fields::parse(answer)?;
-    let (length, last_id) = (info.number("length")?, info.text("last-generated-id")?);
+    let length = info.number("length")?;
+    let last_id = info.text("last-generated-id")?;
     Ok(format!("{length} entries and last id {last_id}"))
 }
 
@@ -85,7 +89,8 @@ fn groups(side: &mut Side, key: &[u8]) -> Result<Named> {
     let groups: Vec<Value> = side.ask_one(cmd("XINFO").arg("GROUPS").arg(key).take())?;
     let named = groups.into_iter().map(|group| {
         let group = Fields::parse(group)?;
-        let (pending, last) = (group.number("pending")?, group.text("last-delivered-id")?);
+        let pending = group.number("pending")?;
+        let last = group.text("last-delivered-id")?;
         Ok((group.bytes("name")?, format!("{pending} pending, last delivered {last}")))
     });
     named.collect()
@@ -122,7 +127,8 @@ fn pending(pair: &mut Pair, key: &[u8], group: &[u8]) -> Result<Option<String>> 
         let (first, second): (Vec<Entry>, Vec<Entry>) = pair.both_one(&range)?;
         for ((a_id, a_consumer, _, a_count), (b_id, b_consumer, _, b_count)) in first.iter().zip(&second) {
             if (a_id, a_consumer, a_count) != (b_id, b_consumer, b_count) {
-                let (a, b) = (show(a_consumer), show(b_consumer));
+                let a = show(a_consumer);
+                let b = show(b_consumer);
                 return Ok(Some(format!(
                     "pending {a_id} of {a}, delivered {a_count} times, against {b_id} of {b}, {b_count} times"
                 )));

@@ -258,7 +258,8 @@ impl Audience {
     /// Waits for the replies to a notice, for as long as any sidecar is working on it. Returns the first objection.
     async fn collect(&mut self, step: Step) -> Option<String> {
         let expected = if step == Step::Prepare { self.listeners } else { self.members.len() };
-        let (mut answered, mut objection) = (BTreeSet::new(), None);
+        let mut answered = BTreeSet::new();
+        let mut objection = None;
         let mut until = Instant::now() + SILENCE_TIME_MAX;
         while answered.len() < expected {
             let Ok(Some(reply)) = timeout_at(until, receive::<Reply>(&mut self.replies)).await else {

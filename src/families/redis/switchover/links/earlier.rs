@@ -67,7 +67,8 @@ pub async fn follow(
         opened.map_err(not_yet(&server.options))
     };
     let (opened_old, opened_new, successor) = tokio::join!(open(old), open(&new), new.as_master(directory));
-    let ((mut on_old, mut to_old), (mut on_new, mut to_new)) = (opened_old?, opened_new?);
+    let (mut on_old, mut to_old) = opened_old?;
+    let (mut on_new, mut to_new) = opened_new?;
     scripts::copy(&clients.scripts().await, [&mut to_old, &mut to_new]).await;
     let _closed_if_the_role_moves = clients.hold(STALL_TIME_MAX).await;
     drop(holds);

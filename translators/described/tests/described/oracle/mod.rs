@@ -174,8 +174,9 @@ impl Generated {
         let protocols = [("fast paths", self.read()), ("interpreter", self.read().without_fast_paths())];
         let mut translated = Vec::new();
         for [from, to] in [[OLD, NEW], [NEW, OLD]] {
-            let [sent, expected] = [from, to]
-                .map(|form| messages.iter().map(|it| self.write(it, [from, form])).collect::<Vec<_>>());
+            let [sent, expected] = [from, to].map(|form| {
+                messages.iter().map(|message| self.write(message, [from, form])).collect::<Vec<_>>()
+            });
             let stream: Vec<u8> = sent.iter().flat_map(|message| &message.bytes).copied().collect();
             for (path, protocol) in &protocols {
                 let mut link = link(protocol, [from, to], Limits::default());
