@@ -105,8 +105,8 @@ fn dispatch(command: Command) -> Result<(), Failure> {
     if let Some(file) = command.config_file()
         && let Some(protocol) = Config::protocol_of(file)
     {
-        let folder = file.parent().unwrap_or(Path::new(""));
-        registry::add_described(&protocol, folder).map_err(wrong_description)?;
+        let directory = file.parent().unwrap_or(Path::new(""));
+        registry::add_described(&protocol, directory).map_err(wrong_description)?;
     }
     let protocols = registry::protocols();
     let known: Vec<KnownProtocol<'_>> = protocols.iter().map(|protocol| (&**protocol).into()).collect();

@@ -179,9 +179,9 @@ mod tests {
     /// A browser asks for nothing that the program lacks, and the program has nothing that no browser asks for.
     #[test]
     fn the_page_consists_of_the_files_in_its_folder() {
-        let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/admin/page");
+        let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/admin/page");
         let names =
-            fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().file_name().into_string().unwrap());
+            fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().file_name().into_string().unwrap());
         let served = FILES.iter().map(|(path, ..)| match *path {
             "/" => "index.html".to_owned(),
             path => path.strip_prefix("/page/").unwrap().to_owned(),

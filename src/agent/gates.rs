@@ -71,9 +71,9 @@ impl Agent {
 
 /// Returns the reason why the state directory or the server's data directory has too little room, if one has.
 pub fn space_obstacle(state_dir: &Path, upgrade: &Upgrade) -> Option<Cause> {
-    let mut folders = std::iter::once(state_dir).chain(upgrade.data_dir.as_deref());
-    folders.find_map(|folder| {
-        disk_obstacle(&folder.display().to_string(), free_bytes(folder), upgrade.disk_free_bytes_min)
+    let mut directories = std::iter::once(state_dir).chain(upgrade.data_dir.as_deref());
+    directories.find_map(|directory| {
+        disk_obstacle(&directory.display().to_string(), free_bytes(directory), upgrade.disk_free_bytes_min)
     })
 }
 
@@ -82,8 +82,8 @@ fn pass(closed: Option<Cause>) -> Result<(), StepError> {
     closed.map_or(Ok(()), |why| Err(StepError::NotYet(why)))
 }
 
-fn free_bytes(folder: &Path) -> io::Result<u64> {
-    let stat = statvfs(folder)?;
+fn free_bytes(directory: &Path) -> io::Result<u64> {
+    let stat = statvfs(directory)?;
     Ok(stat.f_bavail.saturating_mul(stat.f_frsize))
 }
 
@@ -143,10 +143,10 @@ fn refusals_obstacle(refused: &[RefusalStatus], transaction: &Transaction) -> Op
 }
 
 /// Checks the free space at a directory, in bytes.
-pub(crate) fn disk_obstacle(folder: &str, free: io::Result<u64>, min: u64) -> Option<Cause> {
+pub(crate) fn disk_obstacle(directory: &str, free: io::Result<u64>, min: u64) -> Option<Cause> {
     match free {
-        Err(error) => Some(Cause::Other(format!("{folder}: {error}"))),
-        Ok(free) => (free < min).then(|| Cause::DiskFull { directory: folder.to_owned(), free, min }),
+        Err(error) => Some(Cause::Other(format!("{directory}: {error}"))),
+        Ok(free) => (free < min).then(|| Cause::DiskFull { directory: directory.to_owned(), free, min }),
     }
 }
 

@@ -205,13 +205,13 @@ mod tests {
 
     #[test]
     fn losses_of_the_transaction_are_counted_across_restarts() {
-        let folder = tempfile::tempdir().unwrap();
-        let losses = LossCounter::open(folder.path());
+        let directory = tempfile::tempdir().unwrap();
+        let losses = LossCounter::open(directory.path());
         assert_eq!(losses.since(Some(count(0, 0)), 4), count(0, 4));
         assert_eq!(losses.since(Some(count(1, 0)), 5), count(1, 0));
         assert_eq!(losses.since(Some(count(1, 0)), 8), count(1, 3));
         losses.persist().unwrap();
-        let losses = LossCounter::open(folder.path());
+        let losses = LossCounter::open(directory.path());
         assert_eq!(losses.since(Some(count(1, 3)), 0), count(1, 3));
         assert_eq!(losses.since(Some(count(1, 3)), 2), count(1, 5));
         assert_eq!(losses.since(Some(count(2, 0)), 2), count(2, 0));
@@ -220,25 +220,25 @@ mod tests {
 
     #[test]
     fn losses_that_only_a_rollback_causes_are_counted_by_themselves() {
-        let folder = tempfile::tempdir().unwrap();
+        let directory = tempfile::tempdir().unwrap();
         let total = |all, rollback_only| DataLosses { all, rollback_only };
-        let counters = LossCounters::open(folder.path());
+        let counters = LossCounters::open(directory.path());
         assert_eq!(counters.since(Some([count(1, 0); 2]), total(0, 0)), [count(1, 0); 2]);
         assert_eq!(counters.since(None, total(3, 1)), [count(1, 3), count(1, 1)]);
         counters.persist().unwrap();
         counters.save_for_successor(total(5, 2)).unwrap();
-        let successor = LossCounters::open(folder.path());
+        let successor = LossCounters::open(directory.path());
         assert_eq!(successor.since(None, total(0, 0)), [count(1, 5), count(1, 2)]);
     }
 
     #[test]
     fn an_outdated_agreed_count_removes_no_losses() {
-        let folder = tempfile::tempdir().unwrap();
-        let losses = LossCounter::open(folder.path());
+        let directory = tempfile::tempdir().unwrap();
+        let losses = LossCounter::open(directory.path());
         losses.since(Some(count(7, 0)), 0);
         losses.since(Some(count(7, 0)), 3);
         losses.persist().unwrap();
-        let losses = LossCounter::open(folder.path());
+        let losses = LossCounter::open(directory.path());
         assert_eq!(losses.since(None, 1), count(7, 4));
         losses.persist().unwrap();
         assert_eq!(losses.since(Some(count(7, 3)), 1), count(7, 4));
@@ -246,8 +246,8 @@ mod tests {
 
     #[test]
     fn the_agreed_count_replaces_a_lost_or_outdated_file() {
-        let folder = tempfile::tempdir().unwrap();
-        let losses = LossCounter::open(folder.path());
+        let directory = tempfile::tempdir().unwrap();
+        let losses = LossCounter::open(directory.path());
         assert_eq!(losses.since(None, 1), count(0, 1));
         assert_eq!(losses.since(Some(count(7, 5)), 2), count(7, 7));
         assert_eq!(losses.since(Some(count(7, 7)), 3), count(7, 8));
@@ -256,12 +256,12 @@ mod tests {
 
     #[test]
     fn a_successor_counts_the_losses_of_the_last_links() {
-        let folder = tempfile::tempdir().unwrap();
-        let losses = LossCounter::open(folder.path());
+        let directory = tempfile::tempdir().unwrap();
+        let losses = LossCounter::open(directory.path());
         losses.since(Some(count(1, 0)), 0);
         losses.since(Some(count(1, 0)), 2);
         losses.persist().unwrap();
-        let successor = LossCounter::open(folder.path());
+        let successor = LossCounter::open(directory.path());
         assert_eq!(successor.since(Some(count(1, 2)), 1), count(1, 3));
         losses.save_for_successor(2).unwrap();
         losses.save_for_successor(6).unwrap();
@@ -269,13 +269,13 @@ mod tests {
         assert_eq!(successor.since(Some(count(1, 3)), 1), count(1, 7));
         successor.persist().unwrap();
         assert_eq!(successor.since(Some(count(1, 7)), 2), count(1, 8));
-        assert_eq!(LossCounter::open(folder.path()).since(None, 0), count(1, 7));
+        assert_eq!(LossCounter::open(directory.path()).since(None, 0), count(1, 7));
     }
 
     #[test]
     fn losses_are_counted_while_the_disk_fails_and_saved_later() {
-        let folder = tempfile::tempdir().unwrap();
-        let dir = folder.path().join("gone");
+        let directory = tempfile::tempdir().unwrap();
+        let dir = directory.path().join("gone");
         let losses = LossCounter::open(&dir);
         losses.since(Some(count(1, 0)), 0);
         assert_eq!(losses.since(Some(count(1, 0)), 2), count(1, 2));

@@ -223,8 +223,8 @@ mod tests {
 
     #[test]
     fn a_new_master_has_an_obstacle_until_the_hook_has_succeeded() {
-        let folder = tempfile::tempdir().unwrap();
-        let record = NewMasterRecord::open(folder.path());
+        let directory = tempfile::tempdir().unwrap();
+        let record = NewMasterRecord::open(directory.path());
         let obstacle =
             |is_master| record.obstacle(&StoreStatus { is_master, ..StoreStatus::linked("8.0.6") });
         let set = |replication_id: Option<&str>, why: Option<&str>| {
@@ -244,14 +244,14 @@ mod tests {
 
     #[tokio::test]
     async fn the_record_keeps_its_form() {
-        let folder = tempfile::tempdir().unwrap();
-        let file = folder.path().join("master-moved.json");
+        let directory = tempfile::tempdir().unwrap();
+        let file = directory.path().join("master-moved.json");
         for (stored, replication_id, follows) in [
             (r#"{"replication_id":"5fe1","follows":"10.0.0.1:6379"}"#, Some("5fe1"), Some("10.0.0.1:6379")),
             (r#"{"replication_id":null,"follows":null}"#, None, None),
         ] {
             std::fs::write(&file, stored).unwrap();
-            let record = NewMasterRecord::open(folder.path());
+            let record = NewMasterRecord::open(directory.path());
             let promotion = record.newest.lock().take().unwrap();
             assert_eq!(
                 (promotion.replication_id.as_deref(), promotion.follows.as_deref()),

@@ -138,12 +138,12 @@ mod tests {
 
     #[test]
     fn a_record_keeps_its_form_and_is_void_in_another_transaction() {
-        let folder = tempfile::tempdir().unwrap();
+        let directory = tempfile::tempdir().unwrap();
         let stored =
             r#"{"transaction":2,"files":["/etc/redis/redis.conf"],"rights":["user writer on ~* +@all"]}"#;
-        std::fs::write(folder.path().join(FILE), stored).unwrap();
-        let old = OldStore::read(folder.path(), 2).unwrap();
+        std::fs::write(directory.path().join(FILE), stored).unwrap();
+        let old = OldStore::read(directory.path(), 2).unwrap();
         assert_eq!(serde_json::to_string(&old).unwrap(), stored);
-        assert_eq!(OldStore::read(folder.path(), 3), None);
+        assert_eq!(OldStore::read(directory.path(), 3), None);
     }
 }

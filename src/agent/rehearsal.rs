@@ -46,16 +46,16 @@ mod tests {
 
     #[test]
     fn a_result_keeps_its_form() {
-        let folder = tempfile::tempdir().unwrap();
-        assert_eq!(last(folder.path()), None);
+        let directory = tempfile::tempdir().unwrap();
+        assert_eq!(last(directory.path()), None);
         let stored =
             r#"{"at_ms":1766351000000,"release":"redis-6.0","keys":10000,"differences":1,"losses":7}"#;
-        fs::write(folder.path().join(FILE), stored).unwrap();
-        let result = last(folder.path()).unwrap();
-        save(folder.path(), &result).unwrap();
-        assert_eq!(fs::read_to_string(folder.path().join(FILE)).unwrap(), stored);
-        assert!(save(&folder.path().join("missing"), &result).is_err());
-        fs::write(folder.path().join(FILE), "{").unwrap();
-        assert_eq!(last(folder.path()), None);
+        fs::write(directory.path().join(FILE), stored).unwrap();
+        let result = last(directory.path()).unwrap();
+        save(directory.path(), &result).unwrap();
+        assert_eq!(fs::read_to_string(directory.path().join(FILE)).unwrap(), stored);
+        assert!(save(&directory.path().join("missing"), &result).is_err());
+        fs::write(directory.path().join(FILE), "{").unwrap();
+        assert_eq!(last(directory.path()), None);
     }
 }

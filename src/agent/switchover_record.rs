@@ -87,13 +87,13 @@ mod tests {
     fn the_successor_may_have_the_role_until_something_else_is_decided() {
         let releases = ("redis-6.0".parse().unwrap(), "redis-8.0".parse().unwrap());
         let begun = Transaction::begin(7, releases, Default::default(), Topology::of_nodes(2), Timestamp(0));
-        let (folder, running) = (tempfile::tempdir().unwrap(), begun.unwrap().0);
-        let (record, n2) = (SwitchoverRecord::open(folder.path()), Some(PeerName::from("n2")));
+        let (directory, running) = (tempfile::tempdir().unwrap(), begun.unwrap().0);
+        let (record, n2) = (SwitchoverRecord::open(directory.path()), Some(PeerName::from("n2")));
         let successor = |running: &_, node: &str, run, is_master| {
             let (node, own) = (node.into(), status(run, is_master));
             record.observe(&own);
             let found = record.successor(running, &node, &own);
-            assert_eq!(SwitchoverRecord::open(folder.path()).successor(running, &node, &own), found);
+            assert_eq!(SwitchoverRecord::open(directory.path()).successor(running, &node, &own), found);
             found
         };
         assert_eq!(successor(&running, "n1", Some("b"), true), None, "there is no record");

@@ -77,8 +77,8 @@ mod tests {
 
     #[test]
     fn an_error_names_the_file_and_tells_damage_from_a_missing_right() {
-        let folder = tempfile::tempdir().unwrap();
-        let file = folder.path().join("value.json");
+        let directory = tempfile::tempdir().unwrap();
+        let file = directory.path().join("value.json");
         assert_eq!(read_json::<u8>(&file).unwrap(), None);
         for damaged in ["", "{", "\0\0", "\"text\""] {
             fs::write(&file, damaged).unwrap();
@@ -87,8 +87,8 @@ mod tests {
             assert!(error.to_string().starts_with(&format!("{} is damaged: ", file.display())), "{error}");
             assert_eq!(read_json_or_log::<u8>(&file, "it is unknown"), None);
         }
-        let error = read_json::<u8>(folder.path()).unwrap_err();
+        let error = read_json::<u8>(directory.path()).unwrap_err();
         assert_ne!(error.kind(), io::ErrorKind::InvalidData);
-        assert!(error.to_string().starts_with(&format!("{}: ", folder.path().display())), "{error}");
+        assert!(error.to_string().starts_with(&format!("{}: ", directory.path().display())), "{error}");
     }
 }

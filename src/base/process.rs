@@ -453,8 +453,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_program_that_hangs_is_killed_with_its_children() {
-        let folder = tempfile::tempdir().unwrap();
-        let pid = folder.path().join("pid");
+        let directory = tempfile::tempdir().unwrap();
+        let pid = directory.path().join("pid");
         let script = format!("trap '' TERM; sleep 1000 & echo $! > {}; wait; sleep 1000", pid.display());
         let mut time_max = Duration::from_millis(500);
         let child = loop {
@@ -481,14 +481,14 @@ mod tests {
 
     #[tokio::test]
     async fn a_program_of_a_killed_sidecar_is_ended_before_the_next_one() {
-        let folder = tempfile::tempdir().unwrap();
-        let note = folder.path().join("hook.json");
+        let directory = tempfile::tempdir().unwrap();
+        let note = directory.path().join("hook.json");
         // As after SIGKILL, nobody ends this one.
         let mut left = std::process::Command::new("sleep").arg("1000").process_group(0).spawn().unwrap();
         let noted = Noted::of(Pid::from_raw(left.id().cast_signed()).unwrap()).unwrap();
         let other = Noted { started: noted.started + 1, ..noted };
         for (noted, is_left) in [(other, true), (noted, false)] {
-            atomic_file::write_json(folder.path(), &note, &noted).unwrap();
+            atomic_file::write_json(directory.path(), &note, &noted).unwrap();
             // The program runs before it is noted.
             let script = format!("until grep -q '\"group\":'$$ {}; do sleep 0.01; done", note.display());
             let ended =

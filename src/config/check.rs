@@ -26,7 +26,7 @@ pub(super) fn check(
     protocols: &[KnownProtocol<'_>],
     problems: &mut Problems,
 ) -> Option<Config> {
-    let folder = super::folder_of(file);
+    let directory = super::directory_of(file);
     let protocol = raw.protocol.as_ref().and_then(|name| known_protocol(name, protocols, problems));
     ids(&raw, problems);
     buses(&raw, protocol, problems);
@@ -36,16 +36,16 @@ pub(super) fn check(
     });
     listeners(&raw, problems);
     let has_tls = raw.tls.is_some();
-    let tls = raw.tls.map(|raw| tls::check(raw, folder, problems));
+    let tls = raw.tls.map(|raw| tls::check(raw, directory, problems));
     if raw.mesh.is_none() && raw.etcd.is_none() {
         mesh::missing(raw.node.as_ref(), &raw.peers, problems);
     }
-    let mesh = raw.mesh.map(|mesh| mesh::check(mesh, raw.node.as_ref(), &raw.peers, folder, problems));
-    let etcd = raw.etcd.map(|etcd| etcd::check(etcd, raw.node.as_ref(), &raw.peers, folder, problems));
+    let mesh = raw.mesh.map(|mesh| mesh::check(mesh, raw.node.as_ref(), &raw.peers, directory, problems));
+    let etcd = raw.etcd.map(|etcd| etcd::check(etcd, raw.node.as_ref(), &raw.peers, directory, problems));
     let protocol_name = raw.protocol;
     let is_single = mesh.is_some() && raw.peers.iter().all(|peer| peer.witness);
     let is_witness = raw.node.as_ref().is_some_and(|node| node.witness);
-    let of_store = StoreContext { folder, protocol, has_tls };
+    let of_store = StoreContext { directory, protocol, has_tls };
     let own_id = raw.node.as_ref().and_then(|node| Some(node.id.as_ref()?.value.clone()));
     let node = raw.node.and_then(|raw| node(raw, protocol_name, of_store, problems));
     let ids: Vec<PeerName> =
@@ -67,8 +67,8 @@ pub(super) fn check(
         let checked = upgrade::check(upgrade, file, nodes, problems);
         if is_single { checked.map(upgrade::with_restart) } else { checked }
     });
-    let state_dir = state_dir(raw.state_dir, folder);
-    let admin = admin::check(raw.admin, folder, &state_dir, problems);
+    let state_dir = state_dir(raw.state_dir, directory);
+    let admin = admin::check(raw.admin, directory, &state_dir, problems);
     Some(Config {
         node: node?,
         peers,
@@ -99,8 +99,8 @@ pub(super) fn check(
     })
 }
 
-pub(super) fn state_dir(raw: Option<Located<String>>, folder: &Path) -> PathBuf {
-    folder.join(raw.map_or(STATE_FOLDER_DEFAULT.to_owned(), |dir| dir.value))
+pub(super) fn state_dir(raw: Option<Located<String>>, directory: &Path) -> PathBuf {
+    directory.join(raw.map_or(STATE_FOLDER_DEFAULT.to_owned(), |dir| dir.value))
 }
 
 /// Returns `None` for an optional table that is present but invalid.
@@ -246,7 +246,7 @@ fn clash(a: SocketAddr, b: SocketAddr) -> bool {
 /// Context for validating the server settings in a `[node]` or `[[peer]]` table.
 #[derive(Clone, Copy)]
 struct StoreContext<'a> {
-    folder: &'a Path,
+    directory: &'a Path,
     protocol: Option<KnownProtocol<'a>>,
     has_tls: bool,
 }
@@ -274,7 +274,7 @@ fn node(
     let username = raw.sentinel_username.take();
     let password_file = raw.sentinel_password_file.take();
     let sentinel_login =
-        credentials(username, password_file, "sentinel_password_file", context.folder, problems);
+        credentials(username, password_file, "sentinel_password_file", context.directory, problems);
     let Peer { id, store, bus_port, release, credentials, tls, .. } = store(raw, context, problems)?;
     let protocol = protocol?.value;
     Some(Node {
@@ -301,14 +301,14 @@ fn witness_without_links(links: &[RawLink], has_intercept: bool, problems: &mut 
 }
 
 fn store(raw: RawStore, context: StoreContext<'_>, problems: &mut Problems) -> Option<Peer> {
-    let StoreContext { folder, protocol, has_tls } = context;
+    let StoreContext { directory, protocol, has_tls } = context;
     if let (Some(at), Some(protocol)) = (&raw.release, protocol)
         && let ReleaseSetting::Fixed(release) = &at.value
     {
         of_protocol(release, at, protocol, problems);
     }
     let bus_port = bus_port(&raw, protocol);
-    let credentials = credentials(raw.username, raw.password_file, "password_file", folder, problems);
+    let credentials = credentials(raw.username, raw.password_file, "password_file", directory, problems);
     let release = raw.release.map_or(ReleaseSetting::Auto, |release| release.value);
     let tls = tls::uses_tls(raw.tls, has_tls, problems);
     Some(Peer {

@@ -105,7 +105,7 @@ pub(super) fn check(
     raw: RawEtcd,
     node: Option<&RawStore>,
     peers: &[RawStore],
-    folder: &Path,
+    directory: &Path,
     problems: &mut Problems,
 ) -> Option<Etcd> {
     let line = raw.line;
@@ -123,7 +123,7 @@ pub(super) fn check(
     {
         user.warning(problems, format!("its password is sent to {remote} unencrypted; use https"));
     }
-    let login = credentials(raw.user, raw.password_file, "etcd_password_file", folder, problems);
+    let login = credentials(raw.user, raw.password_file, "etcd_password_file", directory, problems);
     let certificate = match (raw.certificate_file, raw.key_file) {
         (Some(certificate), Some(key)) => Some((certificate, key)),
         (None, None) => None,
@@ -136,7 +136,7 @@ pub(super) fn check(
             None
         }
     };
-    let tls = client_files(raw.ca_file, certificate, folder, problems);
+    let tls = client_files(raw.ca_file, certificate, directory, problems);
     if tls.is_none()
         && let Some(endpoint) = endpoints.iter().find(|endpoint| endpoint.tls)
     {
@@ -163,7 +163,7 @@ pub(super) fn check(
 fn client_files(
     ca: Option<Located<String>>,
     certificate: Option<(Located<String>, Located<String>)>,
-    folder: &Path,
+    directory: &Path,
     problems: &mut Problems,
 ) -> Option<ClientFiles> {
     let Some(ca) = ca else {
@@ -172,7 +172,7 @@ fn client_files(
         }
         return None;
     };
-    let path = |at: &Located<String>| folder.join(&at.value);
+    let path = |at: &Located<String>| directory.join(&at.value);
     let files = ClientFiles {
         ca: path(&ca),
         certificate: certificate.as_ref().map(|(certificate, key)| (path(certificate), path(key))),

@@ -58,6 +58,6 @@ pub(super) fn read(mut section: Section<'_>, problems: &mut Problems) -> Option<
 
 pub(super) fn check(RawHost { kind, socket }: RawHost, file: &Path) -> Host {
     let socket = socket.or_else(|| (kind == HostKind::Packages).then(|| SOCKET.to_owned()));
-    let socket = socket.map(|socket| super::folder_of(file).join(socket));
+    let socket = socket.map(|socket| super::directory_of(file).join(socket));
     Host { kind, socket, config_file: file.to_owned() }
 }

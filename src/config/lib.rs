@@ -337,8 +337,8 @@ impl Config {
         let mut problems = problem::Problems::default();
         match raw::read_admin(&text, &mut problems) {
             Some((admin, state_dir)) if problems.is_empty() => {
-                let folder = folder_of(file);
-                Ok(AdminClient::new(admin, folder, &check::state_dir(state_dir, folder)))
+                let directory = directory_of(file);
+                Ok(AdminClient::new(admin, directory, &check::state_dir(state_dir, directory)))
             }
             _ => Err(problems.into_error(file)),
         }
@@ -458,7 +458,7 @@ fn text_of(file: &Path) -> Result<String, ConfigError> {
 }
 
 /// Returns the directory of a file. For a bare file name it is the empty path, which joins as the current directory.
-fn folder_of(file: &Path) -> &Path {
+fn directory_of(file: &Path) -> &Path {
     file.parent().unwrap_or(Path::new(""))
 }
 

@@ -80,11 +80,11 @@ pub(super) fn check(
     raw: RawMesh,
     node: Option<&RawStore>,
     peers: &[RawStore],
-    folder: &Path,
+    directory: &Path,
     problems: &mut Problems,
 ) -> Option<Mesh> {
     let has_tls = raw.tls.is_some();
-    let keys = raw.tls.map(|raw| tls::check(raw, folder, problems));
+    let keys = raw.tls.map(|raw| tls::check(raw, directory, problems));
     let listen = raw.listen?;
     let node = node?;
     let mut members = vec![MeshMember {

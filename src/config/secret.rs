@@ -91,8 +91,8 @@ mod tests {
     use super::*;
 
     fn read(content: &[u8]) -> Result<Secret, String> {
-        let folder = tempfile::tempdir().unwrap();
-        let file = folder.path().join("password");
+        let directory = tempfile::tempdir().unwrap();
+        let file = directory.path().join("password");
         std::fs::write(&file, content).unwrap();
         Secret::from_file(&file)
     }

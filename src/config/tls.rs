@@ -52,15 +52,15 @@ fn read_files(section: &mut Section<'_>, auth_clients: AuthClients, problems: &m
     RawTls { certificate_file, key_file, ca_file, auth_clients, verify_name: None }
 }
 
-pub(super) fn check(raw: RawTls, folder: &Path, problems: &mut Problems) -> Option<Keys> {
+pub(super) fn check(raw: RawTls, directory: &Path, problems: &mut Problems) -> Option<Keys> {
     let certificate = raw.certificate_file?;
     let key = raw.key_file?;
     let ca = raw.ca_file?;
     let options = TlsOptions {
         files: Files {
-            certificate: folder.join(&certificate.value),
-            key: folder.join(&key.value),
-            ca: folder.join(&ca.value),
+            certificate: directory.join(&certificate.value),
+            key: directory.join(&key.value),
+            ca: directory.join(&ca.value),
         },
         auth_clients: raw.auth_clients,
         verify_name: raw.verify_name.is_some_and(|verify_name| verify_name.value),

@@ -395,7 +395,7 @@ pub(super) fn check<'a>(
         lag_bytes_max: raw.lag_bytes_max,
         sample_keys: raw.sample_keys,
         disk_free_bytes_min: raw.disk_free_bytes_min,
-        data_dir: raw.data_dir.map(|dir| super::folder_of(file).join(dir.value)),
+        data_dir: raw.data_dir.map(|dir| super::directory_of(file).join(dir.value)),
         pause_time_max: raw.pause_time_max,
     })
 }

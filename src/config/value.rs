@@ -42,7 +42,7 @@ pub(super) fn credentials(
     username: Option<Located<String>>,
     password_file: Option<Located<String>>,
     password_key: &str,
-    folder: &Path,
+    directory: &Path,
     problems: &mut Problems,
 ) -> Option<Credentials> {
     let Some(file) = password_file else {
@@ -51,18 +51,18 @@ pub(super) fn credentials(
         }
         return None;
     };
-    let password = secret(&file, "password", folder, problems)?;
-    let password_file = folder.join(&file.value);
+    let password = secret(&file, "password", directory, problems)?;
+    let password_file = directory.join(&file.value);
     Some(Credentials { username: username.map(|username| username.value), password_file, password })
 }
 
 pub(super) fn secret(
     file: &Located<String>,
     content: &str,
-    folder: &Path,
+    directory: &Path,
     problems: &mut Problems,
 ) -> Option<Secret> {
-    let path = folder.join(&file.value);
+    let path = directory.join(&file.value);
     Secret::from_file(&path)
         .map_err(|reason| {
             let path = path.display();

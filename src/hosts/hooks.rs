@@ -48,8 +48,8 @@ pub fn check_program(name: &str, search_path: Option<&OsStr>) -> Result<(), Stri
     if name.contains('/') {
         return is_program(Path::new(name));
     }
-    let mut folders = search_path.into_iter().flat_map(env::split_paths);
-    if folders.any(|folder| is_program(&folder.join(name)).is_ok()) {
+    let mut directories = search_path.into_iter().flat_map(env::split_paths);
+    if directories.any(|directory| is_program(&directory.join(name)).is_ok()) {
         Ok(())
     } else {
         Err(format!("{name} was not found; specify its full path"))

@@ -17,19 +17,19 @@ use super::Plan;
 const FOLDER: &str = "/sys/fs/cgroup";
 
 /// Returns the directory of the server's cgroup, if the plan identifies the server by cgroup.
-pub fn folder(plan: &Plan) -> Option<PathBuf> {
+pub fn directory(plan: &Plan) -> Option<PathBuf> {
     plan.store_cgroup().map(|cgroup| Path::new(FOLDER).join(cgroup))
 }
 
 /// Returns a cgroup's numeric ID (its inode number), or `None` if the cgroup does not exist.
-pub fn number(folder: &Path) -> Option<u64> {
-    fs::metadata(folder).ok().map(|folder| folder.ino())
+pub fn number(directory: &Path) -> Option<u64> {
+    fs::metadata(directory).ok().map(|directory| directory.ino())
 }
 
 /// Returns the part of the plan that can be installed now, omitting the server's rules if its cgroup does not exist.
 pub fn applicable(plan: &Plan) -> Cow<'_, Plan> {
-    match folder(plan) {
-        Some(folder) if number(&folder).is_none() => Cow::Owned(plan.without_store_rules()),
+    match directory(plan) {
+        Some(directory) if number(&directory).is_none() => Cow::Owned(plan.without_store_rules()),
         _ => Cow::Borrowed(plan),
     }
 }

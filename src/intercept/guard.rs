@@ -229,16 +229,16 @@ mod tests {
 
     #[test]
     fn the_lock_is_held_until_the_last_sidecar_has_ended() {
-        let folder = tempfile::tempdir().unwrap();
-        assert!(!is_running(folder.path()).unwrap());
-        let old = RunLock::acquire(folder.path()).unwrap();
-        let new = RunLock::acquire(folder.path()).unwrap();
+        let directory = tempfile::tempdir().unwrap();
+        assert!(!is_running(directory.path()).unwrap());
+        let old = RunLock::acquire(directory.path()).unwrap();
+        let new = RunLock::acquire(directory.path()).unwrap();
         drop(old);
-        assert!(is_running(folder.path()).unwrap());
+        assert!(is_running(directory.path()).unwrap());
         drop(new);
-        assert!(!is_running(folder.path()).unwrap());
+        assert!(!is_running(directory.path()).unwrap());
         // The guard, which cleans up after them.
-        let _alone = lock_alone(folder.path()).unwrap().unwrap();
-        assert!(!is_running(folder.path()).unwrap());
+        let _alone = lock_alone(directory.path()).unwrap().unwrap();
+        assert!(!is_running(directory.path()).unwrap());
     }
 }

@@ -47,7 +47,8 @@ impl Standby {
     /// table remains.
     pub fn follow(&mut self, plan: &Plan) -> Result<(), InterceptError> {
         let plan = cgroup::applicable(plan);
-        let rules = (plan.ruleset(), cgroup::folder(&plan).and_then(|folder| cgroup::number(&folder)));
+        let rules =
+            (plan.ruleset(), cgroup::directory(&plan).and_then(|directory| cgroup::number(&directory)));
         let is_current = |owner: &mut Owner| {
             owner.rules == rules && owner.since.elapsed() < RENAMING_PERIOD && owner.is_running()
         };

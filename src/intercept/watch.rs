@@ -87,9 +87,9 @@ pub fn withdraw(
 /// running as its own user couldn't open a lock file owned by root. Some network filesystems can't lock a directory, in which
 /// case changes proceed without the lock.
 fn lock(state_dir: &Path) -> io::Result<File> {
-    let folder = File::open(state_dir)?;
-    folder.lock()?;
-    Ok(folder)
+    let directory = File::open(state_dir)?;
+    directory.lock()?;
+    Ok(directory)
 }
 
 fn record_wanted(state_dir: &Path, wanted: Option<&Plan>) -> Result<(), InterceptError> {
@@ -208,7 +208,7 @@ impl<'a> Watch<'a> {
         // predecessor, whose guard may have missed a loss.
         self.check(standby::is_present(&self.plan));
         loop {
-            let cgroup = cgroup::folder(&self.plan);
+            let cgroup = cgroup::directory(&self.plan);
             match await_event(events, cgroup.as_deref(), &mut cgroup_number) {
                 Some(Event::SidecarEnded) => return,
                 Some(Event::Hung(is_hung)) => self.bypass(is_hung),
@@ -349,8 +349,8 @@ mod tests {
 
     #[test]
     fn rules_are_wanted_from_their_installation_to_their_removal() {
-        let folder = tempfile::tempdir().unwrap();
-        let (state, plan) = (folder.path().join("state"), Plan::without_rules());
+        let directory = tempfile::tempdir().unwrap();
+        let (state, plan) = (directory.path().join("state"), Plan::without_rules());
         let fails = || Err(InterceptError::Missing { program: "nft", package: "nftables" });
         change(&state, None, || Ok(())).unwrap();
         change(&state, Some(&plan), fails).unwrap_err();
@@ -363,8 +363,8 @@ mod tests {
 
     #[test]
     fn a_removal_waits_for_a_repair() {
-        let folder = tempfile::tempdir().unwrap();
-        let state = folder.path();
+        let directory = tempfile::tempdir().unwrap();
+        let state = directory.path();
         change(state, Some(&Plan::without_rules()), || Ok(())).unwrap();
         let repair = lock(state).unwrap();
         thread::scope(|scope| {

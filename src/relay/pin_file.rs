@@ -140,14 +140,14 @@ mod tests {
     #[test]
     fn a_pin_that_could_not_be_saved_is_saved_by_the_next_call() {
         let dir = tempfile::tempdir().unwrap();
-        let folder = dir.path().join("state");
-        fs::create_dir(&folder).unwrap();
-        let (file, _) = PinFile::open(&folder).unwrap();
-        fs::remove_dir(&folder).unwrap();
+        let directory = dir.path().join("state");
+        fs::create_dir(&directory).unwrap();
+        let (file, _) = PinFile::open(&directory).unwrap();
+        fs::remove_dir(&directory).unwrap();
         file.save(Some(pin("redis-6.0"))).unwrap_err();
-        fs::create_dir(&folder).unwrap();
+        fs::create_dir(&directory).unwrap();
         file.save(Some(pin("redis-6.0"))).unwrap();
-        assert_eq!(PinFile::open(&folder).unwrap().1, Some(pin("redis-6.0")));
+        assert_eq!(PinFile::open(&directory).unwrap().1, Some(pin("redis-6.0")));
     }
 
     #[test]

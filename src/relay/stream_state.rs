@@ -282,13 +282,13 @@ mod tests {
         let (dir, streams) = open();
         streams.save(&key("a"), b"old").unwrap();
         streams.save(&key("b"), b"old").unwrap();
-        let (folder, away) = (dir.path().join("state"), dir.path().join("away"));
-        fs::rename(&folder, &away).unwrap();
+        let (directory, away) = (dir.path().join("state"), dir.path().join("away"));
+        fs::rename(&directory, &away).unwrap();
         assert!(streams.save(&key("a"), b"new").is_err());
         assert!(streams.save(&key("b"), &[7; UNWRITTEN_BYTES_MAX + 1]).is_err());
         assert_eq!(streams.load(&key("a")).unwrap(), "new");
         assert_eq!(streams.load(&key("b")), None);
-        fs::rename(&away, &folder).unwrap();
+        fs::rename(&away, &directory).unwrap();
         assert_eq!(streams.load(&key("a")).unwrap(), "new");
         assert_eq!(streams.load(&key("b")).unwrap(), "old");
         streams.save(&key("a"), b"newer").unwrap();

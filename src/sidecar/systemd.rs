@@ -66,8 +66,8 @@ mod tests {
 
     #[test]
     fn notifications_arrive_by_path_and_by_abstract_name() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("notify");
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("notify");
         let name = format!("segue-notify-{}", std::process::id());
         let by_name = SocketAddr::from_abstract_name(&name).unwrap();
         let sockets = [

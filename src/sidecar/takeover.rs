@@ -238,16 +238,16 @@ mod tests {
 
     #[test]
     fn a_takeover_needs_a_running_sidecar() {
-        let folder = tempfile::tempdir().unwrap();
-        let error = Takeover::begin(folder.path()).map(drop).unwrap_err().to_string();
+        let directory = tempfile::tempdir().unwrap();
+        let error = Takeover::begin(directory.path()).map(drop).unwrap_err().to_string();
         assert!(error.starts_with("no sidecar to take over from at /"), "{error}");
     }
 
     #[tokio::test]
     async fn the_socket_replaces_that_of_its_predecessor() {
-        let folder = tempfile::tempdir().unwrap();
-        let first = ControlSocket::bind(folder.path()).unwrap();
-        let second = ControlSocket::bind(folder.path()).unwrap();
+        let directory = tempfile::tempdir().unwrap();
+        let first = ControlSocket::bind(directory.path()).unwrap();
+        let second = ControlSocket::bind(directory.path()).unwrap();
         drop(first);
         let _successor = UnixStream::connect(&second.path).unwrap();
         second.listener.accept().await.unwrap();
@@ -269,8 +269,8 @@ mod tests {
         assert_eq!(last, b"D");
         running.join().unwrap().unwrap();
 
-        let folder = tempfile::tempdir().unwrap();
-        let socket = std::os::unix::net::UnixListener::bind(folder.path().join("control.sock")).unwrap();
+        let directory = tempfile::tempdir().unwrap();
+        let socket = std::os::unix::net::UnixListener::bind(directory.path().join("control.sock")).unwrap();
         let running = thread::spawn(move || {
             let (mut successor, _) = socket.accept().unwrap();
             let (mut request, mut ready) = ([0; 8], [0]);
@@ -280,7 +280,7 @@ mod tests {
             successor.write_all(b"D").unwrap();
             (request, ready)
         });
-        let (takeover, sockets) = Takeover::begin(folder.path()).unwrap();
+        let (takeover, sockets) = Takeover::begin(directory.path()).unwrap();
         assert!(sockets.is_empty());
         takeover.ready().unwrap();
         assert_eq!(running.join().unwrap(), (*b"SEGUEHO1", *b"R"));

@@ -28,8 +28,8 @@ mod tests {
 
     #[test]
     fn only_regular_files_up_to_the_limit_are_read() {
-        let folder = tempfile::tempdir().unwrap();
-        let file = folder.path().join("redis.conf");
+        let directory = tempfile::tempdir().unwrap();
+        let file = directory.path().join("redis.conf");
         fs::write(&file, "port 6379\n").unwrap();
         assert_eq!(read(&file).unwrap(), b"port 6379\n");
         let resize = |bytes| fs::File::options().write(true).open(&file).unwrap().set_len(bytes).unwrap();

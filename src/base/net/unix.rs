@@ -45,8 +45,8 @@ mod tests {
 
     #[test]
     fn a_socket_replaces_the_previous_one_and_has_its_permissions() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("a.sock");
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("a.sock");
         let _previous = listen(&path, None).unwrap();
         let mode = || fs::metadata(&path).unwrap().mode() & 0o777;
         assert_eq!(mode(), 0o600);
@@ -56,7 +56,7 @@ mod tests {
         current.set_nonblocking(false).unwrap();
         let client = UnixStream::connect(&path).unwrap();
         drop((current.accept().unwrap(), client));
-        assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 1);
+        assert_eq!(fs::read_dir(directory.path()).unwrap().count(), 1);
     }
 
     #[test]

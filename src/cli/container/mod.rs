@@ -191,7 +191,7 @@ pub async fn hand_over(
             state_dir: config.state.dir,
             program: std::env::current_exe().ok(),
         };
-        let options = hand_over::Options {
+        let options = hand_over::HandOverOptions {
             to: args.to.clone(),
             time_max: args.timeout,
             is_interrupted: AtomicBool::new(false),

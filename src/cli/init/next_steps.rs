@@ -3,7 +3,9 @@
 use std::{collections::BTreeMap, path::Path};
 
 use segue_family_redis::init as redis;
-use segue_ops::init::{CA_FOLDER, CERTIFICATE_DAYS, CONFIG_FILE, Member, Node, Plan, PlannedNode, Way, tls};
+use segue_ops::init::{
+    CA_DIRECTORY, CERTIFICATE_DAYS, CONFIG_FILE, Member, Node, Plan, PlannedNode, Way, tls,
+};
 use serde_json::{Value, json};
 
 use crate::cli::table::{Align, table};
@@ -18,7 +20,7 @@ pub fn json(plan: &Plan, out: &Path) -> Value {
             "role": role(planned),
             "release": release(planned),
             "written": out.join(&node.id),
-            "config": planned.folder.join(CONFIG_FILE),
+            "config": planned.directory.join(CONFIG_FILE),
         })
     };
     let follow = |(secondary, master): (&PlannedNode, &Member)| json!({ "store": secondary.node.address.to_string(), "host": master.host, "port": master.ports.link });
@@ -44,7 +46,7 @@ pub fn text(plan: &Plan, out: &Path) -> String {
     let mut text = table(headers, &rows) + "\n";
     text.extend(notes(plan).iter().map(|note| format!("note: {note}\n")));
     text += &format!("{} has a directory for each sidecar, with its config and keys.\n", out.display());
-    let config = plan.nodes.first().map(|first| first.folder.join(CONFIG_FILE)).unwrap_or_default();
+    let config = plan.nodes.first().map(|first| first.directory.join(CONFIG_FILE)).unwrap_or_default();
     let on_node = |command: &str| vec![format!("segue {command} --config {}", config.display())];
     let follow = redis::follow_commands(plan);
     let needs_rules = plan.way != Way::Links && !plan.uses_systemd && !plan.is_single();
@@ -71,7 +73,7 @@ pub fn text(plan: &Plan, out: &Path) -> String {
     }
     format!(
         "{text}\nKeep {}: segue init --renew needs it to replace the certificates, which expire in {CERTIFICATE_DAYS} days.\n",
-        out.join(CA_FOLDER).display()
+        out.join(CA_DIRECTORY).display()
     )
 }
 
@@ -81,14 +83,14 @@ fn start(plan: &Plan, out: &Path, member: &Member) -> String {
     let written = out.join(id).display().to_string();
     match plan.node(member) {
         Some(planned) if planned.node.is_on_loopback() => {
-            format!("segue run --config {} &", planned.folder.join(CONFIG_FILE).display())
+            format!("segue run --config {} &", planned.directory.join(CONFIG_FILE).display())
         }
         _ if plan.uses_systemd => {
             format!("scp -r {written} root@{host}:segue-init && ssh root@{host} sh segue-init/set-up.sh")
         }
         Some(planned) => format!(
             "copy {written} to {0} on {host}; there, as the server's user: segue run --config {0}/{CONFIG_FILE}",
-            planned.folder.display()
+            planned.directory.display()
         ),
         None => format!("copy {written} to {host}; there: segue run --config {id}/{CONFIG_FILE}"),
     }

@@ -44,8 +44,8 @@ fn write_with(
     nodes: Vec<Node>,
     questions: &Prompts,
 ) -> Result<(Vec<Config>, Plan, tempfile::TempDir), Failure> {
-    let folder = tempfile::tempdir().unwrap();
-    let out = folder.path().join("out");
+    let directory = tempfile::tempdir().unwrap();
+    let out = directory.path().join("out");
     let args = InitArgs { out: out.clone(), ..arguments(line) };
     let protocols = registry::protocols();
     let known: Vec<KnownProtocol<'_>> = protocols.iter().map(|protocol| (&**protocol).into()).collect();
@@ -53,14 +53,14 @@ fn write_with(
     let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
     let plan = runtime.block_on(super::write(&args, first, &stores, &known, questions))?;
     let config = |member: &Member| Config::load(&out.join(&member.id).join(CONFIG_FILE), &known).unwrap();
-    Ok((plan.members.iter().map(config).collect(), plan, folder))
+    Ok((plan.members.iter().map(config).collect(), plan, directory))
 }
 
 const THREE: [&str; 3] = ["10.0.0.1:6379", "10.0.0.2:6379", "10.0.0.3:6379"];
 
 #[test]
 fn stores_of_a_package_are_intercepted() {
-    let (configs, plan, folder) = write("segue init --store a:1", nodes(&THREE, |_| {})).unwrap();
+    let (configs, plan, directory) = write("segue init --store a:1", nodes(&THREE, |_| {})).unwrap();
     let [first, ..] = &*configs else { panic!() };
     let intercept = first.intercept.as_ref().unwrap();
     assert_eq!(intercept.mode, InterceptMode::Tproxy);
@@ -71,7 +71,7 @@ fn stores_of_a_package_are_intercepted() {
         "scp -r segue-nodes/n2 root@10.0.0.2:segue-init && ssh root@10.0.0.2 sh segue-init/set-up.sh"
     ));
     assert!(!steps.contains("REPLICAOF"), "{steps}");
-    let key = folder.path().join("out/n1").join("mesh.key");
+    let key = directory.path().join("out/n1").join("mesh.key");
     assert_eq!(fs::metadata(key).unwrap().mode() & 0o777, 0o600);
 }
 
@@ -97,17 +97,17 @@ fn the_host_replaces_every_hook_that_is_not_given() {
 #[test]
 fn a_witness_is_set_up_like_the_others() {
     let two = nodes(&["10.0.0.1:6379", "10.0.0.2:6379"], |_| {});
-    let (_, plan, folder) = write("segue init --store a:1 --witness 10.0.0.9", two.clone()).unwrap();
-    assert!(folder.path().join("out/w1/set-up.sh").is_file());
+    let (_, plan, directory) = write("segue init --store a:1 --witness 10.0.0.9", two.clone()).unwrap();
+    assert!(directory.path().join("out/w1/set-up.sh").is_file());
     assert!(next_steps::text(&plan, Path::new("a")).contains("ssh root@10.0.0.9 sh segue-init/set-up.sh"));
-    let (_, alone, _folder) = write("segue init --store a:1", two).unwrap();
+    let (_, alone, _directory) = write("segue init --store a:1", two).unwrap();
     assert!(next_steps::text(&alone, Path::new("a")).contains("note: two sidecars agree on nothing"));
 }
 
 #[test]
 fn sentinels_need_the_real_addresses() {
     let watched = nodes(&THREE, |store| store.sentinels = 3);
-    let (configs, plan, _folder) = write("segue init --store a:1", watched).unwrap();
+    let (configs, plan, _directory) = write("segue init --store a:1", watched).unwrap();
     assert_eq!(configs[0].intercept.as_ref().unwrap().mode, InterceptMode::Tproxy);
     assert!(next_steps::text(&plan, Path::new("a")).contains("note: Sentinels that watch the cluster: 3;"));
 }
@@ -117,7 +117,7 @@ fn replicas_under_sentinel_are_never_pointed_at_links() {
     let watched = || nodes(&THREE, |store| store.sentinels = 3);
     let line = "segue init --store a:1 --program /opt/VERSION/a";
     assert!(write(line, watched()).map(drop).unwrap_err().message.contains("--store-user"));
-    let (_, plan, _folder) = write(&format!("{line} --links"), watched()).unwrap();
+    let (_, plan, _directory) = write(&format!("{line} --links"), watched()).unwrap();
     assert!(!next_steps::text(&plan, Path::new("a")).contains("redis-cli"));
 }
 
@@ -147,33 +147,33 @@ fn the_password_of_the_sentinels_is_for_the_sidecars_of_stores() {
         "segue init --store a:1 --witness 10.0.0.9 --sentinel-password-file {}",
         file.path().display()
     );
-    let (configs, _, folder) = write(&line, nodes(&THREE[..2], |store| store.sentinels = 3)).unwrap();
+    let (configs, _, directory) = write(&line, nodes(&THREE[..2], |store| store.sentinels = 3)).unwrap();
     let logins = configs.iter().map(|config| config.node.sentinel_login.as_ref());
     let passwords: Vec<_> = logins.map(|login| login.map(|login| login.password.reveal())).collect();
     assert_eq!(passwords, [Some("secret"), Some("secret"), None]);
-    let own = folder.path().join("out/n1").join("sentinel.password");
+    let own = directory.path().join("out/n1").join("sentinel.password");
     assert_eq!(fs::metadata(own).unwrap().mode() & 0o777, 0o600);
-    assert!(!folder.path().join("out/w1").join("sentinel.password").exists());
+    assert!(!directory.path().join("out/w1").join("sentinel.password").exists());
 }
 
 #[test]
 fn what_the_operator_has_to_look_after_is_noted() {
     let told = |line: &str, change: &dyn Fn(&mut StoreDescription)| {
-        let (_, plan, _folder) = write(line, nodes(&THREE, change)).unwrap();
+        let (_, plan, _directory) = write(line, nodes(&THREE, change)).unwrap();
         next_steps::text(&plan, Path::new("out"))
     };
     let modules = told("segue init --store a:1", &|store| store.modules = vec!["ReJSON".into(), "bf".into()]);
     let note = "note: the servers have modules, which the new release needs too: ReJSON, bf\n";
     assert!(modules.contains(note), "{modules}");
 
-    let in_a_folder: &dyn Fn(&mut StoreDescription) =
+    let in_a_directory: &dyn Fn(&mut StoreDescription) =
         &|store| store.program = Some("/opt/redis-7.0/redis-server".into());
     let managed = "the sidecars stop and start the servers directly";
     assert!(!modules.contains(managed), "{modules}");
-    assert!(told("segue init --store a:1", in_a_folder).contains(managed));
-    assert!(told("segue init --store a:1 --hook stop=/a", in_a_folder).contains(managed));
+    assert!(told("segue init --store a:1", in_a_directory).contains(managed));
+    assert!(told("segue init --store a:1 --hook stop=/a", in_a_directory).contains(managed));
     let both = r#"segue init --store a:1 --hook stop=/a --hook start=["/b","{master}"]"#;
-    assert!(!told(both, in_a_folder).contains(managed));
+    assert!(!told(both, in_a_directory).contains(managed));
 }
 
 #[test]
@@ -187,7 +187,7 @@ fn stores_on_one_host_get_links_with_ports_of_their_own() {
     let line = format!(
         "segue init --store a:1 --ports 20000 --witness 127.0.0.1 --username segue --password-file {p}"
     );
-    let (configs, plan, folder) = write(&line, local).unwrap();
+    let (configs, plan, directory) = write(&line, local).unwrap();
     let [one, other, witness] = &*configs else { panic!() };
     assert_eq!(one.peers[0].dial, Some("127.0.0.1:20004".parse().unwrap()));
     assert_eq!((other.links[0].listen.port(), other.admin.listen.port()), (20004, 20006));
@@ -203,7 +203,7 @@ fn stores_on_one_host_get_links_with_ports_of_their_own() {
         steps.contains(&format!("export REDISCLI_AUTH=\"$(cat {p})\"\n   redis-cli --user segue -h ")),
         "{steps}"
     );
-    let own = folder.path().join("out/n1");
+    let own = directory.path().join("out/n1");
     assert_eq!(json["nodes"][0]["config"], own.join(CONFIG_FILE).to_str().unwrap());
     assert!(own.join("store-process.sh").is_file());
 }
@@ -244,7 +244,7 @@ fn nodes_of_a_cluster_on_one_host_announce_their_sidecars() {
         store.bus_port = Some(7100);
         store.program = Some("/opt/redis-7.0/redis-server".into());
     });
-    let (configs, plan, _folder) = write("segue init --store a:1", local).unwrap();
+    let (configs, plan, _directory) = write("segue init --store a:1", local).unwrap();
     let [_, second, third] = &*configs else { panic!() };
     let links: Vec<_> = second.links.iter().map(|link| (link.listen.port(), link.bus)).collect();
     assert_eq!(links, [(7411, false), (17411, true)]);
@@ -274,8 +274,8 @@ fn stores_with_tls_get_copies_of_the_files() {
         keys.certificate.display(),
         keys.key.display()
     );
-    let (configs, plan, folder) = write(&line, nodes(&THREE, |_| {})).unwrap();
-    let own = folder.path().join("out/n2").join(tls::KEY_FILE);
+    let (configs, plan, directory) = write(&line, nodes(&THREE, |_| {})).unwrap();
+    let own = directory.path().join("out/n2").join(tls::KEY_FILE);
     assert_eq!(configs[1].tls.as_ref().unwrap().options().files.key, own);
     assert_eq!(fs::metadata(own).unwrap().mode() & 0o777, 0o600);
     assert!(next_steps::text(&plan, Path::new("out")).contains("redis-cli --tls --cacert "));
@@ -284,8 +284,8 @@ fn stores_with_tls_get_copies_of_the_files() {
 
 #[test]
 fn certificates_are_renewed_by_the_same_ca() {
-    let (.., folder) = write("segue init --store a:1", nodes(&THREE, |_| {})).unwrap();
-    let out = folder.path().join("out");
+    let (.., directory) = write("segue init --store a:1", nodes(&THREE, |_| {})).unwrap();
+    let out = directory.path().join("out");
     let certificate = out.join("n2").join("mesh.crt");
     let before = fs::read_to_string(&certificate).unwrap();
     renew(&out).unwrap();
@@ -293,5 +293,5 @@ fn certificates_are_renewed_by_the_same_ca() {
     let protocols = registry::protocols();
     let known: Vec<KnownProtocol<'_>> = protocols.iter().map(|protocol| (&**protocol).into()).collect();
     Config::load(&out.join("n2").join(CONFIG_FILE), &known).unwrap();
-    assert!(renew(folder.path()).unwrap_err().to_string().contains("ca/mesh-ca.key: No such file"));
+    assert!(renew(directory.path()).unwrap_err().to_string().contains("ca/mesh-ca.key: No such file"));
 }

@@ -71,8 +71,8 @@ fn every_key_of_the_example_is_applied() {
 
 #[test]
 fn every_other_key_is_read() {
-    let folder = tempfile::tempdir().unwrap();
-    std::fs::write(folder.path().join("pw"), "hunter2\n").unwrap();
+    let directory = tempfile::tempdir().unwrap();
+    std::fs::write(directory.path().join("pw"), "hunter2\n").unwrap();
     let text = changed(
         "release = \"auto\"",
         "release = \"redis-8.0\"\nusername = \"u\"\npassword_file = \"pw\"",
@@ -86,7 +86,7 @@ fn every_other_key_is_read() {
            held_bytes_total_max = 1_048_576\nhandshake_timeout_ms = 900\ndial_timeout_ms = 1500\nprobe_timeout_ms = 100\ndrain_ms = 700\n\
            tls_handshake_timeout_ms = 800\npairing_timeout_ms = 600\n\
            [log]\nformat = \"json\"\nlevel = \"debug\"\n";
-    let file = folder.path().join("segue.toml");
+    let file = directory.path().join("segue.toml");
     std::fs::write(&file, text).unwrap();
     let releases = ["redis-6.0".parse().unwrap()];
     let config = Config::load(
@@ -99,7 +99,7 @@ fn every_other_key_is_read() {
     let credentials = config.node.credentials.clone().unwrap();
     assert_eq!(credentials.username.as_deref(), Some("u"));
     assert_eq!(credentials.password.reveal(), "hunter2");
-    assert_eq!(credentials.password_file, folder.path().join("pw"));
+    assert_eq!(credentials.password_file, directory.path().join("pw"));
     assert!(!format!("{config:?}").contains("hunter2"));
     assert_eq!(config.peer("n2").unwrap().store.host(), "store-2.example");
     assert_eq!(config.translation.mode, Mode::Pin("redis-6.0".parse().unwrap()));
@@ -153,11 +153,11 @@ fn the_shipped_example_loads() {
         _ => line.to_owned(),
     };
     let all: Vec<String> = text.lines().map(uncomment).collect();
-    let folder = tempfile::tempdir().unwrap();
-    let file = folder.path().join("segue.toml");
+    let directory = tempfile::tempdir().unwrap();
+    let file = directory.path().join("segue.toml");
     std::fs::write(&file, all.join("\n")).unwrap();
     for file in ["segue.password", "sentinel.password", "admin.token"] {
-        std::fs::write(folder.path().join(file), "pw").unwrap();
+        std::fs::write(directory.path().join(file), "pw").unwrap();
     }
     let full = Config::load(&file, &redis).unwrap();
     assert_eq!(full.limits, Limits::default(), "the commented limits are not the defaults");
@@ -169,12 +169,12 @@ fn the_shipped_example_loads() {
 
 #[test]
 fn a_client_needs_only_the_admin_address() {
-    let folder = tempfile::tempdir().unwrap();
-    let file = folder.path().join("segue.toml");
+    let directory = tempfile::tempdir().unwrap();
+    let file = directory.path().join("segue.toml");
     std::fs::write(&file, "[admin]\nlisten = \"127.0.0.1:99\"\n[whatever]\n").unwrap();
     let client = || Config::admin_client(&file).unwrap();
     assert_eq!(client().listen, "127.0.0.1:99".parse().unwrap());
-    assert_eq!(client().socket, folder.path().join("segue-state/admin.sock"));
+    assert_eq!(client().socket, directory.path().join("segue-state/admin.sock"));
     std::fs::write(&file, "").unwrap();
     assert_eq!(client().listen, ADMIN_DEFAULT);
 }
@@ -203,12 +203,12 @@ fn an_admin_api_without_a_token_or_certificates_is_a_warning_with_the_fix() {
     let warning = warning.to_string();
     assert!(warning.contains("whoever reaches this address can upgrade the cluster"), "{warning}");
 
-    let folder = tempfile::tempdir_in("/tmp").unwrap();
-    let token = folder.path().join("token");
+    let directory = tempfile::tempdir_in("/tmp").unwrap();
+    let token = directory.path().join("token");
     std::fs::write(&token, "of-the-test-0123456789\n").unwrap();
     let guarded = open.replace("\"0.0.0.0:9901\"", &format!("\"0.0.0.0:9901\"\ntoken_file = {token:?}"));
     let warnings = |mode| {
-        for path in [folder.path(), &token] {
+        for path in [directory.path(), &token] {
             std::fs::set_permissions(path, std::os::unix::fs::PermissionsExt::from_mode(mode)).unwrap();
         }
         parse(&guarded).unwrap().warnings.into_iter().map(|warning| warning.message).collect::<String>()

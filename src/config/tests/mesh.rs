@@ -41,32 +41,32 @@ listen = "127.0.0.1:9922"
 "#;
 
 /// Creates a directory with the files that `[mesh]` names.
-pub(super) fn folder_with_keys() -> TempDir {
-    let folder = tempfile::tempdir().unwrap();
+pub(super) fn directory_with_keys() -> TempDir {
+    let directory = tempfile::tempdir().unwrap();
     let ca = TestCa::new("the lab").unwrap();
     let files = ca.issue("n1").unwrap();
     for (from, to) in
         [(&files.certificate, "segue.crt"), (&files.key, "segue.key"), (&files.ca, "mesh-ca.crt")]
     {
-        fs::copy(from, folder.path().join(to)).unwrap();
+        fs::copy(from, directory.path().join(to)).unwrap();
     }
-    folder
+    directory
 }
 
-pub(super) fn parse_in(folder: &TempDir, text: &str) -> Config {
+pub(super) fn parse_in(directory: &TempDir, text: &str) -> Config {
     let redis = KnownProtocol { name: "redis", releases: &[], bus_port_offset: Some(10_000) };
-    Config::parse(&folder.path().join("segue.toml"), text, &[redis]).unwrap()
+    Config::parse(&directory.path().join("segue.toml"), text, &[redis]).unwrap()
 }
 
 #[test]
 fn the_example_loads_and_its_comments_are_the_defaults() {
-    let folder = folder_with_keys();
-    let parse_in = |text: &str| parse_in(&folder, text);
+    let directory = directory_with_keys();
+    let parse_in = |text: &str| parse_in(&directory, text);
     let config = parse_in(FILE);
     let mesh = config.mesh.as_ref().unwrap();
     let members: Vec<_> = mesh.members.iter().map(|member| (&*member.id, member.witness)).collect();
     assert_eq!(members, [("n1", false), ("n2", false), ("w1", true)]);
-    assert_eq!(mesh.keys.as_ref().unwrap().options().files.ca, folder.path().join("mesh-ca.crt"));
+    assert_eq!(mesh.keys.as_ref().unwrap().options().files.ca, directory.path().join("mesh-ca.crt"));
     // A witness has no server, so that it is not among the peers of links.
     assert_eq!(config.peers.len(), 1);
     let uncommented = FILE.replace("\n#verify", "\nverify").replace("\n#election", "\nelection");

@@ -343,8 +343,8 @@ fn an_unreadable_or_too_large_file_is_refused() {
         missing.to_string(),
         "/no/such/segue.toml: cannot read the config file: No such file or directory (os error 2)"
     );
-    let folder = tempfile::tempdir().unwrap();
-    let file = folder.path().join("segue.toml");
+    let directory = tempfile::tempdir().unwrap();
+    let file = directory.path().join("segue.toml");
     std::fs::write(&file, vec![b'#'; 1 << 20]).unwrap();
     assert!(
         matches!(Config::load(&file, &[]).unwrap_err().why, ConfigErrorKind::Problems(_)),

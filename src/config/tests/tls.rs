@@ -9,53 +9,53 @@ use super::*;
 const FILE: &str = include_str!("../../../config/examples/tls.toml");
 
 /// Creates a directory with the files that the example names.
-fn folder() -> TempDir {
-    let folder = tempfile::tempdir().unwrap();
+fn directory() -> TempDir {
+    let directory = tempfile::tempdir().unwrap();
     let files = TestCa::new("the lab").unwrap();
     let files = (files.issue("segue").unwrap(), files);
     for (from, to) in
         [(&files.0.certificate, "segue.crt"), (&files.0.key, "segue.key"), (&files.0.ca, "ca.crt")]
     {
-        fs::copy(from, folder.path().join(to)).unwrap();
+        fs::copy(from, directory.path().join(to)).unwrap();
     }
-    folder
+    directory
 }
 
-fn parse_in(folder: &TempDir, text: &str) -> Result<Config, ConfigError> {
+fn parse_in(directory: &TempDir, text: &str) -> Result<Config, ConfigError> {
     let redis = KnownProtocol {
         name: "redis",
         releases: &["redis-6.0".parse().unwrap()],
         bus_port_offset: Some(10_000),
     };
-    Config::parse(&folder.path().join("segue.toml"), text, &[redis])
+    Config::parse(&directory.path().join("segue.toml"), text, &[redis])
 }
 
 #[test]
 fn the_example_loads_and_its_comments_are_the_defaults() {
-    let folder = folder();
-    let config = parse_in(&folder, FILE).unwrap();
+    let directory = directory();
+    let config = parse_in(&directory, FILE).unwrap();
     let options = config.tls.as_ref().unwrap().options();
     assert_eq!((options.auth_clients, options.verify_name), (AuthClients::Yes, false));
-    assert_eq!(options.files.key, folder.path().join("segue.key"));
+    assert_eq!(options.files.key, directory.path().join("segue.key"));
     assert!(config.node.tls && config.peers[0].tls && config.links[0].tls);
     let uncommented = FILE.replace("\n#tls", "\ntls").replace("\n#[", "\n[").replace("\n#auth", "\nauth");
     let uncommented = uncommented.replace("\n#verify", "\nverify");
-    assert_eq!(parse_in(&folder, &uncommented).unwrap(), config);
+    assert_eq!(parse_in(&directory, &uncommented).unwrap(), config);
 }
 
 #[test]
 fn a_certificate_outside_its_validity_is_used_with_a_warning() {
-    let (folder, other_ca) = (folder(), TestCa::new("another").unwrap());
-    assert_eq!(other_warnings(&parse_in(&folder, FILE).unwrap()), [""; 0]);
+    let (directory, other_ca) = (directory(), TestCa::new("another").unwrap());
+    assert_eq!(other_warnings(&parse_in(&directory, FILE).unwrap()), [""; 0]);
     for (issued, wrong) in [
         (other_ca.issue_expired("expired"), "expired on 2001-01-01"),
         (other_ca.issue_early("early"), "not valid before 4000-01-01"),
     ] {
         let issued = issued.unwrap();
         for (from, to) in [(&issued.certificate, "segue.crt"), (&issued.key, "segue.key")] {
-            fs::copy(from, folder.path().join(to)).unwrap();
+            fs::copy(from, directory.path().join(to)).unwrap();
         }
-        let messages = other_warnings(&parse_in(&folder, FILE).unwrap());
+        let messages = other_warnings(&parse_in(&directory, FILE).unwrap());
         let place = "22: [tls] certificate_file = \"segue.crt\"";
         assert_eq!(messages, [format!("{place}: {wrong}; other TLS endpoints will refuse it: renew it")]);
     }
@@ -63,9 +63,9 @@ fn a_certificate_outside_its_validity_is_used_with_a_warning() {
 
 #[test]
 fn each_end_may_be_without_tls() {
-    let folder = folder();
+    let directory = directory();
     let plain = FILE.replace("#tls = true", "tls = false");
-    let config = parse_in(&folder, &plain).unwrap();
+    let config = parse_in(&directory, &plain).unwrap();
     assert!(!config.node.tls && !config.peers[0].tls && !config.links[0].tls);
     assert_refused(
         &changed("id = \"n2\"", "id = \"n2\"\ntls = true"),
@@ -77,26 +77,26 @@ fn each_end_may_be_without_tls() {
 
 #[test]
 fn unusable_files_are_named() {
-    let refused = |folder: &TempDir, text: &str, message: &str| {
-        let error = parse_in(folder, text).expect_err("the config was accepted").to_string();
+    let refused = |directory: &TempDir, text: &str, message: &str| {
+        let error = parse_in(directory, text).expect_err("the config was accepted").to_string();
         assert!(error.contains(message), "{error}");
         assert!(!error.contains("BEGIN"), "the file's content is shown: {error}");
     };
-    let folder = folder();
-    refused(&folder, &FILE.replace("\"ca.crt\"", "\"none.crt\""), "none.crt: No such file or directory");
-    refused(&folder, &FILE.replace("\"segue.key\"", "\"ca.crt\""), "no private key is in it");
-    refused(&folder, &FILE.replace("\"segue.crt\"", "\"segue.key\""), "no certificate is in it");
-    refused(&folder, &FILE.replace("ca_file =", "#ca_file ="), "the key \"ca_file\" is missing");
+    let directory = directory();
+    refused(&directory, &FILE.replace("\"ca.crt\"", "\"none.crt\""), "none.crt: No such file or directory");
+    refused(&directory, &FILE.replace("\"segue.key\"", "\"ca.crt\""), "no private key is in it");
+    refused(&directory, &FILE.replace("\"segue.crt\"", "\"segue.key\""), "no certificate is in it");
+    refused(&directory, &FILE.replace("ca_file =", "#ca_file ="), "the key \"ca_file\" is missing");
     refused(
-        &folder,
+        &directory,
         &FILE.replace("#auth_clients = \"yes\"", "auth_clients = \"maybe\""),
         "expected \"yes\", \"no\"",
     );
     let other = TestCa::new("another").unwrap();
-    fs::copy(other.issue("segue").unwrap().key, folder.path().join("segue.key")).unwrap();
-    refused(&folder, FILE, ":23: [tls] key_file = \"segue.key\": cannot use ");
-    refused(&folder, FILE, "it is not the key of the certificate in certificate_file");
+    fs::copy(other.issue("segue").unwrap().key, directory.path().join("segue.key")).unwrap();
+    refused(&directory, FILE, ":23: [tls] key_file = \"segue.key\": cannot use ");
+    refused(&directory, FILE, "it is not the key of the certificate in certificate_file");
     let passphrase = "-----BEGIN ENCRYPTED PRIVATE KEY-----\nAAAA\n-----END ENCRYPTED PRIVATE KEY-----\n";
-    fs::write(folder.path().join("segue.key"), passphrase).unwrap();
-    refused(&folder, FILE, "the key has a passphrase; expected one without");
+    fs::write(directory.path().join("segue.key"), passphrase).unwrap();
+    refused(&directory, FILE, "the key has a passphrase; expected one without");
 }

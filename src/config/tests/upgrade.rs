@@ -1,7 +1,7 @@
 use std::time::Duration;
 
 use super::{
-    mesh::{folder_with_keys, parse_in},
+    mesh::{directory_with_keys, parse_in},
     *,
 };
 use crate::{
@@ -52,8 +52,8 @@ fn a_dial_is_needed_only_if_the_master_role_can_move() {
 
 #[test]
 fn the_example_loads_and_its_comments_are_the_defaults() {
-    let folder = folder_with_keys();
-    let parse_in = |text: &str| parse_in(&folder, text);
+    let directory = directory_with_keys();
+    let parse_in = |text: &str| parse_in(&directory, text);
     let config = parse_in(FILE);
     let (dial, number) = (config.peers[0].dial.as_ref().unwrap(), config.node.number);
     assert_eq!((dial.to_string(), number), ("10.0.0.2:7401".to_owned(), Some(1)));

@@ -78,6 +78,6 @@ fn check_programs(config: &Config, upgrade: &Upgrade, search_path: Option<&OsStr
 }
 
 /// Returns the directory, or the nearest one above it that exists: the sidecar creates its state directory when it starts.
-fn existing(folder: &Path) -> &Path {
-    folder.ancestors().find(|folder| folder.exists()).unwrap_or(Path::new("."))
+fn existing(directory: &Path) -> &Path {
+    directory.ancestors().find(|directory| directory.exists()).unwrap_or(Path::new("."))
 }

@@ -15,7 +15,7 @@ use crate::{
     Error, Event, Progress,
     check::Outcome,
     init::{
-        self, CA_FOLDER, CONFIG_FILE,
+        self, CA_DIRECTORY, CONFIG_FILE,
         keys::{self, Identity, MeshCa},
         set_up::PROGRAM,
     },
@@ -46,12 +46,12 @@ impl Deployment {
 
     /// Reads this machine's CA for the cluster, or creates one.
     fn own_ca(&self) -> Result<MeshCa, Error> {
-        let directory = self.inventory.directory(&self.cluster.name).join(CA_FOLDER);
+        let directory = self.inventory.directory(&self.cluster.name).join(CA_DIRECTORY);
         if let Ok(ca) = MeshCa::read(&directory) {
             return Ok(ca);
         }
         let _absent = fs::remove_dir_all(&directory);
-        init::create_folder(&directory).map_err(Error::cannot("create", &directory))?;
+        init::create_directory(&directory).map_err(Error::cannot("create", &directory))?;
         MeshCa::create(&directory)
     }
 

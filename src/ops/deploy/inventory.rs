@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 use super::ssh::Destination;
 use crate::{
     Error,
-    init::{Instance, create_folder},
+    init::{Instance, create_directory},
 };
 
 const FILE: &str = "cluster.json";
@@ -188,7 +188,7 @@ impl Inventory {
     /// Its file can't be written.
     pub fn save(&self, cluster: &Cluster) -> Result<(), Error> {
         let directory = self.directory(&cluster.name);
-        let saved = create_folder(&directory)
+        let saved = create_directory(&directory)
             .and_then(|()| atomic_file::write_json(&directory, &directory.join(FILE), cluster));
         saved.map_err(Error::cannot("write", &directory))
     }

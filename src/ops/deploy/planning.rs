@@ -24,7 +24,7 @@ use super::{
 };
 use crate::{
     Error, Progress,
-    init::{self, CA_FOLDER, CONFIG_FILE, Context, keys::MeshCa},
+    init::{self, CA_DIRECTORY, CONFIG_FILE, Context, keys::MeshCa},
 };
 
 /// Discovers the cluster, and works out what each host needs.
@@ -150,7 +150,7 @@ impl Deployment {
         options: &DeployOptions,
         context: &Context<'_>,
     ) -> Result<Self, Error> {
-        let own_ca = MeshCa::read(&options.inventory.directory(&cluster.name).join(CA_FOLDER)).ok();
+        let own_ca = MeshCa::read(&options.inventory.directory(&cluster.name).join(CA_DIRECTORY)).ok();
         Ok(Self {
             plan: sidecars::plan(hosts, &cluster, context)?,
             trust: Trust::of(hosts, own_ca.as_ref().map(|ca| &*ca.certificate)),

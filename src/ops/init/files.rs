@@ -14,8 +14,8 @@ pub fn replace(file: &Path, text: &str, mode: u32) -> io::Result<()> {
     fs::rename(new, file)
 }
 
-pub fn create_folder(folder: &Path) -> io::Result<()> {
-    fs::DirBuilder::new().recursive(true).mode(0o700).create(folder)
+pub fn create_directory(directory: &Path) -> io::Result<()> {
+    fs::DirBuilder::new().recursive(true).mode(0o700).create(directory)
 }
 
 /// Writes a file that does not exist yet, with its mode from the beginning.

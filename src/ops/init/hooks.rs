@@ -6,7 +6,7 @@ use super::cluster::Node;
 use crate::split_command;
 
 /// Directory of the sidecar's files on a host with systemd.
-pub const SYSTEM_FOLDER: &str = "/etc/segue";
+pub const SYSTEM_DIRECTORY: &str = "/etc/segue";
 
 /// Names of the hooks that every upgrade needs, as in `[upgrade.hooks]`.
 pub const REQUIRED: [&str; 4] = ["stop", "install", "start", "set_aside"];

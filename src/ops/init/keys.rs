@@ -46,12 +46,12 @@ impl MeshCa {
     ///
     /// # Errors
     /// The directory can't be written.
-    pub fn create(folder: &Path) -> Result<Self, Error> {
+    pub fn create(directory: &Path) -> Result<Self, Error> {
         let key = KeyPair::generate().map_err(Error::failed)?;
         let certificate = ca_params().self_signed(&key).map_err(Error::failed)?.pem();
-        let written = write_new(&folder.join(CA_KEY_FILE), &key.serialize_pem(), 0o600)
-            .and_then(|()| write_new(&folder.join(CA_FILE), &certificate, 0o644));
-        written.map_err(|error| failed(folder, &error))?;
+        let written = write_new(&directory.join(CA_KEY_FILE), &key.serialize_pem(), 0o600)
+            .and_then(|()| write_new(&directory.join(CA_FILE), &certificate, 0o644));
+        written.map_err(|error| failed(directory, &error))?;
         Ok(Self { issuer: Issuer::new(ca_params(), key), certificate })
     }
 
@@ -59,15 +59,15 @@ impl MeshCa {
     ///
     /// # Errors
     /// A file is missing or damaged.
-    pub fn read(folder: &Path) -> Result<Self, Error> {
+    pub fn read(directory: &Path) -> Result<Self, Error> {
         let text = |name: &str| {
-            let file = folder.join(name);
+            let file = directory.join(name);
             fs::read_to_string(&file).map_err(|error| failed(&file, &error))
         };
         let key = text(CA_KEY_FILE)?;
         let certificate = text(CA_FILE)?;
         let key = KeyPair::from_pem(&key).map_err(|_| {
-            Error::failed(format_args!("{} has no private key in PEM", folder.join(CA_KEY_FILE).display()))
+            Error::failed(format_args!("{} has no private key in PEM", directory.join(CA_KEY_FILE).display()))
         })?;
         Ok(Self { issuer: Issuer::new(ca_params(), key), certificate })
     }

@@ -42,9 +42,9 @@ pub use cluster::Node;
 use config::Content;
 pub use config::{Member, Way};
 pub(crate) use config::{Ports, SLOTS_MAX, USUAL};
-pub(crate) use files::create_folder;
+pub(crate) use files::create_directory;
 use files::{replace, write_new};
-use hooks::{Hook, PASSWORD_FILE, REQUIRED, Recipes, SYSTEM_FOLDER, Starter};
+use hooks::{Hook, PASSWORD_FILE, REQUIRED, Recipes, SYSTEM_DIRECTORY, Starter};
 pub use instance::Instance;
 pub use keys::CERTIFICATE_DAYS;
 
@@ -62,7 +62,7 @@ pub const SECRET_FILES: [&str; 8] = [
 use keys::MeshCa;
 
 pub const CONFIG_FILE: &str = "segue.toml";
-pub const CA_FOLDER: &str = "ca";
+pub const CA_DIRECTORY: &str = "ca";
 /// Name of the file with the managers' password, beside the config.
 const MANAGER_PASSWORD_FILE: &str = "sentinel.password";
 const WITNESS: &str = "w1";
@@ -194,7 +194,7 @@ pub struct Plan {
 pub struct PlannedNode {
     pub node: Node,
     /// Directory of its files on its host.
-    pub folder: PathBuf,
+    pub directory: PathBuf,
 }
 
 impl Plan {
@@ -248,7 +248,7 @@ impl Plan {
         };
         let planned = nodes
             .into_iter()
-            .map(|node| Ok(PlannedNode { folder: folder(&node, &options.out, shares_host)?, node }));
+            .map(|node| Ok(PlannedNode { directory: directory(&node, &options.out, shares_host)?, node }));
         Ok(Self {
             nodes: planned.collect::<Result<_, Error>>()?,
             members,
@@ -275,7 +275,7 @@ impl Plan {
         let store_user = members.iter().find_map(|member| member.user.clone()).unwrap_or_default();
         let planned = |(node, member): (Node, &Member)| PlannedNode {
             node,
-            folder: member.instance.directory().into(),
+            directory: member.instance.directory().into(),
         };
         Ok(Self {
             starter: check_starter(starter, &nodes, context.wording, "or use segue init with hooks")?,
@@ -352,22 +352,22 @@ impl Plan {
         let failed = Error::cannot("write", out);
         let parent = out.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
         let new = tempfile::Builder::new().prefix(".segue-init-").tempdir_in(parent).map_err(failed)?;
-        let ca_folder = new.path().join(CA_FOLDER);
-        create_folder(&ca_folder).map_err(failed)?;
-        let ca = MeshCa::create(&ca_folder)?;
+        let ca_directory = new.path().join(CA_DIRECTORY);
+        create_directory(&ca_directory).map_err(failed)?;
+        let ca = MeshCa::create(&ca_directory)?;
         for member in &self.members {
-            let folder = new.path().join(&member.id);
-            create_folder(&folder).map_err(failed)?;
+            let directory = new.path().join(&member.id);
+            create_directory(&directory).map_err(failed)?;
             let mut files = self.files(member, context)?;
             files.extend(ca.files(&member.id)?);
             let token = token::generate().map_err(Error::failed)?;
             files.push((TOKEN_FILE.to_owned(), token::file_text(&token), 0o600));
             for (name, text, mode) in files {
-                let file = folder.join(name);
-                file.parent().map_or(Ok(()), create_folder).map_err(failed)?;
+                let file = directory.join(name);
+                file.parent().map_or(Ok(()), create_directory).map_err(failed)?;
                 write_new(&file, &text, mode).map_err(failed)?;
             }
-            Config::load(&folder.join(CONFIG_FILE), context.protocols).map_err(rejected_options)?;
+            Config::load(&directory.join(CONFIG_FILE), context.protocols).map_err(rejected_options)?;
         }
         fs::rename(new.path(), out).map_err(failed)?;
         // The directory has moved, so there is nothing to remove.
@@ -511,29 +511,30 @@ fn way(
 }
 
 /// Returns the directory of a node's files on its host. On this one, they stay where they are written.
-fn folder(node: &Node, out: &Path, shares_host: bool) -> Result<PathBuf, Error> {
+fn directory(node: &Node, out: &Path, shares_host: bool) -> Result<PathBuf, Error> {
     if node.is_on_loopback() {
         let out = std::path::absolute(out).map_err(Error::failed)?;
         return Ok(out.join(&node.id));
     }
-    Ok(if shares_host { format!("{SYSTEM_FOLDER}-{}", node.id) } else { SYSTEM_FOLDER.to_owned() }.into())
+    Ok(if shares_host { format!("{SYSTEM_DIRECTORY}-{}", node.id) } else { SYSTEM_DIRECTORY.to_owned() }
+        .into())
 }
 
 /// Issues new certificates for all directories that have one, and returns the names of their nodes.
 pub fn renew(out: &Path) -> Result<Vec<String>, Error> {
     let failed = Error::cannot("renew", out);
-    let ca = MeshCa::read(&out.join(CA_FOLDER))?;
+    let ca = MeshCa::read(&out.join(CA_DIRECTORY))?;
     let mut renewed = Vec::new();
     for entry in fs::read_dir(out).map_err(failed)? {
-        let folder = entry.map_err(failed)?.path();
-        let Some(node) = folder.file_name().and_then(|name| name.to_str()) else { continue };
-        if !folder.join(keys::CERTIFICATE_FILE).is_file() {
+        let directory = entry.map_err(failed)?.path();
+        let Some(node) = directory.file_name().and_then(|name| name.to_str()) else { continue };
+        if !directory.join(keys::CERTIFICATE_FILE).is_file() {
             continue;
         }
         let identity = ca.issue(node)?;
         // A sidecar reads both files again once one of them has changed, and keeps the old ones while they don't match.
-        replace(&folder.join(keys::KEY_FILE), &identity.key, 0o600).map_err(failed)?;
-        replace(&folder.join(keys::CERTIFICATE_FILE), &identity.certificate, 0o644).map_err(failed)?;
+        replace(&directory.join(keys::KEY_FILE), &identity.key, 0o600).map_err(failed)?;
+        replace(&directory.join(keys::CERTIFICATE_FILE), &identity.certificate, 0o644).map_err(failed)?;
         renewed.push(node.to_owned());
     }
     renewed.sort();

@@ -5,7 +5,7 @@ use segue_config::{StoreAddress, intercept::INBOUND_LISTEN_PORT_DEFAULT};
 use segue_store::driver::Probe;
 
 use super::{
-    Member, Plan, SYSTEM_FOLDER, Way, cluster,
+    Member, Plan, SYSTEM_DIRECTORY, Way, cluster,
     config::{Ports, USUAL},
 };
 use crate::Error;
@@ -39,10 +39,11 @@ pub async fn check(plan: &mut Plan, probe: &dyn Probe) -> Result<(), Error> {
             ),
             Found::Sidecar => {
                 let shares_directory = |planned: &&mut super::PlannedNode| {
-                    planned.node.id == *id && planned.folder.to_string_lossy().starts_with(SYSTEM_FOLDER)
+                    planned.node.id == *id
+                        && planned.directory.to_string_lossy().starts_with(SYSTEM_DIRECTORY)
                 };
                 if let Some(planned) = plan.nodes.iter_mut().find(shares_directory) {
-                    planned.folder = format!("{SYSTEM_FOLDER}-{}", ports.link).into();
+                    planned.directory = format!("{SYSTEM_DIRECTORY}-{}", ports.link).into();
                 }
                 continue;
             }

@@ -22,17 +22,17 @@ const FUNCTION: &[u8] = b"\xf5\x10#!lua name=mylib";
 /// Opcode 255, and a checksum of 0, which means that there is none.
 const TAIL: &[u8] = b"\xff\0\0\0\0\0\0\0\0";
 
-mod folder;
+mod directory;
 
 struct Case {
-    folder: tempfile::TempDir,
+    directory: tempfile::TempDir,
     args: ConvertArgs,
 }
 
 impl Case {
     fn new(input: &[&[u8]], loss: LossChoice) -> Self {
-        let folder = tempfile::tempdir().unwrap();
-        let (input_path, output) = (folder.path().join("in.rdb"), folder.path().join("out.rdb"));
+        let directory = tempfile::tempdir().unwrap();
+        let (input_path, output) = (directory.path().join("in.rdb"), directory.path().join("out.rdb"));
         fs::write(&input_path, input.concat()).unwrap();
         let to = "redis-6.0".parse().unwrap();
         let args = ConvertArgs {
@@ -46,11 +46,11 @@ impl Case {
             output,
             json: false,
         };
-        Self { folder, args }
+        Self { directory, args }
     }
 
     fn files(&self) -> Vec<String> {
-        let entries = fs::read_dir(self.folder.path()).unwrap();
+        let entries = fs::read_dir(self.directory.path()).unwrap();
         let mut names: Vec<_> =
             entries.map(|entry| entry.unwrap().file_name().into_string().unwrap()).collect();
         names.sort();
@@ -158,7 +158,7 @@ async fn symbolic_links_and_permissions_are_kept() {
 
     let file = case.args.output.clone();
     fs::set_permissions(&file, fs::Permissions::from_mode(0o604)).unwrap();
-    case.args.output = case.folder.path().join("link.rdb");
+    case.args.output = case.directory.path().join("link.rdb");
     symlink(&file, &case.args.output).unwrap();
     run(&case.args).await.unwrap();
     assert!(fs::symlink_metadata(&case.args.output).unwrap().is_symlink(), "the link was replaced");

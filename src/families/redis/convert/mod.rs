@@ -64,7 +64,7 @@ pub async fn run(options: &Options, interrupted: impl Future, progress: &Progres
     warn_of_unknown_releases(options, progress);
     let mut work = work(options)?;
     let source = Source::open(&options.input)?;
-    if source.folder.is_none() {
+    if source.directory.is_none() {
         work = work.of_single_file();
     }
     let (output, sinks) = output(options, &source, progress)?;
@@ -119,7 +119,7 @@ fn shared_modules(names: &[String]) -> SharedModules {
 
 /// Opens OUT. A directory becomes a directory if the target release keeps its AOF in one, and otherwise a file.
 fn output(options: &Options, source: &Source, progress: &Progress) -> Result<(Output, Vec<Sink>), Error> {
-    if let Some(folder) = &source.folder {
+    if let Some(directory) = &source.directory {
         let Some(from) = &options.from else {
             return Err(Error::invalid(
                 "IN is an AOF directory, which does not name the release that wrote it: add --from RELEASE",
@@ -131,7 +131,7 @@ fn output(options: &Options, source: &Source, progress: &Progress) -> Result<(Ou
             )));
         }
         if aof::layout(&options.to) == Some(Layout::Folder) {
-            return Output::create_folder(&options.output, folder, &source.parts, progress);
+            return Output::create_directory(&options.output, directory, &source.parts, progress);
         }
     }
     let model = source.parts.first().and_then(|part| part.metadata.as_ref());

@@ -73,7 +73,7 @@ impl Output {
         let temporary = tempfile::Builder::new()
             .prefix(TEMPORARY_PREFIX)
             .permissions(Permissions::from_mode(model.map_or(0o666, Metadata::mode) & 0o777))
-            .tempfile_in(folder_of(&target))
+            .tempfile_in(directory_of(&target))
             .map_err(unwritable)?;
         let (file, temporary) = temporary.into_parts();
         if let Some(model) = model {
@@ -85,9 +85,9 @@ impl Output {
 
     /// Creates a directory with the same files and manifest as `folder`. Refuses to replace an existing directory, because it
     /// may hold the only complete AOF.
-    pub(super) fn create_folder(
+    pub(super) fn create_directory(
         path: &Path,
-        folder: &Folder,
+        directory: &Folder,
         parts: &[Part],
         progress: &Progress,
     ) -> Result<(Self, Vec<Sink>), Error> {
@@ -98,7 +98,7 @@ impl Output {
                 path.display()
             )));
         }
-        let temporary = tempfile::Builder::new().prefix(TEMPORARY_PREFIX).tempdir_in(folder_of(path));
+        let temporary = tempfile::Builder::new().prefix(TEMPORARY_PREFIX).tempdir_in(directory_of(path));
         let temporary = temporary.map_err(unwritable)?;
         let create = |name: &OsStr, model: Option<&Metadata>| -> Result<File, Error> {
             let file = File::create_new(temporary.path().join(name)).map_err(unwritable)?;
@@ -107,15 +107,15 @@ impl Output {
         };
         let mut files = Vec::new();
         let mut sinks = Vec::new();
-        for (file, part) in folder.manifest.loaded().zip(parts) {
+        for (file, part) in directory.manifest.loaded().zip(parts) {
             let file = create(OsStr::from_bytes(&file.name), part.metadata.as_ref())?;
             sinks.push(Sink::to(&file).map_err(unwritable)?);
             files.push(file);
         }
-        let mut manifest = create(&folder.manifest_name, Some(&folder.manifest_metadata))?;
-        manifest.write_all(folder.manifest.text().as_bytes()).map_err(unwritable)?;
+        let mut manifest = create(&directory.manifest_name, Some(&directory.manifest_metadata))?;
+        manifest.write_all(directory.manifest.text().as_bytes()).map_err(unwritable)?;
         files.push(manifest);
-        let model = folder.metadata.clone();
+        let model = directory.metadata.clone();
         let path = path.to_owned();
         Ok((Self::Folder { temporary, files, model, path }, sinks))
     }
@@ -137,18 +137,18 @@ impl Output {
                 let unwritable = Error::cannot("write", &path);
                 file.sync_all().map_err(unwritable)?;
                 temporary.persist(&path).map_err(|e| unwritable(e.error))?;
-                sync_folder(folder_of(&path)).map_err(unwritable)
+                sync_directory(directory_of(&path)).map_err(unwritable)
             }
             Self::Folder { mut temporary, files, model, path } => {
                 let unwritable = Error::cannot("write", &path);
                 files.iter().try_for_each(File::sync_all).map_err(unwritable)?;
-                let folder = File::open(temporary.path()).map_err(unwritable)?;
-                copy_permissions(&folder, &model, &path, progress)?;
-                folder.sync_all().map_err(unwritable)?;
+                let directory = File::open(temporary.path()).map_err(unwritable)?;
+                copy_permissions(&directory, &model, &path, progress)?;
+                directory.sync_all().map_err(unwritable)?;
                 // If something was created at the path meanwhile, only an empty directory is replaced.
                 fs::rename(temporary.path(), &path).map_err(unwritable)?;
                 temporary.disable_cleanup(true);
-                sync_folder(folder_of(&path)).map_err(unwritable)
+                sync_directory(directory_of(&path)).map_err(unwritable)
             }
         }
     }
@@ -219,14 +219,14 @@ pub fn copy_permissions(
     file.set_permissions(Permissions::from_mode(model.mode() & 0o777)).map_err(Error::failed)
 }
 
-fn sync_folder(folder: &Path) -> io::Result<()> {
-    File::open(folder)?.sync_all()
+fn sync_directory(directory: &Path) -> io::Result<()> {
+    File::open(directory)?.sync_all()
 }
 
 /// Returns the directory of a file. The parent of a bare file name is an empty path, which system calls reject.
-fn folder_of(file: &Path) -> &Path {
+fn directory_of(file: &Path) -> &Path {
     match file.parent() {
-        Some(folder) if folder != Path::new("") => folder,
+        Some(directory) if directory != Path::new("") => directory,
         _ => Path::new("."),
     }
 }

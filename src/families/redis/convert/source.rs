@@ -16,7 +16,7 @@ pub(super) struct Source {
     pub parts: Vec<Part>,
     /// Length of all parts, if it is known.
     pub bytes: Option<u64>,
-    pub folder: Option<Folder>,
+    pub directory: Option<Folder>,
 }
 
 pub(super) struct Part {
@@ -44,7 +44,7 @@ impl Source {
         let file = File::open(path).map_err(Error::cannot("read", path))?;
         let metadata = file.metadata().map_err(Error::cannot("read", path))?;
         if metadata.is_dir() {
-            return Self::from_folder(path, metadata, &manifest_path(path)?);
+            return Self::from_directory(path, metadata, &manifest_path(path)?);
         }
         Ok(Self::from_reader(path, Box::new(file), Some(metadata).filter(Metadata::is_file)))
     }
@@ -53,7 +53,7 @@ impl Source {
     pub(super) fn open_log(path: &Path, name: &Path) -> Result<Self, Error> {
         let manifest = path.join(format!("{}.manifest", name.display()));
         match fs::metadata(path) {
-            Ok(metadata) if manifest.is_file() => Self::from_folder(path, metadata, &manifest),
+            Ok(metadata) if manifest.is_file() => Self::from_directory(path, metadata, &manifest),
             _ => Self::open(path),
         }
     }
@@ -61,11 +61,11 @@ impl Source {
     fn from_reader(path: &Path, reader: Box<dyn Read + Send>, metadata: Option<Metadata>) -> Self {
         let bytes = metadata.as_ref().map(Metadata::len);
         let part = Part { name: "IN".to_owned(), reader, path: path.to_owned(), metadata };
-        Self { parts: vec![part], bytes, folder: None }
+        Self { parts: vec![part], bytes, directory: None }
     }
 
     /// Opens all files of a directory at once, because a running server may delete those that it has rewritten.
-    fn from_folder(path: &Path, metadata: Metadata, manifest_path: &Path) -> Result<Self, Error> {
+    fn from_directory(path: &Path, metadata: Metadata, manifest_path: &Path) -> Result<Self, Error> {
         let (file, manifest_metadata) = open_file(manifest_path)?;
         let mut text = Vec::new();
         let read = file.take(Manifest::BYTES_MAX as u64 + 1).read_to_end(&mut text);
@@ -83,8 +83,8 @@ impl Source {
             parts.push(Part { name, reader: Box::new(reader), path, metadata: Some(metadata) });
         }
         let manifest_name = manifest_path.file_name().unwrap_or_default().to_owned();
-        let folder = Some(Folder { metadata, manifest, manifest_name, manifest_metadata });
-        Ok(Self { parts, bytes: Some(bytes), folder })
+        let directory = Some(Folder { metadata, manifest, manifest_name, manifest_metadata });
+        Ok(Self { parts, bytes: Some(bytes), directory })
     }
 }
 
@@ -94,24 +94,24 @@ fn open_file(path: &Path) -> Result<(File, Metadata), Error> {
 }
 
 /// Finds the manifest in a directory. Ignores `temp-…`, which a server leaves behind if it stops while writing one.
-fn manifest_path(folder: &Path) -> Result<PathBuf, Error> {
+fn manifest_path(directory: &Path) -> Result<PathBuf, Error> {
     let mut found = None;
-    for entry in fs::read_dir(folder).map_err(Error::cannot("read", folder))? {
-        let entry = entry.map_err(Error::cannot("read", folder))?;
+    for entry in fs::read_dir(directory).map_err(Error::cannot("read", directory))? {
+        let entry = entry.map_err(Error::cannot("read", directory))?;
         let name = entry.file_name();
         let is_manifest = name.as_bytes().ends_with(b".manifest") && !name.as_bytes().starts_with(b"temp-");
         if is_manifest && found.replace(entry.path()).is_some() {
             return Err(Error::invalid(format_args!(
                 "{} has more than one AOF manifest; keep the one that the server uses",
-                folder.display()
+                directory.display()
             )));
         }
     }
     found.ok_or_else(|| {
-        let folder = folder.display();
+        let directory = directory.display();
         Error::invalid(format_args!(
-            "{folder} is a directory without an AOF manifest; name the server's AOF directory (appenddirname), such as \
-             {folder}/appendonlydir"
+            "{directory} is a directory without an AOF manifest; name the server's AOF directory (appenddirname), such as \
+             {directory}/appendonlydir"
         ))
     })
 }

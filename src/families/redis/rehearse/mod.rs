@@ -118,7 +118,7 @@ async fn rehearse(
         command: &options.scratch,
         release: &options.to,
         option: scratch::OPTION,
-        folder: "data",
+        directory: "data",
     };
     let scratch = scratch::start(&wanted, config, store, stage).await?;
     let copied = reference.as_ref().map(|reference| &reference.store);

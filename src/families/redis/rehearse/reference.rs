@@ -89,7 +89,7 @@ impl Choice {
             command: &self.command,
             release: &live.release.short(),
             option: OPTION,
-            folder: "reference",
+            directory: "reference",
         };
         let store = scratch::start(&wanted, config, port, stage).await?;
         let missing = commands::missing_command(&live.options, &store.options).await;
@@ -151,8 +151,8 @@ mod tests {
 
     #[tokio::test]
     async fn only_a_program_of_the_same_version_is_used() {
-        let folder = tempfile::tempdir().unwrap();
-        let program = folder.path().join("redis-server");
+        let directory = tempfile::tempdir().unwrap();
+        let program = directory.path().join("redis-server");
         write_script(&program, "#!/bin/sh\necho 'Redis server v=8.0.6 sha=00000000:0 bits=64'\n").unwrap();
         let program = program.to_str().unwrap();
         assert!(prints_version(program, "8.0.6").await);

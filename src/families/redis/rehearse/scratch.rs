@@ -72,7 +72,7 @@ pub struct Wanted<'a> {
     /// Option that names the command.
     pub option: &'static str,
     /// Name of its directory and of its password file.
-    pub folder: &'static str,
+    pub directory: &'static str,
 }
 
 pub struct Scratch {
@@ -93,7 +93,7 @@ pub async fn start(
     port: u16,
     stage: &mut Stage,
 ) -> Result<Scratch, Error> {
-    let data = stage.folder().join(wanted.folder);
+    let data = stage.directory().join(wanted.directory);
     std::fs::create_dir(&data).map_err(Error::cannot("create", &data))?;
     let open = ConnectOptions {
         address: std::net::SocketAddr::from((Ipv4Addr::LOCALHOST, port)).into(),
@@ -117,7 +117,7 @@ pub async fn start(
 
     // It will hold the data of the live server, which may have a password for them.
     let password = secret::random().map_err(Error::failed)?;
-    let password_file = stage.folder().join(format!("{}.password", wanted.folder));
+    let password_file = stage.directory().join(format!("{}.password", wanted.directory));
     std::fs::write(&password_file, password.reveal()).map_err(Error::cannot("write", &password_file))?;
     commands::protect(&open, &password).await.map_err(|error| stage.failure(&error.to_string()))?;
     let credentials = Some(Credentials { username: None, password_file, password });

@@ -40,15 +40,15 @@ pub async fn start(
     [link, admin]: [u16; 2],
     stage: &mut Stage,
 ) -> Result<Sidecar, Error> {
-    let file = stage.folder().join("segue.toml");
+    let file = stage.directory().join("segue.toml");
     let [link, admin] = [link, admin].map(|port| SocketAddr::from((Ipv4Addr::LOCALHOST, port)));
     let text = toml::to_string(&settings(options, config, reference, scratch, link, admin))
         .map_err(Error::failed)?;
     std::fs::write(&file, text).map_err(Error::cannot("write", &file))?;
     // The copy of the data passes through this sidecar.
     let token = token::generate().map_err(Error::failed)?;
-    let token_file = stage.folder().join(TOKEN_FILE);
-    atomic_file::write(stage.folder(), &token_file, token.reveal().as_bytes())
+    let token_file = stage.directory().join(TOKEN_FILE);
+    atomic_file::write(stage.directory(), &token_file, token.reveal().as_bytes())
         .map_err(Error::cannot("write", &token_file))?;
     let arguments = ["run", "--config", &file.display().to_string()].map(str::to_owned);
     stage.start("the sidecar of the rehearsal", &options.program, &arguments, None, None)?;

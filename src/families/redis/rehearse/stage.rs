@@ -34,7 +34,7 @@ pub struct Stage {
     pub progress: Progress,
     programs: Vec<Program>,
     /// Declared last, so that the programs have ended when it is removed.
-    folder: TempDir,
+    directory: TempDir,
 }
 
 struct Program {
@@ -54,26 +54,26 @@ const GUARD: &str = r#"read -r _; kill -s KILL -- "-$1"; sleep 1; rm -rf -- "$2"
 impl Stage {
     /// Creates the directory in `parent`, or where the system keeps temporary files.
     pub fn new(parent: Option<&Path>, progress: Progress) -> Result<Self, Error> {
-        let mut folder = tempfile::Builder::new();
-        folder.prefix("segue-rehearsal-");
+        let mut directory = tempfile::Builder::new();
+        directory.prefix("segue-rehearsal-");
         let created = match parent {
-            Some(parent) => std::path::absolute(parent).and_then(|parent| folder.tempdir_in(parent)),
-            None => folder.tempdir(),
+            Some(parent) => std::path::absolute(parent).and_then(|parent| directory.tempdir_in(parent)),
+            None => directory.tempdir(),
         };
-        let folder = created.map_err(|error| {
+        let directory = created.map_err(|error| {
             Error::failed(format_args!(
                 "cannot create a temporary directory; name another place by --dir: {error}"
             ))
         })?;
-        Ok(Self { progress, programs: Vec::new(), folder })
+        Ok(Self { progress, programs: Vec::new(), directory })
     }
 
     pub fn step(&self, text: String) {
         (self.progress)(Event::Step(text));
     }
 
-    pub fn folder(&self) -> &Path {
-        self.folder.path()
+    pub fn directory(&self) -> &Path {
+        self.directory.path()
     }
 
     /// Starts a program, with its output in a file. `works_in` is its working directory, unless it has that of this process. `store` is
@@ -86,11 +86,11 @@ impl Stage {
         works_in: Option<&Path>,
         store: Option<ConnectOptions>,
     ) -> Result<(), Error> {
-        let output = self.folder().join(format!("{}.log", self.programs.len()));
+        let output = self.directory().join(format!("{}.log", self.programs.len()));
         let started = File::create(&output).and_then(|file| {
             let mut command = Command::new(from_anywhere(program)?);
-            if let Some(folder) = works_in {
-                command.current_dir(folder);
+            if let Some(directory) = works_in {
+                command.current_dir(directory);
             }
             command.args(arguments).stdin(Stdio::null()).stdout(file.try_clone()?).stderr(file);
             ProcessGroup::spawn(&mut command)
@@ -101,7 +101,7 @@ impl Stage {
         let _not_allowed = fs::write(format!("/proc/{pid}/oom_score_adj"), FIRST_TO_END);
         let guard = Command::new("/bin/sh")
             .args(["-c", GUARD, "segue-guard", &pid])
-            .arg(self.folder())
+            .arg(self.directory())
             .stdin(Stdio::piped())
             .stdout(Stdio::null())
             .stderr(Stdio::null())
@@ -147,8 +147,8 @@ impl Stage {
         for program in self.programs.drain(..) {
             program.end().await;
         }
-        let path = self.folder.path().to_owned();
-        if let Err(error) = self.folder.close() {
+        let path = self.directory.path().to_owned();
+        if let Err(error) = self.directory.close() {
             (self.progress)(Event::Step(format!(
                 "cannot remove {}; remove it yourself: {error}",
                 path.display()

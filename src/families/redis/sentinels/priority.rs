@@ -70,12 +70,12 @@ mod tests {
 
     #[test]
     fn only_the_store_whose_priority_was_saved_gets_it_back() {
-        let folder = tempfile::tempdir().unwrap();
+        let directory = tempfile::tempdir().unwrap();
         let (one, other) = ("10.0.0.2:6379".parse().unwrap(), "10.0.0.3:6379".parse().unwrap());
-        assert_eq!(OldPriority::left_at(folder.path()), None);
-        std::fs::write(folder.path().join(FILE), r#"{"store":"10.0.0.2:6379","priority":"100"}"#).unwrap();
-        assert_eq!(OldPriority::left_at(folder.path()).as_ref(), Some(&one));
-        let value = |store| OldPriority::of(folder.path(), store).value;
+        assert_eq!(OldPriority::left_at(directory.path()), None);
+        std::fs::write(directory.path().join(FILE), r#"{"store":"10.0.0.2:6379","priority":"100"}"#).unwrap();
+        assert_eq!(OldPriority::left_at(directory.path()).as_ref(), Some(&one));
+        let value = |store| OldPriority::of(directory.path(), store).value;
         assert_eq!((value(&one).as_deref(), value(&other)), (Some("100"), None));
     }
 }

@@ -17,8 +17,8 @@ pub fn root() -> PathBuf {
 }
 
 pub fn descriptions() -> Vec<PathBuf> {
-    let folders = [root(), root().join("tests")].map(|folder| fs::read_dir(folder).unwrap());
-    let files = folders.into_iter().flatten().map(|entry| entry.unwrap().path());
+    let directories = [root(), root().join("tests")].map(|directory| fs::read_dir(directory).unwrap());
+    let files = directories.into_iter().flatten().map(|entry| entry.unwrap().path());
     let mut files: Vec<PathBuf> =
         files.filter(|path| path.extension().is_some_and(|end| end == "ksy")).collect();
     files.sort();
@@ -32,9 +32,11 @@ pub fn read(file: &Path) -> Described {
 
 /// Returns the messages of all captures of a protocol, by the name of their case.
 pub fn captured(file: &Path, protocol: &Described) -> Vec<(String, Vec<Decoded>)> {
-    let folder = root().join("tests/captures").join(file.file_stem().unwrap());
+    let directory = root().join("tests/captures").join(file.file_stem().unwrap());
     let mut cases: BTreeMap<String, Vec<(Side, Release, Vec<u8>)>> = BTreeMap::new();
-    for entry in fs::read_dir(&folder).unwrap_or_else(|_| panic!("{} holds no captures", folder.display())) {
+    for entry in
+        fs::read_dir(&directory).unwrap_or_else(|_| panic!("{} holds no captures", directory.display()))
+    {
         let path = entry.unwrap().path();
         let name = path.file_name().unwrap().to_str().unwrap();
         let [case, end, release] = name.splitn(3, '.').collect::<Vec<_>>()[..] else { panic!("{name}") };

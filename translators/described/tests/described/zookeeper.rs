@@ -33,8 +33,8 @@ fn protocol() -> Described {
 
 /// Returns what an end of a captured connection sent.
 fn captured(case: &str, end: Side, release: &str) -> Vec<u8> {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/captures/zookeeper");
-    fs::read(folder.join(format!("{case}.{}.{release}", end.label()))).unwrap()
+    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/captures/zookeeper");
+    fs::read(directory.join(format!("{case}.{}.{release}", end.label()))).unwrap()
 }
 
 /// Sends a captured connection through a link, in pieces of this size.

@@ -12,13 +12,13 @@ const INCREMENT: &str = "appendonly.aof.1.incr.aof";
 const MANIFEST: &str = "file appendonly.aof.1.base.rdb seq 1 type b\n\
                         file appendonly.aof.1.incr.aof seq 1 type i startoffset 3\n";
 
-fn folder(increment: &[&[u8]], to: &str) -> Case {
+fn directory(increment: &[&[u8]], to: &str) -> Case {
     let mut case = Case::new(&[], LossChoice::Refuse);
     fs::remove_file(&case.args.input).unwrap();
-    case.args.input = case.folder.path().join("appendonlydir");
+    case.args.input = case.directory.path().join("appendonlydir");
     case.args.from = Some("redis-8.0".parse().unwrap());
     case.args.to = to.parse().unwrap();
-    case.args.output = case.folder.path().join("out");
+    case.args.output = case.directory.path().join("out");
     fs::create_dir(&case.args.input).unwrap();
     let write = |name: &str, bytes: &[u8]| fs::write(case.args.input.join(name), bytes).unwrap();
     write(BASE, &[HEAD, STRING, TAIL].concat());
@@ -39,7 +39,7 @@ async fn assert_refused(case: &Case, exit: Exit, message: &str) {
 #[tokio::test]
 async fn a_folder_is_converted_file_by_file() {
     use std::os::unix::fs::PermissionsExt;
-    let case = folder(&[COMMAND], "redis-7.0");
+    let case = directory(&[COMMAND], "redis-7.0");
     fs::set_permissions(&case.args.input, fs::Permissions::from_mode(0o750)).unwrap();
     fs::set_permissions(case.args.input.join(BASE), fs::Permissions::from_mode(0o640)).unwrap();
     run(&case.args).await.unwrap();
@@ -54,7 +54,7 @@ async fn a_folder_is_converted_file_by_file() {
 
 #[tokio::test]
 async fn a_folder_can_have_names_with_blanks() {
-    let case = folder(&[COMMAND], "redis-7.0");
+    let case = directory(&[COMMAND], "redis-7.0");
     fs::rename(case.args.input.join(BASE), case.args.input.join("my base.rdb")).unwrap();
     let manifest = MANIFEST.replace(BASE, "\"my base.rdb\"");
     fs::write(case.args.input.join("appendonly.aof.manifest"), &manifest).unwrap();
@@ -66,7 +66,7 @@ async fn a_folder_can_have_names_with_blanks() {
 
 #[tokio::test]
 async fn a_folder_becomes_one_file_for_releases_without_aof_folders() {
-    let case = folder(&[COMMAND], "redis-6.0");
+    let case = directory(&[COMMAND], "redis-6.0");
     run(&case.args).await.unwrap();
     let out = case.output();
     assert!(out.starts_with(b"REDIS0009") && out.ends_with(COMMAND), "{}", out.escape_ascii());
@@ -74,25 +74,25 @@ async fn a_folder_becomes_one_file_for_releases_without_aof_folders() {
 
 #[tokio::test]
 async fn an_existing_folder_is_never_replaced() {
-    let mut case = folder(&[COMMAND], "redis-7.0");
+    let mut case = directory(&[COMMAND], "redis-7.0");
     case.args.output = case.args.input.clone();
     assert_refused(&case, Exit::Failed, "it exists already").await;
-    case.args.output = case.folder.path().join("no/such");
+    case.args.output = case.directory.path().join("no/such");
     assert_refused(&case, Exit::Failed, "cannot write ").await;
 }
 
 #[tokio::test]
 async fn a_refused_folder_leaves_nothing_behind() {
-    let case = folder(&[COMMAND, NEWER], "redis-7.0");
+    let case = directory(&[COMMAND, NEWER], "redis-7.0");
     assert_refused(&case, Exit::Failed, "refused: redis-7.0 cannot represent hash-field-ttl: ").await;
-    let case = folder(&[COMMAND, b"SET k v\r\n"], "redis-7.0");
+    let case = directory(&[COMMAND, b"SET k v\r\n"], "redis-7.0");
     let message = format!("IN/{INCREMENT} at byte {}: malformed AOF: \"S\" where a command", COMMAND.len());
     assert_refused(&case, Exit::Failed, &message).await;
 }
 
 #[tokio::test]
 async fn a_folder_requires_the_release_that_wrote_it() {
-    let mut case = folder(&[COMMAND], "redis-7.0");
+    let mut case = directory(&[COMMAND], "redis-7.0");
     case.args.from = None;
     assert_refused(&case, Exit::Usage, "add --from RELEASE").await;
     case.args.from = Some("redis-6.2".parse().unwrap());
@@ -103,7 +103,7 @@ async fn a_folder_requires_the_release_that_wrote_it() {
 
 #[tokio::test]
 async fn a_folder_needs_its_manifest_and_its_files() {
-    let case = folder(&[COMMAND], "redis-7.0");
+    let case = directory(&[COMMAND], "redis-7.0");
     fs::remove_file(case.args.input.join(INCREMENT)).unwrap();
     assert_refused(&case, Exit::Failed, "appendonly.aof.1.incr.aof: No such file").await;
     fs::write(case.args.input.join("appendonly.aof.manifest"), "file a\n").unwrap();
@@ -114,7 +114,7 @@ async fn a_folder_needs_its_manifest_and_its_files() {
 
 #[tokio::test]
 async fn an_incomplete_end_is_left_out() {
-    let mut case = folder(&[COMMAND, COMMAND.get(..40).unwrap()], "redis-6.0");
+    let mut case = directory(&[COMMAND, COMMAND.get(..40).unwrap()], "redis-6.0");
     run(&case.args).await.unwrap();
     // The snapshot, SELECT and SET, and the complete SELECT.
     let kept = [COMMAND, COMMAND.get(..23).unwrap()].concat();
@@ -132,18 +132,18 @@ async fn an_incomplete_end_is_left_out() {
 
 #[tokio::test]
 async fn files_that_the_release_understands_are_copied() {
-    let mut case = folder(&[COMMAND, NEWER], "redis-8.2");
+    let mut case = directory(&[COMMAND, NEWER], "redis-8.2");
     run(&case.args).await.unwrap();
     assert_eq!(fs::read(case.args.output.join(INCREMENT)).unwrap(), [COMMAND, NEWER].concat());
     case.args.input = case.args.output.join(BASE);
-    case.args.output = case.folder.path().join("file");
+    case.args.output = case.directory.path().join("file");
     run(&case.args).await.unwrap();
     assert_eq!(case.output(), [HEAD, STRING, TAIL].concat());
 }
 
 #[tokio::test]
 async fn data_of_a_module_is_refused_where_the_rest_would_be_copied() {
-    let mut case = folder(&[COMMAND, b"*3\r\n$8\r\nJSON.SET\r\n$1\r\nd\r\n$1\r\n1\r\n"], "redis-8.2");
+    let mut case = directory(&[COMMAND, b"*3\r\n$8\r\nJSON.SET\r\n$1\r\nd\r\n$1\r\n1\r\n"], "redis-8.2");
     assert_refused(&case, Exit::Failed, "of a module that both servers have, name that with --modules").await;
     case.args.loss = LossChoice::Degrade;
     run(&case.args).await.unwrap();
@@ -155,7 +155,7 @@ async fn content_of_a_module_that_the_target_has_too_is_kept() {
     let json = b"*3\r\n$8\r\nJSON.SET\r\n$1\r\nd\r\n$1\r\n1\r\n";
     for (modules, is_kept) in [("ReJSON", true), ("all", true), ("bf", false)] {
         for to in ["redis-8.2", "redis-6.0"] {
-            let mut case = folder(&[COMMAND, json], to);
+            let mut case = directory(&[COMMAND, json], to);
             case.args.modules = vec![modules.to_owned()];
             assert_eq!(run(&case.args).await.is_ok(), is_kept, "{modules} for {to}");
             if is_kept && to == "redis-8.2" {
@@ -168,7 +168,7 @@ async fn content_of_a_module_that_the_target_has_too_is_kept() {
 #[tokio::test]
 async fn a_command_that_both_stores_have_renamed_keeps_its_name() {
     let text = b"*2\r\n$3\r\nzap\r\n$1\r\nk\r\n*2\r\n$3\r\nDEL\r\n$1\r\nk\r\n";
-    let mut case = folder(&[text], "redis-8.2");
+    let mut case = directory(&[text], "redis-8.2");
     assert_refused(&case, Exit::Failed, "if both have renamed a command, add --renamed COMMAND=NAME").await;
     case.args.renamed = vec![("del".to_owned(), "zap".to_owned())];
     run(&case.args).await.unwrap();
@@ -183,7 +183,7 @@ async fn a_database_that_the_target_lacks_is_refused_or_left_out() {
     let append = b"*3\r\n$6\r\nAPPEND\r\n$1\r\nk\r\n$1\r\nv\r\n";
     let log = [&select('3')[..], append, &select('1'), append].concat();
     for to in ["redis-8.2", "redis-8.0.6"] {
-        let mut case = folder(&[&log], to);
+        let mut case = directory(&[&log], to);
         case.args.databases = Some(2);
         assert_refused(&case, Exit::Failed, "cannot represent database: ").await;
         case.args.loss = LossChoice::Degrade;
