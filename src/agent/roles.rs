@@ -61,7 +61,7 @@ fn outdated() -> DriverError {
 }
 
 fn require(holds: bool) -> Result {
-    holds.then_some(()).ok_or_else(outdated)
+    if holds { Ok(()) } else { Err(outdated()) }
 }
 
 struct RoleLoop<'a> {

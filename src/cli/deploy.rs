@@ -170,7 +170,7 @@ pub async fn run(args: DeployArgs, operator: Operator, program: PathBuf) -> Resu
             "{:#}\n",
             json!({ "cluster": name, "nodes": nodes, "ok": is_ready, "checks": findings })
         ))?;
-        is_ready.then_some(()).ok_or_else(|| Failure::failed("a check has failed"))
+        if is_ready { Ok(()) } else { Err(Failure::failed("a check has failed")) }
     } else {
         laptop::print_findings(&findings, nodes.len(), false)
             .and_then(|()| print(&format!("next: segue upgrade {next}\n")))

@@ -90,7 +90,11 @@ pub async fn hook(args: &HookArgs, variable: impl Fn(&str) -> Option<String>) ->
         _ => node::scripts::run(&words, connect).await.map(|()| true),
     };
     // A root hook has explained its failure itself.
-    has_succeeded.map_err(failed)?.then_some(()).ok_or(Failure { exit: Exit::Failed, message: String::new() })
+    if has_succeeded.map_err(failed)? {
+        Ok(())
+    } else {
+        Err(Failure { exit: Exit::Failed, message: String::new() })
+    }
 }
 
 fn failed(error: anyhow::Error) -> Failure {

@@ -142,7 +142,7 @@ pub async fn ready(
                     .refusals
                     .iter()
                     .max_by_key(|refusal| refusal.at_unix_s)
-                    .map(|it| format!("; last refusal: {}", it.detail)),
+                    .map(|refusal| format!("; last refusal: {}", refusal.detail)),
             ),
             Err(_) => *reason += &format!("; the sidecar of {} does not answer", config.node.id),
         }

@@ -159,7 +159,7 @@ async fn log_in(
         Ok((tls::copies(&keys)?.into_iter().map(|(name, text, _)| (name, text)).collect(), keys))
     };
     let (tls_files, keys): (Option<Vec<_>>, _) =
-        uses_tls.then(|| account.run(read_keys)).transpose()?.unzip();
+        if uses_tls { Some(account.run(read_keys)?) } else { None }.unzip();
     let own = [(None, settings.get("requirepass")), (settings.get("masteruser"), settings.get("masterauth"))];
     let own = own
         .into_iter()

@@ -185,7 +185,9 @@ impl Node<'_> {
         let snapshot = dir.join(&data.snapshot);
         account.run(|| {
             let verified = verify_snapshot(&snapshot, &reader, self.reporter);
-            is_stray.then(|| fs::remove_file(&snapshot)).transpose()?;
+            if is_stray {
+                fs::remove_file(&snapshot)?;
+            }
             verified.with_context(|| {
                 format!("delete what {reader} can't hold, because the server has no master to sync from")
             })
