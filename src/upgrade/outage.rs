@@ -56,7 +56,27 @@ impl Outage {
         let is_replaced = std::mem::replace(&mut self.served_by, run) != self.served_by;
         let (first, last) = self.span.take()?;
         let is_known = (self.is_certain || is_replaced) && (self.is_complete || *master == view.node);
-        // On average, half a period is missed at either end.
-        (is_known && last > first).then(|| last - first + TIMERS.poll)
+        if is_known { estimate(last.saturating_sub(first)) } else { None }
+    }
+}
+
+/// Estimates an outage from the time between the first and the last poll that found no master.
+fn estimate(between_polls: Duration) -> Option<Duration> {
+    // A planned switchover triggers extra polls in quick succession. Its own sidecar measures that pause exactly.
+    if between_polls < TIMERS.poll / 2 {
+        return None;
+    }
+    // On average, half a period is missed at either end.
+    Some(between_polls + TIMERS.poll)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn two_polls_within_one_switchover_are_no_outage() {
+        assert_eq!(estimate(Duration::from_millis(94)), None);
+        assert_eq!(estimate(TIMERS.poll), Some(2 * TIMERS.poll));
     }
 }
