@@ -188,8 +188,9 @@ fn an_admin_address_that_obeys_everyone_is_named_in_log_status_and_check() -> Re
     let host = network.hosts.first().context("no host")?;
     let config = admin_config(&format!("listen = \"{}:9901\"", host.ipv4()));
     let sidecar = host.enter(|| lab::start_sidecar(&config))?;
-    let log = sidecar.log_text();
-    ensure!(log.contains(WARNING), "the log does not warn: {log}");
+    // The relay logs the config's warnings on its own thread, which may start after the admin API.
+    let logged = wait_for(lab::SYNC_TIME_MAX, || Ok(sidecar.log_text().contains(WARNING).then_some(())))?;
+    ensure!(logged.is_some(), "the log does not warn: {}", sidecar.log_text());
     let status = host.enter(|| sidecar.status())?;
     ensure!(
         status["config"]["warnings"].to_string().contains(WARNING),
