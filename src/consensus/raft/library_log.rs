@@ -13,6 +13,8 @@ use tracing_subscriber::layer::{Context, Layer};
 const LIBRARY: &str = "openraft";
 /// Maximum number of characters to keep from one of the library's log messages.
 const TEXT_CHARS_MAX: usize = 500;
+/// Prefix of the warning for a vote that arrives after a majority has decided the election, which happens in most elections.
+const LATE_VOTE: &str = "A message will be ignored because vote changed";
 
 /// A tracing layer that re-emits the Raft library's warnings and errors as throttled Segue log lines. Add it after the layer that
 /// writes the log, or the re-emitted events will let the original ones through the filter.
@@ -32,10 +34,13 @@ impl LibraryLog {
 impl<S: Subscriber> Layer<S> for LibraryLog {
     fn on_event(&self, event: &Event<'_>, _context: Context<'_, S>) {
         let line = event.metadata();
-        // The name of an event tells its place in the source.
-        let Some(unsaid) = self.throttle.allow(line.name(), Instant::now()) else { return };
         let mut text = Text::default();
         event.record(&mut text);
+        if text.0.starts_with(LATE_VOTE) {
+            return;
+        }
+        // An event's name is its position in the source.
+        let Some(unsaid) = self.throttle.allow(line.name(), Instant::now()) else { return };
         let said: String = text.0.chars().take(TEXT_CHARS_MAX).collect();
         if *line.level() == Level::ERROR {
             tracing::error!(unsaid, "raft library: {said}");

@@ -20,11 +20,14 @@ use super::{
 /// Maximum number of entries that a member may lag behind when it is promoted to voter. Within this limit it catches up from the
 /// log without a snapshot, so it won't delay the next commit.
 const LAG_ENTRIES_MAX: u64 = KEPT_ENTRIES;
+/// Time after the start in which other members are expected to be starting too, so their absence isn't logged.
+const START_GRACE: std::time::Duration = std::time::Duration::from_secs(3);
 
 pub async fn run(member: Arc<Member>) {
     let mut ticks = interval(member.timing.hello);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let log_throttle = LogThrottle::default();
+    let started = Instant::now();
     loop {
         ticks.tick().await;
         let raft = member.raft_metrics();
@@ -34,6 +37,7 @@ pub async fn run(member: Arc<Member>) {
             Some(_) => Ok(()),
         };
         if let Err(reason) = result
+            && started.elapsed() >= START_GRACE
             && let Some(unsaid) = log_throttle.allow(&reason, Instant::now())
         {
             tracing::warn!(unsaid, "{reason}");
