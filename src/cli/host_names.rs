@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use segue_ops::deploy::Cluster;
+use segue_ops::deploy::{Cluster, is_numbered};
 
 use super::{brief::names, table::escape_control};
 
@@ -20,30 +20,24 @@ impl HostNames {
         Self { cluster: Some(cluster.name.clone()), hosts }
     }
 
-    pub fn host_of(&self, node: &str) -> Option<&str> {
+    fn host_of(&self, node: &str) -> Option<&str> {
         self.hosts.get(node).map(String::as_str)
     }
 
     /// Returns a node's ID, followed by its host unless the node is named after that: `db1`, or `n1 (db1)`.
     pub fn label(&self, node: &str) -> String {
         escape_control(&match self.host_of(node) {
-            Some(host) if !is_named_after(node, host) => format!("{node} ({host})"),
+            Some(host) if is_numbered(node) => format!("{node} ({host})"),
             _ => node.to_owned(),
         })
     }
 
     /// Lists the hosts of the nodes whose IDs don't reveal them: `n1 is db1, n2 is db2`.
     pub fn legend(&self) -> Option<String> {
-        let numbered = self.hosts.iter().filter(|(node, host)| !is_named_after(node, host));
+        let numbered = self.hosts.iter().filter(|(node, _)| is_numbered(node));
         let entries: Vec<_> = numbered.map(|(node, host)| format!("{node} is {host}")).collect();
         if entries.is_empty() { None } else { Some(names(&entries)) }
     }
-}
-
-/// Returns whether an ID such as `db1` or `db1-7001` belongs to a host such as `db1.example.org`.
-fn is_named_after(node: &str, host: &str) -> bool {
-    let short = host.split('.').next().unwrap_or(host);
-    node.strip_prefix(short).is_some_and(|rest| rest.is_empty() || rest.starts_with('-'))
 }
 
 #[cfg(test)]
@@ -52,10 +46,10 @@ mod tests {
 
     #[test]
     fn a_host_is_shown_beside_an_id_that_hides_it() {
-        let hosts = [("n1", "db1"), ("db2-7001", "db2.example.org"), ("db30", "db3")];
+        let hosts = [("n1", "db1"), ("db2-7001", "db2.example.org"), ("db3", "10.0.0.3"), ("w1", "app")];
         let hosts = hosts.map(|(node, host)| (node.to_owned(), host.to_owned())).into();
         let names = HostNames { cluster: None, hosts };
         assert_eq!(["n1", "db2-7001", "n9"].map(|node| names.label(node)), ["n1 (db1)", "db2-7001", "n9"]);
-        assert_eq!(names.legend().unwrap(), "db30 is db3, n1 is db1");
+        assert_eq!(names.legend().unwrap(), "n1 is db1, w1 is app");
     }
 }

@@ -431,6 +431,11 @@ pub(super) fn end(status: &UpgradeStatus) -> Option<String> {
                 "Rolled back: {running}. An unplanned failover may have lost writes; see segue upgrade report."
             )
         }
+        ("rolled-back", None) if transaction.losses > 0 => {
+            format!(
+                "Rolled back: all nodes run {from} as before, with the newest writes except for the accepted losses."
+            )
+        }
         ("rolled-back", None) => {
             format!("Rolled back: all nodes run {from} as before, with the newest writes.")
         }

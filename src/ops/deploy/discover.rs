@@ -27,6 +27,8 @@ pub struct Visited {
     pub upload: Option<String>,
     /// The name or address by which the others know the host.
     pub address: Option<String>,
+    /// The output of `uname -n`.
+    pub hostname: String,
     pub inspection: Inspection,
     pub members: Members,
 }
@@ -243,6 +245,7 @@ impl<'a> Discovery<'a> {
                     inspection.config.as_deref().map(Members::parse).transpose().map_err(Error::failed)?;
                 shell.instance = inspection.instance;
                 return Ok(Visited {
+                    hostname: shell.run("uname -n")?.stdout.trim().to_owned(),
                     shell,
                     upload,
                     address: None,

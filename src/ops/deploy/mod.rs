@@ -50,6 +50,7 @@ use access::Token;
 pub use access::fetch_token;
 pub use fleet::{Finding, Fleet};
 pub use inventory::{Cluster, Host, Inventory, parse_name};
+pub use naming::is_numbered;
 pub use planning::plan;
 pub use removal::{drop_host, manual_removal, remove};
 pub use sentinels::upgrade_sentinels;

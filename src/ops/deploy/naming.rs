@@ -45,13 +45,14 @@ pub fn name_all(mut hosts: Vec<Visited>) -> Result<Vec<Named>, Error> {
     });
     let servers = hosts.iter().filter(|host| host.server().is_some()).count();
     let mut named: Vec<Named> = Vec::new();
-    for host in hosts {
+    let host_names: Vec<_> = hosts.iter().map(|host| host_name(host, &hosts)).collect();
+    for (host, host_name) in hosts.into_iter().zip(host_names) {
         let configured = taken.get(&host.members.node.id).map(|address| address.host().to_owned());
         let address = match configured.or(host.address.clone()) {
             Some(address) => address,
             None => address_of_single(&host, servers)?,
         };
-        let id = choose_id(&host, &address, &taken, &witnesses);
+        let id = choose_id(&host, host_name, &address, &taken, &witnesses);
         if host.server().is_none() {
             witnesses.insert(id.clone());
         }
@@ -79,6 +80,7 @@ fn address_of_single(host: &Visited, servers: usize) -> Result<String, Error> {
 
 fn choose_id(
     host: &Visited,
+    host_name: Option<String>,
     address: &str,
     taken: &BTreeMap<String, StoreAddress>,
     witnesses: &BTreeSet<String>,
@@ -103,15 +105,35 @@ fn choose_id(
         Some(port) => format!("{base}-{port}"),
         None => base,
     };
-    let host_name = host.server().and_then(|server| short_name(&host.shell.destination.host, server.port));
     if let Some(id) = host_name.map(with_port).filter(|id| !taken.contains_key(id)) {
         return id;
     }
     let base = |id: &str| id.split('-').next().unwrap_or_default().to_owned();
+    if let Some((neighbour, _)) = on_host().find(|(id, _)| is_numbered(id)) {
+        return with_port(base(neighbour));
+    }
+    // Hosts with a name keep their numbers free, so that `n2` is the second host either way.
+    let named = taken.iter().filter(|(id, _)| prefix == 'n' && !is_numbered(id) && !is_witness(id));
+    let named_hosts: BTreeSet<_> = named.map(|(_, address)| address.host()).collect();
     let is_free = |name: &String| taken.keys().all(|id| base(id) != *name);
-    let numbered_neighbour = on_host().map(|(id, _)| base(id)).find(|base| base.starts_with(prefix));
-    let next_free = || (1..).map(|number| format!("{prefix}{number}")).find(is_free);
-    with_port(numbered_neighbour.or_else(next_free).unwrap_or_default())
+    let mut free = (1..).map(|number| format!("{prefix}{number}")).filter(is_free);
+    with_port(free.nth(named_hosts.len()).unwrap_or_default())
+}
+
+/// Returns whether an ID has the form `n1`, `w1` or `n1-7001`, which doesn't reveal the node's host.
+#[must_use]
+pub fn is_numbered(id: &str) -> bool {
+    let number = id.strip_prefix(['n', 'w']).and_then(|rest| rest.split('-').next());
+    number.is_some_and(|number| number.parse::<u32>().is_ok())
+}
+
+/// Returns the name by which the operator reaches a server's host, or else the host's own name, unless another host shares that.
+fn host_name(host: &Visited, all: &[Visited]) -> Option<String> {
+    let port = host.server()?.port;
+    let mut others = all.iter().filter(|other| other.shell.destination.host != host.shell.destination.host);
+    let is_unique = others.all(|other| other.hostname != host.hostname);
+    let own = short_name(&host.hostname, port).filter(|_| is_unique);
+    short_name(&host.shell.destination.host, port).or(own)
 }
 
 /// Returns the first label of a host name, unless the host is an address or the label can't serve as a node's ID.
@@ -121,7 +143,8 @@ fn short_name(host: &str, port: u16) -> Option<String> {
         && label.ends_with(|last: char| last.is_ascii_alphanumeric())
         && label.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-');
     // `store` and `master` are the other targets of a link, and a port at the end would denote an instance.
-    let is_ambiguous = ["store", "master"].contains(&label) || label.ends_with(&format!("-{port}"));
+    let is_ambiguous =
+        ["store", "master", "localhost"].contains(&label) || label.ends_with(&format!("-{port}"));
     (is_name && !is_ambiguous && label.len() <= HOST_NAME_BYTES_MAX).then(|| label.to_owned())
 }
 
