@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use segue_config::{ConfigError, Settings};
+use segue_config::{ConfigError, Settings, hook::Placeholder};
 use segue_core::Protocol;
 use segue_lab::test_ca::TestCa;
 use segue_redis::Redis;
@@ -138,9 +138,15 @@ const TABLES: &[Table] = &[
         ("program", Unset, "For directories: the path of the server's binary, with `VERSION` in place of its number."),
         ("socket", Like("`/run/segue-host.sock` for packages"), "The socket of the unit that runs steps as root. Without one, they run as the sidecar's user."),
     ] },
-    Table { header: "[upgrade.hooks]", about: "[Hooks](hooks.md), each a list of a binary and its arguments.", keys: &[
-        ("stop set_aside install start", Unset, "Restart the server. Required without `[upgrade.host]`."),
-        ("check_start save_snapshot master_moved event", Unset, "Optional hooks."),
+    Table { header: "[upgrade.hooks]", about: "[Hooks](hooks.md), each a list of a binary and its arguments, which may contain [placeholders](#placeholders). The first four are required without `[upgrade.host]`.", keys: &[
+        ("stop", Unset, "Stop the server, and keep it stopped."),
+        ("set_aside", Unset, "If `{data}` is `move`, the next release can't read the data files: convert or move them. If it is `keep`, leave them."),
+        ("install", Unset, "Install `{release}`, which in a rollback is the old one."),
+        ("start", Unset, "Start the server as a replica of `{master}`. In a Redis Cluster, keep `nodes.conf`, omit `replicaof` and set `start_as_secondary`."),
+        ("check_start", Unset, "Check that `{release}` would start (`check-start.sh`). It runs for both releases in the preflight, and again before a rollback. Without it, Segue scans the config for unknown options."),
+        ("save_snapshot", Unset, "Save a snapshot on one replica per shard before the upgrade (`save-snapshot.sh`), and print its location last."),
+        ("master_moved", Unset, "[Redirect clients](master.md#load-balancers) to this node."),
+        ("event", Unset, "[Send a notification](deploy.md#get-notified)."),
         ("time_max", Like("5 minutes without progress"), "Timeout of each hook."),
     ] },
     Table { header: "[upgrade.exec]", about: "The commands of [`driver = \"exec\"`](driver.md).", keys: &[
@@ -182,6 +188,16 @@ const TABLES: &[Table] = &[
         ("pairing_timeout_ms", Is("5000"), "Time for the second connection of a dual-channel sync to arrive."),
         ("drain_ms", Is("10000"), "Time for a snapshot to finish before its link is closed."),
     ] },
+];
+
+#[rustfmt::skip]
+const PLACEHOLDERS: &[[&str; 2]] = &[
+    ["`{release}`, `{from}`, `{to}`", "the release that the node is to run; those of the upgrade, also in a rollback"],
+    ["`{data}`", "`move` or `keep`, for `set_aside`"],
+    ["`{node}`, `{store}`", "the node's ID and its server's address"],
+    ["`{master}`", "the address to replicate from"],
+    ["`{old_master}`, `{new_master}`", "both addresses, for `master_moved`"],
+    ["`{{`, `}}`", "a literal brace"],
 ];
 
 /// Two configs that together have every table, in each of its forms.
@@ -272,6 +288,14 @@ fn the_page_is_current() {
             [code(names.split(' ')), default, (*meaning).to_owned()]
         });
         page += &format!("## `{header}`\n\n{about}\n\n{}", table(["key", "default", "meaning"], rows));
+    }
+    let placeholders = table(["placeholder", "value"], PLACEHOLDERS.iter().map(|row| row.map(str::to_owned)));
+    page += &format!(
+        "## Placeholders\n\n{placeholders}Each address also comes in parts, such as `{{master_host}}` and `{{master_port}}`."
+    );
+    for placeholder in Placeholder::ALL {
+        let whole = placeholder.name().trim_end_matches("_host").trim_end_matches("_port");
+        assert!(placeholders.contains(&format!("`{{{whole}}}`")), "{whole}");
     }
     super::check("configuration", &page);
 }

@@ -3,9 +3,11 @@
 mod causes;
 mod commands;
 mod config;
+mod description;
 mod metrics;
 mod rights;
 mod rules;
+mod security;
 
 use std::{env, fs, path::PathBuf};
 

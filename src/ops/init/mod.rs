@@ -40,8 +40,8 @@ use segue_store::{driver::Probe, family::Wording};
 use crate::{Error, token};
 pub use cluster::Node;
 use config::Content;
-pub use config::{Member, Way};
-pub(crate) use config::{Ports, SLOTS_MAX, USUAL};
+pub use config::{Member, USUAL, Way};
+pub(crate) use config::{Ports, SLOTS_MAX};
 pub(crate) use files::create_directory;
 use files::{replace, write_new};
 use hooks::{Hook, PASSWORD_FILE, REQUIRED, Recipes, SYSTEM_DIRECTORY, Starter};
@@ -49,7 +49,7 @@ pub use instance::Instance;
 pub use keys::CERTIFICATE_DAYS;
 
 /// The keys, certificates and passwords that `init` may write beside a config.
-pub const SECRET_FILES: [&str; 8] = [
+pub const SECRET_FILES: [&str; 9] = [
     keys::KEY_FILE,
     keys::CERTIFICATE_FILE,
     keys::CA_FILE,
@@ -57,6 +57,7 @@ pub const SECRET_FILES: [&str; 8] = [
     tls::CERTIFICATE_FILE,
     tls::CA_FILE,
     hooks::PASSWORD_FILE,
+    MANAGER_PASSWORD_FILE,
     TOKEN_FILE,
 ];
 use keys::MeshCa;
